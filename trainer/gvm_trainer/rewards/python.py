@@ -28,8 +28,10 @@ class PythonReward:
             raise ValueError(f"reward.function: is missing, and type python needs it; {_FIX}")
         self._path = path
         self._function = _resolve(path)
-        self.checksum = "-".join(sha256(file) for file in _own_files(path.partition(":")[0]))
-        """Of the user's files, which may be edited while a run is stopped."""
+
+    def checksum(self) -> str:
+        """Read the user's files, which may be edited while a run is stopped. Looks at every loaded module."""
+        return "-".join(sha256(file) for file in _own_files(self._path.partition(":")[0]))
 
     def __reduce__(self) -> tuple[type["PythonReward"], tuple[str]]:
         return PythonReward, (self._path,)

@@ -61,6 +61,8 @@ class Verifier:
     def __init__(self, reward: RewardSpec) -> None:
         self._spec = reward
         self._reward = build_reward(reward)
+        self.checksum = self._reward.checksum() if isinstance(self._reward, PythonReward) else ""
+        """Checksum of the user's files as they were imported. "" for built-in rewards."""
         self._waiting: dict[Future[Verdict], tuple[str, str]] = {}
         self._lost_once: set[Future[Verdict]] = set()
         """Completions whose first worker ended while it judged them."""
@@ -90,11 +92,6 @@ class Verifier:
         for future in waiting:
             future.cancel()
         _stop(self._pool)
-
-    @property
-    def checksum(self) -> str:
-        """Checksum of the user's module. "" for built-in rewards."""
-        return self._reward.checksum if isinstance(self._reward, PythonReward) else ""
 
     @property
     def num_waiting(self) -> int:

@@ -1,5 +1,6 @@
 """The exact, regex and python rewards, and what a specification that cannot be used says."""
 
+import pickle
 import sys
 from pathlib import Path
 from zipfile import ZipFile
@@ -106,7 +107,7 @@ def test_an_edited_function_has_another_checksum(tmp_path: Path, monkeypatch: py
     for threshold in ("1", "22"):
         (tmp_path / "edited_reward.py").write_text(f"def f(completion, _):\n    return len(completion) > {threshold}\n")
         monkeypatch.delitem(sys.modules, "edited_reward", raising=False)
-        checksums.add(PythonReward("edited_reward:f").checksum)
+        checksums.add(PythonReward("edited_reward:f").checksum())
     assert len(checksums) == 2
 
 
@@ -116,13 +117,20 @@ def test_an_edited_helper_gives_the_function_another_checksum(tmp_path: Path, mo
     (tmp_path / "judging/__init__.py").write_text("from .last import f\n")
     (tmp_path / "judging/last.py").write_text("from numbers_of_mine import LIMIT\ndef f(text, _): return LIMIT\n")
     (tmp_path / "numbers_of_mine.py").write_text("LIMIT = 1\n")
-    first = PythonReward("judging:f").checksum
-    assert first == PythonReward("judging:f").checksum
+    first = PythonReward("judging:f").checksum()
+    assert first == PythonReward("judging:f").checksum()
     for file in ("judging/last.py", "numbers_of_mine.py"):
         with (tmp_path / file).open("a") as text:
             text.write("# Edited.\n")
-        assert PythonReward("judging:f").checksum != first
-        first = PythonReward("judging:f").checksum
+        assert PythonReward("judging:f").checksum() != first
+        first = PythonReward("judging:f").checksum()
+
+
+def test_a_worker_reads_no_files_when_it_receives_the_function_with_a_response(monkeypatch: pytest.MonkeyPatch) -> None:
+    sent = pickle.dumps(PythonReward("fnmatch:fnmatch"))
+    with monkeypatch.context() as patched:
+        patched.delattr(Path, "open")
+        assert pickle.loads(sent)("12", "1?")
 
 
 def test_a_function_can_come_from_an_archive(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
