@@ -44,6 +44,7 @@ data:
         promptsPerIteration: 1024
         updatesPerIteration: 4
         weights: prompt_mean
+        maskTruncated: false
         clipLow: 0.2
         clipHigh: 0.2
         dualClip: 3.0
@@ -126,6 +127,7 @@ data:
         zeroStage: 2
         learningRate: 0.0002
         warmupSteps: 0
+        learningRateSchedule: constant
         weightDecay: 0.01
         adamBetas:
         - 0.9
@@ -169,6 +171,7 @@ data:
           name: heldout
           samples: 2
           temperature: 1.0
+          topP: 1.0
       storage:
         size: 100Gi
         accessModes:
@@ -612,6 +615,8 @@ spec:
         - name: OMP_WAIT_POLICY
           value: PASSIVE
         - name: TORCH_COMPILE_DISABLE
+          value: '1'
+        - name: THP_MEM_ALLOC_ENABLE
           value: '1'
         - name: OMP_NUM_THREADS
           value: '1'

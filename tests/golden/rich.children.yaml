@@ -45,6 +45,7 @@ data:
         promptsPerIteration: 1024
         updatesPerIteration: 4
         weights: prompt_mean
+        maskTruncated: false
         clipLow: 0.2
         clipHigh: 0.2
         dualClip: 3.0
@@ -203,6 +204,7 @@ data:
         zeroStage: 3
         learningRate: 1.0e-06
         warmupSteps: 0
+        learningRateSchedule: constant
         weightDecay: 0.01
         adamBetas:
         - 0.9
@@ -247,6 +249,7 @@ data:
           name: math500
           samples: 1
           temperature: 0.0
+          topP: 1.0
           maxResponseTokens: 4096
       storage:
         existingClaim: shared-runs

@@ -10,6 +10,7 @@ import fcntl
 import http.client
 import json
 import os
+import stat
 import tempfile
 import time
 import urllib.request
@@ -84,7 +85,8 @@ class HttpSource:
     def fetch(self, shards: Sequence[Shard], spool: Path) -> list[Path]:
         """Download all shards into `spool` and verify them. Returns their paths, in order.
 
-        Workers whose spools are next to each other, like those of one server, download each shard only once.
+        Workers whose spools are next to each other, like those of one server, download and hash each shard only once.
+        After a prefetch, a paused server therefore does neither.
 
         Raises:
             WeightsRejectedError: a shard could not be fetched within `attempts`, or differs from the announcement.
@@ -99,7 +101,8 @@ class HttpSource:
                     self._fetch_one(shard, path)
                     _linked(path, shared / path.name)
         for shard, path in neighbours:
-            verify(shard, path)
+            # Files are only shared after they were verified, unless somebody else can put them there.
+            verify(shard, path, with_hash=not _is_private(shared))
         return paths
 
     def _fetch_one(self, shard: Shard, path: Path) -> None:
@@ -130,8 +133,8 @@ class HttpSource:
                 file.write(buffer[:num_read])
 
 
-def verify(shard: Shard, path: Path) -> None:
-    """Check size, checksum and contents of `path` against the announcement.
+def verify(shard: Shard, path: Path, *, with_hash: bool = True) -> None:
+    """Check size, hash and contents of `path` against the announcement. Only the hash reads the whole file.
 
     Raises:
         WeightsRejectedError: names the first difference.
@@ -142,8 +145,7 @@ def verify(shard: Shard, path: Path) -> None:
         raise WeightsRejectedError(f"{shard.location}: {error}") from error
     if num_bytes != shard.num_bytes:
         raise WeightsRejectedError(f"{shard.location}: {num_bytes} bytes, announced were {shard.num_bytes}")
-    digest = blake3(max_threads=blake3.AUTO).update_mmap(path).hexdigest()
-    if digest != shard.blake3:
+    if with_hash and (digest := blake3(max_threads=blake3.AUTO).update_mmap(path).hexdigest()) != shard.blake3:
         raise WeightsRejectedError(f"{shard.location}: BLAKE3 hash is {digest}, announced was {shard.blake3}")
     found = _read_header(path)
     for name in sorted(found.keys() | shard.tensors.keys()):
@@ -205,6 +207,12 @@ def _shared(spool: Path) -> Iterator[Path]:
 
 def _folder(spool: Path) -> Path:
     return spool.parent / f"gvm-shared-weights-{os.getuid()}"
+
+
+def _is_private(folder: Path) -> bool:
+    """Whether only this user can write to the folder. Another one may have created it first."""
+    found = folder.lstat()
+    return found.st_uid == os.getuid() and not found.st_mode & (stat.S_IWGRP | stat.S_IWOTH)
 
 
 def _linked(source: Path, path: Path) -> bool:

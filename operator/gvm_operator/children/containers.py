@@ -98,6 +98,8 @@ _CPU_SERVER = {
     "OMP_WAIT_POLICY": "PASSIVE",
     # Even with --enforce-eager vLLM compiles the function that ranks logprobs, and crashes without a C++ compiler.
     "TORCH_COMPILE_DISABLE": "1",
+    # vLLM loads new weights through new tensors. Without huge pages, most of that time goes into page faults.
+    "THP_MEM_ALLOC_ENABLE": "1",
 }
 
 

@@ -1,6 +1,9 @@
 """Weight-update calls of one rollout server (vLLM with VLLM_SERVER_DEV_MODE=1)."""
 
 import asyncio
+import ssl
+import time
+from functools import cache
 from typing import Any
 
 import httpx
@@ -12,12 +15,19 @@ UNDEFINED_VERSION = "undefined"
 """Version of a server that is loading weights or was interrupted while doing so. Samples from it are rejected."""
 
 _HEALTH_SECONDS = 10.0
+_RESUME_SECONDS = 3.0
 
 
 def open_http(timeout_seconds: float) -> httpx.AsyncClient:
     """A client for weight-update calls. It keeps no connections, because vLLM may close an idle one during a call."""
     limits = httpx.Limits(max_keepalive_connections=0)
-    return httpx.AsyncClient(timeout=http_timeout(timeout_seconds), limits=limits, trust_env=False)
+    return httpx.AsyncClient(timeout=http_timeout(timeout_seconds), limits=limits, trust_env=False, verify=_tls())
+
+
+@cache
+def _tls() -> ssl.SSLContext:
+    """httpx's default. It would read all certificates again for each client, which blocks the event loop for 40 ms."""
+    return httpx.create_ssl_context(trust_env=False)
 
 
 class ServerControl:
@@ -34,8 +44,15 @@ class ServerControl:
         await self._post("pause", params={"mode": "wait", "clear_cache": "true"})
 
     async def resume(self) -> None:
-        """Continue generating."""
-        await self._post("resume")
+        """Continue generating. Repeated if it fails, because a server that stays paused would hold all requests."""
+        begun = time.monotonic()
+        while True:
+            try:
+                return await self._post("resume")
+            except WeightSyncError:
+                if time.monotonic() - begun > _RESUME_SECONDS:
+                    raise
+                await asyncio.sleep(0.2)
 
     async def sleep(self) -> None:
         """Abort all requests, and move the weights from the GPU to the host's memory."""

@@ -30,8 +30,7 @@ class FileServer:
             expected = f"Bearer {token}".encode()
             directory = root
 
-        self._server = ThreadingHTTPServer((host, port), Handler)
-        self._server.daemon_threads = True
+        self._server = _Server((host, port), Handler)
         self._thread = threading.Thread(target=self._server.serve_forever, name="weights", daemon=True)
         self._thread.start()
 
@@ -45,6 +44,11 @@ class FileServer:
         self._server.shutdown()
         self._server.server_close()
         self._thread.join()
+
+
+class _Server(ThreadingHTTPServer):
+    daemon_threads = True
+    request_queue_size = 1024  # all servers ask for a shard at the same time; those beyond it would wait for seconds
 
 
 class _Handler(BaseHTTPRequestHandler):

@@ -1,7 +1,7 @@
 """Checks that servers and learner have the same model, by comparing their log-probabilities for the same tokens."""
 
+import asyncio
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 
 from gvm_trainer.rollouts.client import RolloutClient
@@ -45,8 +45,12 @@ async def parity(
         raise ValueError("sequences: no token to compare")
     differences: dict[str, list[float]] = {}
     while left := [url for url in await client.find_servers() if url not in differences]:
-        with suppress(ServerGoneError):
-            differences[left[0]] = await _differences(client, left[0], sequences, learner_logprobs)
+        compared = [_differences(client, url, sequences, learner_logprobs) for url in left]
+        for url, found in zip(left, await asyncio.gather(*compared, return_exceptions=True), strict=True):
+            if not isinstance(found, BaseException):
+                differences[url] = found
+            elif not isinstance(found, ServerGoneError):
+                raise found
     means = {url: sum(own) / len(own) for url, own in differences.items()}
     worst_url = max(means, key=lambda url: means[url])
     return ParityResult(

@@ -11,10 +11,12 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from unittest.mock import patch
 
 import httpx
 import pytest
 import torch
+from blake3 import blake3
 from listed_weights import WEIGHTS
 from torch import Tensor
 
@@ -178,7 +180,7 @@ def test_the_plugin_fetches_what_the_learner_serves(tmp_path: Path, file_server:
     assert path.read_bytes() == shard.path.read_bytes()
 
 
-def test_workers_of_one_server_download_a_shard_once_and_each_verifies_it(
+def test_workers_of_one_server_download_a_shard_once_and_each_checks_its_size(
     tmp_path: Path, file_server: FileServer
 ) -> None:
     (shard,) = write(tmp_path / "served")
@@ -195,6 +197,22 @@ def test_workers_of_one_server_download_a_shard_once_and_each_verifies_it(
     plugin.stop_sharing([first])
     with pytest.raises(plugin.WeightsRejectedError, match="404"):
         fetch(shard, url, tmp_path / "spool-3")
+
+
+@pytest.mark.parametrize(("mode", "num_hashes"), [(0o700, 0), (0o777, 1)])
+def test_a_shared_shard_is_only_hashed_again_if_others_could_have_replaced_it(
+    tmp_path: Path, file_server: FileServer, mode: int, num_hashes: int
+) -> None:
+    (shard,) = write(tmp_path / "served")
+    url = f"http://127.0.0.1:{file_server.port}/3/0.safetensors"
+    fetch(shard, url, tmp_path / "spool-0")
+    (shared,) = tmp_path.glob("gvm-shared-weights-*")
+    shared.chmod(mode)
+
+    with patch.object(plugin, "blake3", wraps=blake3, AUTO=blake3.AUTO) as hashing:
+        fetch(shard, url, tmp_path / "spool-1")
+
+    assert hashing.call_count == num_hashes
 
 
 def test_workers_that_fetch_at_once_do_so_one_after_the_other(tmp_path: Path, file_server: FileServer) -> None:

@@ -157,6 +157,14 @@ def test_a_failed_download_ahead_of_the_update_changes_no_server(
     assert server.calls == ["gvm/v1/prefetch"]
 
 
+def test_a_server_that_fails_to_resume_is_asked_again(tmp_path: Path, pair: tuple[FakeServer, FakeServer]) -> None:
+    server, _ = pair
+    once = {"resume": (500, "busy")}
+    server.fail = lambda step: once.pop(step, None)
+    asyncio.run(open_sync(tmp_path / "weights", server).push(ListedWeights(WEIGHTS), 3))
+    assert server.calls.count("resume") == 2
+
+
 def test_only_the_newest_version_is_kept(tmp_path: Path, pair: tuple[FakeServer, FakeServer]) -> None:
     sync = open_sync(tmp_path / "weights", *pair)
 
