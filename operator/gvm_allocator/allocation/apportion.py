@@ -13,6 +13,7 @@ from gvm_allocator.allocation.arrays import FloatArray, IntArray
 _SMALLEST, _LARGEST = 1e-300, 1e300
 _MAX_BUDGET = 2**53
 _ENOUGH_STEPS = 12
+_SECANT_STEPS = 5
 
 
 def apportion(
@@ -42,6 +43,8 @@ def apportion(
     """
     floors, caps = _bounds(coefficients, budget, floor, cap)
     _check(coefficients, budget, floors, caps)
+    if coefficients.all():  # the usual case, which needs no copies
+        return _optimum(np.sqrt(coefficients), budget, floors, caps)
     sizes = floors.copy()
     spare = budget - int(floors.sum())
     positive, zero = np.flatnonzero(coefficients), np.flatnonzero(coefficients == 0)
@@ -59,10 +62,10 @@ def apportion(
 def _bounds(
     coefficients: FloatArray, budget: int, floor: int | IntArray, cap: int | IntArray | None
 ) -> tuple[IntArray, IntArray]:
-    """Floors and caps as arrays of shape (m,)."""
+    """Floors and caps as read-only arrays of shape (m,)."""
     m = coefficients.size
     cap = max(budget, int(np.max(floor))) if cap is None else cap
-    return np.broadcast_to(floor, m).astype(np.int64), np.broadcast_to(cap, m).astype(np.int64)
+    return np.broadcast_to(np.asarray(floor, np.int64), m), np.broadcast_to(np.asarray(cap, np.int64), m)
 
 
 def _optimum(roots: FloatArray, budget: int, floor: IntArray, cap: IntArray) -> IntArray:
@@ -74,8 +77,9 @@ def _optimum(roots: FloatArray, budget: int, floor: IntArray, cap: IntArray) -> 
         sizes = floor.copy()
         sizes[without[_largest(roots[without], spare)]] = 1
         return sizes
-    floor = floor.copy()
-    floor[without] = 1
+    if without.size:
+        floor = floor.copy()
+        floor[without] = 1
     fewer, more = _bracket(roots, budget, floor, cap)
     undecided = np.flatnonzero(more > fewer)
     steps = (more - fewer)[undecided]
@@ -95,21 +99,29 @@ def _bracket(roots: FloatArray, budget: int, floor: IntArray, cap: IntArray) -> 
     """
     low, high, stride, num_steps = _SMALLEST, _LARGEST, 2.0, 0
     fewer, num_fewer = floor.copy(), int(floor.sum())
-    more, num_more = cap.copy(), int(cap.sum())
+    more, num_more = cap, int(cap.sum())
     tau = budget / float(roots.sum())
+    last_tau, last_total = 0.0, 0
     while low < tau < high:
         apart = num_more - num_fewer
         if apart * 8 <= roots.size or (apart <= roots.size and num_steps >= _ENOUGH_STEPS):
             break
         sizes = _sizes_at(tau, roots, floor, cap)
         total = int(sizes.sum())
+        # The total is nearly linear in τ. Aiming just beyond the budget gives a close prefix on its other side.
+        aim = budget + roots.size / (32 if total <= budget else -32)
+        secant = tau + (aim - total) * (tau - last_tau) / (total - last_total) if total != last_total else tau
+        last_tau, last_total = tau, total
         if total <= budget:
             low, fewer, num_fewer = tau, sizes, total
             tau = min(low**0.5 * high**0.5, low * stride)
         else:
             high, more, num_more = tau, sizes, total
             tau = max(low**0.5 * high**0.5, high / stride)
-        stride *= stride  # the first guess is usually close; if not, the steps grow
+        if num_steps < _SECANT_STEPS and low < secant < high:
+            tau = secant
+        else:
+            stride *= stride  # the first guess is usually close; if not, the steps grow
         num_steps += 1
     return fewer, more
 
