@@ -80,7 +80,7 @@ def plan(
         typer.echo(json.dumps(tables.as_object(shape, found, assumed, problems)))
     else:
         console = new_console()
-        for line in tables.facts(shape, found, spec.rollout.concurrency):
+        for line in tables.facts(shape, found, spec):
             console.print(line, soft_wrap=False)
         print_table(console, f"memory on {chosen}", tables.memory_table(found))
         if not problems:

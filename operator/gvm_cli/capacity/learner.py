@@ -74,6 +74,11 @@ def learner_memory(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> Lea
     )
 
 
+def checkpoint_bytes(spec: JobSpec, shape: ModelShape) -> int:
+    """Bytes of a checkpoint: the model, and the optimiser's moments and float32 weights."""
+    return (4 if spec.model.dtype == "float32" else 2) * shape.num_parameters + 12 * num_trained(spec, shape)
+
+
 def num_trained(spec: JobSpec, shape: ModelShape) -> int:
     """Number of trained parameters: all, or those of the adapter."""
     lora = spec.model.lora

@@ -1,12 +1,17 @@
 """An estimate as tables, sentences and JSON. Pure."""
 
+import math
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 from typing import Any
 
+from kubernetes.utils.quantity import parse_quantity
+
+from gvm_api.spec import JobSpec
 from gvm_cli.capacity.duration import Assumptions
 from gvm_cli.capacity.estimate import Estimate
 from gvm_cli.capacity.gpus import GB, GPUS
+from gvm_cli.capacity.learner import checkpoint_bytes
 from gvm_cli.capacity.model_shape import ModelShape
 from gvm_cli.records.figures import Table
 
@@ -44,9 +49,9 @@ def gpu_table(estimates: Sequence[Estimate], num_iterations: int) -> Table:
     return rows
 
 
-def facts(shape: ModelShape, found: Estimate, concurrency: int) -> list[str]:
+def facts(shape: ModelShape, found: Estimate, spec: JobSpec) -> list[str]:
     """Facts that are not in the tables."""
-    work, at_once = found.work, found.server.num_sequences
+    work, at_once, concurrency = found.work, found.server.num_sequences, spec.rollout.concurrency
     waiting = f", fewer than rollout.concurrency {concurrency}: the others wait if all are long"
     room = "" if at_once >= concurrency else waiting
     apart = f"{found.num_learner_gpus} for the learner, {found.num_server_gpus} for servers"
@@ -56,7 +61,19 @@ def facts(shape: ModelShape, found: Estimate, concurrency: int) -> list[str]:
         f"An iteration draws {work.num_samples:,} samples, generates {work.tokens_generated:,} tokens, trains on at "
         f"most {work.tokens_trained:,} and sends {_gigabytes(work.bytes_per_sync)} GB of weights to the servers.",
         f"A server holds {at_once:,} sequences of full length at once{room}.",
+        _storage(shape, spec),
     ]
+
+
+def _storage(shape: ModelShape, spec: JobSpec) -> str:
+    """The size of checkpoints, and whether the claim that a cluster creates has room for them."""
+    storage, bytes_each = spec.storage, checkpoint_bytes(spec, shape)
+    most = storage.keep_last + storage.keep_best + 1  # the oldest is deleted when the newest is complete
+    text = f"A checkpoint takes {_gigabytes(bytes_each)} GB, and up to {most} exist at once."
+    if storage.existing_claim is not None or storage.volume or parse_quantity(storage.size) >= most * bytes_each:
+        return text
+    enough = math.ceil(1.1 * most * bytes_each / 2**30)  # a tenth more for samples and the final model
+    return f"{text} In a cluster, storage.size {storage.size} is too small for that; raise it to {enough}Gi."
 
 
 def assumptions(assumed: Assumptions) -> str:

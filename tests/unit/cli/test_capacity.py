@@ -246,3 +246,20 @@ def test_bad_input_gets_one_line_with_the_fix(tmp_path: Path) -> None:
 
 def test_gpus_are_found_however_they_are_written() -> None:
     assert [gpu_named(name) for name in ("h100", "A100-80GB", "rtx 4090")] == ["H100", "A100-80", "RTX-4090"]
+
+
+@pytest.mark.parametrize(
+    ("storage", "is_too_small"),
+    [({"size": "80Gi"}, True), ({"size": "89Gi"}, False), ({"existingClaim": "mine", "size": "1Gi"}, False)],
+)
+def test_a_claim_without_room_for_the_checkpoints_is_named(
+    tmp_path: Path, storage: dict[str, str], is_too_small: bool
+) -> None:
+    job = yaml.safe_load((ROOT / "examples/qwen2.5-math-1.5b.yaml").read_text())
+    job["spec"]["storage"] = storage
+    (tmp_path / "job.yaml").write_text(yaml.safe_dump(job))
+    (tmp_path / "config.json").write_text(json.dumps(QWEN_1_5B))
+    done = CliRunner().invoke(app, ["plan", str(tmp_path / "job.yaml"), "--model", str(tmp_path)])
+    said = " ".join(done.output.split())
+    assert "A checkpoint takes 21.6 GB, and up to 4 exist at once." in said
+    assert ("is too small for that; raise it to 89Gi." in said) == is_too_small
