@@ -4,6 +4,7 @@ This module connects the parts of a run. `loop` decides what an iteration does.
 """
 
 import asyncio
+import gc
 import logging
 import os
 from collections.abc import Awaitable, Callable
@@ -71,6 +72,9 @@ def _run() -> None:
         if training is not None:
             num_vocab = engine.policy.model.config.get_text_config().vocab_size
             check_tokens([training, *held_out.values()], tokenizer, num_vocab=num_vocab)
+    # Modules, model and prompts stay until the end. Every full collection would stop all threads to look at them.
+    gc.collect()
+    gc.freeze()
     if training is None or measures is None:
         gang.follow(engine)
     else:

@@ -42,6 +42,9 @@ class Display:
     """Unix time, which the learner uses to report since when it has been waiting."""
 
     _seen: int = 0
+    _lines: list[IterationRecord] = field(default_factory=list)
+    _file_state: tuple[int, int, int] | None = None
+    """inode, size and time of metrics.jsonl when it was last read."""
     _bar: Progress | None = None
     _task: TaskID | None = None
     _message: str = ""
@@ -81,7 +84,7 @@ class Display:
         if progress is not None:
             self._show_waiting(progress.waiting)
             self._note_iteration(progress)
-        lines = run_directory.read_metrics(self.run_dir)
+        lines = self._read_lines()
         self._seen = min(self._seen, len(lines))  # a restarted learner removes lines
         for line in lines[self._seen :]:
             self._print_line(line, status.progress.max_iterations)
@@ -90,6 +93,14 @@ class Display:
             self._move_bar(self._bar, self._task, status, progress)
         elif not self.quiet and self.clock() - self._printed_at >= _REMINDER_SECONDS:
             self._print("  ".join(_nonempty(self._where(status, progress), *self._facts(progress))))
+
+    def _read_lines(self) -> list[IterationRecord]:
+        """The run's records. The file is only read if it has changed, because a long run has thousands of lines."""
+        path = self.run_dir / run_directory.METRICS_FILE
+        state = (path.stat().st_ino, path.stat().st_size, path.stat().st_mtime_ns) if path.exists() else None
+        if state is None or state != self._file_state:
+            self._file_state, self._lines = state, run_directory.read_metrics(self.run_dir)
+        return self._lines
 
     def _show_waiting(self, waiting: Waiting | None) -> None:
         """Print a line when the learner starts waiting for a server, and another when it continues."""

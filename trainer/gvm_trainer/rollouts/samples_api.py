@@ -34,6 +34,9 @@ PATH = "/gvm/v1/samples"
 SECONDS_PER_TOKEN = 0.1
 """A server that needs longer than this for one step of a batch is considered stuck."""
 
+_LONGEST_CHARACTER = 64
+"""Number of tokens without text after which no character will come of them. Emoji take up to some 30 bytes."""
+
 _BYTES_PER_TOKEN = 32
 """Upper bound for a token's ID and log-probability in the response."""
 
@@ -236,10 +239,13 @@ def decode(tokenizer: PreTrainedTokenizerBase, drawn: Drawn) -> str:
     # its leading space.
     stream = DecodeStream(ids=list(drawn.request.prompt.token_ids), skip_special_tokens=True)
     pieces: list[str | None] = []
-    special = _special_ids(tokenizer)
+    special, held = _special_ids(tokenizer), 0
     for token_id in token_ids:
         if token_id in special:
             continue  # without text the stream decodes more and more at each step
+        held = 0 if pieces and pieces[-1] is not None else held + 1
+        if held > _LONGEST_CHARACTER:  # it is no character, and the rest would take quadratic time
+            stream, held = DecodeStream(skip_special_tokens=True), 0
         try:
             pieces.append(stream.step(backend, token_id))
         except Exception as error:  # tokenizers does not raise a narrower one

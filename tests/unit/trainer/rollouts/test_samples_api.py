@@ -297,6 +297,16 @@ def test_text_is_what_vllm_makes_of_the_tokens(make: Callable[[], PreTrainedToke
     assert len(texts) > 100
 
 
+def test_an_answer_after_thousands_of_bytes_that_are_no_text_is_still_read() -> None:
+    tokenizer = byte_level()
+    half_a_character = tokenizer.encode("é")[0]
+    token_ids = (*[half_a_character] * 3000, *tokenizer.encode(" the answer is 42"))
+    drawn = Drawn(request=request(1), token_ids=token_ids, logprobs=(), finish_reason="length", policy_version=0)
+    text = decode(tokenizer, drawn)
+    assert text.endswith(" the answer is 42")
+    assert len(text) < 100, "the bytes were dropped, and not decoded again with each token"
+
+
 def test_a_response_that_opens_with_a_space_keeps_it() -> None:
     tokenizer = sentence_piece_like()
     drawn = Drawn(
