@@ -1,7 +1,7 @@
 """Accuracy by generated tokens with real servers: gvm compared with uniform sampling and other policies.
 
     python -m benchmarks.convergence [--job FILE] [--designs NAME ...] [--seeds 0 1 2] [--iterations 16] [--json]
-    python -m benchmarks.convergence --lab --variant no-exploration:allocation.exploration=0 --designs gvm uniform-1
+    python -m benchmarks.convergence --lab --designs gvm --ablation --variant old:algorithm.replay.maxAge=8
 
 Starts `gvm run` for each design and seed with a job file (by default the arithmetic example), and reads the runs'
 records. Every design makes the same number of updates per iteration at the same learning rate. Tokens include the
@@ -15,7 +15,7 @@ reuses them.
 
 With `--learning-rates` each design first chooses one of them on separate seeds.
 
-`--lab` runs the same training loop around a sampler in the same process instead of vLLM, which is several times faster.
+`--lab` runs the same training loop around a sampler in the same process instead of vLLM, which starts much sooner.
 It is for sweeps and ablations, see benchmarks/lab. `--variant` adds a design: gvm with some fields changed.
 """
 
@@ -87,6 +87,26 @@ def variant(text: str) -> tuple[str, Callable[[Spec, int], None]]:
     name, _, settings = text.partition(":")
     return name, lambda spec, _: change(spec, settings.split(";"))
 
+
+_REPLAY = "algorithm.replay.responsesPerIteration=256"
+_PAPER = (
+    "allocation={policy: gvm_paper, schedule: two_stage, samplesPerPrompt: 4, pilotSamples: 2};"
+    f"algorithm.promptsPerIteration=32;{_REPLAY}"
+)
+ABLATION = (
+    "no-replay:algorithm.replay.responsesPerIteration=0",
+    "no-predictor:allocation.prior.source=population",
+    "no-memory:allocation.memory=1e-6",
+    "no-exploration:allocation.exploration=0",
+    "token-budget:allocation.tokensPerPrompt=5.6",
+    "raft:algorithm.name=raft",
+    "overlap:algorithm.maxStaleness=1",
+    f"rounds:algorithm.promptsPerIteration=128;allocation.samplesPerPrompt=1;{_REPLAY}",
+    f"narrow:algorithm.promptsPerIteration=32;allocation.samplesPerPrompt=4;{_REPLAY}",
+    f"paper-lagged:{_PAPER}",
+    f"paper-current:{_PAPER};allocation.gradNorm.source=current",
+)
+"""Variants that each change one thing, with the budget of the arithmetic example: 128 samples, or 5,700 tokens."""
 
 UNIFORM = ("uniform-1", "uniform-2", "uniform-4", "uniform-8")
 _DEFAULT = [*UNIFORM, "uniform-1-replay", "gvm-paper", "gvm"]
@@ -247,9 +267,12 @@ def main() -> None:
     parser.add_argument(
         "--variant", action="append", default=[], metavar="NAME:FIELD=VALUE[;FIELD=VALUE]", help="gvm, changed"
     )
+    parser.add_argument(
+        "--ablation", action="store_true", help="add one variant for each part of gvm, sized for the arithmetic example"
+    )
     parser.add_argument("--json", action="store_true", help="print one JSON object")
     options = parser.parse_args()
-    options.variants = dict(map(variant, options.variant))
+    options.variants = dict(map(variant, [*(ABLATION if options.ablation else ()), *options.variant]))
     options.designs += options.variants
     if options.learning_rates and set(options.seeds) & set(options.tuning_seeds):
         parser.error(f"--tuning-seeds {options.tuning_seeds} share some with --seeds {options.seeds}; give others")

@@ -1,6 +1,6 @@
 """The learner and whole runs compared with TRL's GRPOTrainer: same policy, data, batch and number of updates.
 
-    python -m benchmarks.versus_trl [--job FILE] [--repeats 5] [--iterations 16] [--seeds 0] [--json]
+    python -m benchmarks.versus_trl [--job FILE] [--samples 512] [--repeats 5] [--iterations 16] [--seeds 0] [--json]
 
 `updates`: both learners train on the same samples in turn, with Dr. GRPO's loss. The losses of the first repetition
 must agree. `iterations`: everything in an iteration, including sampling. `seconds_to_accuracy`: time until the held-out
@@ -29,6 +29,7 @@ from benchmarks.versus_trl.updates import compare_updates
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--job", type=Path, default=Path("examples/arithmetic.yaml"))
+    parser.add_argument("--samples", type=int, default=512, help="per iteration, of TRL and our Dr. GRPO")
     parser.add_argument("--repeats", type=int, default=5, help="of an iteration's updates on the same samples")
     parser.add_argument("--iterations", type=int, default=16, help="of whole runs; 0 leaves them out")
     parser.add_argument("--every", type=int, default=2, help="iterations between evaluations")
@@ -40,7 +41,8 @@ def main() -> None:
     options.folder.mkdir(parents=True, exist_ok=True)
     job = yaml.safe_load(options.job.read_text())
     result: dict[str, Any] = {"benchmark": "versus_trl", "trl": VERSION}
-    result["updates"] = compare_updates(options, written(dr_grpo(job), options.folder / "updates.yaml", 0, options))
+    file = written(dr_grpo(job, options.samples), options.folder / "updates.yaml", 0, options)
+    result["updates"] = compare_updates(options, file)
     if options.iterations:
         result |= compare_runs(options, job)
     print(json.dumps(result) if options.json else described(result))

@@ -14,10 +14,9 @@ WIDTH = 4
 """Number of samples per prompt if it is fixed."""
 
 
-def dr_grpo(job: dict[str, Any]) -> dict[str, Any]:
-    """The job file with TRL's settings: WIDTH samples for each prompt, the same number in total, and no replay."""
+def dr_grpo(job: dict[str, Any], samples: int) -> dict[str, Any]:
+    """The job file with TRL's settings: WIDTH samples for each prompt, `samples` in total, and no replay."""
     spec = job["spec"]
-    samples = spec["algorithm"]["promptsPerIteration"] * spec["allocation"]["samplesPerPrompt"]
     algorithm = spec["algorithm"] | {
         "name": "dr_grpo",
         "promptsPerIteration": round(samples / WIDTH),

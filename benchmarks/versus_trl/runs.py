@@ -22,7 +22,7 @@ Curve = list[tuple[float, float]]
 
 def compare_runs(options: argparse.Namespace, job: dict[str, Any]) -> dict[str, Any]:
     """Whole runs in turn, seed by seed."""
-    designs = {"trl": dr_grpo(job), "dr_grpo": dr_grpo(job), "gvm": job}
+    designs = {"trl": dr_grpo(job, options.samples), "dr_grpo": dr_grpo(job, options.samples), "gvm": job}
     times: dict[str, list[Times]] = {design: [] for design in designs}
     curves: dict[str, list[Curve]] = {design: [] for design in designs}
     for seed in options.seeds:
