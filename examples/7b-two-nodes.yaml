@@ -53,7 +53,8 @@ spec:
     #     containers:
     #     - name: learner
     #       resources: {limits: {rdma/ib: 8}}
-    #       securityContext: {capabilities: {add: [IPC_LOCK]}}
+    # The nodes' container runtime must not limit locked memory (LimitMEMLOCK=infinity): the pods do not run as root, so
+    # the capability IPC_LOCK has no effect.
   weightSync:
     backend: http                           # servers download from the learner; nccl sends from GPU to GPU
     timeoutSeconds: 1200                    # 15 GB to each of four servers

@@ -47,6 +47,7 @@ spec:
     clipHigh: 0.2
     dualClip: 3.0
     klCoefficient: 0.0
+    maskTruncated: false
     replay:
       maxAge: 32
       responsesPerIteration: 0
@@ -140,6 +141,7 @@ spec:
     zeroStage: 3
     learningRate: 1.0e-06
     warmupSteps: 0
+    learningRateSchedule: constant
     weightDecay: 0.01
     adamBetas:
     - 0.9
@@ -193,6 +195,7 @@ spec:
       name: math500
       samples: 1
       temperature: 0.0
+      topP: 1.0
   storage:
     size: 1Ti
     accessModes:

@@ -41,7 +41,9 @@ async def evaluate(
             seed=seed,
             on_progress=report,
             sampling=SamplingParams(
-                max_tokens=dataset.max_response_tokens or max_response_tokens, temperature=dataset.temperature
+                max_tokens=dataset.max_response_tokens or max_response_tokens,
+                temperature=dataset.temperature,
+                top_p=dataset.top_p,
             ),
         )
         scores[dataset.name] = score(groups, samples=dataset.samples)

@@ -323,6 +323,7 @@ spec:
                   promptsPerIteration: 1024
                   updatesPerIteration: 4
                   weights: prompt_mean
+                  maskTruncated: false
                   clipLow: 0.2
                   clipHigh: 0.2
                   dualClip: 3.0
@@ -373,13 +374,21 @@ spec:
                   weights:
                     type: string
                     description: 'prompt_mean: every prompt has the same weight in
-                      the loss; this is the objective whose variance the allocation
-                      minimises. token_mean: every token has the same weight, as in
-                      the paper''s code.'
+                      the loss, and all tokens are divided by maxResponseTokens, as
+                      in Dr. GRPO; this is the objective whose variance the allocation
+                      minimises. sequence_mean: every response is divided by its own
+                      length instead, as in GRPO. token_mean: every token has the
+                      same weight, as in DAPO and the paper''s code.'
                     enum:
                     - prompt_mean
+                    - sequence_mean
                     - token_mean
                     default: prompt_mean
+                  maskTruncated:
+                    type: boolean
+                    description: Do not train on responses that were cut off at rollout.maxResponseTokens.
+                      They still count when responses of a prompt are compared.
+                    default: false
                   clipLow:
                     type: number
                     description: "Importance ratios below 1 \u2212 clipLow are clipped."
@@ -1172,6 +1181,7 @@ spec:
                   zeroStage: 2
                   learningRate: 1.0e-06
                   warmupSteps: 0
+                  learningRateSchedule: constant
                   weightDecay: 0.01
                   adamBetas:
                   - 0.9
@@ -1474,9 +1484,19 @@ spec:
                   warmupSteps:
                     type: integer
                     description: Optimiser steps over which the learning rate rises
-                      linearly. It is constant afterwards.
+                      linearly.
                     minimum: 0
                     default: 0
+                  learningRateSchedule:
+                    type: string
+                    description: How the learning rate changes after the warm-up.
+                      With linear and cosine it falls to 0 at the end of the run,
+                      so it rises again if you resume with a higher algorithm.maxIterations.
+                    enum:
+                    - constant
+                    - linear
+                    - cosine
+                    default: constant
                   weightDecay:
                     type: number
                     description: AdamW weight decay.
@@ -1526,7 +1546,9 @@ spec:
                   deepspeed:
                     type: object
                     description: Additional DeepSpeed configuration, merged over the
-                      generated one.
+                      generated one. It must not contain an optimizer or a scheduler;
+                      use learningRate, learningRateSchedule, warmupSteps, weightDecay
+                      and adamBetas instead.
                     default: {}
                     x-kubernetes-preserve-unknown-fields: true
                   sharedMemory:
@@ -1968,6 +1990,13 @@ spec:
                           description: Sampling temperature. 0, the default, is greedy
                             decoding.
                           minimum: 0
+                        topP:
+                          type: number
+                          description: 'Nucleus sampling: the smallest set of tokens
+                            with this probability. 1 samples from all of them.'
+                          maximum: 1
+                          minimum: 0
+                          exclusiveMinimum: true
                         maxResponseTokens:
                           type: integer
                           description: 'Longest response, in tokens. Unset: rollout.maxResponseTokens.'
@@ -2005,7 +2034,9 @@ spec:
                   size:
                     type: string
                     description: Size of the created claim. A checkpoint takes about
-                      16 bytes per parameter.
+                      14 bytes per parameter, 106 GB for a 7B model, and with the
+                      defaults up to four exist at the same time. `gvm plan` calculates
+                      this.
                     pattern: ^\+?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][-+]?[0-9]+|[KMGTPE]i|[numkMGTPE])?$
                     maxLength: 32
                     default: 100Gi

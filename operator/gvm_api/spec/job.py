@@ -203,7 +203,7 @@ class JobSpec(SpecPart):
         if allocation.grad_norm.source == "lagged":
             return "pooled"
         least = 2 if self.algorithm.family == "rloo" else 1  # each stage has an estimate of its own
-        can_weigh = self.algorithm.weights == "prompt_mean" and allocation.min_samples >= least
+        can_weigh = self.algorithm.weights != "token_mean" and allocation.min_samples >= least
         return "fixed" if can_weigh else "discard"
 
 

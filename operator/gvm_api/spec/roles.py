@@ -346,7 +346,11 @@ class LearnerSpec(PodSpec):
     """AdamW learning rate after the warm-up. The default is that of the paper's code."""
 
     warmup_steps: Annotated[int, Field(ge=0)] = 0
-    """Optimiser steps over which the learning rate rises linearly. It is constant afterwards."""
+    """Optimiser steps over which the learning rate rises linearly."""
+
+    learning_rate_schedule: Literal["constant", "linear", "cosine"] = "constant"
+    """How the learning rate changes after the warm-up. With linear and cosine it falls to 0 at the end of the run, so
+    it rises again if you resume with a higher algorithm.maxIterations."""
 
     weight_decay: Annotated[float, Field(ge=0)] = 0.01
     """AdamW weight decay."""
@@ -368,7 +372,8 @@ class LearnerSpec(PodSpec):
     zeroStage 3."""
 
     deepspeed: KubernetesObject = Field(default={})
-    """Additional DeepSpeed configuration, merged over the generated one."""
+    """Additional DeepSpeed configuration, merged over the generated one. It must not contain an optimizer or a
+    scheduler; use learningRate, learningRateSchedule, warmupSteps, weightDecay and adamBetas instead."""
 
     shared_memory: Quantity = "8Gi"
     """Size of /dev/shm, which NCCL and data loaders use."""
@@ -380,6 +385,14 @@ class LearnerSpec(PodSpec):
     report_to: Annotated[tuple[Literal["tensorboard", "wandb"], ...], Field(max_length=2)] = ()
     """Where else to send each iteration's metrics. tensorboard: event files in the run directory. wandb: Weights &
     Biases; pass WANDB_API_KEY through envFrom."""
+
+    @rule
+    def _leaves_the_optimiser(self) -> None:
+        if unused := self.deepspeed.keys() & {"optimizer", "scheduler"}:
+            raise ValueError(
+                f"deepspeed.{min(unused)} would have no effect; remove it, and set learningRate, learningRateSchedule, "
+                "warmupSteps, weightDecay or adamBetas instead"
+            )
 
     @field_validator("report_to")
     @classmethod

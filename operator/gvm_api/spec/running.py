@@ -38,7 +38,8 @@ class StorageSpec(SpecPart):
     """An existing PersistentVolumeClaim to use. Unset: one is created for the job."""
 
     size: Quantity = "100Gi"
-    """Size of the created claim. A checkpoint takes about 16 bytes per parameter."""
+    """Size of the created claim. A checkpoint takes about 14 bytes per parameter, 106 GB for a 7B model, and with the
+    defaults up to four exist at the same time. `gvm plan` calculates this."""
 
     storage_class_name: Name | None = None
     """Storage class of the created claim. Unset: the cluster's default."""

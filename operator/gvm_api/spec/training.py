@@ -230,9 +230,14 @@ class AlgorithmSpec(SpecPart):
     updates_per_iteration: Positive = 4
     """Optimiser steps per iteration. The iteration's prompts are divided among them."""
 
-    weights: Literal["prompt_mean", "token_mean"] = "prompt_mean"
-    """prompt_mean: every prompt has the same weight in the loss; this is the objective whose variance the allocation
-    minimises. token_mean: every token has the same weight, as in the paper's code."""
+    weights: Literal["prompt_mean", "sequence_mean", "token_mean"] = "prompt_mean"
+    """prompt_mean: every prompt has the same weight in the loss, and all tokens are divided by maxResponseTokens, as in
+    Dr. GRPO; this is the objective whose variance the allocation minimises. sequence_mean: every response is divided by
+    its own length instead, as in GRPO. token_mean: every token has the same weight, as in DAPO and the paper's code."""
+
+    mask_truncated: bool = False
+    """Do not train on responses that were cut off at rollout.maxResponseTokens. They still count when responses of a
+    prompt are compared."""
 
     clip_low: Fraction = 0.2
     """Importance ratios below 1 − clipLow are clipped."""
@@ -310,6 +315,9 @@ class EvaluationDataset(DataSpec):
 
     temperature: Annotated[float, Field(ge=0)] = 0.0
     """Sampling temperature. 0, the default, is greedy decoding."""
+
+    top_p: Annotated[float, Field(gt=0, le=1)] = 1.0
+    """Nucleus sampling: the smallest set of tokens with this probability. 1 samples from all of them."""
 
     max_response_tokens: Positive | None = None
     """Longest response, in tokens. Unset: rollout.maxResponseTokens."""

@@ -32,6 +32,7 @@ _MUST_MATCH = (
     "evaluation.datasets",
     "learner.learningRate",
     "learner.warmupSteps",
+    "learner.learningRateSchedule",
     "learner.weightDecay",
     "learner.adamBetas",
     "learner.maxGradNorm",

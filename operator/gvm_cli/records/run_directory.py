@@ -32,7 +32,7 @@ _MAY_CHANGE = (
     "rollout.resources",
 )  # fmt: skip
 """Fields, or how their names start, that may change before a run is resumed. They affect its length, speed and memory,
-but not what the model learns."""
+but not what the model learns, except that a falling learning rate is stretched to the new length."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

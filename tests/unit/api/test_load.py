@@ -151,6 +151,14 @@ def test_what_a_run_of_an_earlier_release_recorded_is_still_read(tmp_path: Path)
         load_job(tmp_path / "job.yaml", is_recorded=True)
 
 
+@pytest.mark.parametrize("section", ["optimizer", "scheduler"])
+def test_deepspeed_settings_without_effect_are_refused_unless_the_run_has_begun(tmp_path: Path, section: str) -> None:
+    (tmp_path / "job.yaml").write_text(f"{JOB}  learner:\n    deepspeed:\n      {section}: {{type: Any}}\n")
+    assert section in load_job(tmp_path / "job.yaml", is_recorded=True).spec.learner.deepspeed
+    with pytest.raises(InvalidJobError, match=f"deepspeed.{section}: would have no effect; remove it"):
+        load_job(tmp_path / "job.yaml")
+
+
 def test_rules_about_several_fields_do_not_apply_to_a_recorded_job(tmp_path: Path) -> None:
     """A release may add some that a running job breaks."""
     (tmp_path / "job.yaml").write_text(

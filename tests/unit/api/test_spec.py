@@ -497,6 +497,7 @@ CURRENT = {"source": "current"}
 PILOT_REUSE = [
     (PAPER | {"gradNorm": {"source": "lagged"}}, {}, "pooled"),
     (PAPER | {"gradNorm": CURRENT}, {}, "fixed"),
+    (PAPER | {"gradNorm": CURRENT}, {"weights": "sequence_mean"}, "fixed"),
     (PAPER | {"gradNorm": CURRENT}, {"weights": "token_mean"}, "discard"),
     (PAPER | {"gradNorm": CURRENT, "minSamples": 0}, {}, "discard"),
     (PAPER | {"pilotReuse": "discard"}, {}, "discard"),

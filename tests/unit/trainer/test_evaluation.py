@@ -126,6 +126,12 @@ def test_progress_runs_once_from_nothing_to_one_over_all_sets() -> None:
     assert progress[-1] == 1.0
 
 
+def test_each_set_is_sampled_with_its_own_top_p() -> None:
+    client = EchoClient()
+    run(client, [GREEDY, SAMPLED.model_copy(update={"top_p": 0.95})])
+    assert [params.top_p for params, _ in client.calls if params] == [1.0, 0.95]
+
+
 def test_no_held_out_set_is_no_request() -> None:
     client = EchoClient()
     assert run(client, []) == {}

@@ -32,6 +32,7 @@ from gvm_trainer.engine.dealing import Batch, Hand, deal
 from gvm_trainer.engine.deepspeed_config import deepspeed_config
 from gvm_trainer.engine.gang import Gang, Tensors
 from gvm_trainer.engine.gradients import require_closed_form, score_batch
+from gvm_trainer.engine.learning_rate import learning_rate
 from gvm_trainer.engine.optimizer_state import load_optimizer, save_optimizer
 from gvm_trainer.engine.policy_loss import PolicyLoss
 from gvm_trainer.engine.policy_model import TokenLogprobs, head_chunks
@@ -396,10 +397,9 @@ class Engine:
         return dtype == "bfloat16" or (dtype == "auto" and self.gang.device.type == "cuda")
 
     def _set_learning_rate(self) -> None:
-        learner = self.spec.learner
-        warm = min(1.0, (self.num_updates + 1) / (learner.warmup_steps + 1))
+        rate = learning_rate(self.spec, self.num_updates)
         for group in self.engine.optimizer.param_groups:
-            group["lr"] = learner.learning_rate * warm
+            group["lr"] = rate
 
     def _unsharded_grad_norm(self) -> Tensor | None:
         """The norm before clipping. Only needed without a sharding optimiser, which reports it itself."""

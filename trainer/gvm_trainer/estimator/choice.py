@@ -22,6 +22,7 @@ def estimator_of(spec: JobSpec) -> Estimator:
         pilot_weight=_pilot_weight(spec),
         response_length=spec.rollout.max_response_tokens,
         keeps_zero_advantage=spec.algorithm.kl_coefficient > 0,
+        masks_truncated=spec.algorithm.mask_truncated,
         old_logprobs=spec.algorithm.old_logprobs,
     )
 

@@ -5,10 +5,10 @@ A stored response keeps the log-probabilities with which it was sampled, so the 
 
 import json
 import logging
+from array import array
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any
 
 import numpy as np
 from safetensors import SafetensorError, safe_open
@@ -39,13 +39,15 @@ _NAMES = (
 class StoredResponse:
     """An accepted response and the policy that drew it.
 
+    The buffer keeps tokens and log-probabilities as arrays, because Python's own numbers take six times the memory.
+
     Example:
         StoredResponse(prompt=prompt, token_ids=(7, 2), logprobs=(-0.1, -0.2), index=0, iteration=3)
     """
 
     prompt: Prompt
-    token_ids: tuple[int, ...]
-    logprobs: tuple[float, ...]
+    token_ids: Sequence[int]
+    logprobs: Sequence[float]
     """log π of each token under the policy that sampled it, in nats."""
     index: int
     """Index of the sample within its iteration."""
@@ -82,7 +84,11 @@ class ReplayBuffer:
             own = self._stored.pop(prompt.id, [])
             own += [
                 StoredResponse(
-                    prompt=prompt, token_ids=c.token_ids, logprobs=c.logprobs, index=c.index, iteration=iteration
+                    prompt=prompt,
+                    token_ids=array("i", c.token_ids),
+                    logprobs=array("d", c.logprobs),
+                    index=c.index,
+                    iteration=iteration,
                 )
                 for c in accepted
             ]
@@ -117,8 +123,8 @@ class ReplayBuffer:
             "iterations": np.array([r.iteration for r in stored], dtype=np.int64),
             "indices": np.array([r.index for r in stored], dtype=np.int64),
             "lengths": np.array([len(r.token_ids) for r in stored], dtype=np.int64),
-            "tokens": np.array([t for r in stored for t in r.token_ids], dtype=np.int64),
-            "logprobs": np.array([x for r in stored for x in r.logprobs], dtype=np.float64),
+            "tokens": np.concatenate([np.empty(0, np.int32), *(r.token_ids for r in stored)]),
+            "logprobs": np.concatenate([np.empty(0, np.float64), *(r.logprobs for r in stored)]),
         }
         texts = json.dumps([[p.id, p.text, p.answer] for p in prompts])
         save_file(arrays, directory / _FILE, metadata={"prompts": texts, "reward": reward})
@@ -150,7 +156,7 @@ class ReplayBuffer:
     def _fill(self, content: dict[str, np.ndarray], texts: str) -> None:
         prompt_tokens = _split(content["prompt_tokens"], content["prompt_lengths"])
         prompts = [
-            Prompt(id=prompt_id, text=text, token_ids=tuple(tokens), answer=answer)
+            Prompt(id=prompt_id, text=text, token_ids=tuple(tokens.tolist()), answer=answer)
             for (prompt_id, text, answer), tokens in zip(json.loads(texts), prompt_tokens, strict=True)
         ]
         rows = zip(
@@ -164,8 +170,8 @@ class ReplayBuffer:
         for owner, iteration, index, tokens, logprobs in rows:
             response = StoredResponse(
                 prompt=prompts[owner],
-                token_ids=tuple(tokens),
-                logprobs=tuple(logprobs),
+                token_ids=array("i", tokens.tolist()),
+                logprobs=array("d", logprobs.tolist()),
                 index=index,
                 iteration=iteration,
             )
@@ -183,8 +189,9 @@ def with_replay(
     """A mini-batch of new samples and stored responses, in which every prompt counts once.
 
     A stored response has the weight that a single accepted sample of its prompt would have: 1/(m·T0), where m counts
-    the prompts of both kinds. With `token_mean`, every token counts once instead. Its old log-probabilities are those
-    of the policy that drew it, so losses with a ratio apply importance weights.
+    the prompts of both kinds, or with `sequence_mean` its own length in place of T0. With `token_mean`, every token
+    counts once instead. Its old log-probabilities are those of the policy that drew it, so losses with a ratio apply
+    importance weights.
 
     Args:
         samples: samples of `num_prompts` prompts, with weights for this number.
@@ -198,24 +205,25 @@ def with_replay(
     if weighting == "token_mean":
         num_new = sum(len(s.response_token_ids) for s in samples)
         total = num_new + sum(len(response.token_ids) for response in stored)
-        share, weight = num_new / total, 1.0 / total
+        share, weights = num_new / total, [1.0 / total] * len(stored)
     else:
         total = num_prompts + len(stored)
-        share, weight = num_prompts / total, 1.0 / (total * response_length)
+        lengths = [len(r.token_ids) if weighting == "sequence_mean" else response_length for r in stored]
+        share, weights = num_prompts / total, [1.0 / (total * length) for length in lengths]
     fresh = [replace(s, weight=s.weight * share) for s in samples]
     return fresh + [
         TrainingSample(
             key=(response.prompt.id, "replay", response.index),
             prompt_token_ids=response.prompt.token_ids,
-            response_token_ids=response.token_ids,
-            old_logprobs=response.logprobs,
-            rollout_logprobs=response.logprobs,
+            response_token_ids=tuple(response.token_ids),
+            old_logprobs=tuple(response.logprobs),
+            rollout_logprobs=tuple(response.logprobs),
             advantage=1.0,
             weight=weight,
         )
-        for response in stored
+        for response, weight in zip(stored, weights, strict=True)
     ]
 
 
-def _split(flat: np.ndarray, lengths: np.ndarray) -> list[list[Any]]:
-    return [part.tolist() for part in np.split(flat, np.cumsum(lengths)[:-1])] if len(lengths) else []
+def _split(flat: np.ndarray, lengths: np.ndarray) -> list[np.ndarray]:
+    return np.split(flat, np.cumsum(lengths)[:-1]) if len(lengths) else []

@@ -5,10 +5,11 @@ weighted is up to the algorithm, see `algorithms`.
 
 Weights, with m prompts in the mini-batch (including those without accepted samples) and a constant length T0:
 
-    prompt_mean  1/(m·T0) for each prompt. The algorithm divides it among the prompt's samples, by the number of
-                 accepted ones (RAFT, RAFT++) or of judged ones (all others). T0 does not change the objective, and
-                 gives it the scale of a token mean.
-    token_mean   1/(response tokens of the mini-batch's training samples), the weights of the paper's code.
+    prompt_mean    1/(m·T0) for each prompt. The algorithm divides it among the prompt's samples, by the number of
+                   accepted ones (RAFT, RAFT++) or of judged ones (all others). T0 does not change the objective, and
+                   gives it the scale of a token mean.
+    sequence_mean  the same with each response's own length in place of T0, as in GRPO (arXiv 2402.03300).
+    token_mean     1/(response tokens of the mini-batch's training samples), the weights of the paper's code.
 """
 
 from collections.abc import Sequence
@@ -19,7 +20,7 @@ from gvm_api.spec import AlgorithmName
 from gvm_trainer.estimator.algorithms import ALGORITHMS
 from gvm_trainer.samples import Group, Prompt, Sample, TrainingSample
 
-Weighting = Literal["prompt_mean", "token_mean"]
+Weighting = Literal["prompt_mean", "sequence_mean", "token_mean"]
 PilotReuse = Literal["pooled", "fixed", "discard"]
 
 
@@ -39,6 +40,8 @@ class Estimator:
     """T0, the largest possible number of tokens in a response."""
     keeps_zero_advantage: bool = False
     """Whether samples with advantage 0 are kept, because another term such as a KL loss uses them."""
+    masks_truncated: bool = False
+    """Whether responses that were cut off are left out, after they were compared with the others."""
     old_logprobs: Literal["learner", "rollout"] = "rollout"
     """Source of a sample's log π_old. The server's is used if the learner has not scored the sample."""
 
@@ -77,13 +80,21 @@ def training_samples(groups: Sequence[Group], estimator: Estimator) -> list[Trai
         for group in groups
         for share, samples in _stage_groups(group, estimator)
         for sample, advantage, divisor in ALGORITHMS[estimator.algorithm].grade(samples, group.rule)
+        if not (estimator.masks_truncated and sample.completion.finish_reason == "length")
     ]
     num_tokens = sum(len(sample.completion.token_ids) for _, sample, _, _ in graded)
     if estimator.weighting == "token_mean":
         graded = [(prompt, sample, advantage, 1.0) for prompt, sample, advantage, _ in graded]
-    divisor = num_tokens if estimator.weighting == "token_mean" else estimator.response_length
+    common = num_tokens if estimator.weighting == "token_mean" else estimator.response_length
+    by_length = estimator.weighting == "sequence_mean"
     return [
-        _training_sample(prompt, sample, advantage, weight / divisor, estimator.old_logprobs)
+        _training_sample(
+            prompt,
+            sample,
+            advantage,
+            weight / (len(sample.completion.token_ids) if by_length else common),
+            estimator.old_logprobs,
+        )
         for prompt, sample, advantage, weight in graded
         if sample.completion.token_ids and (advantage != 0.0 or estimator.keeps_zero_advantage)
     ]

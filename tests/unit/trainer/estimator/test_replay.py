@@ -1,5 +1,7 @@
 """Stored responses: what is kept, what is drawn, and that a resumed run draws the same."""
 
+import tracemalloc
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
@@ -32,7 +34,7 @@ def filled(names: str = "abc", *, iteration: int = 1, max_age: int = 8) -> Repla
 
 def drawn(buffer: ReplayBuffer, count: int, seed: int = 0, without: str = "") -> list[tuple[str, tuple[int, ...]]]:
     found = buffer.draw(count, without=set(without), generator=np.random.default_rng(seed))
-    return [(r.prompt.id, r.token_ids) for r in found]
+    return [(r.prompt.id, tuple(r.token_ids)) for r in found]
 
 
 def test_only_accepted_responses_are_kept() -> None:
@@ -65,6 +67,19 @@ def test_responses_are_dropped_at_their_age() -> None:
     assert buffer.num_prompts == 2
     buffer.add(3, [])
     assert [name for name, _ in drawn(buffer, 9)] == ["b"]
+
+
+def test_a_stored_token_takes_twelve_bytes() -> None:
+    buffer, short, numbers = ReplayBuffer(max_age=8), sample("a", 0), range(100_000)
+    tracemalloc.start()
+    try:
+        long = replace(short.completion, token_ids=tuple(numbers), logprobs=tuple(-n / 7 for n in numbers))
+        buffer.add(1, [group("a", replace(short, completion=long))])
+        del long
+        num_bytes, _ = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert num_bytes / len(numbers) == pytest.approx(12, abs=3)
 
 
 def test_a_buffer_that_was_saved_and_loaded_draws_the_same(tmp_path: Path) -> None:
@@ -116,10 +131,16 @@ def test_a_damaged_file_is_named(tmp_path: Path) -> None:
         ReplayBuffer(max_age=8).load(tmp_path)
 
 
-@pytest.mark.parametrize(("weighting", "weight"), [("prompt_mean", 1 / 4 / 100), ("token_mean", 1 / (2 * 3 + 2 * 5))])
-def test_a_stored_response_weighs_as_much_as_a_new_one(weighting: Weighting, weight: float) -> None:
+@pytest.mark.parametrize(
+    ("weighting", "own", "weights"),
+    [
+        ("prompt_mean", 1 / 2 / 100, [1 / 4 / 100] * 4),
+        ("sequence_mean", 1 / 2 / 3, [1 / 4 / 3] * 2 + [1 / 4 / 5] * 2),
+        ("token_mean", 1 / 6, [1 / (2 * 3 + 2 * 5)] * 4),
+    ],
+)
+def test_a_stored_response_weighs_as_much_as_a_new_one(weighting: Weighting, own: float, weights: list[float]) -> None:
     """Two new responses of three tokens and two stored ones of five, where T0 is 100."""
-    own = 1 / 2 / 100 if weighting == "prompt_mean" else 1 / 6
     new = [
         TrainingSample(
             key=(name, "main", 0),
@@ -137,4 +158,4 @@ def test_a_stored_response_weighs_as_much_as_a_new_one(weighting: Weighting, wei
         for name in "cd"
     ]
     found = with_replay(new, stored, num_prompts=2, response_length=100, weighting=weighting)
-    assert [each.weight for each in found] == pytest.approx([weight] * 4)
+    assert [each.weight for each in found] == pytest.approx(weights)

@@ -69,6 +69,22 @@ def test_a_filter_keeps_prompts_with_partial_credit_if_it_is_trained_on() -> Non
     assert unfiltered([graded], "raftpp") == []
 
 
+def test_sequence_mean_divides_each_response_by_its_own_length() -> None:
+    groups = [group("a", [sample("accepted", length=4), sample("rejected", length=50)]), group("b", [])]
+    trained = training_samples(groups, Estimator(algorithm="dr_grpo", weighting="sequence_mean", response_length=100))
+    assert weights(trained) == pytest.approx([1 / 2 / 2 / 4, 1 / 2 / 2 / 50])
+
+
+def test_truncated_responses_can_be_left_out_after_they_were_compared() -> None:
+    whole, cut = sample("accepted"), sample("rejected")
+    cut = replace(cut, completion=replace(cut.completion, finish_reason="length"))
+    estimator = Estimator(algorithm="rloo", response_length=10)
+    both, masked = (
+        training_samples([group("a", [whole, cut])], replace(estimator, masks_truncated=on)) for on in (False, True)
+    )
+    assert (len(both), masked) == (2, both[:1])
+
+
 def test_token_mean_divides_by_the_tokens_of_what_is_trained_on() -> None:
     groups = [
         group("a", [sample("accepted", length=3), sample("rejected", length=50)]),
