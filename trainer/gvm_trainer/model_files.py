@@ -2,8 +2,11 @@
 
 import json
 from collections.abc import Callable
+from copy import deepcopy
 from pathlib import Path
 from typing import Any
+
+from transformers import CONFIG_MAPPING
 
 Settings = dict[str, Any]
 
@@ -36,6 +39,26 @@ def _change(file: Path, change: Callable[[Settings], Settings]) -> None:
 
 
 def _with_old_names(settings: Settings) -> Settings:
+    """transformers 5 prefers `rope_scaling` to its own name, so old names are only added if they change nothing."""
+    meant, old = _positions(settings), _old_names(settings)
+    if meant is None:  # a model with code of its own
+        return settings
+    in_full = old | {"rope_scaling": settings.get("rope_parameters")}
+    candidates = (names | settings for names in (old, in_full))
+    return next((each for each in candidates if _positions(each) == meant), settings)
+
+
+def _positions(settings: Settings) -> Settings | None:
+    """The parameters of rotary positions as transformers reads them. None if it cannot."""
+    try:
+        config = CONFIG_MAPPING[settings["model_type"]].from_dict(deepcopy(settings))
+    except Exception:  # noqa: BLE001  # each architecture has checks and errors of its own
+        return None
+    rope = getattr(config, "rope_parameters", None) or {}
+    return {name: value for name, value in rope.items() if name != "type"}  # the old name of rope_type
+
+
+def _old_names(settings: Settings) -> Settings:
     old = {"torch_dtype": settings["dtype"]} if "dtype" in settings else {}
     rope: Settings = settings.get("rope_parameters") or {}
     full: Settings = rope.get("full_attention") or rope
@@ -46,7 +69,7 @@ def _with_old_names(settings: Settings) -> Settings:
         old["rope_local_base_freq"] = sliding["rope_theta"]
     if settings.get("model_type") == "gpt_neox" and "partial_rotary_factor" in rope:
         old |= {"rotary_emb_base": rope["rope_theta"], "rotary_pct": rope["partial_rotary_factor"]}
-    return old | settings
+    return old
 
 
 def _scaling(rope: Settings) -> Settings | None:

@@ -90,6 +90,31 @@ def test_models_with_other_positions_have_other_old_names(
     assert {name: config[name] for name in old} == old
 
 
+LONG = {
+    "rope_type": "longrope",
+    "rope_theta": 1e4,
+    "short_factor": [1.0] * 64,
+    "long_factor": [2.0] * 64,
+    "original_max_position_embeddings": 4096,
+}
+
+
+@pytest.mark.parametrize(
+    ("kind", "rope"),
+    [
+        ("gemma4_text", None),
+        ("llama", LONG | {"factor": 32.0}),
+        ("phimoe", LONG | {"short_mscale": 1.2, "long_mscale": 1.2}),
+    ],
+)
+def test_old_names_never_change_the_model(tmp_path: Path, kind: str, rope: dict[str, Any] | None) -> None:
+    write_folder(tmp_path, SCALED)
+    CONFIG_MAPPING[kind](rope_parameters=rope, max_position_embeddings=131_072).save_pretrained(tmp_path)
+    before = AutoConfig.from_pretrained(tmp_path)
+    complete(tmp_path, turn_end=None)
+    assert AutoConfig.from_pretrained(tmp_path).rope_parameters == before.rope_parameters
+
+
 def test_responses_end_where_they_did_in_training(tmp_path: Path) -> None:
     write_folder(tmp_path, SCALED)
     for _ in range(2):
