@@ -74,7 +74,7 @@ class Learner:
     def summon(self, method: str, *args: Any) -> None:
         """Does nothing, because there are no other ranks."""
 
-    def update(self, samples: Sequence[TrainingSample]) -> UpdateStats:
+    def update(self, samples: Sequence[TrainingSample], _position: int) -> UpdateStats:
         """See `Engine.update`."""
         self._update()
         text = f"{self.policy} {samples}".encode()

@@ -57,7 +57,8 @@ class MStep:
     update_watch: UpdateWatch = field(default_factory=UpdateWatch)
 
     def __post_init__(self) -> None:
-        self.replay = ReplayBuffer(max_age=self.spec.algorithm.replay.max_age)
+        algorithm = self.spec.algorithm
+        self.replay = ReplayBuffer(max_age=algorithm.replay.max_age, masks_truncated=algorithm.mask_truncated)
         self.gradients = GradientBook(spec=self.spec, allocator=self.allocator)
 
     async def run(self, gathered: Gathered, *, seconds: Stopwatch) -> Trained:
@@ -102,7 +103,8 @@ class MStep:
                 weighting=spec.algorithm.weights,
             )
             if samples:
-                updates.append(await self.collective.call(self.collective.engine.update, samples))
+                position = (gathered.iteration - 1) * spec.algorithm.updates_per_iteration + number
+                updates.append(await self.collective.call(self.collective.engine.update, samples, position))
                 of_update = keyed(samples, updates[-1].sketches)
                 sketches |= of_update
                 agreed += agreement(samples, of_update)

@@ -387,7 +387,8 @@ spec:
                   maskTruncated:
                     type: boolean
                     description: Do not train on responses that were cut off at rollout.maxResponseTokens.
-                      They still count when responses of a prompt are compared.
+                      The advantages and weights of the prompt's other responses are
+                      still calculated from all of them.
                     default: false
                   clipLow:
                     type: number

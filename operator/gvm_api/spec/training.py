@@ -236,8 +236,8 @@ class AlgorithmSpec(SpecPart):
     its own length instead, as in GRPO. token_mean: every token has the same weight, as in DAPO and the paper's code."""
 
     mask_truncated: bool = False
-    """Do not train on responses that were cut off at rollout.maxResponseTokens. They still count when responses of a
-    prompt are compared."""
+    """Do not train on responses that were cut off at rollout.maxResponseTokens. The advantages and weights of the
+    prompt's other responses are still calculated from all of them."""
 
     clip_low: Fraction = 0.2
     """Importance ratios below 1 − clipLow are clipped."""

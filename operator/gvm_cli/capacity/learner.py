@@ -75,8 +75,10 @@ def learner_memory(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> Lea
 
 
 def checkpoint_bytes(spec: JobSpec, shape: ModelShape) -> int:
-    """Bytes of a checkpoint: the model, and the optimiser's moments and float32 weights."""
-    return (4 if spec.model.dtype == "float32" else 2) * shape.num_parameters + 12 * num_trained(spec, shape)
+    """Bytes of a checkpoint: the model or its adapter, and the optimiser's moments and float32 weights."""
+    trained, lora = num_trained(spec, shape), spec.model.lora
+    exported = trained if lora is not None and lora.export == "adapter" else shape.num_parameters
+    return (4 if spec.model.dtype == "float32" else 2) * exported + 12 * trained
 
 
 def num_trained(spec: JobSpec, shape: ModelShape) -> int:

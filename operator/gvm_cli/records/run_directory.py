@@ -27,6 +27,7 @@ _MAY_CHANGE = (
     "suspend", "weightSync.parityTolerance", "weightSync.timeoutSeconds",
     "learner.collectiveTimeoutSeconds", "learner.env", "learner.gradientCheckpointing", "learner.microBatchTokens",
     "learner.offload", "learner.processesPerNode", "learner.resources", "learner.zeroStage",
+    "learner.deepspeed.optimizer", "learner.deepspeed.scheduler",  # earlier releases accepted and ignored them
     "reward.timeoutSeconds", "reward.workerMemoryGib", "reward.workers",
     "rollout.concurrency", "rollout.engineArgs", "rollout.env", "rollout.replicas", "rollout.request",
     "rollout.resources",

@@ -377,6 +377,7 @@ def test_a_policy_that_hangs_is_named_and_left() -> None:
 
     with pytest.raises(ValueError, match=r"^policy own could not decide on 3 prompts: TimeoutError: it took longer th"):
         decide(Own(), block(), longest_seconds=0.05)
+    assert sys.stdout is not sys.stderr
 
 
 @pytest.mark.parametrize(("size", "remark"), [(0, "expects to spend 0"), (2, ""), (4, "expects to spend 40 where")])

@@ -37,7 +37,8 @@ class Updates:
     async def call(self, function: Callable[..., Any], *arguments: Any) -> Any:
         return function(*arguments)
 
-    def _update(self, samples: list[TrainingSample]) -> UpdateStats:
+    def _update(self, samples: list[TrainingSample], position: int) -> UpdateStats:
+        assert position == 1, "the first iteration counts, although it made no update"
         self.batches.append(samples)
         return UpdateStats(loss=0.0, grad_norm=0.0, learning_rate=0.0, num_samples=len(samples), means={})
 

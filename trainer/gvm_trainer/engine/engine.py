@@ -120,12 +120,13 @@ class Engine:
         """The module being trained."""
         return self.engine.module  # type: ignore[no-any-return]  # DeepSpeed has no type hints
 
-    def update(self, samples: Sequence[TrainingSample] | None) -> UpdateStats:
+    def update(self, samples: Sequence[TrainingSample] | None, position: int = 0) -> UpdateStats:
         """One optimiser step on the leader's mini-batch, divided among micro-batches and ranks.
 
-        If the loss or the gradient is not finite, the step is skipped and not counted.
+        If the loss or the gradient is not finite, the step is skipped and not counted. `position` is the number of
+        mini-batches before this one in the run, see `learning_rate`.
         """
-        self._set_learning_rate()
+        self._set_learning_rate(position)
         self.engine.train()
         switch_off_dropout(self.policy.model)
         samples = samples or ()
@@ -396,8 +397,8 @@ class Engine:
         dtype = self.spec.model.dtype
         return dtype == "bfloat16" or (dtype == "auto" and self.gang.device.type == "cuda")
 
-    def _set_learning_rate(self) -> None:
-        rate = learning_rate(self.spec, self.num_updates)
+    def _set_learning_rate(self, position: int) -> None:
+        rate = learning_rate(self.spec, num_updates=self.num_updates, position=position)
         for group in self.engine.optimizer.param_groups:
             group["lr"] = rate
 

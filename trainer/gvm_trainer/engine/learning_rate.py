@@ -5,16 +5,22 @@ import math
 from gvm_api.spec import JobSpec
 
 
-def learning_rate(spec: JobSpec, num_updates: int) -> float:
-    """The rate of the update after `num_updates` others: a linear warm-up, then the schedule.
+def learning_rate(spec: JobSpec, *, num_updates: int, position: int) -> float:
+    """The rate of the next update: a linear warm-up, then the schedule.
 
     `linear` and `cosine` reach 0 after the job's last planned update, like the schedules of the same names in
-    transformers. Updates that were skipped leave it slightly above.
+    transformers.
+
+    Args:
+        spec: the job.
+        num_updates: optimiser steps so far, which the warm-up counts.
+        position: mini-batches so far, including those with nothing to train on. The schedule counts these, so that it
+            ends with the run, and is the same for all policies.
     """
     learner, algorithm = spec.learner, spec.algorithm
     if num_updates < learner.warmup_steps:
         return learner.learning_rate * (num_updates + 1) / (learner.warmup_steps + 1)
     total = algorithm.max_iterations * algorithm.updates_per_iteration
-    done = min(1.0, (num_updates - learner.warmup_steps) / max(1, total - learner.warmup_steps))
+    done = min(1.0, max(0, position - learner.warmup_steps) / max(1, total - learner.warmup_steps))
     share = {"constant": 1.0, "linear": 1.0 - done, "cosine": 0.5 * (1.0 + math.cos(math.pi * done))}
     return learner.learning_rate * share[learner.learning_rate_schedule]

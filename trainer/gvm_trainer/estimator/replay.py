@@ -59,9 +59,11 @@ class ReplayBuffer:
 
     Args:
         max_age: number of iterations after which a response is discarded.
+        masks_truncated: do not store responses that were cut off, even if they were accepted.
     """
 
-    def __init__(self, *, max_age: int) -> None:
+    def __init__(self, *, max_age: int, masks_truncated: bool = False) -> None:
+        self._masks_truncated = masks_truncated
         self.max_age = max_age
         self.is_on = True
         self._stored: dict[str, list[StoredResponse]] = {}
@@ -81,6 +83,7 @@ class ReplayBuffer:
         for group in groups:
             prompt = group.prompt
             accepted = [s.completion for s in group.samples if s.is_accepted and s.completion.token_ids]
+            accepted = [c for c in accepted if not (self._masks_truncated and c.finish_reason == "length")]
             own = self._stored.pop(prompt.id, [])
             own += [
                 StoredResponse(

@@ -50,14 +50,14 @@ def _in_time(policy: Policy, block: Block, longest_seconds: float) -> Decision:
 
     def ask() -> None:
         try:
-            with redirect_stdout(sys.stderr):  # `gvm simulate --json` writes its results to standard output
-                answer.set_result(policy.decide(block))
+            answer.set_result(policy.decide(block))
         except BaseException as error:  # noqa: BLE001  # the waiting thread must learn of every exception
             answer.set_exception(error)
 
-    Thread(target=ask, name=f"policy {policy.name}", daemon=True).start()  # a thread cannot be stopped
     try:
-        return answer.result(longest_seconds)
+        with redirect_stdout(sys.stderr):  # `gvm simulate --json` writes its results to standard output
+            Thread(target=ask, name=f"policy {policy.name}", daemon=True).start()  # a thread cannot be stopped
+            return answer.result(longest_seconds)
     except TimeoutError as error:
         if answer.done():  # the policy itself raised TimeoutError
             raise

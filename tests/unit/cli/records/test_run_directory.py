@@ -257,6 +257,12 @@ def test_a_resumed_job_may_change_what_does_not_affect_the_result(tmp_path: Path
     run_directory.check_same_job(job_with(**changed), tmp_path / "a")
 
 
+def test_a_run_resumes_without_the_scheduler_that_is_no_longer_accepted(tmp_path: Path) -> None:
+    recorded = new_job("a", learner={"deepspeed": {"scheduler": {"type": "WarmupLR"}}})
+    (tmp_path / "job.yaml").write_text(json.dumps(recorded))
+    run_directory.check_same_job(job_with(), tmp_path)
+
+
 def test_a_resumed_job_may_change_nothing_else_and_each_change_is_named(tmp_path: Path) -> None:
     make_run(tmp_path / "a", "Suspended")
     other = job_with(

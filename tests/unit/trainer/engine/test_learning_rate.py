@@ -19,7 +19,7 @@ def test_the_rate_follows_its_schedule(schedule: str, warmup: int) -> None:
             "learner": {"learningRate": 2e-4, "learningRateSchedule": schedule, "warmupSteps": warmup},
         }
     )
-    found = [learning_rate(spec, step) for step in range(45)]
+    found = [learning_rate(spec, num_updates=step, position=step) for step in range(45)]
     assert found[:warmup] == pytest.approx([2e-4 * (step + 1) / (warmup + 1) for step in range(warmup)])
 
     optimiser = torch.optim.SGD([torch.zeros(1, requires_grad=True)], lr=2e-4)
@@ -31,3 +31,4 @@ def test_the_rate_follows_its_schedule(schedule: str, warmup: int) -> None:
         optimiser.step()
         theirs.step()
     assert found[40:] == pytest.approx([2e-4 if schedule == "constant" else 0.0] * 5)
+    assert learning_rate(spec, num_updates=20, position=39) == found[39], "empty mini-batches count too"

@@ -41,6 +41,13 @@ def test_only_accepted_responses_are_kept() -> None:
     assert sorted(drawn(filled(), 9)) == [("a", (7, 0)), ("b", (7, 0)), ("c", (7, 0))]
 
 
+@pytest.mark.parametrize(("masks_truncated", "num_stored"), [(False, 2), (True, 1)])
+def test_masked_responses_are_not_replayed_either(masks_truncated: bool, num_stored: int) -> None:
+    buffer = ReplayBuffer(max_age=8, masks_truncated=masks_truncated)
+    buffer.add(1, [group("a", sample("a", 0), sample_of("accepted", "a", 1, finish_reason="length"))])
+    assert len(buffer) == num_stored
+
+
 def test_prompts_with_fresh_samples_are_left_out() -> None:
     assert [name for name, _ in drawn(filled(), 9, without="ac")] == ["b"]
 
