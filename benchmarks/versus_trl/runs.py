@@ -3,6 +3,7 @@
 import argparse
 import json
 import math
+import shutil
 import subprocess
 import sys
 import time
@@ -47,15 +48,17 @@ def trl_run(options: argparse.Namespace, file: Path) -> tuple[list[Times], Curve
     arguments = ("--iterations", str(options.iterations), "--every", str(options.every))
     with trl(options, file, *arguments) as process:
         *times, last = lines(process)
-    return times, last["curve"]
+    # Only the iterations that `own_run` times, those without an evaluation, so that they can be compared in pairs.
+    return [each for number, each in enumerate(times[:-1], start=1) if number % options.every], last["curve"]
 
 
 def own_run(options: argparse.Namespace, file: Path) -> tuple[list[Times], Curve]:
     """Duration of each iteration of `gvm run`, and accuracies by training time, without evaluations."""
     run_dir = options.folder / file.stem
+    shutil.rmtree(run_dir, ignore_errors=True)  # or the records of an earlier call would be read
     metrics = run_dir / "metrics.jsonl"
     seen: list[float] = []
-    command = [sys.executable, "-m", "gvm_cli.main", "run", "--quiet", "--new", str(file), "--run-dir", str(run_dir)]
+    command = [sys.executable, "-m", "gvm_cli.main", "run", "--quiet", str(file), "--run-dir", str(run_dir)]
     with subprocess.Popen(command, stdout=sys.stderr) as process:
         while process.poll() is None:
             time.sleep(0.1)

@@ -25,7 +25,7 @@ def compared(ours: Sequence[Times], theirs: Sequence[Times]) -> dict[str, Any]:
 
 def ratios(ours: Sequence[float], theirs: Sequence[float]) -> list[float]:
     """TRL's time divided by ours."""
-    return [b / a for a, b in zip(ours, theirs, strict=False)]
+    return [b / a for a, b in zip(ours, theirs, strict=True)]
 
 
 def spread(values: Sequence[float]) -> Spread:
