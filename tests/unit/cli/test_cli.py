@@ -355,7 +355,7 @@ def test_a_run_into_a_file_prints_no_control_characters_even_where_colours_are_f
     assert lines[0].startswith("starting a in runs/a")
     assert re.fullmatch(LIVE_PAGE, lines[1])
     assert lines[2].startswith("iteration   1/100  accuracy 0.500  accept 0.500  loss +0.2500")
-    assert any("accuracy held-out" in line and "0.500 before" in line for line in lines[3:])
+    assert any("accuracy held-out" in line and "0.500 at iteration 1" in line for line in lines[3:])
 
 
 def test_a_run_whose_report_cannot_be_written_has_succeeded_all_the_same(tmp_path: Path) -> None:

@@ -126,7 +126,7 @@ class ReplayBuffer:
             "iterations": np.array([r.iteration for r in stored], dtype=np.int64),
             "indices": np.array([r.index for r in stored], dtype=np.int64),
             "lengths": np.array([len(r.token_ids) for r in stored], dtype=np.int64),
-            "tokens": np.concatenate([np.empty(0, np.int32), *(r.token_ids for r in stored)]),
+            "tokens": np.concatenate([np.empty(0, np.int64), *(r.token_ids for r in stored)]),
             "logprobs": np.concatenate([np.empty(0, np.float64), *(r.logprobs for r in stored)]),
         }
         texts = json.dumps([[p.id, p.text, p.answer] for p in prompts])
