@@ -8,9 +8,6 @@ import codecs
 import json
 import re
 import sys
-from collections.abc import Iterator
-from itertools import islice
-from operator import attrgetter
 from typing import Annotated, Any, NoReturn
 
 import msgspec
@@ -103,7 +100,7 @@ def allocate(
         _refuse(f"one of --budget {budget}, --min {floor} and --max {cap} is above 2**53; lower it")
     except ValueError as error:
         _refuse(str(error))
-    sys.stdout.buffer.writelines(_render(lines, sizes))
+    sys.stdout.buffer.write(_render(lines, sizes))
     sys.stdout.buffer.flush()
     _summarise(predicted_variance(p, G, sizes), predicted_variance(p, G, _uniform(sizes.size, budget)), sizes)
 
@@ -167,11 +164,9 @@ def _parse_prior(text: str) -> tuple[float, float]:
     raise ValueError(f"--prior {text!r} is not valid; give two numbers above 0, e.g. 1,1")
 
 
-def _render(lines: list[PromptLine], sizes: IntArray) -> Iterator[bytes]:
-    """The output in parts, which use the same memory again."""
-    answers = map(SizeLine, map(attrgetter("id"), lines), sizes.tolist())
-    while part := msgspec.json.Encoder().encode_lines(islice(answers, 4096)):
-        yield part
+def _render(lines: list[PromptLine], sizes: IntArray) -> bytes:
+    answers = [SizeLine(line.id, size) for line, size in zip(lines, sizes.tolist(), strict=True)]
+    return msgspec.json.Encoder().encode_lines(answers)
 
 
 def _uniform(num_prompts: int, budget: int) -> IntArray:

@@ -6,6 +6,7 @@ from copy import deepcopy
 from pathlib import Path
 from typing import Any
 
+from huggingface_hub.errors import StrictDataclassError
 from transformers import CONFIG_MAPPING
 
 Settings = dict[str, Any]
@@ -52,7 +53,7 @@ def _positions(settings: Settings) -> Settings | None:
     """The parameters of rotary positions as transformers reads them. None if it cannot."""
     try:
         config = CONFIG_MAPPING[settings["model_type"]].from_dict(deepcopy(settings))
-    except Exception:  # noqa: BLE001  # each architecture has checks and errors of its own
+    except (AttributeError, KeyError, TypeError, ValueError, StrictDataclassError):  # architectures differ in this
         return None
     rope = getattr(config, "rope_parameters", None) or {}
     return {name: value for name, value in rope.items() if name != "type"}  # the old name of rope_type

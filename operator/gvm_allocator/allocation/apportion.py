@@ -44,7 +44,9 @@ def apportion(
     floors, caps = _bounds(coefficients, budget, floor, cap)
     _check(coefficients, budget, floors, caps)
     if coefficients.all():  # the usual case, which needs no copies
-        return _optimum(np.sqrt(coefficients), budget, floors, caps)
+        sizes = _optimum(np.sqrt(coefficients), budget, floors, caps)
+        assert sizes.sum() == budget, "the sum is the budget"
+        return sizes
     sizes = floors.copy()
     spare = budget - int(floors.sum())
     positive, zero = np.flatnonzero(coefficients), np.flatnonzero(coefficients == 0)

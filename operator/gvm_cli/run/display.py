@@ -11,6 +11,7 @@ from rich.progress import BarColumn, Progress, TaskID, TextColumn, TimeElapsedCo
 from rich.table import Table
 from rich.text import Text
 
+from gvm_allocator.live.kept_file import version_of
 from gvm_api.iteration import EvaluationScore, IterationRecord, VarianceKind
 from gvm_api.status import JobStatus
 from gvm_api.summary import compact, percent, summary_line
@@ -43,8 +44,8 @@ class Display:
 
     _seen: int = 0
     _lines: list[IterationRecord] = field(default_factory=list)
-    _file_state: tuple[int, int, int] | None = None
-    """inode, size and time of metrics.jsonl when it was last read."""
+    _version: str | None = None
+    """Version of metrics.jsonl when it was last read."""
     _bar: Progress | None = None
     _task: TaskID | None = None
     _message: str = ""
@@ -96,10 +97,9 @@ class Display:
 
     def _read_lines(self) -> list[IterationRecord]:
         """The run's records. The file is only read if it has changed, because a long run has thousands of lines."""
-        path = self.run_dir / run_directory.METRICS_FILE
-        state = (path.stat().st_ino, path.stat().st_size, path.stat().st_mtime_ns) if path.exists() else None
-        if state is None or state != self._file_state:
-            self._file_state, self._lines = state, run_directory.read_metrics(self.run_dir)
+        version = version_of(self.run_dir / run_directory.METRICS_FILE)
+        if version != self._version:
+            self._version, self._lines = version, run_directory.read_metrics(self.run_dir)
         return self._lines
 
     def _show_waiting(self, waiting: Waiting | None) -> None:

@@ -219,8 +219,8 @@ def with_replay(
             key=(response.prompt.id, "replay", response.index),
             prompt_token_ids=response.prompt.token_ids,
             response_token_ids=tuple(response.token_ids),
-            old_logprobs=tuple(response.logprobs),
-            rollout_logprobs=tuple(response.logprobs),
+            old_logprobs=(logprobs := tuple(response.logprobs)),
+            rollout_logprobs=logprobs,
             advantage=1.0,
             weight=weight,
         )

@@ -2,11 +2,11 @@
 
 import asyncio
 import ssl
-import time
 from functools import cache
 from typing import Any
 
 import httpx
+from tenacity import retry, retry_if_exception_type, stop_after_delay, wait_fixed
 
 from gvm_trainer.rollouts.servers import http_timeout
 from gvm_trainer.weight_sync.contract import UnreachableError, WeightSyncError
@@ -43,16 +43,15 @@ class ServerControl:
         # They began with the old weights, whose cached keys and values must not be used with the new ones.
         await self._post("pause", params={"mode": "wait", "clear_cache": "true"})
 
+    @retry(
+        retry=retry_if_exception_type(WeightSyncError),
+        stop=stop_after_delay(_RESUME_SECONDS),
+        wait=wait_fixed(0.2),
+        reraise=True,
+    )
     async def resume(self) -> None:
         """Continue generating. Repeated if it fails, because a server that stays paused would hold all requests."""
-        begun = time.monotonic()
-        while True:
-            try:
-                return await self._post("resume")
-            except WeightSyncError:
-                if time.monotonic() - begun > _RESUME_SECONDS:
-                    raise
-                await asyncio.sleep(0.2)
+        await self._post("resume")
 
     async def sleep(self) -> None:
         """Abort all requests, and move the weights from the GPU to the host's memory."""

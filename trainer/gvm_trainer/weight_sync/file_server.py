@@ -47,7 +47,6 @@ class FileServer:
 
 
 class _Server(ThreadingHTTPServer):
-    daemon_threads = True
     request_queue_size = 1024  # all servers ask for a shard at the same time; those beyond it would wait for seconds
 
 
