@@ -1,4 +1,4 @@
-"""Write train.jsonl and eval.jsonl: additions of two numbers with 1 to 6 digits, such as "12+19="."""
+"""Write train.jsonl, tune.jsonl and eval.jsonl: additions of two numbers with 1 to 6 digits, such as "12+19="."""
 
 import random
 import re
@@ -31,18 +31,18 @@ def draw_splits(seed: int) -> dict[str, list[Row]]:
     """The rows of each file. eval.jsonl is drawn first, so that it stays the same when the training mix changes."""
     rng = random.Random(seed)
     taken: set[Hashable] = set()
-    held_out, train, more = (
+    held_out, train, more, tune = (
         draw_prompts(rng, per_digits, draw_addition, taken, identity=operands)
-        for per_digits in (EVAL_PER_DIGITS, TRAIN_PER_DIGITS, MORE_PER_DIGITS)
+        for per_digits in (EVAL_PER_DIGITS, TRAIN_PER_DIGITS, MORE_PER_DIGITS, EVAL_PER_DIGITS)
     )
     return {
         split: rows_of(split, prompts, answer=lambda prompt: str(sum(operands(prompt))))
-        for split, prompts in (("train", train + more), ("eval", held_out))
+        for split, prompts in (("train", train + more), ("tune", tune), ("eval", held_out))
     }
 
 
 def main() -> None:
-    """Write both files."""
+    """Write the three files."""
     write_prompt_files(Path(__file__).parent, draw_splits, __doc__)
 
 

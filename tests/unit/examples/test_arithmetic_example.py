@@ -15,7 +15,7 @@ def operands(row: dict[str, str]) -> tuple[int, int]:
 
 
 def test_every_answer_is_right_and_no_addition_appears_twice_in_either_order() -> None:
-    rows = example_rows(EXAMPLE, "train", "eval")
+    rows = example_rows(EXAMPLE, "train", "tune", "eval")
     assert all(row["answer"] == str(sum(operands(row))) for row in rows)
     assert len({frozenset(operands(row)) for row in rows}) == len(rows)
 

@@ -56,7 +56,7 @@ def test_another_seed_draws_other_prompts(name: str) -> None:
 @pytest.mark.parametrize(
     ("name", "sizes"),
     [
-        ("arithmetic", {"train": 8192, "eval": 256}),
+        ("arithmetic", {"train": 8192, "tune": 256, "eval": 256}),
         ("sorting", {"train": 8192, "tune": 256, "eval": 256}),
         ("countdown", {"train": 4096, "tune": 256, "eval": 256}),
         ("skills", {"train": 8000, "eval": 250}),
