@@ -37,7 +37,7 @@ def compare(
 
     Runs are grouped by allocation policy, or by labels that you choose. Prints a
     table with 95% intervals over seeds and a verdict, and writes a page and PNG
-    files with accuracy by generated tokens, samples and iterations.
+    files with accuracy by generated tokens, samples, iterations and wall time.
 
     Runs that are not comparable are rejected, with one line per difference: model,
     data, reward, algorithm, learning rate, KL penalty, budget per iteration,

@@ -19,7 +19,7 @@ from gvm_cli.records.run import Run
 
 _GRID_POINTS = 401
 
-Cost = Callable[[IterationRecord], int]
+Cost = Callable[[IterationRecord], float]
 
 
 def iterations(line: IterationRecord) -> int:
@@ -127,6 +127,15 @@ def overlay(groups: Sequence[Group], cost: Cost) -> Overlay:
     )
 
 
+def overlay_by_time(groups: Sequence[Group]) -> Overlay | None:
+    """`overlay` by elapsed seconds, or None unless there is a span of time in which all runs have an accuracy."""
+    name = _evaluation_set(groups)
+    times = [_curve(run, name, _elapsed)[0] for group in groups for run in group.runs]
+    if np.isnan(np.concatenate(times)).any() or max(x[0] for x in times) >= min(x[-1] for x in times):
+        return None
+    return overlay(groups, _elapsed)
+
+
 def pairs(group: Group, base: Group) -> list[tuple[int, int]]:
     """Positions of runs with the same seed. Empty unless both groups have exactly the same seeds, and at least two.
 
@@ -145,6 +154,10 @@ def _evaluation_set(groups: Sequence[Group]) -> str:
             "spec.evaluation in all"
         )
     return names[0][0]
+
+
+def _elapsed(line: IterationRecord) -> float:
+    return np.nan if line.elapsed_seconds is None else line.elapsed_seconds
 
 
 def _curve(run: Run, name: str, cost: Cost) -> tuple[FloatArray, FloatArray]:

@@ -6,7 +6,7 @@ import numpy as np
 from matplotlib.figure import Figure
 from matplotlib.ticker import FuncFormatter
 
-from gvm_cli.compare.comparison import Comparison, Overlay, iterations, overlay
+from gvm_cli.compare.comparison import Comparison, Overlay, iterations, overlay, overlay_by_time
 from gvm_cli.compare.groups import Group
 from gvm_cli.compare.seed_statistics import mean_half
 from gvm_cli.compare.tables import METHOD, caption, result_table, run_table
@@ -21,8 +21,9 @@ _JUST_BEYOND = 1.02
 
 
 def comparison_plots(groups: Sequence[Group], comparison: Comparison) -> list[Plot]:
-    """Accuracy by tokens, by samples and by iterations."""
+    """Accuracy by tokens, samples, iterations and wall time."""
     about = "Mean over seeds with a 95% Student-t interval. Dots are the evaluations of single runs."
+    by_time = overlay_by_time(groups)
     return finished(
         (
             "by_tokens",
@@ -42,6 +43,12 @@ def comparison_plots(groups: Sequence[Group], comparison: Comparison) -> list[Pl
             "Accuracy by iteration",
             about,
             _figure(groups, overlay(groups, iterations), "iteration"),
+        ),
+        (
+            "by_time",
+            "Accuracy by wall time",
+            f"{about} Evaluations count too. Only compare runs that had the same hardware and load.",
+            _figure(groups, by_time, "seconds") if by_time else None,
         ),
     )
 
