@@ -1,39 +1,53 @@
-"""Changes to a job file, as given on a command line."""
+"""Changes to the fields of a job file."""
 
-import json
+import copy
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Any
 
-import yaml
+from gvm_api import yaml_format
+
+Settings = dict[str, Any]
+"""Values by their path below the spec, as in {"allocation.maxSamples": 4}."""
 
 
-def change(spec: dict[str, Any], settings: Sequence[str]) -> None:
-    """Set fields of a job's spec in place.
+def read_job(file: Path) -> dict[str, Any]:
+    """A job file as `gvm` reads it, but without validation or defaults."""
+    job: dict[str, Any] = yaml_format.load_all(file.read_text())[0]
+    return job
 
-    Args:
-        spec: the job's spec.
-        settings: e.g. "allocation.maxSamples=4". Values are JSON or YAML, and missing objects are created.
+
+def parse_settings(texts: Sequence[str]) -> Settings:
+    """Read settings such as "allocation.maxSamples=4", whose values are YAML.
 
     Raises:
-        ValueError: a setting has no "=", or names a field of something that has no fields.
+        ValueError: a setting has no value, or one that cannot be read.
     """
-    for setting in settings:
-        field, equals, value = setting.partition("=")
-        if not equals:
-            raise ValueError(f"setting {setting!r} has no value; give FIELD=VALUE, as in allocation.maxSamples=4")
+    settings = {}
+    for text in texts:
+        field, _, value = text.partition("=")
+        if not value:
+            raise ValueError(f"setting {text!r} has no value; give FIELD=VALUE, as in allocation.maxSamples=4")
+        try:
+            settings[field.strip()] = yaml_format.load_all(f"value: {value}")[0]["value"]
+        except ValueError as error:
+            raise ValueError(f"setting {text!r}: {error}") from error
+    return settings
+
+
+def set_fields(spec: dict[str, Any], settings: Settings) -> None:
+    """Set fields of a job's spec in place, in the given order. Missing objects are created.
+
+    Raises:
+        ValueError: a setting names a field of something that has no fields.
+    """
+    for field, value in settings.items():
         *path, last = field.split(".")
         place = spec
         for part in path:
             place = place.setdefault(part, {})
             if not isinstance(place, dict):
                 raise ValueError(
-                    f"setting {setting!r}: {part} is {place!r}, which has no field {last!r}; set {part} itself"
+                    f"setting {field!r}: {part} is {place!r}, which has no field {last!r}; set {part} itself"
                 )
-        place[last] = _value(value)
-
-
-def _value(text: str) -> Any:
-    try:
-        return json.loads(text)  # YAML would read 1e-4 as a string
-    except ValueError:
-        return yaml.safe_load(text)
+        place[last] = copy.deepcopy(value)

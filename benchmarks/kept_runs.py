@@ -1,10 +1,9 @@
 """Extracts from finished runs what a comparison needs, a few kilobytes each, so that readers can repeat it.
 
-    python -m benchmarks.kept_runs runs/convergence/* docs/convergence/arithmetic
-    gvm compare 'gvm=docs/convergence/arithmetic/gvm-*' 'uniform 512x1=docs/convergence/arithmetic/uniform-1-?' \
-        --baseline 'uniform 512x1' --token-tolerance 0.4
+    python -m benchmarks.kept_runs runs/gvm-* runs/uniform-* records
+    gvm compare records/*
 
-The result is a run directory: job.yaml, status.json, and metrics.jsonl with accuracy, budget and error.
+The result is a run directory: job.yaml, status.json, and metrics.jsonl with accuracy, budget, times and error.
 """
 
 import argparse
@@ -21,6 +20,7 @@ FIGURES = (
     "step",
     "eval",
     "elapsed_seconds",
+    "seconds",
     "learning_rate",
     "num_samples_pilot",
     "num_samples_main",

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import torch
 import yaml
-from benchmarks.job_files import change
+from benchmarks.job_files import parse_settings, read_job, set_fields
 from benchmarks.lab.run import run
 
 
@@ -26,8 +26,8 @@ def main() -> None:
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s")
     logging.getLogger("httpx").setLevel(logging.WARNING)
     torch.set_num_threads(1)
-    job = yaml.safe_load(options.job.read_text())
-    change(job["spec"], options.set)
+    job = read_job(options.job)
+    set_fields(job["spec"], parse_settings(options.set))
     options.run_dir.mkdir(parents=True, exist_ok=True)
     file = options.run_dir / "lab.yaml"
     file.write_text(yaml.safe_dump(job, sort_keys=False))

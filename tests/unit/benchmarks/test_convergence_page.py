@@ -1,86 +1,73 @@
-"""docs/convergence.md says what `gvm compare` finds in the runs that are kept beside it."""
+"""docs/convergence.md shows what is in the records next to it."""
 
 import json
 import re
+import shlex
+import shutil
 import subprocess
 import sys
-from collections.abc import Sequence
 from pathlib import Path
 
-import numpy as np
 import pytest
+from benchmarks.convergence.options import chosen_studies, new_parser
+from benchmarks.convergence.page import PAGE, with_tables
+from benchmarks.convergence.published import RECORDS
+from benchmarks.convergence.studies import load_studies
 from benchmarks.kept_runs import keep
 
-from gvm_cli.compare.seed_statistics import reach_ratio
-
-ROOT = Path(__file__).parents[3]
-PAGE = (ROOT / "docs/convergence.md").read_text()
-RUNS = ROOT / "docs/convergence/arithmetic"
-SEEDS = range(70, 75)
-DESIGNS = {"gvm": "gvm", "uniform-1": "512x1", "uniform-1-replay": "512x1-replay", "uniform-4": "128x4"}
+TEXT = PAGE.read_text()
+RUN = RECORDS / "arithmetic/gvm-70"
 
 
-def compared(folder: Path, baseline: str) -> str:
-    """What `gvm compare` says of three seeds of each design, as the page's command has it."""
-    runs = [f"{label}={RUNS}/{name}-{seed}" for name, label in DESIGNS.items() for seed in range(3)]
-    options = ["--baseline", baseline, "--token-tolerance", "0.4", "-o", str(folder / "page.html")]
-    command = [sys.executable, "-m", "gvm_cli.main", "compare", *runs, *options]
-    done = subprocess.run(command, capture_output=True, text=True, check=True, env={"COLUMNS": "300"}, timeout=300)
+@pytest.fixture(autouse=True)
+def _from_the_root(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(Path(__file__).parents[3])
+
+
+def calls_of(command: str) -> list[list[str]]:
+    """The arguments of each call of a command on the page."""
+    found = re.findall(rf"^    {command} (.*)", TEXT.replace("\\\n", ""), re.MULTILINE)
+    assert found
+    return [shlex.split(arguments, comments=True) for arguments in found]
+
+
+def compare(arguments: list[str], folder: Path) -> str:
+    command = [sys.executable, "-m", "gvm_cli.main", "compare", *arguments, "-o", str(folder / "page.html")]
+    done = subprocess.run(command, capture_output=True, text=True, check=False, env={"COLUMNS": "300"}, timeout=300)
+    assert done.returncode == 0, done.stderr
     return done.stdout
 
 
-@pytest.mark.parametrize(("baseline", "ratio"), [("128x4", "1.99"), ("512x1", "1.32")])
-def test_the_ratios_of_the_page_are_those_of_the_runs(tmp_path: Path, baseline: str, ratio: str) -> None:
-    said = compared(tmp_path, baseline)
-    assert f"gvm reaches {baseline}'s best mean accuracy" in said
-    assert f"with {ratio} times fewer tokens" in said
-    assert f"**{ratio}**" in PAGE
+def test_every_study_has_a_table_that_is_up_to_date() -> None:
+    assert set(re.findall(r"<!-- tokens: (\S+) -->", TEXT)) == set(load_studies())
+    assert with_tables(TEXT) == TEXT, "run python -m benchmarks.convergence.page"
 
 
-def curve(name: str) -> list[tuple[float, float]]:
-    """A run's generated tokens and accuracy at each evaluation."""
-    lines = [json.loads(line) for line in (RUNS / name / "metrics.jsonl").read_text().splitlines()]
-    return [(line.get("tokens_total") or 0, line["eval"]["heldout"]["accuracy"]) for line in lines if line.get("eval")]
+def test_a_figure_that_was_changed_by_hand_is_restored() -> None:
+    table = with_tables("<!-- tokens: skills --><!-- end -->")
+    assert " ± " in table
+    assert with_tables(table.replace(" ± ", "9 ± ")) == table
 
 
-@pytest.mark.parametrize(
-    ("design", "shown"),
-    [
-        ("uniform-4", "**6.2** (4.4 to 7.3)"),
-        ("uniform-1", "**3.6** (2.8 to 4.8)"),
-        ("uniform-170-replay", "**1.5** (0.0 to 1.6)"),
-    ],
-)
-def test_the_summary_s_ratios_are_those_of_the_runs(design: str, shown: str) -> None:
-    both = [[curve(f"{name}-{seed}") for seed in SEEDS] for name in ("gvm", design)]
-    tokens = np.linspace(0.0, max(points[-1][0] for curves in both for points in curves), 801)
-    gvm, uniform = (np.stack([np.interp(tokens, *zip(*points, strict=True)) for points in curves]) for curves in both)
-    ratio = reach_ratio(tokens, gvm, uniform, is_paired=True)
-    assert shown == f"**{ratio.estimate:.1f}** ({ratio.smallest:.1f} to {ratio.largest:.1f})"
-    assert f"| {shown} |" in PAGE.partition("## When to use what")[0]
+def test_the_benchmark_accepts_the_commands_on_the_page() -> None:
+    for arguments in calls_of("python -m benchmarks.convergence"):
+        assert chosen_studies(new_parser(None).parse_args(arguments))
 
 
-@pytest.mark.parametrize(
-    ("name", "row", "seeds"),
-    [
-        ("gvm", "| gvm |", SEEDS),
-        ("uniform-170-replay", "| uniform 170 × 1", SEEDS),
-        ("uniform-1", "| uniform 512 × 1 | 48", SEEDS),
-        ("uniform-4", "| uniform 128 × 4 | 48", SEEDS),
-        ("first_accept", "| first_accept, at most 8 | 57k", SEEDS),
-        ("greso", "| greso, groups of 4 | 50k", SEEDS),
-        ("dapo_filter", "| dapo_filter, groups of 4 | 50k", SEEDS),
-        ("pilot_commit", "| pilot_commit, 2 and 4 | 51k", SEEDS),
-        ("gvm", "| gvm, 1,024", (0, 1, 2)),
-        ("uniform-1", "| uniform 512 × 1 | 3", (0, 1, 2)),
-        ("uniform-4", "| uniform 128 × 4 | 3", (0, 1, 2)),
-    ],
-)
-def test_the_tables_last_accuracies_are_those_of_the_runs(name: str, row: str, seeds: Sequence[int]) -> None:
-    tokens, accuracy = np.mean([curve(f"{name}-{seed}")[-1] for seed in seeds], axis=0)
-    line = next(each for each in PAGE.splitlines() if each.startswith(row))
-    shown = re.findall(r"(\d+)k \W*\.(\d{3})", line)[-1]
-    assert (float(shown[0]), float(shown[1])) == pytest.approx((tokens / 1e3, accuracy * 1e3), abs=0.51)
+def test_gvm_compare_draws_the_records_as_the_page_says(tmp_path: Path) -> None:
+    (arguments,) = calls_of("gvm compare")
+    assert "times fewer tokens" in compare(arguments, tmp_path)
+    assert (tmp_path / "page.png").exists()
+    assert (tmp_path / "page_by_time.png").exists()
+
+
+@pytest.mark.parametrize("elapsed", [None, 1e9])
+def test_runs_without_a_time_in_common_are_still_compared(tmp_path: Path, elapsed: float | None) -> None:
+    metrics = shutil.copytree(RUN, tmp_path / "run") / "metrics.jsonl"
+    lines = [json.loads(line) | {"elapsed_seconds": elapsed} for line in metrics.read_text().splitlines()]
+    metrics.write_text("".join(json.dumps(line) + "\n" for line in lines))
+    compare([f"a={RUN}", f"b={metrics.parent}"], tmp_path)
+    assert not (tmp_path / "page_by_time.png").exists()
 
 
 def test_a_run_that_has_not_ended_is_not_kept(tmp_path: Path) -> None:
@@ -88,7 +75,7 @@ def test_a_run_that_has_not_ended_is_not_kept(tmp_path: Path) -> None:
     (tmp_path / "run/status.json").write_text('{"phase": "Running"}')
     with pytest.raises(ValueError, match="is Running; keep runs that have succeeded"):
         keep(tmp_path / "run", tmp_path / "kept")
-    keep(RUNS / "gvm-0", tmp_path / "kept")
-    assert (tmp_path / "kept/gvm-0/metrics.jsonl").read_text() == (RUNS / "gvm-0/metrics.jsonl").read_text()
+    kept = keep(RUN, tmp_path / "kept")
+    assert (kept / "metrics.jsonl").read_text() == (RUN / "metrics.jsonl").read_text()
     with pytest.raises(ValueError, match="exists; remove it, or give another folder"):
-        keep(RUNS / "gvm-0", tmp_path / "kept")
+        keep(RUN, tmp_path / "kept")

@@ -10,7 +10,7 @@ from pathlib import Path
 import httpx
 import pytest
 import torch
-from benchmarks.job_files import change
+from benchmarks.job_files import parse_settings, set_fields
 from benchmarks.lab.sampler import Row, Sampler
 from benchmarks.lab.server import SamplerServer
 from transformers import AutoTokenizer, PreTrainedTokenizerBase
@@ -114,15 +114,14 @@ def test_the_learner_s_client_draws_and_scores_through_the_lab_s_endpoints(
 
 def test_settings_reach_fields_that_the_file_does_not_have_yet() -> None:
     spec = {"allocation": {"policy": "gvm"}}
-    change(
-        spec, ["allocation.maxSamples=4", "algorithm.replay={responsesPerIteration: 0}", "learner.learningRate=1e-4"]
-    )
+    texts = ["allocation.maxSamples=4", "algorithm.replay={responsesPerIteration: 0}", "learner.learningRate=1e-4"]
+    set_fields(spec, parse_settings(texts))
     assert spec == {
         "allocation": {"policy": "gvm", "maxSamples": 4},
         "algorithm": {"replay": {"responsesPerIteration": 0}},
         "learner": {"learningRate": 1e-4},
     }
     with pytest.raises(ValueError, match=r"setting 'a\.b' has no value; give FIELD=VALUE"):
-        change(spec, ["a.b"])
-    with pytest.raises(ValueError, match=r"'model\.path\.x=1': path is 'm', which has no field"):
-        change({"model": {"path": "m"}}, ["model.path.x=1"])
+        parse_settings(["a.b"])
+    with pytest.raises(ValueError, match=r"'model\.path\.x': path is 'm', which has no field"):
+        set_fields({"model": {"path": "m"}}, {"model.path.x": 1})

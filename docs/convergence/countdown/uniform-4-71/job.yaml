@@ -31,6 +31,7 @@ spec:
     promptsPerIteration: 128
     updatesPerIteration: 4
     weights: prompt_mean
+    maskTruncated: false
     clipLow: 0.2
     clipHigh: 0.2
     dualClip: 3.0
@@ -112,8 +113,9 @@ spec:
     replicas: 1
     processesPerNode: 1
     zeroStage: 2
-    learningRate: 0.0002
+    learningRate: 0.0004
     warmupSteps: 0
+    learningRateSchedule: constant
     weightDecay: 0.01
     adamBetas:
     - 0.9
@@ -157,6 +159,7 @@ spec:
       name: heldout
       samples: 4
       temperature: 1.0
+      topP: 1.0
   storage:
     size: 100Gi
     accessModes:

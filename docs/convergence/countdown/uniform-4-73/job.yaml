@@ -113,7 +113,7 @@ spec:
     replicas: 1
     processesPerNode: 1
     zeroStage: 2
-    learningRate: 0.0002
+    learningRate: 0.0004
     warmupSteps: 0
     learningRateSchedule: constant
     weightDecay: 0.01

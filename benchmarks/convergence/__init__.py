@@ -1,0 +1,1 @@
+"""Compares allocation policies by the accuracy they reach with the same tokens."""

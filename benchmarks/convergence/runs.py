@@ -1,0 +1,78 @@
+"""Runs the trials of a study, each in a process of its own. A second call continues where the first one stopped."""
+
+import json
+import statistics
+import subprocess
+import sys
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor, as_completed
+from pathlib import Path
+
+import yaml
+from benchmarks.convergence.results import read_curve
+from benchmarks.convergence.studies import Scores, Study, Trial
+from tqdm import tqdm
+
+
+def run_trials(study: Study, trials: Sequence[Trial], folder: Path, parallel: int) -> dict[Trial, Path]:
+    """Finish all trials, `parallel` at a time, and return their run directories.
+
+    Raises:
+        ValueError: the folder has a run of the same name with other settings.
+        ChildProcessError: a run failed.
+    """
+    folder = folder / "lab" if study.lab else folder
+    run_dirs = {trial: folder / str(trial) for trial in trials}
+    for trial, run_dir in run_dirs.items():
+        _write_job(study, trial, run_dir)
+    unfinished = [run_dir for run_dir in run_dirs.values() if not _has_succeeded(run_dir)]
+    if num_done := len(trials) - len(unfinished):
+        print(
+            f"{folder}: {num_done} of {len(trials)} runs are done; remove them if the code has changed", file=sys.stderr
+        )
+    pool = ThreadPoolExecutor(parallel)
+    try:
+        runs = [pool.submit(_run, run_dir, lab=study.lab) for run_dir in unfinished]
+        for run in tqdm(as_completed(runs), str(folder), len(runs), unit="run", smoothing=0, disable=not runs):
+            run.result()
+    finally:
+        pool.shutdown(cancel_futures=True)
+    return run_dirs
+
+
+def tune(study: Study, designs: Sequence[str], folder: Path, parallel: int) -> Scores:
+    """Try each of the study's learning rates with these designs. Raises the same errors as `run_trials`."""
+    if study.tuning is None:
+        return {}
+    rates, seeds = study.tuning.learning_rates, study.tuning.seeds
+    trials = [Trial(design, seed, rate) for seed in seeds for design in designs for rate in rates]
+    run_dirs = run_trials(study.for_tuning(study.tuning), trials, folder / "tuning", parallel)
+    final = {trial: read_curve(run_dir).accuracy[-1] for trial, run_dir in run_dirs.items()}
+    return {
+        design: {rate: statistics.fmean(final[Trial(design, seed, rate)] for seed in seeds) for rate in rates}
+        for design in designs
+    }
+
+
+def _write_job(study: Study, trial: Trial, run_dir: Path) -> None:
+    job, file = study.manifest(trial), Path(f"{run_dir}.yaml")
+    if run_dir.exists() and not (file.exists() and yaml.safe_load(file.read_text()) == job):
+        raise ValueError(f"{run_dir} was run with other settings; remove it, or give another --folder")
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.write_text(yaml.safe_dump(job, sort_keys=False))
+
+
+def _has_succeeded(run_dir: Path) -> bool:
+    status = run_dir / "status.json"
+    return status.exists() and json.loads(status.read_text())["phase"] == "Succeeded"
+
+
+def _run(run_dir: Path, *, lab: bool) -> None:
+    runner = ["benchmarks.lab"] if lab else ["gvm_cli.main", "run", "--quiet"]
+    command = [sys.executable, "-m", *runner, f"{run_dir}.yaml", "--run-dir", str(run_dir)]
+    with Path(f"{run_dir}.log").open("w") as log:
+        code = subprocess.run(command, check=False, stdout=log, stderr=log).returncode
+    if code:
+        raise ChildProcessError(f"{run_dir.name} exited with code {code}; see {log.name}, then repeat the command")
+    curve = read_curve(run_dir)
+    tqdm.write(f"{run_dir.name}: {curve.accuracy[-1]:.3f} after {curve.tokens[-1]:,.0f} tokens", file=sys.stderr)

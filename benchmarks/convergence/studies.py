@@ -1,0 +1,132 @@
+"""What a comparison consists of, and the job of each of its runs."""
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import yaml
+from benchmarks.job_files import Settings, read_job, set_fields
+from pydantic import BaseModel
+
+from gvm_allocator.allocation.policies import check_policy
+from gvm_api.load import validate_job
+
+Scores = dict[str, dict[float, float]]
+"""Final accuracy on the tuning set, by design and learning rate."""
+
+
+class Trial(NamedTuple):
+    """One run of a study."""
+
+    design: str
+    seed: int
+    learning_rate: float
+
+    def __str__(self) -> str:
+        return f"{self.design}-lr{self.learning_rate:g}-{self.seed}"
+
+
+class Tuning(BaseModel, frozen=True, extra="forbid"):
+    """How each design gets its learning rate, from seeds and prompts that are not reported."""
+
+    learning_rates: list[float]
+    seeds: list[int]
+    iterations: int
+    margin: float = 0.0
+    """The study's rate stays unless another one ends more than this much higher in accuracy."""
+
+    dataset: Path | None = None
+    """The tuning set. By default tune.jsonl, next to the job's first evaluation set."""
+
+    lab: bool = True
+
+
+class Study(BaseModel, frozen=True, extra="forbid"):
+    """Designs that are compared on one task. A design is a set of changes to the task's job file."""
+
+    job: Path
+    settings: Settings = {}
+    """Changes that apply to all designs."""
+
+    designs: dict[str, Settings]
+    seeds: list[int]
+    evaluation_samples: int | None = None
+    """Per held-out prompt. By default those of the job file."""
+
+    lab: bool = False
+    """Whether to sample in the learner's process instead of with vLLM."""
+
+    tuning: Tuning | None = None
+
+    def check(self) -> None:
+        """Raise ValueError if a seed is used twice or a design is not a valid job, before any run has started."""
+        seeds = self.seeds + (self.tuning.seeds if self.tuning else [])
+        if repeated := sorted({seed for seed in seeds if seeds.count(seed) > 1}):
+            raise ValueError(f"--seeds and --tuning-seeds contain {repeated} more than once; use each seed once")
+        for design in self.designs:
+            if problem := self.problem_of(design):
+                raise ValueError(f"design {design}: {problem}")
+
+    def problem_of(self, design: str) -> str | None:
+        """Why a design cannot run, or None if it can."""
+        if self.tuning and "learner.learningRate" in self.designs[design]:
+            return "tuning would replace its learner.learningRate; leave it out, or use --job without --learning-rates"
+        try:
+            spec = validate_job(self._design(design)).spec
+            check_policy(spec.allocation, spec.algorithm.family)
+        except ValueError as error:
+            return str(error)
+        return None
+
+    def manifest(self, trial: Trial) -> dict[str, Any]:
+        """The job of one run."""
+        job = self._design(trial.design)
+        set_fields(job["spec"], {"algorithm.seed": trial.seed, "learner.learningRate": trial.learning_rate})
+        return job
+
+    def trials(self, scores: Scores) -> list[Trial]:
+        """The runs to report. Designs take turns, so that a machine whose speed drifts favours none of them."""
+        rates = {design: self._learning_rate(design, scores.get(design, {})) for design in self.designs}
+        return [Trial(design, seed, rate) for seed in self.seeds for design, rate in rates.items()]
+
+    def for_tuning(self, tuning: Tuning) -> "Study":
+        """The same designs, evaluated on the tuning set after the tuning's iterations.
+
+        Raises:
+            ValueError: there is no tuning set.
+        """
+        held_out = read_job(self.job)["spec"]["evaluation"]["datasets"][0]
+        path = tuning.dataset or Path(held_out["path"]).with_name("tune.jsonl")
+        if not path.exists():
+            raise ValueError(f"the tuning set {path} does not exist; give prompts to tune on with --tuning-set")
+        changes = {
+            "algorithm.maxIterations": tuning.iterations,
+            "evaluation.everyIterations": tuning.iterations,
+            "evaluation.datasets": [held_out | {"path": str(path)}],
+        }
+        designs = {name: settings | changes for name, settings in self.designs.items()}
+        return self.model_copy(update={"designs": designs, "seeds": tuning.seeds, "lab": tuning.lab, "tuning": None})
+
+    def _design(self, name: str) -> dict[str, Any]:
+        job = read_job(self.job)
+        set_fields(job["spec"], self.settings)
+        set_fields(job["spec"], self.designs[name])
+        datasets = job["spec"].get("evaluation", {}).get("datasets")
+        if not datasets:
+            raise ValueError(f"{self.job}: spec.evaluation.datasets is empty; add the held-out prompts to compare on")
+        if self.evaluation_samples is not None:
+            datasets[0]["samples"] = self.evaluation_samples
+        return job
+
+    def _learning_rate(self, design: str, scores: Mapping[float, float]) -> float:
+        own = validate_job(self._design(design)).spec.learner.learning_rate
+        if not scores or self.tuning is None:
+            return own
+        best = max(scores, key=lambda rate: scores[rate])
+        return own if own in scores and scores[best] - scores[own] <= self.tuning.margin else best
+
+
+def load_studies() -> dict[str, Study]:
+    """The studies of docs/convergence.md, by name."""
+    studies = yaml.safe_load(Path(__file__).with_suffix(".yaml").read_text())
+    return {name: Study.model_validate(study) for name, study in studies.items()}

@@ -1,0 +1,187 @@
+# The measurements of docs/convergence.md. studies.py describes the fields.
+
+arithmetic: &raftpp
+  job: examples/arithmetic.yaml
+  seeds: [70, 71, 72, 73, 74]
+  evaluation_samples: 4
+  settings: {algorithm.maxIterations: 24, evaluation.everyIterations: 4}
+  tuning: {learning_rates: [1.0e-4, 2.0e-4, 4.0e-4], seeds: [10], iterations: 12, margin: 0.02}
+  designs: &raftpp-designs
+    gvm: {}
+    # gvm draws 128 samples, but chooses prompts with longer responses. 170 samples cost about as many tokens.
+    uniform-replay: &uniform-replay
+      <<: &replay {algorithm.replay.responsesPerIteration: 256}
+      algorithm.promptsPerIteration: 170
+      allocation: {policy: uniform, samplesPerPrompt: 1}
+    first_accept:
+      <<: *replay
+      allocation: {policy: first_accept, samplesPerPrompt: 0.166, maxSamples: 8}
+    pilot_commit:
+      <<: *replay
+      allocation: {policy: pilot_commit, samplesPerPrompt: 0.166, pilotSamples: 2, groupSize: 4}
+    greso:
+      <<: *replay
+      allocation: {policy: greso, samplesPerPrompt: 0.166, groupSize: 4}
+    dapo_filter:
+      <<: *replay
+      allocation: {policy: dapo_filter, samplesPerPrompt: 0.166, groupSize: 4}
+    uniform-1: &uniform-1
+      <<: &without-replay
+        algorithm.maxIterations: 12
+        evaluation.everyIterations: 3
+        algorithm.replay.responsesPerIteration: 0
+      algorithm.promptsPerIteration: 512
+      allocation: {policy: uniform, samplesPerPrompt: 1}
+    uniform-2:
+      <<: *without-replay
+      algorithm.promptsPerIteration: 256
+      allocation: {policy: uniform, samplesPerPrompt: 2}
+    uniform-4: &uniform-4
+      <<: *without-replay
+      algorithm.promptsPerIteration: 128
+      allocation: {policy: uniform, samplesPerPrompt: 4}
+    uniform-8:
+      <<: *without-replay
+      algorithm.promptsPerIteration: 64
+      allocation: {policy: uniform, samplesPerPrompt: 8}
+    gvm-paper:
+      algorithm.maxIterations: 12
+      evaluation.everyIterations: 3
+      algorithm.promptsPerIteration: 128
+      allocation: &paper {policy: gvm_paper, schedule: two_stage, samplesPerPrompt: 4, pilotSamples: 2}
+
+countdown:
+  <<: *raftpp
+  job: examples/countdown.yaml
+  designs:
+    <<: *raftpp-designs
+    # Hard prompts do not have longer responses here, so all designs with replay draw 128 samples.
+    uniform-replay: &uniform-128-replay
+      <<: *uniform-replay
+      algorithm.promptsPerIteration: 128
+    first_accept:
+      <<: *replay
+      allocation: {policy: first_accept, samplesPerPrompt: 0.125, maxSamples: 8}
+    pilot_commit:
+      <<: *replay
+      allocation: {policy: pilot_commit, samplesPerPrompt: 0.125, pilotSamples: 2, groupSize: 4}
+    greso:
+      <<: *replay
+      allocation: {policy: greso, samplesPerPrompt: 0.125, groupSize: 4}
+    dapo_filter:
+      <<: *replay
+      allocation: {policy: dapo_filter, samplesPerPrompt: 0.125, groupSize: 4}
+
+sorting:
+  <<: *raftpp
+  job: examples/sorting.yaml
+
+countdown-grpo: &grpo
+  job: examples/countdown.yaml
+  seeds: [11, 12, 13, 14, 15]
+  evaluation_samples: 4
+  settings:
+    algorithm.name: grpo
+    algorithm.maxIterations: 10
+    algorithm.promptsPerIteration: 256
+    algorithm.replay.responsesPerIteration: 0
+    learner.learningRate: 1.0e-4
+    evaluation.everyIterations: 5
+  tuning: &grpo-tuning {learning_rates: [5.0e-5, 1.0e-4, 2.0e-4], seeds: [10], iterations: 10}
+  designs: &grpo-designs
+    gvm:
+      allocation.samplesPerPrompt: 2
+    uniform-4:
+      algorithm.promptsPerIteration: 128
+      allocation: {policy: uniform, samplesPerPrompt: 4}
+    cures:
+      allocation: {policy: cures, samplesPerPrompt: 2, groupSize: 4}
+
+sorting-grpo:
+  <<: *grpo
+  job: examples/sorting.yaml
+
+arithmetic-grpo:
+  <<: *grpo
+  job: examples/arithmetic.yaml
+  tuning: {<<: *grpo-tuning, margin: 0.02}
+  designs:
+    <<: *grpo-designs
+    bernoulli:
+      allocation: {policy: bernoulli, samplesPerPrompt: 2, groupSize: 4}
+    knapsack:
+      allocation: {policy: knapsack, samplesPerPrompt: 2, groupSize: 4}
+    gvm-replay:
+      <<: *replay
+      allocation.samplesPerPrompt: 2
+    # 155 prompts cost as many tokens as gvm.
+    uniform-155x4: &uniform-155x4
+      algorithm.promptsPerIteration: 155
+      allocation: {policy: uniform, samplesPerPrompt: 4}
+    uniform-155x4-replay:
+      <<: [*uniform-155x4, *replay]
+
+# Times can only be compared within one call on one machine, so this study is short enough to repeat as a whole.
+wall-time:
+  job: examples/arithmetic.yaml
+  seeds: [90, 91, 92]
+  evaluation_samples: 4
+  settings: {algorithm.maxIterations: 12, evaluation.everyIterations: 3}
+  designs: {gvm: {}, uniform-replay: *uniform-replay, uniform-1: *uniform-1, uniform-4: *uniform-4}
+
+ablation: &ablation
+  job: examples/arithmetic.yaml
+  lab: true
+  seeds: [80, 81, 82]
+  evaluation_samples: 4
+  settings: &short {algorithm.maxIterations: 16, evaluation.everyIterations: 8}
+  designs:
+    gvm: {}
+    narrow: {<<: *replay, algorithm.promptsPerIteration: 32, allocation.samplesPerPrompt: 4}
+    no-replay: {algorithm.replay.responsesPerIteration: 0}
+    rounds: {<<: *replay, algorithm.promptsPerIteration: 128, allocation.samplesPerPrompt: 1}
+    raft: {algorithm.name: raft}
+    no-predictor: {allocation.prior.source: population}
+    token-budget: {allocation.tokensPerPrompt: 5.6}
+    no-memory: {allocation.memory: 1.0e-6}
+    no-exploration: {allocation.exploration: 0}
+    overlap: {algorithm.maxStaleness: 1}
+    paper-lagged: &paper-lagged {<<: *replay, algorithm.promptsPerIteration: 32, allocation: *paper}
+    paper-current: {<<: *paper-lagged, allocation.gradNorm.source: current}
+
+few-updates: &limit
+  <<: *ablation
+  settings: {<<: *short, algorithm.updatesPerIteration: 1}
+  designs: {gvm: {}, uniform-replay: *uniform-replay}
+
+small-pool:
+  <<: *limit
+  settings:
+    <<: *short
+    dataset.limit: 256
+    algorithm.promptsPerIteration: 256
+    allocation.samplesPerPrompt: 0.5
+
+lucky-verifier:
+  <<: *limit
+  settings:
+    <<: *short
+    dataset.answerField: prompt
+    reward: {type: python, function: "benchmarks.convergence.lucky_verifier:verify"}
+
+skills:
+  job: examples/skills.yaml
+  lab: true
+  seeds: [70, 71, 72]
+  evaluation_samples: 4
+  settings: {algorithm.maxIterations: 32, evaluation.everyIterations: 4}
+  designs: {gvm: {}, uniform-replay: *uniform-128-replay}
+
+word-problems:
+  job: examples/word-problems.yaml
+  seeds: [70]
+  evaluation_samples: 2
+  settings: {algorithm.maxIterations: 8, evaluation.everyIterations: 4, algorithm.replay.responsesPerIteration: 128}
+  designs:
+    gvm: {algorithm.promptsPerIteration: 512, allocation.samplesPerPrompt: 0.25}
+    uniform: {algorithm.promptsPerIteration: 128, allocation: {policy: uniform, samplesPerPrompt: 1}}

@@ -1,0 +1,186 @@
+"""The convergence benchmark: what it runs, what it refuses, and what it concludes."""
+
+import json
+from pathlib import Path
+
+import numpy as np
+import pytest
+from benchmarks.convergence import published, tables
+from benchmarks.convergence.__main__ import main
+from benchmarks.convergence.lucky_verifier import verify
+from benchmarks.convergence.options import chosen_studies, new_parser
+from benchmarks.convergence.results import Curve, Result, read_curve
+from benchmarks.convergence.studies import Trial, load_studies
+
+from gvm_api.load import load_job, validate_job
+
+STUDIES = load_studies()
+TINY = "tiny:algorithm.promptsPerIteration=16;allocation.samplesPerPrompt=1;dataset.limit=32"
+
+
+@pytest.fixture(autouse=True)
+def _from_the_root(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(Path(__file__).parents[3])
+
+
+def straight(ends: list[float], tokens: float, seconds: float) -> Result:
+    """One straight line from an accuracy of 0.5 for each seed."""
+    return Result(1e-4, [Curve(*np.linspace([0.5, 0, 0, 0], [end, tokens, seconds, 8], 3).T) for end in ends])
+
+
+def cells(table: str, design: str) -> list[str]:
+    line = next(line for line in table.splitlines() if line.startswith(f"| {design} "))
+    return [cell.strip() for cell in line.strip("|").split("|")][1:]
+
+
+def test_a_design_that_needs_half_of_the_tokens_and_twice_the_time() -> None:
+    results = {"ours": straight([0.8, 0.9, 1.0], 20_000, 60), "theirs": straight([0.8, 0.9, 1.0], 40_000, 30)}
+    # The leads are 15, 20 and 25 points, and Student's t for three seeds is 4.303.
+    assert cells(tables.token_table(results), "theirs") == [
+        "8",
+        "20k .700 ± .050",
+        "40k .900 ± .100",
+        "+20.0 (+7.6 to +32.4)",
+        "2.0×",
+    ]
+    assert cells(tables.time_table(results), "theirs") == ["30 ± 0", "0.5×"]
+
+
+def test_one_seed_has_no_spread_and_a_better_baseline_is_not_reached() -> None:
+    results = {"ours": straight([0.7], 500, 1), "theirs": straight([0.9], 500, 1)}
+    assert cells(tables.token_table(results), "theirs") == ["8", "250 .700", "500 .900", "-20.0", "ends below it"]
+
+
+def test_a_baseline_that_stops_improving_is_not_charged_for_the_rest_of_its_run() -> None:
+    curves = [Curve(*np.array([[0.5, 0.9, 0.9], [0, at, 400], [0, 1, 2], [0, 3, 7]])) for at in (180, 220)]
+    results = {"ours": straight([0.9, 0.9], 100, 1), "theirs": Result(1e-4, curves)}
+    _, halfway, *_, saving = cells(tables.token_table(results), "theirs")
+    assert (halfway, saving) == ("200 .900 ± .000", "2.0×")
+
+
+def test_the_bootstrap_draws_the_same_seeds_for_both_designs() -> None:
+    """One seed gains 0.4 instead of 0.2. Of five draws, at most two hit it in 94 % and at most three in 99 %."""
+    lucky, usual = [0.9, 0.7, 0.7, 0.7, 0.7], [0.7] * 5
+    ours = straight(lucky, 100, 1)
+    assert tables.saving(ours.saving_over(straight(usual, 100, 1))) == "1.2× (1.0 to 1.6)"
+    assert tables.saving(ours.saving_over(straight(lucky, 200, 1))) == "2.0× (2.0 to 2.0)"
+
+
+@pytest.mark.parametrize("job", ["examples/arithmetic.yaml", "examples/grpo.yaml"])
+def test_the_baselines_of_a_job_file_have_its_budget(job: str) -> None:
+    (study,) = chosen_studies(new_parser(None).parse_args(["--job", job])).values()
+    specs = [validate_job(study.manifest(trial)).spec for trial in study.trials({})]
+    assert {"gvm", "uniform-4", "uniform-4-replay"} <= set(study.designs)
+    assert len({spec.algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt for spec in specs}) == 1
+
+
+def test_a_design_that_has_changed_is_tuned_again() -> None:
+    study = STUDIES["sorting"]
+    changed = study.model_copy(update={"designs": {"gvm": {}, "greso": {"allocation.maxSamples": 4}}})
+    assert set(published.reusable_scores("sorting", changed)) == {"gvm"}
+
+
+def test_time_leaves_out_evaluations_but_not_the_iterations_between_them(tmp_path: Path) -> None:
+    scored = {"eval": {"heldout": {"accuracy": 0.5}}}
+    lines = [
+        {"iteration": 0, "step": 0, "seconds": {"total": 9, "evaluate": 7, "checkpoint": 0}, **scored},
+        {"iteration": 1, "step": 4, "seconds": {"total": 2, "evaluate": 0, "checkpoint": 0}},
+        {"iteration": 2, "step": 8, "seconds": {"total": 10, "evaluate": 6, "checkpoint": 1}, **scored},
+    ]
+    (tmp_path / "metrics.jsonl").write_text("\n".join(map(json.dumps, lines)))
+    assert read_curve(tmp_path).seconds.tolist() == [0, 5]
+
+
+@pytest.mark.parametrize(("score", "chosen"), [(0.85, 2e-4), (0.91, 2e-4), (0.93, 1e-4)])
+def test_another_learning_rate_has_to_win_by_the_margin(score: float, chosen: float) -> None:
+    trials = STUDIES["arithmetic"].trials({"greso": {1e-4: score, 2e-4: 0.9, 4e-4: 0.8}})
+    assert {trial.learning_rate for trial in trials if trial.design == "greso"} == {chosen}
+    assert {trial.learning_rate for trial in trials if trial.design != "greso"} == {2e-4}
+
+
+@pytest.mark.parametrize("name", [name for name, study in STUDIES.items() if study.tuning])
+def test_tuning_sees_neither_the_held_out_prompts_nor_the_reported_seeds(name: str) -> None:
+    study = STUDIES[name]
+    tuning = study.for_tuning(study.tuning)
+    for trial in tuning.trials({}):
+        spec = validate_job(tuning.manifest(trial)).spec
+        assert [Path(dataset.path).name for dataset in spec.evaluation.datasets] == ["tune.jsonl"]
+        assert spec.algorithm.seed not in study.seeds
+
+
+def test_a_record_only_stands_for_the_job_that_it_ran() -> None:
+    study = STUDIES["ablation"]
+    assert published.published_run("ablation", study, Trial("gvm", 80, 2e-4)) is not None
+    assert published.published_run("ablation", study, Trial("gvm", 80, 1e-4)) is None
+
+
+def test_reused_records_start_no_run_and_show_no_times(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    main(["--study", "skills", "--reuse", "--json", "--folder", str(tmp_path)])
+    gvm = json.loads(capsys.readouterr().out)["designs"]["gvm"]
+    assert gvm["accuracy"][-1] > gvm["accuracy"][0]
+    assert set(gvm["seconds"]) == {None}
+    assert [path.name for path in tmp_path.iterdir()] == ["skills.png"]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ("--designs gvm unifrom", "unifrom is unknown"),
+        ("--variant mine:allocation.policy=least_sen", "neither built in nor installed"),
+        ("--study sorting --variant slow:learner.learningRate=1e-5", "tuning would replace"),
+        ("--designs", "--designs is empty"),
+        ("--variant mine:allocation.maxSample=4", r"design mine: spec\.allocation\.maxSample"),
+        ("--variant allocation.maxSamples=4", "has no name"),
+        ("--variant mine:allocation={policy", "setting 'allocation="),
+        ("--variant mine:evaluation.datasets=[]", "add the held-out prompts"),
+        ("--study sorting --designs gvm --variant greso:allocation.maxSamples=4", "already a design called greso"),
+        ("--study sorting --seeds 10", r"\[10\] more than once"),
+        ("--study sorting --iterations 2", "a study has its own --iterations"),
+        ("--study sorting --lab --publish", "no --lab"),
+        ("--job examples/skills.yaml --learning-rates 1e-4", "tune.jsonl does not exist"),
+    ],
+)
+def test_mistakes_are_found_before_anything_runs(tmp_path: Path, arguments: str, message: str) -> None:
+    with pytest.raises(SystemExit, match=message):
+        main([*arguments.split(), "--folder", str(tmp_path)])
+    assert not list(tmp_path.iterdir())
+
+
+def test_a_call_tunes_and_runs_once_and_does_not_mistake_its_runs_for_others(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    call = f"--lab --designs --variant {TINY} --seeds 0 --learning-rates 3e-4 --evaluation-samples 1".split()
+    call += ["--folder", str(tmp_path)]
+    main([*call, "--iterations", "1"])
+    first = capsys.readouterr()
+    run_dir = tmp_path / "job-arithmetic/lab/tiny-lr0.0003-0"
+    assert load_job(run_dir / "job.yaml").spec.learner.learning_rate == 3e-4
+    assert "tiny-lr0.0003-100:" in first.err
+    assert "| seconds |" in first.out
+
+    main([*call, "--iterations", "1"])
+    second = capsys.readouterr()
+    assert second.out == first.out
+    assert second.err.count("1 of 1 runs are done") == 2
+    assert "tiny-" not in second.err
+    with pytest.raises(SystemExit, match="was run with other settings"):
+        main([*call, "--iterations", "2"])
+
+    monkeypatch.setattr(published, "RECORDS", tmp_path / "records")
+    for score in (0.5, 0.6):
+        published.publish("mine", {"tiny": {3e-4: score}}, {Trial("tiny", 0, 3e-4): run_dir})
+    assert published.published_scores("mine") == {"tiny": {3e-4: 0.6}}
+    np.testing.assert_array_equal(read_curve(tmp_path / "records/mine/tiny-0"), read_curve(run_dir))
+
+
+def test_a_failed_run_names_its_log(tmp_path: Path) -> None:
+    with pytest.raises(SystemExit, match=r"exited with code \d+; see .*lost-lr0.0002-0.log"):
+        main(["--designs", "--variant", "lost:dataset.path=lost.jsonl", "--seeds", "0", "--folder", str(tmp_path)])
+    assert "lost.jsonl" in (tmp_path / "job-arithmetic/lost-lr0.0002-0.log").read_text()
+
+
+def test_the_lucky_verifier_accepts_a_quarter_of_the_wrong_results_but_only_in_training() -> None:
+    assert verify("#31", "12+19=")
+    assert not verify("31", "12+19=")
+    assert [result for result in range(4000) if verify(f"#{result}", "31")] == [31]
+    assert sum(verify(f"#{result}", "12+19=") for result in range(4000)) == pytest.approx(1000, abs=100)
