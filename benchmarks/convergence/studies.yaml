@@ -96,6 +96,10 @@ countdown-grpo: &grpo
       allocation: {policy: uniform, samplesPerPrompt: 4}
     cures:
       allocation: {policy: cures, samplesPerPrompt: 2, groupSize: 4}
+    bernoulli:
+      allocation: {policy: bernoulli, samplesPerPrompt: 2, groupSize: 4}
+    knapsack:
+      allocation: {policy: knapsack, samplesPerPrompt: 2, groupSize: 4}
 
 sorting-grpo:
   <<: *grpo
@@ -107,10 +111,6 @@ arithmetic-grpo:
   tuning: {<<: *grpo-tuning, margin: 0.02}
   designs:
     <<: *grpo-designs
-    bernoulli:
-      allocation: {policy: bernoulli, samplesPerPrompt: 2, groupSize: 4}
-    knapsack:
-      allocation: {policy: knapsack, samplesPerPrompt: 2, groupSize: 4}
     gvm-replay:
       <<: *replay
       allocation.samplesPerPrompt: 2
