@@ -8,10 +8,12 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 
-import yaml
 from benchmarks.convergence.results import read_curve
 from benchmarks.convergence.studies import Scores, Study, Trial
+from benchmarks.job_files import read_job
 from tqdm import tqdm
+
+from gvm_api import yaml_format
 
 
 def run_trials(study: Study, trials: Sequence[Trial], folder: Path, parallel: int) -> dict[Trial, Path]:
@@ -56,10 +58,10 @@ def tune(study: Study, designs: Sequence[str], folder: Path, parallel: int) -> S
 
 def _write_job(study: Study, trial: Trial, run_dir: Path) -> None:
     job, file = study.manifest(trial), Path(f"{run_dir}.yaml")
-    if run_dir.exists() and not (file.exists() and yaml.safe_load(file.read_text()) == job):
+    if run_dir.exists() and not (file.exists() and read_job(file) == job):
         raise ValueError(f"{run_dir} was run with other settings; remove it, or give another --folder")
     file.parent.mkdir(parents=True, exist_ok=True)
-    file.write_text(yaml.safe_dump(job, sort_keys=False))
+    file.write_text(yaml_format.dump(job))
 
 
 def _has_succeeded(run_dir: Path) -> bool:

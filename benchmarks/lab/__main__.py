@@ -12,9 +12,10 @@ import logging
 from pathlib import Path
 
 import torch
-import yaml
 from benchmarks.job_files import parse_settings, read_job, set_fields
 from benchmarks.lab.run import run
+
+from gvm_api import yaml_format
 
 
 def main() -> None:
@@ -30,7 +31,7 @@ def main() -> None:
     set_fields(job["spec"], parse_settings(options.set))
     options.run_dir.mkdir(parents=True, exist_ok=True)
     file = options.run_dir / "lab.yaml"
-    file.write_text(yaml.safe_dump(job, sort_keys=False))
+    file.write_text(yaml_format.dump(job))
     run(file, options.run_dir)
     (options.run_dir / "status.json").write_text(json.dumps({"phase": "Succeeded"}))
 
