@@ -8,14 +8,17 @@ import subprocess
 import sys
 from pathlib import Path
 
+import numpy as np
 import pytest
 from benchmarks.convergence.options import chosen_studies, new_parser
 from benchmarks.convergence.page import PAGE, with_tables
 from benchmarks.convergence.published import RECORDS
+from benchmarks.convergence.results import read_curve
 from benchmarks.convergence.studies import load_studies
 from benchmarks.kept_runs import keep
 
 TEXT = PAGE.read_text()
+LOG = PAGE.with_name("log.md").read_text()
 RUN = RECORDS / "arithmetic/gvm-70"
 
 
@@ -59,6 +62,28 @@ def test_gvm_compare_draws_the_records_as_the_page_says(tmp_path: Path) -> None:
     assert "times fewer tokens" in compare(arguments, tmp_path)
     assert (tmp_path / "page.png").exists()
     assert (tmp_path / "page_by_time.png").exists()
+
+
+@pytest.mark.parametrize(("baseline", "ratio"), [("128x4", "1.99"), ("512x1", "1.32")])
+def test_the_ratios_in_the_log_are_those_of_the_runs(tmp_path: Path, baseline: str, ratio: str) -> None:
+    labels = {"gvm": "gvm", "uniform-1": "512x1", "uniform-1-replay": "512x1-replay", "uniform-4": "128x4"}
+    runs = [f"{label}={RUN.parent}/{name}-{seed}" for name, label in labels.items() for seed in range(3)]
+    said = compare([*runs, "--baseline", baseline, "--token-tolerance", "0.4"], tmp_path)
+    assert f"gvm reaches {baseline}'s best mean accuracy" in said
+    assert f"with {ratio} times fewer tokens" in said
+    assert f"**{ratio}**" in LOG
+
+
+@pytest.mark.parametrize(
+    ("name", "row"),
+    [("gvm", "| gvm, 1,024"), ("uniform-1", "| uniform 512 × 1 | 3"), ("uniform-4", "| uniform 128 × 4 | 3")],
+)
+def test_the_last_accuracies_in_the_log_are_those_of_the_runs(name: str, row: str) -> None:
+    curves = [read_curve(RUN.with_name(f"{name}-{seed}")) for seed in range(3)]
+    tokens, accuracy = np.mean([(curve.tokens[-1], curve.accuracy[-1]) for curve in curves], axis=0)
+    line = next(each for each in LOG.splitlines() if each.startswith(row))
+    shown = re.findall(r"(\d+)k \W*\.(\d{3})", line)[-1]
+    assert (float(shown[0]), float(shown[1])) == pytest.approx((tokens / 1e3, accuracy * 1e3), abs=0.51)
 
 
 @pytest.mark.parametrize("elapsed", [None, 1e9])
