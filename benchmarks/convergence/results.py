@@ -2,22 +2,17 @@
 
 import json
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
-from functools import cache
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Literal, NamedTuple
 
 import numpy as np
 from benchmarks.convergence.studies import Trial
 
-from gvm_cli.compare.seed_statistics import Interval, difference_interval
-from gvm_cli.records.curves import FloatArray, first_reach
+from gvm_cli.compare.seed_statistics import ENOUGH_SEEDS, Curves, Interval, Ratio, difference_interval, reach_ratio
+from gvm_cli.records.curves import FloatArray
 
 Cost = Literal["tokens", "seconds"]
-_ROUNDING = 1e-12
-_NUM_RESAMPLES = 4000
-_MIN_SEEDS = 5
-"""With fewer seeds a bootstrap interval is much too narrow."""
 
 
 class Curve(NamedTuple):
@@ -46,20 +41,6 @@ def read_curve(run_dir: Path) -> Curve:
     return Curve(*np.array(points, dtype=float).T)
 
 
-def _mean(curves: Sequence[Curve]) -> Curve:
-    return Curve(*np.mean(curves, axis=0))
-
-
-@dataclass(frozen=True, slots=True)
-class Saving:
-    """A ratio of costs. It is 0 if the run ended before the target, and NaN if that was met before training."""
-
-    estimate: float
-    low: float
-    high: float
-    """Percentiles 2.5 and 97.5 of a bootstrap over paired seeds, or NaN if there are too few."""
-
-
 @dataclass(frozen=True, slots=True)
 class Result:
     """The runs of one design, in the order of the study's seeds."""
@@ -70,7 +51,7 @@ class Result:
     @property
     def mean(self) -> Curve:
         """The mean over seeds at each evaluation."""
-        return _mean(self.curves)
+        return Curve(*np.mean(self.curves, axis=0))
 
     @property
     def spread(self) -> FloatArray:
@@ -85,28 +66,14 @@ class Result:
         """How much more accurate this design is after `tokens`, with a paired t interval."""
         return difference_interval(self.accuracy_at(tokens), other.accuracy_at(tokens), is_paired=True)
 
-    def saving_over(self, other: "Result", cost: Cost = "tokens") -> Saving:
-        """What the other design spends to reach its best mean accuracy, divided by what this one spends for it.
+    def saving_over(self, other: "Result", cost: Cost = "tokens") -> Ratio:
+        """See `reach_ratio`. It has no interval if there are too few seeds to rely on one."""
+        ratio = reach_ratio(self._by(cost), other._by(cost), is_paired=True)
+        return ratio if ratio.num_seeds >= ENOUGH_SEEDS else replace(ratio, low=np.nan, high=np.nan)
 
-        Seeds are averaged by evaluation. Averaging them on a grid of tokens would flatten a peak between the first and
-        the last evaluation, and so charge a baseline that has stopped improving for its whole run.
-        """
-
-        @cache
-        def ratio(*seeds: int) -> float:
-            own, theirs = (_mean([result.curves[seed] for seed in seeds]) for result in (self, other))
-            best = theirs.accuracy.max(keepdims=True) - _ROUNDING
-            spent, needed = (first_reach(getattr(each, cost), each.accuracy[None], best)[0] for each in (own, theirs))
-            if spent == 0 or needed == 0:
-                return np.nan
-            return 0.0 if np.isnan(spent) else float(needed / spent)
-
-        num_seeds = len(self.curves)
-        low = high = np.nan
-        if num_seeds >= _MIN_SEEDS:
-            resamples = np.sort(np.random.default_rng(0).integers(num_seeds, size=(_NUM_RESAMPLES, num_seeds)))
-            low, high = np.quantile([ratio(*seeds) for seeds in resamples.tolist()], [0.025, 0.975], method="lower")
-        return Saving(ratio(*range(num_seeds)), float(low), float(high))
+    def _by(self, cost: Cost) -> Curves:
+        stacked = Curve(*np.stack(self.curves, axis=1))
+        return Curves(getattr(stacked, cost), stacked.accuracy)
 
 
 Results = dict[str, Result]

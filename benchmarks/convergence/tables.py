@@ -4,10 +4,10 @@ import math
 from collections.abc import Sequence
 
 import numpy as np
-from benchmarks.convergence.results import Result, Results, Saving, shared_tokens, spread_of
+from benchmarks.convergence.results import Result, Results, shared_tokens, spread_of
 from benchmarks.convergence.studies import Scores
 
-from gvm_cli.compare.seed_statistics import Interval
+from gvm_cli.compare.seed_statistics import Interval, Ratio
 from gvm_cli.records.curves import FloatArray
 
 
@@ -57,7 +57,7 @@ def lead(interval: Interval) -> str:
     return f"{mean:+z.1f}" if math.isnan(half) else f"{mean:+z.1f} ({mean - half:+z.1f} to {mean + half:+z.1f})"
 
 
-def saving(ratio: Saving) -> str:
+def saving(ratio: Ratio) -> str:
     """A ratio with its bootstrap interval."""
     if ratio.estimate == 0:
         return "ends below it"

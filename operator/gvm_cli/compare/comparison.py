@@ -12,8 +12,8 @@ import numpy as np
 
 from gvm_api.iteration import IterationRecord
 from gvm_cli.compare.groups import Group
-from gvm_cli.compare.seed_statistics import Interval, Ratio, difference_interval, mean_interval, reach_ratio
-from gvm_cli.records.curves import FloatArray, first_reach
+from gvm_cli.compare.seed_statistics import Curves, Interval, Ratio, difference_interval, mean_interval, reach_ratio
+from gvm_cli.records.curves import FloatArray
 from gvm_cli.records.figures import total_tokens
 from gvm_cli.records.run import Run
 
@@ -54,7 +54,7 @@ class Result:
     """Accuracy at the last point of the grid of tokens."""
 
     tokens_to_best: float
-    """Tokens to the baseline's best mean accuracy; NaN if the mean curve does not reach it on the grid."""
+    """Tokens to the baseline's best mean accuracy; NaN if it is not reached within the compared tokens."""
 
     difference: Interval | None = None
     """Difference from the baseline; None for the baseline itself."""
@@ -82,6 +82,14 @@ class Comparison:
     by_tokens: Overlay
 
 
+@dataclass(frozen=True, slots=True)
+class _Side:
+    group: Group
+    curves: Curves
+    accuracy: FloatArray
+    """Of each run, after the tokens that all runs have generated."""
+
+
 def compare_groups(groups: Sequence[Group], baseline: str | None = None) -> Comparison:
     """Compare groups with one of them: `baseline`, or else `uniform` if it exists, or else the first one.
 
@@ -91,16 +99,19 @@ def compare_groups(groups: Sequence[Group], baseline: str | None = None) -> Comp
     labels = [group.label for group in groups]
     if baseline is not None and baseline not in labels:
         raise ValueError(f"--baseline {baseline!r}: is not one of the groups; choose one of {', '.join(labels)}")
-    base = groups[labels.index(baseline or ("uniform" if "uniform" in labels else labels[0]))]
     by_tokens = overlay(groups, total_tokens)
-    curves = dict(zip(labels, by_tokens.curves, strict=True))
-    mean = curves[base.label].mean(axis=0)
+    name, tokens = _evaluation_set(groups), float(by_tokens.x[-1])
+    sides = [
+        _Side(group, _by_evaluation(group, name, tokens), curves[:, -1])
+        for group, curves in zip(groups, by_tokens.curves, strict=True)
+    ]
+    base = sides[labels.index(baseline or ("uniform" if "uniform" in labels else labels[0]))]
     return Comparison(
-        evaluation_set=_evaluation_set(groups),
-        baseline=base.label,
-        tokens=float(by_tokens.x[-1]),
-        best=float(mean.max()),
-        results=tuple(_result(by_tokens.x, group, curves[group.label], base, curves[base.label]) for group in groups),
+        evaluation_set=name,
+        baseline=base.group.label,
+        tokens=tokens,
+        best=base.curves.mean.best.item(),
+        results=tuple(_result(side, base) for side in sides),
         by_tokens=by_tokens,
     )
 
@@ -166,24 +177,33 @@ def _curve(run: Run, name: str, cost: Cost) -> tuple[FloatArray, FloatArray]:
     return x, np.array([accuracy for _, _, accuracy in scored], dtype=float)
 
 
-def _result(x: FloatArray, group: Group, curves: FloatArray, base: Group, baselines: FloatArray) -> Result:
-    best = baselines.mean(axis=0).max()
-    reached = first_reach(x, curves.mean(axis=0)[None], np.array([best]))[0]
+def _by_evaluation(group: Group, name: str, limit: float) -> Curves:
+    """The runs wherever one of them was evaluated, until the shortest one ends."""
+    runs = [(_curve(run, name, iterations)[0], *_curve(run, name, total_tokens)) for run in group.runs]
+    first, last = max(at[0] for at, _, _ in runs), min(at[-1] for at, _, _ in runs)
+    shared = np.unique(np.concatenate([at for at, _, _ in runs]).clip(first, last))
+    return Curves(
+        cost=np.stack([np.interp(shared, at, tokens) for at, tokens, _ in runs]),
+        accuracy=np.stack([np.interp(shared, at, accuracy) for at, _, accuracy in runs]),
+        limit=limit,
+    )
+
+
+def _result(side: _Side, base: _Side) -> Result:
     result = partial(
         Result,
-        label=group.label,
-        policy=group.runs[0].job.spec.allocation.policy,
-        num_seeds=len(group.runs),
-        accuracy=mean_interval(curves[:, -1]),
-        tokens_to_best=float(reached),
+        label=side.group.label,
+        policy=side.group.runs[0].job.spec.allocation.policy,
+        num_seeds=len(side.curves),
+        accuracy=mean_interval(side.accuracy),
+        tokens_to_best=side.curves.mean.cost_of(base.curves.mean.best).item(),
     )
-    if group is base:
+    if side is base:
         return result()
-    paired = pairs(group, base)
-    if paired:
-        curves, baselines = curves[[place for place, _ in paired]], baselines[[place for _, place in paired]]
+    paired = pairs(side.group, base.group)
+    order = [place for _, place in paired] or list(range(len(base.curves)))
     return result(
-        difference=difference_interval(curves[:, -1], baselines[:, -1], is_paired=bool(paired)),
-        ratio=reach_ratio(x, curves, baselines, is_paired=bool(paired)),
+        difference=difference_interval(side.accuracy, base.accuracy[order], is_paired=bool(paired)),
+        ratio=reach_ratio(side.curves, base.curves.means([[place] for place in order]), is_paired=bool(paired)),
         num_pairs=len(paired),
     )

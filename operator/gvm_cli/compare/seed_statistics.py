@@ -1,19 +1,22 @@
 """Statistics over a few seeds: means, differences, and how much earlier a curve reaches another's best. Pure.
 
-Arrays of curves have shape (seeds, G), with one accuracy for each of G points of a common grid. Each seed is one
-independent observation.
+Each seed is one independent observation.
 """
 
 from dataclasses import dataclass
 
 import numpy as np
-from numpy.typing import NDArray
+from numpy.typing import ArrayLike
 from scipy import stats  # type: ignore[import-untyped]  # has no type hints
 
 from gvm_cli.records.curves import FloatArray, first_reach
 
 LEVEL = 0.95
+ENOUGH_SEEDS = 5
+"""With fewer seeds a bootstrap interval is much too narrow."""
 _NUM_RESAMPLES = 4000
+_DIGITS = 13
+"""Mean accuracies that agree to this many digits are equal."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -33,7 +36,7 @@ class Interval:
 class Ratio:
     """How many times more the baseline needed to reach its best accuracy. Above 1 the other group was faster.
 
-    `estimate` and the bounds are 0 if the other group did not reach it on the grid, and infinite if it was there from
+    `estimate` and the bounds are 0 if the other group did not reach it, and infinite if it was there from
     the start. They are NaN if the baseline's best is at the very start (for the bounds, also in a resample), or if
     there are too few seeds.
     """
@@ -49,6 +52,49 @@ class Ratio:
 
     num_seeds: int
     """Number of pairs, or of seeds in the smaller group."""
+
+
+@dataclass(frozen=True, slots=True)
+class Curves:
+    """The runs of a group at the same iterations. Both arrays have shape (seeds, evaluations).
+
+    The mean curve averages cost and accuracy at each evaluation. Averaging at equal costs would flatten a peak that the
+    runs reach at different costs, and so charge a baseline that has stopped improving for its whole run.
+    """
+
+    cost: FloatArray
+    accuracy: FloatArray
+    limit: float = np.inf
+    """The cost at which `best` and `cost_of` stop looking."""
+
+    def __len__(self) -> int:
+        return len(self.cost)
+
+    def means(self, rows: ArrayLike) -> "Curves":
+        """One mean curve for each list of runs in `rows`, shape (means, runs). A list may repeat a run."""
+        weights = np.eye(len(self))[np.asarray(rows)].mean(axis=1)
+        return Curves(weights @ self.cost, weights @ self.accuracy, self.limit)
+
+    @property
+    def mean(self) -> "Curves":
+        """The mean curve of all runs."""
+        return self.means([range(len(self))])
+
+    @property
+    def best(self) -> FloatArray:
+        """The highest accuracy of each curve."""
+        return np.asarray(self._within_limit()[1].max(axis=1))
+
+    def cost_of(self, targets: FloatArray) -> FloatArray:
+        """Where each curve first reaches its target accuracy, linear between evaluations. NaN if it never does."""
+        cost, accuracy = self._within_limit()
+        return first_reach(cost, accuracy.round(_DIGITS), targets.round(_DIGITS))
+
+    def _within_limit(self) -> tuple[FloatArray, FloatArray]:
+        if not (is_beyond := self.cost > self.limit).any():
+            return self.cost, self.accuracy
+        at_limit = first_reach(self.accuracy, self.cost, np.full(len(self), self.limit))  # with the axes swapped
+        return np.minimum(self.cost, self.limit), np.where(is_beyond, at_limit[:, None], self.accuracy)
 
 
 def mean_half(values: FloatArray) -> tuple[FloatArray, FloatArray]:
@@ -88,21 +134,8 @@ def difference_interval(values: FloatArray, baseline: FloatArray, *, is_paired: 
     return Interval(mean=mean, half=float(stats.t.ppf(0.5 + LEVEL / 2, freedom) * np.sqrt(sum(parts))))
 
 
-def reach_ratios(x: FloatArray, curves: FloatArray, baselines: FloatArray) -> FloatArray:
-    """For each row: where the baseline first reaches its own best, divided by where the other curve first reaches it.
-
-    0 if the other curve does not reach it on the grid, infinite if it is there from the start, and NaN if the
-    baseline's best is at the very start.
-    """
-    target = baselines.max(axis=1)
-    needed, reached = first_reach(x, baselines, target), first_reach(x, curves, target)
-    ratio = np.divide(needed, reached, out=np.full(len(target), np.inf), where=reached > 0)
-    ratio = np.where(np.isnan(reached), 0.0, ratio)
-    return np.where(needed > 0, ratio, np.nan)
-
-
-def reach_ratio(x: FloatArray, curves: FloatArray, baselines: FloatArray, *, is_paired: bool) -> Ratio:
-    """`reach_ratios` of the mean curves, with its spread over seeds.
+def reach_ratio(curves: Curves, baselines: Curves, *, is_paired: bool) -> Ratio:
+    """What the baseline spends to reach its best mean accuracy, divided by what the other group spends for it.
 
     Paired curves (same seed in the same row) are resampled together. With few seeds the bootstrap interval is too
     narrow (with three seeds it covers about 75 % instead of 95 %), so do not draw conclusions from it alone.
@@ -110,26 +143,25 @@ def reach_ratio(x: FloatArray, curves: FloatArray, baselines: FloatArray, *, is_
     generator = np.random.default_rng(0)
     chosen = generator.integers(len(curves), size=(_NUM_RESAMPLES, len(curves)))
     others = chosen if is_paired else generator.integers(len(baselines), size=(_NUM_RESAMPLES, len(baselines)))
-    estimate = reach_ratios(x, curves.mean(axis=0)[None], baselines.mean(axis=0)[None])[0]
-    resampled = reach_ratios(x, _resampled_means(curves, chosen), _resampled_means(baselines, others))
-    single = reach_ratios(x, curves, baselines) if is_paired else np.array([np.nan])
-    tells = min(len(curves), len(baselines)) > 1 and not np.isnan(resampled).any()
-    low, high = (
-        np.quantile(resampled, [0.5 - LEVEL / 2, 0.5 + LEVEL / 2], method="lower") if tells else (np.nan, np.nan)
-    )
+    resampled = _ratios(curves.means(chosen), baselines.means(others))
+    single = _ratios(curves, baselines) if is_paired else np.array([np.nan])
+    num_seeds = min(len(curves), len(baselines))
+    low = high = np.nan
+    if num_seeds > 1 and not np.isnan(resampled).any():
+        low, high = np.quantile(resampled, [0.5 - LEVEL / 2, 0.5 + LEVEL / 2], method="lower")
     return Ratio(
-        estimate=float(estimate),
+        estimate=_ratios(curves.mean, baselines.mean).item(),
         low=float(low),
         high=float(high),
         smallest=float(single.min()),
         largest=float(single.max()),
-        num_seeds=min(len(curves), len(baselines)),
+        num_seeds=num_seeds,
     )
 
 
-def _resampled_means(curves: FloatArray, chosen: NDArray[np.int64]) -> FloatArray:
-    """Mean curve of each resample, shape (resamples, G)."""
-    counts = np.zeros((len(chosen), len(curves)))
-    np.add.at(counts, (np.arange(len(chosen))[:, None], chosen), 1.0)
-    means: FloatArray = counts @ curves / chosen.shape[1]
-    return means
+def _ratios(curves: Curves, baselines: Curves) -> FloatArray:
+    """The ratio for each pair of rows; see `Ratio` for the special values."""
+    best = baselines.best
+    needed, spent = baselines.cost_of(best), curves.cost_of(best)
+    ratio = np.divide(needed, spent, out=np.full(len(best), np.inf), where=spent > 0)
+    return np.where(needed > 0, np.where(np.isnan(spent), 0.0, ratio), np.nan)

@@ -31,7 +31,8 @@ METHOD = (
     ),
     (
         "tokens to the baseline's best",
-        "Tokens at which each mean curve first reaches the baseline's highest mean accuracy. The ratio is resampled "
+        "Tokens at which each mean curve first reaches the baseline's highest mean accuracy. These curves average "
+        "the tokens and the accuracy of the seeds at each evaluation. The ratio is resampled "
         "over seeds (percentile bootstrap). If seeds are paired, pairs stay together, and the smallest and largest "
         "ratio of a single pair, each with its own best, are given in brackets. With few seeds the bootstrap is too "
         "narrow. The best of noisy evaluations is hard to reach, which favours the baseline.",

@@ -4,10 +4,7 @@ import math
 from functools import partial
 
 from gvm_cli.compare.comparison import Comparison, Result
-from gvm_cli.compare.seed_statistics import Interval, Ratio
-
-_ENOUGH_SEEDS = 5
-"""Number of seeds below which the bootstrap interval is too narrow to call a ratio of tokens a difference."""
+from gvm_cli.compare.seed_statistics import ENOUGH_SEEDS, Interval, Ratio
 
 
 def verdicts(comparison: Comparison) -> list[str]:
@@ -60,7 +57,7 @@ def _about_tokens(comparison: Comparison, result: Result, ratio: Ratio) -> str:
         spread += f", none: not within {comparison.tokens:,.0f} tokens"
     if ratio.low <= 1 <= ratio.high:
         return f"{text}, but this is within the spread over seeds ({spread})."
-    if ratio.num_seeds < _ENOUGH_SEEDS:
+    if ratio.num_seeds < ENOUGH_SEEDS:
         return f"{text} ({spread}); with {ratio.num_seeds} seeds this interval is too narrow to rely on."
     return f"{text} ({spread})."
 

@@ -10,7 +10,7 @@ def first_reach(x: FloatArray, curves: FloatArray, target: FloatArray) -> FloatA
     """Where each curve first reaches its target, interpolated between grid points. NaN if it never does.
 
     Args:
-        x: grid, shape (G,), ascending.
+        x: grid, shape (G,), or one for each curve, shape (n, G).
         curves: shape (n, G).
         target: shape (n,).
     """
@@ -19,5 +19,6 @@ def first_reach(x: FloatArray, curves: FloatArray, target: FloatArray) -> FloatA
     before, rows = np.maximum(after - 1, 0), np.arange(len(curves))
     rise = curves[rows, after] - curves[rows, before]
     part = np.divide(target - curves[rows, before], rise, out=np.ones(len(curves)), where=rise > 0)
-    place = x[before] + part * (x[after] - x[before])
+    x = np.broadcast_to(x, curves.shape)
+    place = x[rows, before] + part * (x[rows, after] - x[rows, before])
     return np.where(is_there.any(axis=1), place, np.nan)

@@ -64,7 +64,7 @@ def test_gvm_compare_draws_the_records_as_the_page_says(tmp_path: Path) -> None:
     assert (tmp_path / "page_by_time.png").exists()
 
 
-@pytest.mark.parametrize(("baseline", "ratio"), [("128x4", "1.99"), ("512x1", "1.32")])
+@pytest.mark.parametrize(("baseline", "ratio"), [("128x4", "1.98"), ("512x1", "1.34")])
 def test_the_ratios_in_the_log_are_those_of_the_runs(tmp_path: Path, baseline: str, ratio: str) -> None:
     labels = {"gvm": "gvm", "uniform-1": "512x1", "uniform-1-replay": "512x1-replay", "uniform-4": "128x4"}
     runs = [f"{label}={RUN.parent}/{name}-{seed}" for name, label in labels.items() for seed in range(3)]

@@ -89,6 +89,20 @@ def test_runs_with_evaluations_at_other_iterations_are_compared_between_them(tmp
     np.testing.assert_allclose(*overlay(groups, total_tokens).curves, atol=1e-12)
 
 
+def test_a_baseline_that_stops_improving_is_not_charged_for_the_rest_of_its_run(tmp_path: Path) -> None:
+    uniform: list[Curve] = [[(0, 0.2), (peak, 0.6), (3000, 0.5), (4000, 0.6)] for peak in (1800, 2200)]
+    base, gvm = compare_groups(groups_of(tmp_path, uniform=uniform, gvm=[rising(0.6, share=0.25)] * 2)).results
+    assert (base.tokens_to_best, gvm.tokens_to_best) == (2000, 1000)
+    assert gvm.ratio is not None
+    assert (gvm.ratio.smallest, gvm.ratio.estimate, gvm.ratio.largest) == pytest.approx((1.8, 2, 2.2))
+
+
+def test_a_group_with_an_unfinished_run_counts_as_far_as_that_run_got(tmp_path: Path) -> None:
+    comparison = compare_groups(groups_of(tmp_path, uniform=[rising(0.6), rising(0.6)[:3]], gvm=[rising(1.0)] * 2))
+    assert comparison.best == pytest.approx(0.4)
+    assert [result.tokens_to_best for result in comparison.results] == pytest.approx([2000, 1000])
+
+
 def test_the_table_has_accuracy_difference_and_tokens_with_their_intervals(twice_as_fast: tuple[Group, ...]) -> None:
     comparison = compare_groups(twice_as_fast)
     header, uniform, gvm = result_table(comparison)

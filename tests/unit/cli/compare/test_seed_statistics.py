@@ -7,11 +7,12 @@ import pytest
 from scipy.stats import ttest_ind
 
 from gvm_cli.compare.seed_statistics import (
+    Curves,
+    Ratio,
     difference_interval,
     mean_half,
     mean_interval,
     reach_ratio,
-    reach_ratios,
 )
 from gvm_cli.records.curves import first_reach
 
@@ -21,6 +22,15 @@ X = np.linspace(0.0, 100.0, 401)
 def learning(speed: np.ndarray, noise: np.ndarray | float = 0.0) -> np.ndarray:
     """Accuracy 0.2 + 0.6 (1 − e^(−speed·x/40)), a row per seed."""
     return 0.2 + 0.6 * (1 - np.exp(-np.multiply.outer(speed, X) / 40)) + noise
+
+
+def ratio_of(curves: np.ndarray, baselines: np.ndarray, *, is_paired: bool) -> Ratio:
+    own, theirs = (Curves(np.broadcast_to(X, each.shape), each) for each in (curves, baselines))
+    return reach_ratio(own, theirs, is_paired=is_paired)
+
+
+def ratio_by_row(curves: np.ndarray, baselines: np.ndarray) -> list[float]:
+    return [ratio_of(a[None], b[None], is_paired=True).estimate for a, b in zip(curves, baselines, strict=True)]
 
 
 def test_the_interval_is_student_s() -> None:
@@ -84,7 +94,7 @@ def test_a_level_is_reached_between_grid_points_or_never() -> None:
 @pytest.mark.parametrize("factor", [0.8, 1.0, 2.0, 3.7])
 def test_a_curve_that_learns_so_many_times_faster_needs_so_many_times_fewer_tokens(factor: float) -> None:
     baseline, other = learning(np.array([1.0, 1.2])), learning(factor * np.array([1.0, 1.2]))
-    ratios = reach_ratios(X, other, baseline)
+    ratios = ratio_by_row(other, baseline)
     # The baseline is best at the end, at which a slower one cannot have been.
     assert ratios == pytest.approx([factor, factor] if factor >= 1 else [0.0, 0.0], rel=0.01)
 
@@ -92,20 +102,20 @@ def test_a_curve_that_learns_so_many_times_faster_needs_so_many_times_fewer_toke
 def test_a_ratio_counts_to_the_first_time_that_the_best_was_reached() -> None:
     rises_and_falls = np.interp(X, [0, 40, 100], [0.2, 0.6, 0.5])[None]
     slower = np.interp(X, [0, 80, 100], [0.2, 0.6, 0.6])[None]
-    assert reach_ratios(X, slower, rises_and_falls) == pytest.approx([0.5])
-    assert reach_ratios(X, slower[:, ::-1], slower[:, ::-1])[0] != 0  # best at the very start …
-    assert np.isnan(reach_ratios(X, slower, slower[:, ::-1])[0])  # … compares nothing
+    assert ratio_by_row(slower, rises_and_falls) == pytest.approx([0.5])
+    assert ratio_by_row(slower[:, ::-1], slower[:, ::-1])[0] != 0  # best at the very start …
+    assert np.isnan(ratio_by_row(slower, slower[:, ::-1])[0])  # … compares nothing
 
 
 def test_the_spread_of_a_ratio_holds_each_pair_and_the_truth() -> None:
     speeds = np.array([0.9, 1.0, 1.1, 1.3])
     gains = np.array([1.6, 2.4, 2.0, 1.9])
-    ratio = reach_ratio(X, learning(speeds * gains), learning(speeds), is_paired=True)
+    ratio = ratio_of(learning(speeds * gains), learning(speeds), is_paired=True)
     assert (ratio.smallest, ratio.largest) == pytest.approx((1.6, 2.4), rel=0.01)
     assert ratio.smallest <= ratio.low < 2 < ratio.high <= ratio.largest
     assert ratio.low < ratio.estimate < ratio.high
     assert ratio.num_seeds == 4
-    again = reach_ratio(X, learning(speeds * gains), learning(speeds), is_paired=True)
+    again = ratio_of(learning(speeds * gains), learning(speeds), is_paired=True)
     assert again == ratio, "the same runs give the same interval"
 
 
@@ -116,7 +126,7 @@ def test_the_bootstrap_holds_the_true_ratio_about_as_often_as_it_says() -> None:
         for _ in range(150):
             speeds = np.exp(generator.normal(0, 0.15, num_seeds))
             gains = 2 * np.exp(generator.normal(0, 0.15, num_seeds))
-            ratio = reach_ratio(X, learning(speeds * gains), learning(speeds), is_paired=True)
+            ratio = ratio_of(learning(speeds * gains), learning(speeds), is_paired=True)
             held[num_seeds] += ratio.low <= 2 <= ratio.high
     assert 0.86 <= held[10] / 150 <= 1
     assert 0.6 <= held[3] / 150 <= 0.9
@@ -124,13 +134,13 @@ def test_the_bootstrap_holds_the_true_ratio_about_as_often_as_it_says() -> None:
 
 def test_a_curve_that_gets_there_for_some_seeds_only_has_a_lower_bound_of_never() -> None:
     speeds = np.array([1.0, 1.0, 1.0])
-    ratio = reach_ratio(X, learning(np.array([2.0, 2.0, 0.2])), learning(speeds), is_paired=True)
+    ratio = ratio_of(learning(np.array([2.0, 2.0, 0.2])), learning(speeds), is_paired=True)
     assert (ratio.smallest, ratio.low) == (0.0, 0.0)
     assert ratio.largest == pytest.approx(2.0, rel=0.01)
 
 
 def test_one_seed_has_a_ratio_and_no_spread() -> None:
-    ratio = reach_ratio(X, learning(np.array([2.0])), learning(np.array([1.0])), is_paired=False)
+    ratio = ratio_of(learning(np.array([2.0])), learning(np.array([1.0])), is_paired=False)
     assert ratio.estimate == pytest.approx(2.0, rel=0.01)
     assert math.isnan(ratio.low)
     assert math.isnan(ratio.smallest)
