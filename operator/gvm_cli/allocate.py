@@ -8,7 +8,8 @@ import codecs
 import json
 import re
 import sys
-from typing import Annotated, Any, NoReturn
+from collections.abc import Iterator
+from typing import Annotated, Any, BinaryIO, NoReturn
 
 import msgspec
 import numpy as np
@@ -20,6 +21,7 @@ from gvm_allocator.allocation.reference import reference_sizes
 from gvm_allocator.allocation.two_stage import PromptStatistics, TwoStageSettings, get_coefficients
 from gvm_allocator.allocation.variance import predicted_variance
 
+_BLOCK_BYTES = 2**17
 _WANTED = {
     "id": "a string or a whole number",
     "accept_rate": "a number between 0 and 1",
@@ -83,13 +85,11 @@ def allocate(
         _refuse(f"--parity {parity!r} is unknown; use none or reference")
     if parity == "reference" and (policy != "gvm_paper" or prior is not None):
         _refuse("--parity reference needs --policy gvm_paper and no --prior; remove the other options")
-    data = sys.stdin.buffer.read().removeprefix(codecs.BOM_UTF8)
     try:
         settings = TwoStageSettings(alpha=alpha, beta=beta)
         choose = get_coefficients(policy)
         pseudo_counts = None if prior is None else _parse_prior(prior)
-        lines = _parse(data, needs_pilot=prior is not None)
-        p, G = _statistics(lines, pseudo_counts)
+        ids, p, G = _read(sys.stdin.buffer, pseudo_counts)
         if parity == "reference":
             floor, cap = 0, budget
             sizes = reference_sizes(p, G, budget, alpha=alpha, beta=beta)
@@ -100,27 +100,56 @@ def allocate(
         _refuse(f"one of --budget {budget}, --min {floor} and --max {cap} is above 2**53; lower it")
     except ValueError as error:
         _refuse(str(error))
-    sys.stdout.buffer.write(_render(lines, sizes))
+    sys.stdout.buffer.writelines(_render(ids, sizes))
     sys.stdout.buffer.flush()
     _summarise(predicted_variance(p, G, sizes), predicted_variance(p, G, _uniform(sizes.size, budget)), sizes)
 
 
-def _parse(data: bytes, *, needs_pilot: bool) -> list[PromptLine]:
+def _read(source: BinaryIO, pseudo_counts: tuple[float, float] | None) -> tuple[list[bytes], FloatArray, FloatArray]:
+    """The IDs, packed block by block, and p and G. Only one block at a time consists of Python objects."""
+    ids, statistics, first = [], [], 1
+    for block in _blocks(source):
+        data = block.removeprefix(codecs.BOM_UTF8) if first == 1 else block
+        if lines := _parse(data, first=first, needs_pilot=pseudo_counts is not None):
+            ids.append(msgspec.json.encode([line.id for line in lines]))
+            statistics.append(_statistics(lines, pseudo_counts))
+        first += block.count(b"\n")
+    if not ids:
+        raise ValueError("standard input is empty; pipe in one JSON object per prompt")
+    p, G = np.concatenate(statistics, axis=1)
+    return ids, p, G
+
+
+def _blocks(source: BinaryIO) -> Iterator[bytes]:
+    """Splits the input where a line begins with a brace, which keeps the indented objects of jq in one piece."""
+    rest = b""
+    while len(data := source.read(_BLOCK_BYTES)) == _BLOCK_BYTES:  # a terminal reports its end only once
+        rest += data
+        if end := rest.rfind(b"\n{") + 1:
+            yield rest[:end]
+            rest = rest[end:]
+        else:
+            data = source.read()
+            break
+    yield rest + data
+
+
+def _parse(data: bytes, *, first: int, needs_pilot: bool) -> list[PromptLine]:
     decoder = msgspec.json.Decoder(PromptLine)
     try:
         lines = decoder.decode_lines(data)
     except (msgspec.DecodeError, UnicodeDecodeError):
-        raise ValueError(_first_fault(data, decoder)) from None
-    if not lines:
-        raise ValueError("standard input is empty; pipe in one JSON object per prompt")
+        raise ValueError(_first_fault(data, decoder, first=first)) from None
     if needs_pilot and any(line.num_pilot is None for line in lines):
-        raise ValueError(_first_fault(data, decoder, needs_pilot=True))
+        raise ValueError(_first_fault(data, decoder, first=first, needs_pilot=True))
     return lines
 
 
-def _first_fault(data: bytes, decoder: msgspec.json.Decoder[PromptLine], *, needs_pilot: bool = False) -> str:
+def _first_fault(
+    data: bytes, decoder: msgspec.json.Decoder[PromptLine], *, first: int, needs_pilot: bool = False
+) -> str:
     """Describe the first invalid line: number, field, value, fix."""
-    for number, text in enumerate(data.split(b"\n"), start=1):
+    for number, text in enumerate(data.split(b"\n"), start=first):
         if not text.strip():
             continue
         try:
@@ -164,9 +193,10 @@ def _parse_prior(text: str) -> tuple[float, float]:
     raise ValueError(f"--prior {text!r} is not valid; give two numbers above 0, e.g. 1,1")
 
 
-def _render(lines: list[PromptLine], sizes: IntArray) -> bytes:
-    answers = [SizeLine(line.id, size) for line, size in zip(lines, sizes.tolist(), strict=True)]
-    return msgspec.json.Encoder().encode_lines(answers)
+def _render(ids: list[bytes], sizes: IntArray) -> Iterator[bytes]:
+    encoder, remaining = msgspec.json.Encoder(), iter(sizes.tolist())
+    for block in ids:
+        yield encoder.encode_lines(map(SizeLine, msgspec.json.decode(block), remaining))
 
 
 def _uniform(num_prompts: int, budget: int) -> IntArray:

@@ -125,3 +125,18 @@ def test_wrong_input_exits_2_with_one_line_and_writes_no_sizes(text: Any, option
     assert result.stdout == ""
     assert message in result.stderr
     assert result.stderr.count("\n") == 1
+
+
+def test_a_long_input_keeps_its_order_and_its_line_numbers() -> None:
+    ids = [f'é "{n}"' if n % 3 else n + 2**70 for n in range(10_000)]
+    text = "\n" + lines(*((HARD if n % 2 else EASY) | {"id": each} for n, each in enumerate(ids)))
+    assert sizes(run(text, "--budget", "50000", "--alpha", "0")) == list(zip(ids, [2, 8] * 5000, strict=True))
+    refused = run(text + lines(EASY | {"accept_rate": 2}), "--budget", "50000")
+    assert refused.stderr.startswith("gvm allocate: line 10002: accept_rate: 2 is not valid")
+    assert refused.stdout == ""
+
+
+@pytest.mark.parametrize("margin", ["", " "])
+def test_a_long_input_may_be_indented(margin: str) -> None:
+    text = f"{margin}{json.dumps(HARD, indent=2)}\n" * 5000
+    assert sizes(run(text, "--budget", "10000")) == [("hard", 2)] * 5000
