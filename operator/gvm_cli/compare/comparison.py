@@ -178,10 +178,9 @@ def _curve(run: Run, name: str, cost: Cost) -> tuple[FloatArray, FloatArray]:
 
 
 def _by_evaluation(group: Group, name: str, limit: float) -> Curves:
-    """The runs wherever one of them was evaluated, until the shortest one ends."""
+    """The runs wherever one of them was evaluated. A run that has ended stays at its last evaluation."""
     runs = [(_curve(run, name, iterations)[0], *_curve(run, name, total_tokens)) for run in group.runs]
-    first, last = max(at[0] for at, _, _ in runs), min(at[-1] for at, _, _ in runs)
-    shared = np.unique(np.concatenate([at for at, _, _ in runs]).clip(first, last))
+    shared = np.unique(np.concatenate([at for at, _, _ in runs]))
     return Curves(
         cost=np.stack([np.interp(shared, at, tokens) for at, tokens, _ in runs]),
         accuracy=np.stack([np.interp(shared, at, accuracy) for at, _, accuracy in runs]),

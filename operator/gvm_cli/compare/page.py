@@ -29,7 +29,8 @@ def comparison_plots(groups: Sequence[Group], comparison: Comparison) -> list[Pl
             "by_tokens",
             "Accuracy by generated tokens",
             f"{about} Tokens of all stages, up to the smallest total of any run. The dashed line is "
-            f"{comparison.baseline}'s best.",
+            f"{comparison.baseline}'s best mean at one evaluation. It can lie above the curve, because seeds get "
+            "there with different numbers of tokens.",
             _figure(groups, comparison.by_tokens, "generated tokens", comparison.best),
         ),
         (

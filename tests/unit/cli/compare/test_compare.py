@@ -103,6 +103,11 @@ def test_a_group_with_an_unfinished_run_counts_as_far_as_that_run_got(tmp_path: 
     assert [result.tokens_to_best for result in comparison.results] == pytest.approx([2000, 1000])
 
 
+def test_a_run_that_needs_more_iterations_for_the_same_tokens_counts_to_its_end(tmp_path: Path) -> None:
+    groups = groups_of(tmp_path, uniform=[rising(0.58)] * 2, gvm=[rising(0.6), rising(0.6)[::2]])
+    assert compare_groups(groups).results[1].tokens_to_best == pytest.approx(3800)
+
+
 def test_the_table_has_accuracy_difference_and_tokens_with_their_intervals(twice_as_fast: tuple[Group, ...]) -> None:
     comparison = compare_groups(twice_as_fast)
     header, uniform, gvm = result_table(comparison)
