@@ -1,9 +1,9 @@
 """How long servers and learner wait if they take turns, and if they work at the same time (algorithm.maxStaleness).
 
-    python -m benchmarks.overlap [RUN_DIR] [--json]
+    python -m benchmarks.overlap [RUN_DIR] [--sync-seconds SECONDS] [--json]
 
 Runs the learner's loop, allocator and records with two pools that sleep for as long as sampling, training and weight
-syncs took in RUN_DIR on average. Without a run directory, they take as long as in the arithmetic example, four minutes
+syncs took in RUN_DIR on average. Without a run directory, they take as long as in the arithmetic example, seven minutes
 in all. Reports the time of iterations between the first and the last, the idle share of each pool according to
 metrics.jsonl, and the share in which neither works according to the pools' own clocks.
 """
@@ -22,6 +22,7 @@ from benchmarks.lab.stand_ins import UPDATES, run, write_job
 from gvm_api.iteration import IterationRecord, read_record
 
 ITERATIONS = 6
+STALENESS = (0, 1, 2, 4)
 EXAMPLE = {"main": 7.1, "train": 13.5, "sync": 0.5}
 """Seconds per iteration of examples/arithmetic.yaml on two idle cores (docs/results.md)."""
 
@@ -51,7 +52,9 @@ def measure(seconds: dict[str, float], max_staleness: int) -> dict[str, float]:
     with tempfile.TemporaryDirectory() as folder:
         run_dir = Path(folder) / "run"
         run(
-            write_job(Path(folder), policy="uniform", maxIterations=ITERATIONS, maxStaleness=max_staleness),
+            write_job(
+                Path(folder), policy="uniform", checkpoint_every=4, maxIterations=ITERATIONS, maxStaleness=max_staleness
+            ),
             run_dir,
             update=pools.does("train", pieces=UPDATES),
             draw=pools.does("main"),
@@ -68,7 +71,7 @@ def measure(seconds: dict[str, float], max_staleness: int) -> dict[str, float]:
 
 
 def covered(work: Iterable[tuple[float, float]], begun: float, ended: float) -> float:
-    """Time in which neither pool worked."""
+    """Time in which at least one pool worked."""
     total, until = 0.0, begun
     for start, end in sorted(work):
         total += max(0.0, min(end, ended) - max(start, until))
@@ -83,19 +86,23 @@ def read(run_dir: Path) -> list[IterationRecord]:
 
 
 def stage_seconds(run_dir: Path) -> dict[str, float]:
-    """Mean duration of a run's stages."""
+    """Mean duration of a run's stages, over the iterations that have them."""
     lines = [line for line in read(run_dir) if line.iteration > 0]
-    return {stage: statistics.fmean(line.stage_seconds(stage) or 0.0 for line in lines) for stage in EXAMPLE}
+    spent = {stage: [seconds for line in lines if (seconds := line.stage_seconds(stage))] for stage in EXAMPLE}
+    return {stage: statistics.fmean(each or [0.0]) for stage, each in spent.items()}
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("run_dir", type=Path, nargs="?")
+    parser.add_argument("--sync-seconds", type=float, help="assume that a weight sync takes this long")
     parser.add_argument("--json", action="store_true")
     options = parser.parse_args()
     logging.disable(logging.INFO)
     seconds = EXAMPLE if options.run_dir is None else stage_seconds(options.run_dir)
-    found = {f"maxStaleness {staleness}": measure(seconds, staleness) for staleness in (0, 1)}
+    if options.sync_seconds is not None:
+        seconds = seconds | {"sync": options.sync_seconds}
+    found = {f"maxStaleness {staleness}": measure(seconds, staleness) for staleness in STALENESS}
     if options.json:
         print(json.dumps({"stage_seconds": seconds, **found}))
         return

@@ -106,7 +106,7 @@ spec:
                     type: object
                     description: 'Train a low-rank adapter (LoRA) instead of all weights;
                       `{}` uses the defaults below. It needs less memory, and servers
-                      download megabytes instead of gigabytes after each iteration.
+                      download megabytes instead of gigabytes at each weight sync.
                       Use about ten times the learning rate. Unset: all weights are
                       trained.'
                     properties:
@@ -460,16 +460,16 @@ spec:
                     default: 2.0
                   maxStaleness:
                     type: integer
-                    description: 'How many policy versions the samples may be behind
-                      when training on them begins. 0: sampling and training take
-                      turns. 1: the servers draw the next iteration''s samples while
-                      the learner trains, so that neither waits for the other, and
-                      importance weights correct for the older policy. Use 1 if servers
-                      and learner have separate GPUs. Larger values are not supported,
-                      because one iteration ahead keeps both busy. Needs allocation.schedule
+                    description: 'How many iterations the policy that drew the samples
+                      may be behind when training on them begins. 0: sampling and
+                      training take turns. 1: the servers draw the next iteration''s
+                      samples while the learner trains, and importance weights correct
+                      for the older policy. Use it if servers and learner have separate
+                      GPUs. With a larger value k, the servers get new weights only
+                      every k iterations and at evaluations and checkpoints, which
+                      saves time if weight syncs are slow. Values above 0 need allocation.schedule
                       sequential.'
                     minimum: 0
-                    maximum: 1
                     default: 0
                   seed:
                     type: integer
@@ -486,7 +486,7 @@ spec:
                     token; set it to 1 or more, or to 0 to turn it off
                 - rule: self.maxStaleness == 0 || self.importanceCap > 0.0 || (self.name
                     != 'raft' && self.oldLogprobs == 'rollout')
-                  message: 'maxStaleness 1 trains on samples from an older policy,
+                  message: 'maxStaleness above 0 trains on samples from an older policy,
                     which nothing corrects for; set importanceCap: 2'
               allocation:
                 type: object
@@ -2218,10 +2218,10 @@ spec:
                 or allocation.policy: uniform'
             - rule: self.algorithm.maxStaleness == 0 || self.allocation.schedule ==
                 'sequential'
-              message: 'algorithm.maxStaleness 1 draws samples while the learner trains,
-                but schedule two_stage needs the learner''s gradient norms between
-                its stages; set maxStaleness: 0, or schedule: sequential with a policy
-                that supports it'
+              message: 'algorithm.maxStaleness above 0 draws samples while the learner
+                trains, but schedule two_stage needs the learner''s gradient norms
+                between its stages; set maxStaleness: 0, or schedule: sequential with
+                a policy that supports it'
             - rule: '!self.rollout.colocate || (self.learner.replicas == 1 && self.learner.resources.limits.filter(k,
                 (k.endsWith(''.com/gpu'') || k.startsWith(''nvidia.com/mig-'') ||
                 k in [''nvidia.com/gpu.shared'', ''gpu.intel.com/i915'', ''gpu.intel.com/xe'',
@@ -2249,7 +2249,7 @@ spec:
                 && self.algorithm.maxStaleness == 0)'
               message: 'rollout.colocate lets only servers or learner use the GPUs
                 at a time, but weightSync.backend nccl and algorithm.maxStaleness
-                1 need both; set backend: http and maxStaleness: 0, or colocate: false'
+                need both; set backend: http and maxStaleness: 0, or colocate: false'
             - rule: self.allocation.pilotReuse != 'fixed' || self.algorithm.weights
                 != 'token_mean'
               message: 'allocation.pilotReuse fixed does not work with algorithm.weights

@@ -32,7 +32,7 @@ RESPONSES, ACCEPTED = ("7", "8", "17", "9"), "7"
 """Tokens of random responses, and the pattern that accepted ones match."""
 
 
-def write_job(folder: Path, *, policy: str = "gvm", **algorithm: Any) -> Path:
+def write_job(folder: Path, *, policy: str = "gvm", checkpoint_every: int = 2, **algorithm: Any) -> Path:
     """The arithmetic example's job with a few prompts that are repeated.
 
     `algorithm` contains changes to that section of the job file.
@@ -45,7 +45,7 @@ def write_job(folder: Path, *, policy: str = "gvm", **algorithm: Any) -> Path:
     spec["algorithm"] |= {"promptsPerIteration": 16, "updatesPerIteration": UPDATES} | algorithm
     spec["allocation"] |= {"policy": policy, "samplesPerPrompt": 1}
     spec["evaluation"] = {}
-    spec["storage"] = {"checkpointEveryIterations": 2}
+    spec["storage"] = {"checkpointEveryIterations": checkpoint_every}
     file = folder / "job.yaml"
     file.write_text(yaml.safe_dump(job))
     return file
@@ -64,8 +64,7 @@ class Learner:
     def __init__(self, update: Callable[[], None]) -> None:
         self._update = update
         self.policy, self.num_updates = 0, 0
-        self.shown: set[int] = set()
-        """Policies for which prompt features were requested."""
+        self._is_amid_updates = False
 
     def call(self, target: object, method: str, *args: Any) -> Any:
         """See `Gang.call`."""
@@ -74,9 +73,11 @@ class Learner:
     def summon(self, method: str, *args: Any) -> None:
         """Does nothing, because there are no other ranks."""
 
-    def update(self, samples: Sequence[TrainingSample], _position: int) -> UpdateStats:
+    def update(self, samples: Sequence[TrainingSample], position: int) -> UpdateStats:
         """See `Engine.update`."""
+        self._is_amid_updates = True
         self._update()
+        self._is_amid_updates = (position + 1) % UPDATES != 0
         text = f"{self.policy} {samples}".encode()
         self.policy = int.from_bytes(hashlib.blake2b(text, digest_size=8).digest())
         self.num_updates += 1
@@ -96,7 +97,7 @@ class Learner:
 
     def prompt_features(self, prompts: Sequence[tuple[int, ...]]) -> np.ndarray:
         """See `Engine.prompt_features`."""
-        self.shown.add(self.policy)
+        assert not self._is_amid_updates, "prompt features were requested during the updates of an iteration"
         return np.stack([np.random.default_rng((self.policy, *prompt)).normal(size=4) for prompt in prompts])
 
     def each_weight(self, trained_only: bool) -> Iterator[tuple[str, int]]:  # noqa: ARG002 (there is no adapter)
@@ -138,14 +139,11 @@ class Servers:
             config=SimpleNamespace(max_position_embeddings=1024, vocab_size=len(cast(Any, tokenizer)))
         )
         self.policy, self.version = 0, 0
-        self.known: set[int] = set()
-        """Policies that were sampled from."""
 
     def load(self, weights: Iterable[tuple[str, Any]], version: int) -> int:
         """See `Sampler.load`."""
         self._load()
         ((_, self.policy),) = weights
-        self.known.add(self.policy)
         self.version = version
         return 8
 
@@ -173,5 +171,4 @@ def run(
     learner = Learner(update)
     servers = Servers(draw, load, AutoTokenizer.from_pretrained(load_job(job_file).spec.model.path))
     run_around(cast(Gang, learner), cast(Engine, learner), cast(Sampler, servers), job_file, run_dir)
-    assert learner.shown <= servers.known, "what is foretold of prompts is of a policy amid its updates"
     return learner.policy

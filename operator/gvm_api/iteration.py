@@ -275,7 +275,7 @@ class Resent(Figures):
 
 
 class Synced(Figures):
-    """The weight sync at the end of the iteration."""
+    """The weight sync at the end of the iteration. With algorithm.maxStaleness above 1, some iterations have none."""
 
     sync_seconds: float | None = None
     """Seconds until all servers had the new weights."""
@@ -327,8 +327,8 @@ class IterationRecord(Synced, Resent, Updated, Replayed, Planned, Sampled, Place
     """Seconds by stage of the loop; `total` is the whole iteration.
 
     `pilot` and `main` draw samples, `plan` divides the budget, and `score` predicts acceptance rates from the prompts.
-    With algorithm.maxStaleness 1, the servers sample while the learner trains, and `main` is the time the learner
-    waited for them."""
+    With algorithm.maxStaleness above 0, the servers sample while the learner trains, and `main` is the time the
+    learner waited for them."""
 
     time: float | None = None
     """When the line was written, Unix time."""

@@ -95,8 +95,8 @@ LEARNER = (
         "gvm_sample_staleness_iterations",
         "gauge",
         "iterations",
-        "How many iterations older the policy that drew the new samples was when training on them began; 0 unless "
-        "maxStaleness is 1.",
+        "How many iterations older the policy that drew the new samples was when training on them began; at most "
+        "maxStaleness.",
     ),
     _job("gvm_grad_norm", "gauge", "1", "L2 norm of the gradient before clipping, averaged over the updates."),
     _job(

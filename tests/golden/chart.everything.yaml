@@ -458,7 +458,8 @@ spec:
         summary: The updates move the policy too far.
         description: >-
           The last updates of {{ $labels.namespace }}/{{ $labels.job }} moved the policy by {{ printf "%.3g" $value }} nats per token (threshold
-          0.2), too far from the one that drew the samples. Lower the learning rate or updatesPerIteration.
+          0.2), too far from the one that drew the samples. Lower the learning rate,
+          updatesPerIteration or maxStaleness.
     - alert: GVMJobDiverging
       expr: |-
         max by (namespace, job, set) (max_over_time(gvm_accuracy[3d]))

@@ -118,7 +118,7 @@ BAD: list[tuple[Changes, str, str]] = [
     (
         {"spec/algorithm/maxStaleness": 1, "spec/allocation": PAPER},
         "spec",
-        "algorithm.maxStaleness 1 draws samples while",
+        "algorithm.maxStaleness above 0 draws samples while",
     ),
     ({"spec/allocation": PAPER | {"minSamples": 65}}, "spec.allocation", "maxSamples is less than minSamples"),
     ({"spec/allocation": {"parity": "reference", "policy": "uniform"}}, "spec.allocation", "set policy: gvm_paper"),
@@ -311,6 +311,7 @@ GOOD_CHANGES: list[Changes] = [
     {"spec/allocation": {"policy": "uniform", "samplesPerPrompt": 1}},
     {"spec/algorithm": {"maxStaleness": 1, "oldLogprobs": "learner", "name": "raft"}},
     {"spec/algorithm": {"maxStaleness": 1, "importanceCap": 0}},
+    {"spec/algorithm/maxStaleness": 4},
     {"spec/allocation": {"policy": "uniform", "samplesPerPrompt": 4, "schedule": "two_stage"}},
     {"spec/algorithm/replay": {"responsesPerIteration": 0, "maxAge": 4}},
     {"spec/allocation": PAPER | {"parity": "reference", "pilotSamples": 8}},

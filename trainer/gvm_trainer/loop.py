@@ -2,8 +2,9 @@
 
 The code reads from top to bottom, and other modules do the steps.
 
-An iteration draws samples, trains on them and sends the new policy to the servers. With maxStaleness 1, the servers
-draw the next samples while the learner trains on the current ones, and the weight sync waits for both.
+An iteration draws samples, trains on them and sends the new policy to the servers. With maxStaleness above 0, the
+servers draw the next samples while the learner trains on the current ones, and the weight sync waits for both. Above 1,
+some iterations have no weight sync.
 """
 
 import asyncio
@@ -89,6 +90,8 @@ class TrainingLoop:
     best_iteration: int | None = None
     ahead: Gathered | None = None
     """The next iteration's samples, if they were drawn while the learner trained."""
+    served_version: int = 0
+    """The iteration whose weights the servers have. At a checkpoint it is the current one."""
     started: float = field(default_factory=time.monotonic)
 
     def __post_init__(self) -> None:
@@ -127,7 +130,7 @@ class TrainingLoop:
         seconds = Stopwatch()
         with seconds.of("sync"):
             self.reporter.stage("first sync")
-            await self.policy_sync.push(self._probes(), version=0)
+            await self._sync()
         scores = await self._evaluate(seconds)
         if scores:
             self.e_step = replace(self.e_step, first_score=next(iter(scores.values())))
@@ -165,7 +168,7 @@ class TrainingLoop:
                 f"metrics.jsonl lacks {num_missing} of {state.iteration + 1} iterations, so reports show only the rest"
             )
         self.reporter.stage("sync")
-        await self.policy_sync.push(self._probes(), version=self.iteration)
+        await self._sync()
 
     async def _iterate(self) -> None:
         """One iteration: samples, updates, the new policy to the servers, evaluation, records."""
@@ -176,10 +179,12 @@ class TrainingLoop:
         else:
             trained, self.ahead = await self._learn(gathered, seconds), None
         self.iteration += 1
-        with seconds.of("sync"):
-            self.reporter.stage("sync")
-            synced = await self.policy_sync.push(self._probes(gathered.groups), version=self.iteration)
-        evaluated = await self._evaluate(seconds) if self._is_evaluation_due() else None
+        synced = Synced()
+        if self.spec.syncs_after(self.iteration):
+            with seconds.of("sync"):
+                self.reporter.stage("sync")
+                synced = await self._sync(gathered.groups)
+        evaluated = await self._evaluate(seconds) if self.spec.evaluates_after(self.iteration) else None
         line = self._line(gathered, trained, synced, evaluated)
         await self._maybe_checkpoint(evaluated, line, seconds)
         lengths = [len(s.completion.token_ids) for s in gathered.samples]
@@ -188,7 +193,7 @@ class TrainingLoop:
     async def _gather(self, seconds: Stopwatch) -> Gathered:
         """Draw the iteration's samples from the current policy."""
         gathered = await self.e_step.run(
-            self._draw_block(), iteration=self.iteration + 1, policy_version=self.iteration, seconds=seconds
+            self._draw_block(), iteration=self.iteration + 1, policy_version=self.served_version, seconds=seconds
         )
         self._check_reward(gathered)
         return gathered
@@ -208,7 +213,7 @@ class TrainingLoop:
         are reported after it has ended. So nothing depends on which of the two finishes first.
         """
         ruled = await self.e_step.prepare(
-            self._draw_block(), iteration=gathered.iteration + 1, policy_version=self.iteration, seconds=seconds
+            self._draw_block(), iteration=gathered.iteration + 1, policy_version=self.served_version, seconds=seconds
         )
         begun = time.perf_counter()
         async with _beside(self.e_step.sample(ruled)) as sampling:
@@ -221,6 +226,11 @@ class TrainingLoop:
         await self.e_step.observe(ruled, following, seconds=seconds)
         self._check_reward(following)  # before a checkpoint contains unusable samples
         return trained, following
+
+    async def _sync(self, groups: Sequence[Group] = ()) -> Synced:
+        synced = await self.policy_sync.push(self._probes(groups), version=self.iteration)
+        self.served_version = self.iteration
+        return synced
 
     def _may_sample_ahead(self) -> bool:
         return self.spec.algorithm.max_staleness > 0 and self.iteration + 1 < self.spec.algorithm.max_iterations
@@ -295,10 +305,6 @@ class TrainingLoop:
         prompts = [prompt.token_ids[:longest] for prompt in self.training.prompts[:num]]
         return [ids if len(ids) > 1 else ids * 2 for ids in prompts]  # log-probabilities begin at the second token
 
-    def _is_evaluation_due(self) -> bool:
-        is_last = self.iteration == self.spec.algorithm.max_iterations
-        return is_last or self.iteration % self.spec.evaluation.every_iterations == 0
-
     async def _evaluate(self, seconds: Stopwatch) -> dict[str, EvaluationScore]:
         self.reporter.stage("evaluate")
         with seconds.of("evaluate"):
@@ -314,9 +320,8 @@ class TrainingLoop:
     async def _maybe_checkpoint(
         self, evaluated: dict[str, EvaluationScore] | None, line: IterationRecord, seconds: Stopwatch
     ) -> None:
-        every, last = self.spec.storage.checkpoint_every_iterations, self.spec.algorithm.max_iterations
         is_best = self._is_best(evaluated)
-        if not (is_best or self.iteration % every == 0 or self.iteration == last):
+        if not (is_best or self.spec.checkpoints_after(self.iteration)):
             return
         self.reporter.stage("checkpoint")
         with seconds.of("checkpoint"):

@@ -137,7 +137,8 @@ spec:
         summary: The updates move the policy too far.
         description: >-
           The last updates of {{ $job }} moved the policy by {{ `{{ printf "%.3g" $value }}` }} nats per token (threshold
-          {{ $at.klNats }}), too far from the one that drew the samples. Lower the learning rate or updatesPerIteration.
+          {{ $at.klNats }}), too far from the one that drew the samples. Lower the learning rate,
+          updatesPerIteration or maxStaleness.
     - alert: GVMJobDiverging
       expr: |-
         max by (namespace, job, set) (max_over_time(gvm_accuracy[3d]))

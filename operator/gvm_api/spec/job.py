@@ -159,7 +159,7 @@ class JobSpec(SpecPart):
         if self.weight_sync.backend == "nccl" or self.algorithm.max_staleness:
             raise ValueError(
                 "rollout.colocate lets only servers or learner use the GPUs at a time, but weightSync.backend nccl and "
-                "algorithm.maxStaleness 1 need both; set backend: http and maxStaleness: 0, or colocate: false"
+                "algorithm.maxStaleness need both; set backend: http and maxStaleness: 0, or colocate: false"
             )
 
     @property
@@ -168,6 +168,23 @@ class JobSpec(SpecPart):
         own = self.rollout.max_response_tokens
         responses = [own, *(data.max_response_tokens or own for data in self.evaluation.datasets)]
         return self.dataset.max_prompt_tokens + max(responses)
+
+    def evaluates_after(self, iteration: int) -> bool:
+        """Whether the evaluation sets, if there are any, are due after this iteration."""
+        return iteration % self.evaluation.every_iterations == 0 or iteration == self.algorithm.max_iterations
+
+    def checkpoints_after(self, iteration: int) -> bool:
+        """Whether a checkpoint is due after this iteration, even if it is not the best so far."""
+        return iteration % self.storage.checkpoint_every_iterations == 0 or iteration == self.algorithm.max_iterations
+
+    def syncs_after(self, iteration: int) -> bool:
+        """Whether the servers get new weights after this iteration.
+
+        An evaluation needs them. So does a checkpoint, because a resumed run cannot give the servers any older ones.
+        """
+        is_evaluated = bool(self.evaluation.datasets) and self.evaluates_after(iteration)
+        is_due = iteration % max(self.algorithm.max_staleness, 1) == 0
+        return is_due or is_evaluated or self.checkpoints_after(iteration)
 
     @property
     def replays(self) -> bool:

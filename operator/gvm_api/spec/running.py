@@ -10,7 +10,7 @@ from gvm_api.spec.training import Name, Positive
 
 
 class WeightSyncSpec(SpecPart):
-    """How new weights get from the learner to the servers after each iteration."""
+    """How new weights get from the learner to the servers."""
 
     backend: Literal["http", "filesystem", "nccl"] = "http"
     """http: servers download them from the learner. filesystem: through the shared volume. nccl: from GPU to GPU; both

@@ -70,7 +70,7 @@ class ModelSpec(SpecPart):
 
     lora: LoraSpec | None = None
     """Train a low-rank adapter (LoRA) instead of all weights; `{}` uses the defaults below. It needs less memory, and
-    servers download megabytes instead of gigabytes after each iteration. Use about ten times the learning rate. Unset:
+    servers download megabytes instead of gigabytes at each weight sync. Use about ten times the learning rate. Unset:
     all weights are trained."""
 
 
@@ -264,12 +264,12 @@ class AlgorithmSpec(SpecPart):
     """Largest weight of a token when correcting for differences between the probabilities that learner and server
     compute (truncated importance sampling). 0 turns the correction off."""
 
-    max_staleness: Annotated[int, Field(ge=0, le=1)] = 0
-    """How many policy versions the samples may be behind when training on them begins. 0: sampling and
-    training take turns. 1: the servers draw the next iteration's samples while the learner trains, so that neither
-    waits for the other, and importance weights correct for the older policy. Use 1 if servers and learner have separate
-    GPUs. Larger values are not supported, because one iteration ahead keeps both busy. Needs allocation.schedule
-    sequential."""
+    max_staleness: Annotated[int, Field(ge=0)] = 0
+    """How many iterations the policy that drew the samples may be behind when training on them begins. 0: sampling and
+    training take turns. 1: the servers draw the next iteration's samples while the learner trains, and importance
+    weights correct for the older policy. Use it if servers and learner have separate GPUs. With a larger value k, the
+    servers get new weights only every k iterations and at evaluations and checkpoints, which saves time if weight syncs
+    are slow. Values above 0 need allocation.schedule sequential."""
 
     seed: Annotated[int, Field(ge=0, le=2**32 - 1)] = 0
     """Seed for prompt order, sampling and initialisation."""

@@ -79,7 +79,7 @@ def estimate(job: GVMTrainingJob, shape: ModelShape, gpu: str, assumed: Assumpti
         stages=(
             sampling(spec, shape, card, server, work, assumed, peak=peak),
             training(spec, shape, work, assumed, peak=peak),
-            weight_sync(work, assumed),
+            weight_sync(spec, work, assumed),
         ),
     )
 

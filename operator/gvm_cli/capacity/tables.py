@@ -58,8 +58,8 @@ def facts(shape: ModelShape, found: Estimate, spec: JobSpec) -> list[str]:
     return [
         f"{found.num_gpus} GPUs: {'learner and servers take turns' if found.is_shared else apart}. "
         f"The policy ({shape.architecture}) has {shape.num_parameters:,} parameters.",
-        f"An iteration draws {work.num_samples:,} samples, generates {work.tokens_generated:,} tokens, trains on at "
-        f"most {work.tokens_trained:,} and sends {_gigabytes(work.bytes_per_sync)} GB of weights to the servers.",
+        f"An iteration draws {work.num_samples:,} samples, generates {work.tokens_generated:,} tokens and trains on "
+        f"at most {work.tokens_trained:,}. A weight sync sends {_gigabytes(work.bytes_per_sync)} GB to the servers.",
         f"A server holds {at_once:,} sequences of full length at once{room}.",
         _storage(shape, spec),
     ]

@@ -94,9 +94,9 @@ _SPEC = (
     ),
     Rule(
         "self.algorithm.maxStaleness == 0 || self.allocation.schedule == 'sequential'",
-        "algorithm.maxStaleness 1 draws samples while the learner trains, but schedule two_stage needs the learner's "
-        "gradient norms between its stages; set maxStaleness: 0, or schedule: sequential with a policy that supports "
-        "it",
+        "algorithm.maxStaleness above 0 draws samples while the learner trains, but schedule two_stage needs the "
+        "learner's gradient norms between its stages; set maxStaleness: 0, or schedule: sequential with a policy that "
+        "supports it",
     ),
     Rule(
         f"!self.rollout.colocate || (self.learner.replicas == 1 && {_num_gpus('self.learner')} > 0 && "
@@ -112,7 +112,7 @@ _SPEC = (
     Rule(
         "!self.rollout.colocate || (self.weightSync.backend != 'nccl' && self.algorithm.maxStaleness == 0)",
         "rollout.colocate lets only servers or learner use the GPUs at a time, but weightSync.backend nccl and "
-        "algorithm.maxStaleness 1 need both; set backend: http and maxStaleness: 0, or colocate: false",
+        "algorithm.maxStaleness need both; set backend: http and maxStaleness: 0, or colocate: false",
     ),
     Rule(
         "self.allocation.pilotReuse != 'fixed' || self.algorithm.weights != 'token_mean'",
@@ -180,7 +180,7 @@ _ALGORITHM = (
     ),
     Rule(
         "self.maxStaleness == 0 || self.importanceCap > 0.0 || (self.name != 'raft' && self.oldLogprobs == 'rollout')",
-        "maxStaleness 1 trains on samples from an older policy, which nothing corrects for; set importanceCap: 2",
+        "maxStaleness above 0 trains on samples from an older policy, which nothing corrects for; set importanceCap: 2",
     ),
 )
 

@@ -99,7 +99,7 @@ BAD_VALUES: list[tuple[str, Any, str, tuple[str, ...]]] = [
         "spec.algorithm.importanceCap",
         ("0.5 would reduce the weight", "or to 0 to turn it off"),
     ),
-    ("spec/algorithm/maxStaleness", 2, "spec.algorithm.maxStaleness", ("2", "less than or equal to 1")),
+    ("spec/algorithm/maxStaleness", -1, "spec.algorithm.maxStaleness", ("-1", "greater than or equal to 0")),
     (
         "spec/algorithm",
         {"name": "raft", "maxStaleness": 1, "importanceCap": 0},

@@ -1,11 +1,11 @@
-"""Sampling and training at once (maxStaleness 1): whole runs of the loop, the E-step, the M-step and the allocator
+"""Sampling and training at once (maxStaleness): whole runs of the loop, the E-step, the M-step and the allocator
 around pools whose policy is a number, which only equal runs have in common.
 
 | case | what must hold |
 |---|---|
 | sampling is slower than training, or faster | the same samples and updates |
 | killed between checkpoints and run again | likewise, and the ledger has every sample once |
-| turns (maxStaleness 0) | samples are of the policy that is trained on them |
+| maxStaleness above 1 | likewise, with fewer weight syncs, and evaluations see the current policy |
 """
 
 import json
@@ -14,7 +14,9 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+import pyarrow.parquet as pq
 import pytest
+import yaml
 from benchmarks.lab.stand_ins import run, write_job
 
 from gvm_api.iteration import IterationRecord, read_record
@@ -71,3 +73,23 @@ def test_who_is_done_first_and_a_killed_run_change_nothing(tmp_path: Path) -> No
         state = json.loads((run_dir / "checkpoints/iteration-000005/loop.json").read_text())
         counted = state["allocator"]["state"]["totals"]
         assert counted["numMain"] == lines(run_dir)[-1].samples_total
+
+
+def test_with_a_larger_staleness_servers_get_weights_less_often_also_in_a_resumed_run(tmp_path: Path) -> None:
+    file = write_job(tmp_path, maxIterations=10, maxStaleness=3, checkpoint_every=4)
+    job = yaml.safe_load(file.read_text())
+    held_out = {"name": "some", "path": job["spec"]["dataset"]["path"], "limit": 4}
+    job["spec"]["evaluation"] = {"everyIterations": 7, "datasets": [held_out]}
+    file.write_text(yaml.safe_dump(job))
+    whole, killed = tmp_path / "whole", tmp_path / "killed"
+    policy = run(file, whole, update=at_once, draw=at_once)
+    assert [line.iteration for line in lines(whole) if line.sync_bytes] == [3, 4, 6, 7, 8, 9, 10]
+    assert [line.staleness for line in lines(whole)[1:]] == [0, 1, 2, 3, 1, 1, 2, 1, 1, 1]
+    drawn_by = [
+        set(pq.read_table(each)["policy_version"].to_pylist()) for each in sorted(whole.rglob("samples/*.parquet"))
+    ]
+    assert drawn_by == [{0}, {0}, {0}, {0}, {3}, {4}, {4}, {6}, {7}, {8}]
+    with pytest.raises(KilledError):
+        run(file, killed, update=killing(at=11), draw=at_once)
+    assert run(file, killed, update=at_once, draw=at_once) == policy
+    assert [without_times(line) for line in lines(killed)] == [without_times(line) for line in lines(whole)]

@@ -16,7 +16,7 @@ BUSY = {
 class Stopwatch:
     """Measures the stages of an iteration from the moment it is created. `total` is the time since then.
 
-    Stages normally follow each other. A stage that runs next to others, as sampling does with maxStaleness 1, counts
+    Stages normally follow each other. A stage that runs next to others, as sampling does with maxStaleness, counts
     only the time for which the others waited for it, so that stages add up to the total. `idle` uses the full duration
     of each stage.
     """

@@ -65,7 +65,7 @@ def kept_chance(num_alike: IntArray, easy: float, hard: float) -> FloatArray:
 
 
 def rates(block: Block) -> tuple[float, float]:
-    """p_easy and p_hard, adjusted to the latest iteration's visits."""
+    """p_easy and p_hard, adjusted to the visits since the servers last got new weights."""
     easy, hard = block.memory or (START, START)
     judged, accepted = block.newest
     if not judged.size or not block.num_observed.any():

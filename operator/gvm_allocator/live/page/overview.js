@@ -124,9 +124,10 @@ function notesText(state) {
   if (!lines.length) return "";
   const sum = (name) => lines.reduce((total, line) => total + (line[name] ?? 0), 0);
   const whole = lines.length + 1 >= state.numRecorded;
+  const synced = lines.findLast((line) => isNumber(line.parity_mean_abs));
   const parts = [
-    isNumber(newest.parity_mean_abs) &&
-      `Servers and learner differ by ${short(newest.parity_mean_abs)} nats per token after the last weight sync`,
+    synced &&
+      `Servers and learner differ by ${short(synced.parity_mean_abs)} nats per token after the last weight sync`,
     whole && `samples not judged: ${count(sum("num_timeouts"))} timeouts, ${count(sum("num_errors"))} errors`,
     isNumber(newest.num_prompts_dropped) && `${count(newest.num_prompts_dropped)} training prompts dropped as too long`,
     whole &&

@@ -93,7 +93,7 @@ def _priced() -> tuple[panels.Lines, ...]:
             Frame(
                 "Age of responses",
                 "In iterations, when they are trained on. Replayed: mean age; normal is far below replay.maxAge. "
-                "New: 0, or 1 with algorithm.maxStaleness 1.",
+                "New: at most algorithm.maxStaleness.",
                 "none",
                 width=4,
             ),
