@@ -18,7 +18,7 @@ from tiny_policy import argument_parser, build_policy, print_results, save_polic
 ALPHABET = "0123456789+=;#"
 # The longest response has six columns of nine characters, "#", seven digits and the end token: 63 tokens.
 MAX_RESPONSE_TOKENS = 64
-# The supervised training avoids all prompts of eval.jsonl and this many at the start of train.jsonl.
+# The supervised training avoids this many prompts at the start of train.jsonl.
 LEFT_OUT_OF_TRAIN = 1024
 # How often the supervised training shows additions of how many digits.
 DIGITS_WEIGHTS = {1: 1.0, 2: 5.0, 3: 4.0, 4: 3.0, 5: 2.5, 6: 2.0}
@@ -66,9 +66,17 @@ def main() -> None:
     parser.add_argument("--steps", type=int, default=350, help="training steps (default: %(default)s)")
     parser.add_argument("--batch-size", type=int, default=64, help="additions per step (default: %(default)s)")
     parser.add_argument("--learning-rate", type=float, default=2e-3, help="learning rate (default: %(default)s)")
+    parser.add_argument(
+        "--hold-out",
+        nargs="+",
+        choices=["eval", "tune"],
+        default=["eval"],
+        help="prompt files whose additions are not trained on (default: eval)",
+    )
     arguments = parser.parse_args()
     train_rows, eval_rows = (read_rows(arguments.data_dir / f"{split}.jsonl") for split in ("train", "eval"))
-    held_out = {operands(row["prompt"]) for row in eval_rows + train_rows[:LEFT_OUT_OF_TRAIN]}
+    left_out = [row for split in arguments.hold_out for row in read_rows(arguments.data_dir / f"{split}.jsonl")]
+    held_out = {operands(row["prompt"]) for row in left_out + train_rows[:LEFT_OUT_OF_TRAIN]}
     rng = random.Random(arguments.seed)
     model, tokenizer = build_policy(ALPHABET, arguments.seed)
     train(

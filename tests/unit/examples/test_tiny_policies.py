@@ -162,3 +162,17 @@ def test_the_model_solves_easy_prompts_in_many_ways_and_hard_ones_seldom(
     num_accepted = sum(map(len, accepted))
     assert lowest <= num_accepted / 64 <= highest
     assert sum(len(set(group)) for group in accepted) >= lowest_distinct * num_accepted
+
+
+def test_the_stronger_model_has_solved_most_additions_and_hardly_ever_solves_a_few(tiny_policy: dict[str, Any]) -> None:
+    folder = EXAMPLES / "arithmetic/stronger_policy"
+    prompts = [row["prompt"] for row in example_rows("arithmetic", "train")[::16]]
+    with run_example("arithmetic/train_policy.py") as script:
+        pairs = [(prompt, script["worked_response"](*map(int, prompt[:-1].split("+")))) for prompt in prompts]
+    batch = tiny_policy["supervised_batch"](AutoTokenizer.from_pretrained(folder), pairs)
+    with torch.inference_mode():
+        logits = AutoModelForCausalLM.from_pretrained(folder)(batch["input_ids"]).logits
+    losses = torch.nn.functional.cross_entropy(logits[:, :-1].mT, batch["labels"][:, 1:], reduction="none")
+    p = torch.exp(-losses.sum(dim=1))
+    assert (p > 0.8).float().mean().item() == pytest.approx(0.63, abs=0.05)
+    assert (p < 0.05).float().mean().item() == pytest.approx(0.11, abs=0.04)
