@@ -16,6 +16,7 @@ PAGE = RECORDS.with_suffix(".md")
 _TABLE = re.compile(r"(<!-- (\w+): ([\w -]+) -->).*?(<!-- end -->)", re.DOTALL)
 _PICTURES: dict[str, list[Cost]] = {
     "arithmetic": ["tokens"],
+    "arithmetic-stronger": ["tokens"],
     "countdown": ["tokens"],
     "sorting": ["tokens"],
     "wall-time": ["tokens", "seconds"],

@@ -4,8 +4,8 @@ arithmetic: &raftpp
   job: examples/arithmetic.yaml
   seeds: [70, 71, 72, 73, 74]
   evaluation_samples: 4
-  settings: {algorithm.maxIterations: 24, evaluation.everyIterations: 4}
-  tuning: {learning_rates: [1.0e-4, 2.0e-4, 4.0e-4], seeds: [10], iterations: 12, margin: 0.02}
+  settings: &long {algorithm.maxIterations: 24, evaluation.everyIterations: 4}
+  tuning: &tuning {learning_rates: [1.0e-4, 2.0e-4, 4.0e-4], seeds: [10], iterations: 12, margin: 0.02}
   designs: &raftpp-designs
     gvm: {}
     # gvm draws 128 samples, but chooses prompts with longer responses. 170 samples cost about as many tokens.
@@ -13,7 +13,7 @@ arithmetic: &raftpp
       <<: &replay {algorithm.replay.responsesPerIteration: 256}
       algorithm.promptsPerIteration: 170
       allocation: {policy: uniform, samplesPerPrompt: 1}
-    first_accept:
+    first_accept: &first_accept
       <<: *replay
       allocation: {policy: first_accept, samplesPerPrompt: 0.166, maxSamples: 8}
     pilot_commit:
@@ -32,7 +32,7 @@ arithmetic: &raftpp
         algorithm.replay.responsesPerIteration: 0
       algorithm.promptsPerIteration: 512
       allocation: {policy: uniform, samplesPerPrompt: 1}
-    uniform-2:
+    uniform-2: &uniform-2
       <<: *without-replay
       algorithm.promptsPerIteration: 256
       allocation: {policy: uniform, samplesPerPrompt: 2}
@@ -40,15 +40,30 @@ arithmetic: &raftpp
       <<: *without-replay
       algorithm.promptsPerIteration: 128
       allocation: {policy: uniform, samplesPerPrompt: 4}
-    uniform-8:
+    uniform-8: &uniform-8
       <<: *without-replay
       algorithm.promptsPerIteration: 64
       allocation: {policy: uniform, samplesPerPrompt: 8}
-    gvm-paper:
+    gvm-paper: &gvm-paper
       algorithm.maxIterations: 12
       evaluation.everyIterations: 3
       algorithm.promptsPerIteration: 128
       allocation: &paper {policy: gvm_paper, schedule: two_stage, samplesPerPrompt: 4, pilotSamples: 2}
+
+arithmetic-stronger:
+  <<: *raftpp
+  seeds: [100, 101, 102, 103, 104]
+  settings: {<<: *long, model.path: examples/arithmetic/stronger_policy}
+  tuning: {<<: *tuning, margin: 0}
+  designs:
+    gvm: {}
+    uniform-replay: *uniform-replay
+    first_accept: *first_accept
+    uniform-1: *uniform-1
+    uniform-2: *uniform-2
+    uniform-4: *uniform-4
+    uniform-8: *uniform-8
+    gvm-paper: *gvm-paper
 
 countdown:
   <<: *raftpp
@@ -146,6 +161,8 @@ ablation: &ablation
     no-memory: {allocation.memory: 1.0e-6}
     no-exploration: {allocation.exploration: 0}
     overlap: {algorithm.maxStaleness: 1}
+    overlap-2: {algorithm.maxStaleness: 2, storage.checkpointEveryIterations: 8}
+    overlap-4: {algorithm.maxStaleness: 4, storage.checkpointEveryIterations: 8}
     paper-lagged: &paper-lagged {<<: *replay, algorithm.promptsPerIteration: 32, allocation: *paper}
     paper-current: {<<: *paper-lagged, allocation.gradNorm.source: current}
 
