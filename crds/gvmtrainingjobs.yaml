@@ -467,8 +467,8 @@ spec:
                       for the older policy. Use it if servers and learner have separate
                       GPUs. With a larger value k, the servers get new weights only
                       every k iterations and at evaluations and checkpoints, which
-                      saves time if weight syncs are slow. Values above 0 need allocation.schedule
-                      sequential.'
+                      saves time if weight syncs are slow; weightSync.backend nccl
+                      skips none. Values above 0 need allocation.schedule sequential.'
                     minimum: 0
                     default: 0
                   seed:

@@ -181,7 +181,10 @@ class JobSpec(SpecPart):
         """Whether the servers get new weights after this iteration.
 
         An evaluation needs them. So does a checkpoint, because a resumed run cannot give the servers any older ones.
+        With NCCL every iteration has a sync, because only a sync gives a restarted server its weights.
         """
+        if self.weight_sync.backend == "nccl":
+            return True
         is_evaluated = bool(self.evaluation.datasets) and self.evaluates_after(iteration)
         is_due = iteration % max(self.algorithm.max_staleness, 1) == 0
         return is_due or is_evaluated or self.checkpoints_after(iteration)

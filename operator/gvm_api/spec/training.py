@@ -269,7 +269,7 @@ class AlgorithmSpec(SpecPart):
     training take turns. 1: the servers draw the next iteration's samples while the learner trains, and importance
     weights correct for the older policy. Use it if servers and learner have separate GPUs. With a larger value k, the
     servers get new weights only every k iterations and at evaluations and checkpoints, which saves time if weight syncs
-    are slow. Values above 0 need allocation.schedule sequential."""
+    are slow; weightSync.backend nccl skips none. Values above 0 need allocation.schedule sequential."""
 
     seed: Annotated[int, Field(ge=0, le=2**32 - 1)] = 0
     """Seed for prompt order, sampling and initialisation."""

@@ -160,16 +160,18 @@ def test_overlapped_stages_take_as_long_as_the_slower_one(tmp_path: Path) -> Non
 
 
 def test_iterations_without_a_weight_sync_shorten_the_average(tmp_path: Path) -> None:
-    def sync_seconds(staleness: int) -> float:
+    def sync_seconds(staleness: int, backend: str = "http") -> float:
         file = write_job(
             tmp_path,
             algorithm={"maxStaleness": staleness, "maxIterations": 12},
             evaluation={"everyIterations": 6},
             storage={"checkpointEveryIterations": 6},
+            weightSync={"backend": backend},
         )
         return float(json.loads(planned(str(file), "--json").output)["stages"][-1]["seconds"])
 
     assert sync_seconds(4) == pytest.approx(sync_seconds(1) * len([4, 6, 8, 12]) / 12)
+    assert sync_seconds(4, "nccl") == sync_seconds(1, "nccl"), "a restarted server would wait for a skipped sync"
 
 
 def test_gpus_that_servers_and_learner_share_count_once(tmp_path: Path) -> None:

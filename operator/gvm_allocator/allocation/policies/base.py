@@ -86,7 +86,8 @@ class Block:
     """Whether the job measures how much gradients vary."""
 
     newest: tuple[FloatArray, FloatArray] = (np.empty(0), np.empty(0))
-    """Number of judged and of accepted samples for each visit in the previous iteration, shape (v,) each."""
+    """Number of judged and of accepted samples for each visit under the newest policy version that has results, shape
+    (v,) each. These are the previous iteration's visits, or those of several if `algorithm.maxStaleness` is above 0."""
 
     memory: tuple[float, ...] = ()
     """`Decision.memory` of the previous iteration; empty at first."""
