@@ -101,8 +101,9 @@ def compare_groups(groups: Sequence[Group], baseline: str | None = None) -> Comp
         raise ValueError(f"--baseline {baseline!r}: is not one of the groups; choose one of {', '.join(labels)}")
     by_tokens = overlay(groups, total_tokens)
     name, tokens = _evaluation_set(groups), float(by_tokens.x[-1])
+    first = max(_curve(run, name, iterations)[0][0] for group in groups for run in group.runs)
     sides = [
-        _Side(group, _by_evaluation(group, name, tokens), curves[:, -1])
+        _Side(group, _by_evaluation(group, name, first, tokens), curves[:, -1])
         for group, curves in zip(groups, by_tokens.curves, strict=True)
     ]
     base = sides[labels.index(baseline or ("uniform" if "uniform" in labels else labels[0]))]
@@ -177,10 +178,13 @@ def _curve(run: Run, name: str, cost: Cost) -> tuple[FloatArray, FloatArray]:
     return x, np.array([accuracy for _, _, accuracy in scored], dtype=float)
 
 
-def _by_evaluation(group: Group, name: str, limit: float) -> Curves:
-    """The runs wherever one of them was evaluated. A run that has ended stays at its last evaluation."""
+def _by_evaluation(group: Group, name: str, first: float, limit: float) -> Curves:
+    """The runs wherever one of them was evaluated, from iteration `first` on and up to `limit` tokens.
+
+    A run that has ended stays at its last evaluation.
+    """
     runs = [(_curve(run, name, iterations)[0], *_curve(run, name, total_tokens)) for run in group.runs]
-    shared = np.unique(np.concatenate([at for at, _, _ in runs]))
+    shared = np.unique(np.concatenate([at for at, _, _ in runs]).clip(min=first))
     return Curves(
         cost=np.stack([np.interp(shared, at, tokens) for at, tokens, _ in runs]),
         accuracy=np.stack([np.interp(shared, at, accuracy) for at, _, accuracy in runs]),

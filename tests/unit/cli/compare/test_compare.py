@@ -69,6 +69,16 @@ def twice_as_fast(tmp_path: Path) -> tuple[Group, ...]:
     return groups_of(tmp_path, uniform=uniform, gvm=[rising(0.6, share=0.5), rising(0.61, share=0.5), rising(0.6)])
 
 
+@pytest.mark.parametrize("damaged", ["uniform", "gvm"])
+def test_a_run_that_lost_its_first_evaluations_is_neither_faster_nor_slower(tmp_path: Path, damaged: str) -> None:
+    groups_of(tmp_path, uniform=[rising(0.8, share=0.25)], gvm=[rising(0.8, share=0.25)])
+    metrics = tmp_path / f"{damaged}-0/metrics.jsonl"
+    metrics.write_text("".join(metrics.read_text().splitlines(keepends=True)[3:]))
+    _, gvm = compare_groups(read_groups([str(tmp_path / "uniform-0"), str(tmp_path / "gvm-0")]), None).results
+    assert gvm.ratio is not None
+    assert gvm.ratio.estimate == 1
+
+
 def test_curves_are_compared_where_the_cheapest_run_ends(tmp_path: Path) -> None:
     groups = groups_of(tmp_path, uniform=[rising(0.6), rising(0.8)], gvm=[rising(0.6, tokens=3000)])
     shown = overlay(groups, total_tokens)
