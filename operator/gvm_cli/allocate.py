@@ -121,11 +121,12 @@ def _read(source: BinaryIO, pseudo_counts: tuple[float, float] | None) -> tuple[
 
 
 def _blocks(source: BinaryIO) -> Iterator[bytes]:
-    """Splits the input where a line begins with a brace, which keeps the indented objects of jq in one piece."""
+    """Splits the input where one object ends and a line begins with the next. Objects may span lines, as jq's do."""
     rest = b""
     while len(data := source.read(_BLOCK_BYTES)) == _BLOCK_BYTES:  # a terminal reports its end only once
         rest += data
-        if end := rest.rfind(b"\n{") + 1:
+        if (between := max(rest.rfind(b"}\n{"), rest.rfind(b"}\r\n{"))) >= 0:
+            end = rest.index(b"{", between)
             yield rest[:end]
             rest = rest[end:]
         else:

@@ -140,3 +140,9 @@ def test_a_long_input_keeps_its_order_and_its_line_numbers() -> None:
 def test_a_long_input_may_be_indented(margin: str) -> None:
     text = f"{margin}{json.dumps(HARD, indent=2)}\n" * 5000
     assert sizes(run(text, "--budget", "10000")) == [("hard", 2)] * 5000
+
+
+@pytest.mark.parametrize("end", ["\n", "\r\n"])
+def test_a_long_input_is_not_split_where_a_nested_object_begins_a_line(end: str) -> None:
+    text = f"{json.dumps(HARD | {'notes': [{'a': 1}] * 20}, indent=0)}\n".replace("\n", end) * 2000
+    assert sizes(run(text, "--budget", "4000")) == [("hard", 2)] * 2000
