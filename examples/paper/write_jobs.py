@@ -145,6 +145,9 @@ pilotSamples: 4
 gradNorm: {source: current}             # the pilot's own norms
 alpha: 0.001
 beta: 2.0"""
+_TWO_IN_EACH_STAGE = (
+    "\nminSamples: 2                           # with fewer, the pilot would not be trained on"
+)
 _REFERENCE = """policy: gvm_paper
 schedule: two_stage
 parity: reference                       # exactly the numbers of the authors' code
@@ -172,9 +175,10 @@ def arms(algorithm: str) -> Iterator[Arm]:
     with_prompts = "promptsPerIteration: {}               {}\n" + _FOUR_UPDATES
     narrow = f"promptsPerIteration: 1024\n{_FOUR_UPDATES}"
     wide = with_prompts.format(prompts, "# considered per iteration; many get no sample")
+    paper = _PAPER + (_TWO_IN_EACH_STAGE if algorithm == "grpo" else "")
     of = {
         "uniform": (f"{title}, the baseline: eight samples to every prompt.", narrow, _UNIFORM),
-        "gvm-paper": (f"GVM-{title}: the paper's two stages, on the baseline's budget.", narrow, _PAPER),
+        "gvm-paper": (f"GVM-{title}: the paper's two stages, on the baseline's budget.", narrow, paper),
         "gvm": (f"{title} with samples allocated sequentially.", wide, _SEQUENTIAL.format(samples=samples)),
     }
     for name, (text, settings, allocation) in of.items():

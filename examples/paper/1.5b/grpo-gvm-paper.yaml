@@ -32,6 +32,7 @@ spec:
     gradNorm: {source: current}             # the pilot's own norms
     alpha: 0.001
     beta: 2.0
+    minSamples: 2                           # with fewer, the pilot would not be trained on
   rollout:
     replicas: 4
     maxResponseTokens: 3072

@@ -64,6 +64,7 @@ def test_the_jobs_to_compare_differ_in_nothing_but_allocation(folder: str, algor
         assert found <= {"algorithm.promptsPerIteration"}, file
         spec = spec_of(file)
         assert spec.algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt == 8192
+        assert spec.pilot_reuse != "discard", file
 
 
 @pytest.mark.parametrize("algorithm", ["raftpp", "grpo"])
