@@ -174,8 +174,9 @@ class AllocationSpec(SpecPart):
         if self.max_samples < self.min_samples:
             raise ValueError(f"maxSamples {self.max_samples} is less than minSamples {self.min_samples}; raise it")
         if pilot + self.min_samples > self.samples_per_prompt:
+            field = "pilotSamples" if pilot == self.pilot_samples else "revisitPilotSamples"
             raise ValueError(
-                f"pilot of {pilot} and minSamples {self.min_samples} exceed samplesPerPrompt "
+                f"the pilot ({field} {pilot}) and minSamples {self.min_samples} exceed samplesPerPrompt "
                 f"{self.samples_per_prompt:g}, which includes both; lower them or raise samplesPerPrompt"
             )
         if self.pilot_reuse == "pooled" and self.grad_norm.source == "current" and pilot > 0:

@@ -225,14 +225,7 @@ def _replay(
     from gvm_allocator.allocation.policies import is_known
     from gvm_cli.records.run import read_run
     from gvm_cli.simulation.experiment import recorded_policy
-    from gvm_cli.simulation.jobs import (
-        base_manifest,
-        check_labels,
-        is_simulated,
-        own_policy,
-        simulated_jobs,
-        uniform_job,
-    )
+    from gvm_cli.simulation.jobs import base_manifest, own_policy, simulated_jobs, uniform_job
     from gvm_cli.simulation.setting import describe, replayed
 
     unused = next((name for name, value in world.items() if value is not None), None)
@@ -243,17 +236,15 @@ def _replay(
     changes = "".join(f",{name}={value}" for name, value in budget.items())
     own = base_manifest(run.job, {})
     jobs, remarks = [], []
-    if not is_known(own_policy(own)):
-        remarks.append(f"The run's own policy is not simulated, because {own_policy(own)} is not installed here.")
-    elif is_simulated(run.job.spec):
+    if is_known(own_policy(own)):
         jobs = simulated_jobs(own, [own_policy(own)])
     else:
-        remarks.append("The run's own policy is not simulated, because it has pilotReuse fixed.")
+        remarks.append(f"The run's own policy is not simulated, because {own_policy(own)} is not installed here.")
     if texts or changes:
-        jobs += simulated_jobs(own, [f"{text}{changes}" for text in texts or [own_policy(own)]])
+        asked = simulated_jobs(own, [f"{text}{changes}" for text in texts or [own_policy(own)]])
+        jobs += [job for job in asked if job.label != own_policy(own)]
     elif own_policy(own) != "uniform":
         jobs += uniform_job(own)
-    check_labels(jobs)
     if any(job.spec.algorithm.max_iterations != run.job.spec.algorithm.max_iterations for job in jobs):
         raise ValueError(f"maxIterations: {run_dir} is replayed as it was; --max-iterations replays a part of it")
     widths = [job.spec.algorithm.prompts_per_iteration for job in jobs]
@@ -277,7 +268,7 @@ def _played(setting: "Setting", jobs: "Sequence[SimulatedJob]", seeds: Sequence[
 
 
 def _remarks(jobs: "Sequence[SimulatedJob]") -> list[str]:
-    return [job.remark for job in jobs if job.remark]
+    return [remark for job in jobs for remark in job.remarks]
 
 
 def _show(

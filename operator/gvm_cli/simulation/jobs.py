@@ -28,6 +28,10 @@ _DEFAULTS: Mapping[str, Fields] = {
     "allocation": {"samplesPerPrompt": 1, "maxSamples": 8},
 }
 """Defaults of a simulation without a job file, where they differ from the spec's."""
+_POOLED_INSTEAD = (
+    "a pilot with a fixed weight cannot be simulated, so this is pilotReuse pooled with gradNorm.source lagged, which "
+    "also trains on the pilot."
+)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -36,7 +40,7 @@ class SimulatedJob:
 
     label: str
     spec: JobSpec
-    remark: str = ""
+    remarks: Sequence[str] = ()
     """Remarks on settings that were chosen automatically."""
 
 
@@ -60,11 +64,11 @@ def simulated_jobs(manifest: Fields, texts: Sequence[str]) -> list[SimulatedJob]
         ValueError: a field does not exist, or the job is invalid. The message has one line per problem.
     """
     jobs = [_job(manifest, text) for text in texts]
-    check_labels(jobs)
+    _check_labels(jobs)
     return jobs
 
 
-def check_labels(jobs: Sequence[SimulatedJob]) -> None:
+def _check_labels(jobs: Sequence[SimulatedJob]) -> None:
     """Raise ValueError if two jobs have the same name."""
     labels = [job.label for job in jobs]
     twice = next((label for label in labels if labels.count(label) > 1), None)
@@ -119,9 +123,11 @@ def _job(manifest: Fields, text: str) -> SimulatedJob:
             faults.append(error)
             continue
         check_policy(spec.allocation, spec.algorithm.family)
-        if not is_simulated(spec):
-            raise ValueError(f"policy {text!r}: pilotReuse fixed is not simulated; set pilotReuse=discard")
-        return SimulatedJob(label=text.removeprefix("policy="), spec=spec, remark=_remark(text, spec, own))
+        remarks = _budget_remarks(text, spec, own)
+        if spec.pilot_reuse == "fixed":
+            spec = validate_job(_with(attempt, "allocation", pilotReuse="pooled", gradNorm={"source": "lagged"})).spec
+            remarks.append(f"{text}: {_POOLED_INSTEAD}")
+        return SimulatedJob(label=text.removeprefix("policy="), spec=spec, remarks=remarks)
     # An unknown policy has a single error. Otherwise the last schedule tried shows what else is wrong.
     unknown = [fault for fault in faults if any(_UNKNOWN.search(problem) for problem in fault.problems)]
     of_policy = [fault for fault in faults if all("schedule" not in problem for problem in fault.problems)]
@@ -153,8 +159,8 @@ def _value(text: str) -> Any:
 
 
 def _set(manifest: Fields, name: str, value: Any, *, of: str) -> None:
-    """Set a field of algorithm or allocation. Nested fields are written part.field."""
-    head, *rest = name.split(".")
+    """Set a field of algorithm or allocation. Nested fields are written part.field, and the section may be named."""
+    head, *rest = re.sub(r"^(spec\.)?(algorithm|allocation)\.", "", name).split(".")
     fields = {
         section: {f.alias or key for key, f in model.model_fields.items()} for section, model in _SECTIONS.items()
     }
@@ -181,11 +187,16 @@ def _with(manifest: Fields, section: str, **fields: Any) -> Fields:
 
 
 def _in_whole_samples(manifest: Fields) -> Fields | None:
-    """The same budget as whole samples on fewer prompts, at least two if they are compared. None if it is that."""
-    size = manifest["spec"].get("allocation", {}).get("samplesPerPrompt")
-    algorithm = manifest["spec"].get("algorithm", {})
+    """The same budget as whole samples on fewer prompts, or None if it is that already.
+
+    A prompt gets at least two if they are compared, and under gvm_paper as many again as its pilot has.
+    """
+    allocation, algorithm = (manifest["spec"].get(section, {}) for section in ("allocation", "algorithm"))
+    size, pilot = allocation.get("samplesPerPrompt"), allocation.get("pilotSamples", AllocationSpec().pilot_samples)
     width = algorithm.get("promptsPerIteration", AlgorithmSpec().prompts_per_iteration)
     fewest = 1 if algorithm.get("name", AlgorithmSpec().name) in ("raft", "raftpp") else 2
+    if allocation.get("policy") == "gvm_paper" and isinstance(pilot, int):
+        fewest = max(fewest, 2 * pilot)
     if not isinstance(size, int | float) or not isinstance(width, int) or size <= 0:
         return None
     whole = max(math.ceil(size), fewest)
@@ -195,16 +206,11 @@ def _in_whole_samples(manifest: Fields) -> Fields | None:
     return _with(fewer, "allocation", samplesPerPrompt=whole)
 
 
-def _remark(text: str, spec: JobSpec, asked: Fields) -> str:
+def _budget_remarks(text: str, spec: JobSpec, asked: Fields) -> list[str]:
     width = asked["spec"].get("algorithm", {}).get("promptsPerIteration", AlgorithmSpec().prompts_per_iteration)
     if spec.algorithm.prompts_per_iteration == width:
-        return ""
-    return (
+        return []
+    return [
         f"{text}: spends the same budget as whole samples, {spec.allocation.samples_per_prompt:g} on each of "
         f"{spec.algorithm.prompts_per_iteration} prompts."
-    )
-
-
-def is_simulated(spec: JobSpec) -> bool:
-    """Whether there is a simulation of this allocation."""
-    return not (spec.allocation.schedule == "two_stage" and spec.pilot_reuse == "fixed")
+    ]

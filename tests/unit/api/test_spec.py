@@ -125,13 +125,13 @@ BAD_VALUES: list[tuple[str, Any, str, tuple[str, ...]]] = [
         "spec/allocation",
         PAPER | {"pilotSamples": 8},
         "spec.allocation",
-        ("pilot of 8 and minSamples 1", "samplesPerPrompt 8"),
+        ("(pilotSamples 8) and minSamples 1", "samplesPerPrompt 8"),
     ),
     (
         "spec/allocation",
         PAPER | {"revisitPilotSamples": 9},
         "spec.allocation",
-        ("pilot of 9", "raise samplesPerPrompt"),
+        ("revisitPilotSamples 9", "raise samplesPerPrompt"),
     ),
     (
         "spec/allocation",

@@ -101,6 +101,28 @@ def test_values_are_written_as_in_a_job_file() -> None:
     assert json.loads(out)["policies"][0]["allocation"]["samplesPerPrompt"] == 0.5
 
 
+def test_fields_may_be_written_with_their_section_as_error_messages_do() -> None:
+    _, out, _ = gvm(*SMALL, "--policy", "cures,algorithm.name=grpo,spec.allocation.groupSize=4", "--json")
+    (policy,) = json.loads(out)["policies"]
+    assert (policy["algorithm"]["name"], policy["allocation"]["groupSize"]) == ("grpo", 4)
+
+
+def test_the_paper_s_policy_gets_the_same_budget_on_so_few_prompts_that_its_pilot_is_half_of_it() -> None:
+    found = json.loads(gvm(*SMALL, "--policy", "gvm_paper", "--policy", "uniform", "--json")[1])
+    paper, uniform = found["policies"]
+    assert paper["figures"]["num_samples"] == uniform["figures"]["num_samples"]
+    assert "gvm_paper: spends the same budget as whole samples, 8 on each of 8 prompts." in found["remarks"]
+
+
+def test_a_pilot_with_a_fixed_weight_is_simulated_as_a_pooled_one_and_that_is_said() -> None:
+    policies = ["--policy", "gvm_paper,gradNorm.source=current", "--policy", "gvm_paper"]
+    found = json.loads(gvm(*SMALL, "--samples-per-prompt", "8", *policies, "--json")[1])
+    fixed, pooled = found["policies"]
+    assert fixed["figures"] == pooled["figures"]
+    (remark,) = [remark for remark in found["remarks"] if "pilotReuse pooled" in remark]
+    assert remark.startswith("gvm_paper,gradNorm.source=current: ")
+
+
 def test_a_job_file_s_budget_is_taken_and_options_take_its_place(tmp_path: Path) -> None:
     write_job(tmp_path / "job.yaml", {"promptsPerIteration": 32, "maxIterations": 3}, {"samplesPerPrompt": 2.0})
     (policy,) = json.loads(gvm(str(tmp_path / "job.yaml"), "--policy", "uniform", "--json", "--seeds", "1")[1])[
@@ -149,8 +171,8 @@ def test_blocks_may_be_narrower_than_a_job_s_updates(tmp_path: Path) -> None:
 REFUSED = [
     (["--policy", "foo"], "policy 'foo' is neither built in nor installed here; "),
     (
-        ["--policy", "gvm_paper"],
-        "spec.allocation: pilot of 4 and minSamples 1 exceed samplesPerPrompt 1, which includes ",
+        ["--policy", "gvm_paper,samplesPerPrompt=1"],
+        "spec.allocation: the pilot (pilotSamples 4) and minSamples 1 exceed samplesPerPrompt 1, which includes ",
     ),
     (
         ["--policy", "uniform,maxSample=1"],
@@ -163,10 +185,6 @@ REFUSED = [
     (["--policy", "uniform,x"], "policy 'uniform,x': 'x' is not a field; write NAME,field=value"),
     (["--policy", "uniform,maxSamples=@"], "policy 'uniform,maxSamples=@': 'maxSamples=@' has no value"),
     (["--policy", "gvm", "--policy", "gvm"], "policy 'gvm' is given twice; remove one, or change one of its fields"),
-    (
-        ["--policy", "gvm_paper,samplesPerPrompt=8,pilotReuse=fixed"],
-        "policy 'gvm_paper,samplesPerPrompt=8,pilotReuse=f",
-    ),
     (["--samples-per-prompt", "99"], "spec.allocation.samplesPerPrompt: 99 exceeds maxSamples 8; raise maxSamples"),
     (["--seeds", "0"], "--seeds 0 is not valid; give 1 or more"),
     (["--noise", "-1"], "--noise -1 is not valid; give a number from 0 to 10000"),
@@ -416,7 +434,7 @@ def test_what_if_prints_the_record_its_own_policy_and_the_other_side_by_side(rec
             ["--what-if", "promptsPerIteration=600"],
             "promptsPerIteration 600 exceeds the 512 prompts of a recorded iter",
         ),
-        (["--what-if", "gvm"], "policy 'gvm' is given twice"),
+        (["--what-if", "uniform", "--what-if", "uniform"], "policy 'uniform' is given twice"),
         (["--what-if", "replay.responsesPerIteration=0"], "policy 'replay.responsesPerIteration=0': replay has no eff"),
         (["--what-if", "maxIterations=48"], "maxIterations: "),
     ],
@@ -426,6 +444,11 @@ def test_what_a_recorded_run_cannot_tell_is_refused(recorded: Recorded, options:
     assert (code, out) == (2, "")
     (line,) = err.splitlines()
     assert line.startswith("gvm: " + part), line
+
+
+def test_what_if_with_the_run_s_own_policy_shows_it_once(recorded: Recorded) -> None:
+    _, out, _ = gvm(str(recorded[0]), "--what-if", "policy=gvm", "--seeds", "1", "--max-iterations", "1", "--json")
+    assert [each["label"] for each in json.loads(out)["policies"]] == ["recorded", "gvm"]
 
 
 def test_a_folder_without_a_run_is_refused(tmp_path: Path) -> None:
