@@ -247,7 +247,8 @@ LEARNER = (
         "gauge",
         "1",
         "Share of the gradient's variance saved compared with equal sample sizes, over the last 10 iterations. Kind "
-        "realised is measured and also shown in the status; kind predicted is what the allocator expected.",
+        "realised is measured and also shown in the status; kind predicted is what the allocator expected. If "
+        "responses vary a lot, skipping prompts raises it even if they are chosen at random.",
         "kind",
     ),
     # Cost.

@@ -36,7 +36,8 @@ TERMS = (
     (
         "gradient variance, predicted",
         "What the allocator expects, relative to uniform sampling. Below 1 is better. Under schedule sequential it "
-        "is the mean squared error of the gradient, including the prompts that are skipped.",
+        "is the mean squared error of the gradient, including the prompts that are skipped. A skipped prompt adds no "
+        "noise, so if responses vary a lot, skipping prompts lowers this figure even if they are chosen at random.",
     ),
     (
         "gradient variance, realised",

@@ -79,21 +79,25 @@ def _spent(last: IterationRecord, lines: Sequence[IterationRecord]) -> list[tupl
         )
         remarks = f"of these pilot {share(pilot, num_samples)}", f"pilot {share(tokens, num_tokens)}"
     else:
-        sampled, considered = (
-            total(lines, lambda line: line.num_sampled),
-            total(lines, lambda line: line.num_prompts),
-        )
-        was_chosen = considered and sampled < considered
+        sampled = _sampled_share(lines)
         remarks = (
-            f"{sampled / considered:.0%} of the considered prompts sampled" if was_chosen else "",
+            f"{sampled:.0%} of the considered prompts sampled" if sampled < 1 else "",
             f"{num_tokens / num_samples:.0f} per sample" if num_samples else "",
         )
     return [("samples", f"{num_samples:,}", remarks[0]), ("tokens generated", compact(num_tokens), remarks[1])]
 
 
+def _sampled_share(lines: Sequence[IterationRecord]) -> float:
+    """Share of the considered prompts that got a sample. 1 if that was not recorded."""
+    considered = total(lines, lambda line: line.num_prompts)
+    return total(lines, lambda line: line.num_sampled) / considered if considered else 1.0
+
+
 def _variance_tile(run: Run) -> tuple[str, str, str]:
     realised, predicted = (variance_ratio(run.trained, which)[0] for which in VARIANCES)
     gain = "this run samples uniformly" if is_uniform(run) else "below 1 is better"
+    if not is_uniform(run) and not has_pilot(run.trained) and _sampled_share(run.trained) < 1:
+        gain = "skipping prompts can lower this without any gain, so judge the run by its accuracy"
     foretold = "" if math.isnan(predicted) else f"; predicted {predicted:.2f}"
     if not math.isnan(realised):
         against = f"; {READ_AGAINST}" if is_estimated_low(run) else ""

@@ -53,7 +53,8 @@ def simulation_plots(policies: Sequence[Policy]) -> list[Plot]:
         (
             "gradient_error",
             "Gradient error relative to uniform sampling",
-            f"For the same prompts and the same number of tokens. Below 1 is better. {about}",
+            "For the same prompts and the same number of tokens. Below 1 is better, among policies that sample equally "
+            f"many prompts. {about}",
             _lines(policies, lambda each: each.error / max(each.error_uniform, 1e-300), y="error / uniform's"),
         ),
         (

@@ -24,8 +24,9 @@ CAPTION = (
     "± is the standard deviation between seeds. Solved: share of samples of prompts that got at least two, of which "
     "over 80% were accepted. No success: share of samples of prompts without an accepted one. Gradient error: E‖ĝ − "
     "g‖², relative to equally many samples of every prompt at the same number of tokens; below 1 is better. It "
-    "only compares policies that consider equally many prompts. Effective: how many prompts with exact gradients would "
-    "show the direction equally well, per 1,000 tokens; this compares all policies."
+    "only compares policies that sample equally many prompts, because a skipped prompt adds no noise. Effective: how "
+    "many prompts with exact gradients would show the direction equally well, per 1,000 tokens; this compares all "
+    "policies."
 )
 
 _COLUMNS: tuple[tuple[str, str, Callable[[float], str]], ...] = (

@@ -80,7 +80,8 @@ def _standing() -> tuple[panels.Number, ...]:
                 "Variance saved",
                 "How much the allocation reduces the variance of the gradient compared with equal sample sizes, over "
                 "the last 10 iterations. Realised is measured from the samples, predicted is what the allocator "
-                "expects. Normal: above 0.",
+                "expects. Normal: above 0. If responses vary a lot, skipping prompts raises it even if they are "
+                "chosen at random, so judge a job by its accuracy.",
                 panels.SHARE,
             ),
             Query(JOB.newest("gvm_variance_saved", where=_REALISED), "realised"),

@@ -39,7 +39,8 @@ def _sync() -> tuple[panels.Lines, ...]:
         lines(
             Frame(
                 "Weight sync time",
-                "Time until all servers have the new weights. Normal: seconds, without a trend.",
+                "Time until all servers have the new weights. Normal: seconds, without a trend. There are gaps if the "
+                "window is shorter than the time between syncs.",
                 panels.SECONDS,
                 width=6,
             ),

@@ -319,7 +319,8 @@ def test_only_the_two_stage_estimate_is_said_to_be_low(streamed: Path, price: fl
     measured = {"price": price, "realised_variance": 0.9, "realised_variance_uniform": 1.2}
     lines = [each | (measured if each["iteration"] else {}) for each in map(json.loads, open_lines(streamed))]
     (streamed / "metrics.jsonl").write_text("".join(json.dumps(each) + "\n" for each in lines))
-    assert ("gradient variance / uniform's", "0.75", "below 1 is better; predicted 0.60") in tiles(read_run(streamed))
+    remark = "skipping prompts can lower this without any gain, so judge the run by its accuracy; predicted 0.60"
+    assert ("gradient variance / uniform's", "0.75", remark) in tiles(read_run(streamed))
     html = write_report(streamed).read_text(encoding="utf-8")
     assert "the grey line is the ratio of the sums so far." in html
     assert html.count(READ_AGAINST) == 1, "of two_stage, in the glossary"
