@@ -1,6 +1,6 @@
 """How long servers and learner wait if they take turns, and if they work at the same time (algorithm.maxStaleness).
 
-    python -m benchmarks.overlap [RUN_DIR] [--sync-seconds SECONDS] [--json]
+    python -m benchmarks.overlap [RUN_DIR] [--sampling-seconds SECONDS] [--transfer-seconds SECONDS] [--json]
 
 Runs the learner's loop, allocator and records with two pools that sleep for as long as sampling, training and weight
 syncs took in RUN_DIR on average. Without a run directory, they take as long as in the arithmetic example, seven minutes
@@ -58,6 +58,7 @@ def measure(seconds: dict[str, float], max_staleness: int) -> dict[str, float]:
             run_dir,
             update=pools.does("train", pieces=UPDATES),
             draw=pools.does("main"),
+            send=pools.does("transfer"),
             load=pools.does("sync"),
         )
         lines = read(run_dir)[1:-1]  # without the evaluation before training
@@ -95,13 +96,13 @@ def stage_seconds(run_dir: Path) -> dict[str, float]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("run_dir", type=Path, nargs="?")
-    parser.add_argument("--sync-seconds", type=float, help="assume that a weight sync takes this long")
+    parser.add_argument("--sampling-seconds", type=float, help="assume that sampling takes this long")
+    parser.add_argument("--transfer-seconds", type=float, default=0.0, help="added to each sync, for a larger model")
     parser.add_argument("--json", action="store_true")
     options = parser.parse_args()
     logging.disable(logging.INFO)
     seconds = EXAMPLE if options.run_dir is None else stage_seconds(options.run_dir)
-    if options.sync_seconds is not None:
-        seconds = seconds | {"sync": options.sync_seconds}
+    seconds = seconds | {"main": options.sampling_seconds or seconds["main"], "transfer": options.transfer_seconds}
     found = {f"maxStaleness {staleness}": measure(seconds, staleness) for staleness in STALENESS}
     if options.json:
         print(json.dumps({"stage_seconds": seconds, **found}))

@@ -9,12 +9,14 @@ import os
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack
+from copy import deepcopy
 from functools import partial
 from pathlib import Path
 
 import httpx
 from benchmarks.lab.sampler import Sampler
 from benchmarks.lab.server import SamplerServer
+from torch import Tensor
 from transformers import AutoTokenizer, PreTrainedTokenizerBase
 
 from gvm_allocator.app import create_app
@@ -41,11 +43,18 @@ class InProcessSync:
 
     def __init__(self, sampler: Sampler) -> None:
         self._sampler = sampler
+        self._ahead: list[tuple[str, Tensor]] = []
+
+    async def send_ahead(self, weights: Weights, version: int) -> None:  # noqa: ARG002 (the next push has it)
+        """See `WeightSync.send_ahead`."""
+        self._ahead = await weights.read(lambda each: [(name, deepcopy(tensor)) for name, tensor in each])
 
     async def push(self, weights: Weights, version: int) -> SyncResult:
         """See `WeightSync.push`."""
         began = time.perf_counter()
-        num_bytes = await weights.read(partial(self._sampler.load, version=version))
+        if not self._ahead:
+            await self.send_ahead(weights, version)
+        num_bytes, self._ahead = self._sampler.load(self._ahead, version), []
         return SyncResult(seconds=time.perf_counter() - began, num_bytes=num_bytes, num_servers=1)
 
     async def restore(self, url: str) -> None:

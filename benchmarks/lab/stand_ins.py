@@ -56,13 +56,14 @@ class Learner:
 
     Args:
         update: called at each update, and takes as long as one does.
+        send: called when the weights are read, and takes as long as writing and downloading them does.
     """
 
     device = torch.device("cpu")
     is_bfloat16 = False
 
-    def __init__(self, update: Callable[[], None]) -> None:
-        self._update = update
+    def __init__(self, update: Callable[[], None], send: Callable[[], None]) -> None:
+        self._update, self._send = update, send
         self.policy, self.num_updates = 0, 0
         self._is_amid_updates = False
 
@@ -102,6 +103,7 @@ class Learner:
 
     def each_weight(self, trained_only: bool) -> Iterator[tuple[str, int]]:  # noqa: ARG002 (there is no adapter)
         """The number."""
+        self._send()
         yield "policy", self.policy
 
     def follow_weights(self) -> None:
@@ -125,7 +127,7 @@ class Servers:
 
     Args:
         draw: called with the number of responses, and takes as long as they do.
-        load: called when there are new weights, and takes as long as they do.
+        load: called when there are new weights, and takes as long as loading them does.
         tokenizer: the policy's tokenizer.
     """
 
@@ -165,10 +167,11 @@ def run(
     *,
     update: Callable[[], None],
     draw: Callable[[int], None],
+    send: Callable[[], None] = lambda: None,
     load: Callable[[], None] = lambda: None,
 ) -> int:
     """Run the job, or resume it if `run_dir` contains a checkpoint. Returns the final policy."""
-    learner = Learner(update)
+    learner = Learner(update, send)
     servers = Servers(draw, load, AutoTokenizer.from_pretrained(load_job(job_file).spec.model.path))
     run_around(cast(Gang, learner), cast(Engine, learner), cast(Sampler, servers), job_file, run_dir)
     return learner.policy

@@ -5,6 +5,7 @@ during the second. `prepare` needs the learner and the allocator, `sample` only 
 updates the allocator and the predictor. With the two-stage schedule: pilot, gradient norms, plan, second stage.
 """
 
+import asyncio
 import logging
 import time
 from collections.abc import Sequence
@@ -122,7 +123,7 @@ class EStep:
     async def observe(self, ruled: Ruled, gathered: Gathered, *, seconds: Stopwatch) -> None:
         """Report the results to the allocator and the predictor, for the next stopping rules."""
         with seconds.of("plan"):
-            self.records.write_plan(gathered.iteration, gathered.plan, gathered.groups)
+            await asyncio.to_thread(self.records.write_plan, gathered.iteration, gathered.plan, gathered.groups)
             self.reporter.planned(gathered.groups)
             await self._observe(gathered.groups, "main", gathered.iteration, gathered.policy_version)
             self._learn(gathered.groups, ruled.features)
@@ -145,7 +146,7 @@ class EStep:
             plan = await self._plan(groups, iteration, policy_version)
             groups = allocation.planned(groups, plan)
             figures = PlanFigures.of_plan(plan, predicted_variances(self.spec, groups))
-            self.records.write_plan(iteration, figures, groups)
+            await asyncio.to_thread(self.records.write_plan, iteration, figures, groups)
             self.reporter.planned(groups)
         self.reporter.stage("main")
         with seconds.of("main"):

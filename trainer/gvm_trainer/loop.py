@@ -3,8 +3,8 @@
 The code reads from top to bottom, and other modules do the steps.
 
 An iteration draws samples, trains on them and sends the new policy to the servers. With maxStaleness above 0, the
-servers draw the next samples while the learner trains on the current ones, and the weight sync waits for both. Above 1,
-some iterations have no weight sync.
+servers draw the next samples while the learner trains on the current ones, and they only stop to load the new weights.
+Above 1, some iterations have no weight sync.
 """
 
 import asyncio
@@ -207,7 +207,7 @@ class TrainingLoop:
         return trained
 
     async def _learn_while_sampling(self, gathered: Gathered, seconds: Stopwatch) -> tuple[Trained, Gathered]:
-        """Train while the servers draw the next iteration's samples from the policy that they have.
+        """Train and send the new weights, while the servers draw the next samples from the policy that they have.
 
         Everything that sampling needs from the learner and the allocator is read before training begins, and results
         are reported after it has ended. So nothing depends on which of the two finishes first.
@@ -219,6 +219,10 @@ class TrainingLoop:
         async with _beside(self.e_step.sample(ruled)) as sampling:
             trained = await self._learn(gathered, seconds)
             learning_seconds = time.perf_counter() - begun
+            if self.spec.syncs_after(gathered.iteration):
+                with seconds.of("sync"):
+                    self.reporter.stage("sync")
+                    await self.policy_sync.send_ahead(version=gathered.iteration)
             self.reporter.stage("main")
             with seconds.of("main"):
                 following = await sampling

@@ -57,15 +57,15 @@ def workload(spec: JobSpec, shape: ModelShape, assumed: Assumptions, *, value_by
     allocation, num_prompts = spec.allocation, spec.algorithm.prompts_per_iteration
     tokens = allocation.tokens_per_prompt or allocation.samples_per_prompt * assumed.response_tokens
     num_samples = round(num_prompts * tokens / assumed.response_tokens)
-    parts = spec.rollout.tensor_parallel_size if spec.weight_sync.backend != "nccl" else 1
-    copies = spec.rollout.replicas * spec.rollout.data_parallel_size * parts
-    sent = value_bytes if spec.model.lora is None else 4  # half of an adapter is sent in float32
+    # Half of an adapter is sent in float32. NCCL sends the merged weights instead.
+    is_adapter = spec.model.lora is not None and spec.weight_sync.backend != "nccl"
+    sent = 4 * num_trained(spec, shape) if is_adapter else value_bytes * shape.num_parameters
     return Workload(
         num_samples=num_samples,
         tokens_generated=round(num_prompts * tokens),
         tokens_trained=(num_samples + spec.num_replayed(num_samples=num_samples))
         * (assumed.prompt_tokens + assumed.response_tokens),
-        bytes_per_sync=num_trained(spec, shape) * sent * copies,
+        bytes_per_sync=sent * spec.rollout.replicas,  # the workers of a server share one download
     )
 
 

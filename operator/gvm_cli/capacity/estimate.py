@@ -25,6 +25,8 @@ class Estimate:
     """Whether servers and learner take turns on the same GPUs."""
     is_overlapped: bool
     """Whether servers draw the next samples while the learner trains."""
+    sends_ahead: bool
+    """Whether they also go on sampling while the new weights are sent."""
     num_server_gpus: int
     num_learner_gpus: int
     learner: LearnerMemory
@@ -56,8 +58,10 @@ class Estimate:
     @property
     def seconds(self) -> float:
         """Seconds per iteration."""
-        sampling, training, *others = (stage.seconds for stage in self.stages)
-        return (max(sampling, training) if self.is_overlapped else sampling + training) + sum(others)
+        sampling, training, sync = (stage.seconds for stage in self.stages)
+        if self.sends_ahead:
+            return max(sampling, training + sync)
+        return (max(sampling, training) if self.is_overlapped else sampling + training) + sync
 
 
 def estimate(job: GVMTrainingJob, shape: ModelShape, gpu: str, assumed: Assumptions) -> Estimate:
@@ -71,6 +75,7 @@ def estimate(job: GVMTrainingJob, shape: ModelShape, gpu: str, assumed: Assumpti
         gpu=gpu,
         is_shared=spec.rollout.colocate,
         is_overlapped=spec.algorithm.max_staleness > 0,
+        sends_ahead=spec.algorithm.max_staleness > 0 and spec.weight_sync.backend == "http",
         num_server_gpus=spec.rollout.replicas * spec.rollout.resources.num_gpus,
         num_learner_gpus=spec.learner.replicas * spec.learner.resources.num_gpus,
         learner=learner_memory(spec, shape, value_bytes=value_bytes),

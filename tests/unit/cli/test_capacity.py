@@ -154,9 +154,30 @@ def test_an_adapter_needs_hardly_any_memory_for_the_optimiser_and_sends_megabyte
 
 
 def test_overlapped_stages_take_as_long_as_the_slower_one(tmp_path: Path) -> None:
-    found = json.loads(planned(str(write_job(tmp_path, algorithm={"maxStaleness": 1})), "--json").output)
-    sampling, training, sync = (stage["seconds"] for stage in found["stages"])
-    assert found["iteration"]["seconds"] == pytest.approx(max(sampling, training) + sync)
+    def seconds(backend: str) -> list[float]:
+        slow_servers = {"replicas": 1, "concurrency": 16}
+        file = write_job(tmp_path, algorithm={"maxStaleness": 1}, rollout=slow_servers, weightSync={"backend": backend})
+        found = json.loads(planned(str(file), "--json").output)
+        return [part["seconds"] for part in (*found["stages"], found["iteration"])]
+
+    sampling, training, sync, whole = seconds("nccl")
+    assert whole == pytest.approx(max(sampling, training) + sync)
+    sampling, training, sync, whole = seconds("http")
+    assert sampling > training, "or the two formulas would agree"
+    assert whole == pytest.approx(max(sampling, training + sync))
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"rollout": {"resources": {"limits": {"nvidia.com/gpu": 2}}}},
+        {"model": {"lora": {"rank": 16}}, "weightSync": {"backend": "nccl"}},
+    ],
+    ids=["tensor parallelism", "an adapter over NCCL"],
+)
+def test_each_server_gets_the_whole_model_once(tmp_path: Path, changes: dict[str, Any]) -> None:
+    found = json.loads(planned(str(write_job(tmp_path, **changes)), "--json").output)
+    assert found["iteration"]["bytes_per_sync"] == 4 * 2 * 1_543_714_304
 
 
 def test_iterations_without_a_weight_sync_shorten_the_average(tmp_path: Path) -> None:
@@ -190,8 +211,8 @@ def test_copies_of_the_model_in_one_server_count_like_servers(tmp_path: Path) ->
     servers, copies = (
         json.loads(planned(str(write_job(tmp_path, rollout=rollout)), "--json").output) for rollout in (four, one)
     )
-    assert copies["stages"] == servers["stages"]
-    assert copies["iteration"] == servers["iteration"]
+    assert copies["stages"][:2] == servers["stages"][:2]
+    assert copies["iteration"]["bytes_per_sync"] == servers["iteration"]["bytes_per_sync"] / 4, "they share a download"
 
 
 def test_json_has_the_same_in_bytes_and_adds_up(tmp_path: Path) -> None:

@@ -101,7 +101,7 @@ def loop_of(
         client=nobody,
         allocator=nobody,
         verifier=nobody,
-        policy_sync=nobody,
+        policy_sync=cast(Any, SimpleNamespace(send_ahead=lambda **_: at_once())),
         e_step=cast(Any, e_step or EStepWithoutVerdicts()),
         m_step=cast(Any, m_step),
         records=cast(Any, recorder),

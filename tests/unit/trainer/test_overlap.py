@@ -5,12 +5,15 @@ around pools whose policy is a number, which only equal runs have in common.
 |---|---|
 | sampling is slower than training, or faster | the same samples and updates |
 | killed between checkpoints and run again | likewise, and the ledger has every sample once |
+| sampling is still going on after training | the new weights are on their way already |
 | maxStaleness above 1 | likewise, with fewer weight syncs, and evaluations see the current policy |
 """
 
 import json
+import threading
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -73,6 +76,27 @@ def test_who_is_done_first_and_a_killed_run_change_nothing(tmp_path: Path) -> No
         state = json.loads((run_dir / "checkpoints/iteration-000005/loop.json").read_text())
         counted = state["allocator"]["state"]["totals"]
         assert counted["numMain"] == lines(run_dir)[-1].samples_total
+
+
+def test_new_weights_are_sent_while_the_servers_still_sample_and_loaded_afterwards(tmp_path: Path) -> None:
+    events: list[str] = []
+    is_sent = threading.Event()
+
+    def send() -> None:
+        events.append("sent")
+        if "trained" in events:
+            is_sent.set()
+
+    def draw(_: int) -> None:
+        if "drawn" in events:  # the second iteration's samples, which take longer than training and sending
+            assert is_sent.wait(60)
+        events.append("drawn")
+
+    file = write_job(tmp_path, policy="uniform", maxIterations=2, maxStaleness=1)
+    train, load = (partial(events.append, event) for event in ("trained", "loaded"))
+    run(file, tmp_path / "run", update=train, draw=draw, send=send, load=load)
+    before, first, last = "sent loaded drawn", "trained trained sent drawn loaded", "trained trained sent loaded"
+    assert " ".join(events) == f"{before} {first} {last}"
 
 
 def test_with_a_larger_staleness_servers_get_weights_less_often_also_in_a_resumed_run(tmp_path: Path) -> None:

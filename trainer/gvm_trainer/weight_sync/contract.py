@@ -57,6 +57,16 @@ class Weights(Protocol):
 class WeightSync(Protocol):
     """Sends weights to the servers. Rank 0 keeps one for the whole run."""
 
+    async def send_ahead(self, weights: Weights, version: int) -> None:
+        """Do the part of the next `push` for which the servers need not stop sampling. Calling this is optional.
+
+        The servers keep their policy, and so does `restore`. The weights must not change until they are pushed.
+
+        Raises:
+            WeightSyncError: a server could not download them.
+        """
+        ...
+
     async def push(self, weights: Weights, version: int) -> SyncResult:
         """Load these weights into all servers as policy version `version`.
 

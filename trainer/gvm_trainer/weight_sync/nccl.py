@@ -66,6 +66,9 @@ class NcclWeightSync:
         self._members: list[str] = []
         self._version: int | None = None
 
+    async def send_ahead(self, weights: Weights, version: int) -> None:
+        """Do nothing, because a broadcast goes straight into the model, and needs the servers to be paused."""
+
     async def push(self, weights: Weights, version: int) -> SyncResult:
         """Send these weights to all servers; see `WeightSync.push`."""
         start = time.monotonic()

@@ -33,6 +33,10 @@ class PolicySync:
         # On GPUs vLLM's attention multiplies float32 with the precision of TF32.
         return 1e-2 if self.collective.gang.device.type == "cuda" else 1e-3
 
+    async def send_ahead(self, *, version: int) -> None:
+        """Start to push `version` while the servers are still sampling; see `WeightSync.send_ahead`."""
+        await self.sync.send_ahead(LiveWeights(self.collective, self.client.prepare), version=version)
+
     async def push(self, probes: Sequence[Sequence[int]], *, version: int) -> Synced:
         """Load `version` of the policy into all servers, and return the cost.
 

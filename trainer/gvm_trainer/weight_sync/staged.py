@@ -15,7 +15,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequen
 from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
-from typing import Any, ClassVar
+from typing import Any, ClassVar, NamedTuple
 
 from torch import Tensor
 
@@ -29,6 +29,14 @@ from gvm_trainer.weight_sync.shards import SHARD_BYTES, Shard, Staging, write_sh
 logger = logging.getLogger(__name__)
 
 Step = Callable[[ServerControl], Awaitable[None]]
+
+
+class _Sent(NamedTuple):
+    """Weights that are ready to be loaded, and how long it took to write and download them."""
+
+    version: int
+    shards: list[Shard]
+    seconds: float
 
 
 class StagedWeightSync(ABC):
@@ -49,6 +57,7 @@ class StagedWeightSync(ABC):
         self._staging = Staging(shard_bytes)
         self._version: int | None = None
         self._shards: list[Shard] = []
+        self._ahead: _Sent | None = None
         self._restoring: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
 
     @abstractmethod
@@ -63,25 +72,18 @@ class StagedWeightSync(ABC):
     async def _prefetch(self, written: "asyncio.Queue[Shard | None]") -> None:
         """Let the servers download shards while later ones are being written. None follows the last one."""
 
+    async def send_ahead(self, weights: Weights, version: int) -> None:
+        """Write the shards, and let the servers download them; see `WeightSync.send_ahead`."""
+        self._ahead = await self._send(weights, version)
+
     async def push(self, weights: Weights, version: int) -> SyncResult:
         """Send these weights to all servers; see `WeightSync.push`."""
+        sent, self._ahead = self._ahead, None
+        if sent is None or sent.version != version:
+            sent = await self._send(weights, version)
         start = time.monotonic()
-        folder = self._directory / str(version)
-        written: asyncio.Queue[Shard | None] = asyncio.Queue()
-        loop = asyncio.get_running_loop()
-
-        def announce(shard: Shard) -> None:
-            loop.call_soon_threadsafe(written.put_nowait, shard)
-
-        prefetching = asyncio.create_task(self._prefetch(written))
-        try:
-            shards = await weights.read(partial(self._stage, folder, announce), trained_only=True)
-            written.put_nowait(None)
-            await prefetching
-        finally:
-            prefetching.cancel()
-        self._shards, self._version = shards, version  # from here on, restarted servers get these
-        deleting = asyncio.create_task(asyncio.to_thread(self._keep_only, folder))
+        self._shards, self._version = sent.shards, version  # from here on, restarted servers get these
+        deleting = asyncio.create_task(asyncio.to_thread(self._keep_only, self._directory / str(version)))
         try:
             async with self._listed() as addresses:
                 lost = await self._distribute(addresses, version)
@@ -90,7 +92,7 @@ class StagedWeightSync(ABC):
         for error in lost.values():
             logger.warning("%s; it gets policy version %d before its next answer is used", error, version)
         return SyncResult(
-            seconds=time.monotonic() - start,
+            seconds=sent.seconds + time.monotonic() - start,
             num_bytes=sum(shard.num_bytes for shard in self._shards),
             num_servers=len(addresses) - len(lost),
         )
@@ -109,8 +111,26 @@ class StagedWeightSync(ABC):
 
     def close(self) -> None:
         """Delete the shards."""
-        self._version = None
+        self._version = self._ahead = None
         shutil.rmtree(self._directory, ignore_errors=True)
+
+    async def _send(self, weights: Weights, version: int) -> _Sent:
+        start = time.monotonic()
+        folder = self._directory / str(version)
+        written: asyncio.Queue[Shard | None] = asyncio.Queue()
+        loop = asyncio.get_running_loop()
+
+        def announce(shard: Shard) -> None:
+            loop.call_soon_threadsafe(written.put_nowait, shard)
+
+        prefetching = asyncio.create_task(self._prefetch(written))
+        try:
+            shards = await weights.read(partial(self._stage, folder, announce), trained_only=True)
+            written.put_nowait(None)
+            await prefetching
+        finally:
+            prefetching.cancel()
+        return _Sent(version, shards, seconds=time.monotonic() - start)
 
     @asynccontextmanager
     async def _listed(self) -> AsyncIterator[list[Address]]:

@@ -134,6 +134,31 @@ def test_servers_over_http_download_each_shard_while_the_next_is_written(
     assert server.bodies["gvm/v1/prefetch"]["is_first"] is False
 
 
+def test_weights_sent_ahead_change_no_server_and_are_not_read_again(
+    tmp_path: Path, pair: tuple[FakeServer, FakeServer]
+) -> None:
+    server, _ = pair
+    sync = open_http_sync(tmp_path, server)
+    asyncio.run(sync.push(ListedWeights(WEIGHTS), 2))
+    server.calls.clear()
+
+    asyncio.run(sync.send_ahead(ListedWeights(WEIGHTS), 3))
+    assert (server.calls, server.version) == (["gvm/v1/prefetch"], "2")
+
+    server.version = "default"  # it has restarted, and samples of version 2 are still being drawn
+    asyncio.run(sync.restore(server.url))
+    (wire,) = server.bodies["fetch"]["update_info"]["shards"]
+    assert server.version == "2"
+    assert wire["location"].endswith("/2/0.safetensors")
+    assert (tmp_path / "2/0.safetensors").exists()
+
+    server.calls.clear()
+    result = asyncio.run(sync.push(ListedWeights([]), 3))
+    assert (server.calls, server.version) == (SEQUENCE, "3")
+    assert result.num_bytes == (tmp_path / "3/0.safetensors").stat().st_size
+    sync.close()
+
+
 def test_a_server_without_prefetching_gets_the_weights_as_well(
     tmp_path: Path, pair: tuple[FakeServer, FakeServer]
 ) -> None:
