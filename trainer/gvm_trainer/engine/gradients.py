@@ -87,6 +87,7 @@ def score_batch(
         return BatchScores(scores.logprobs, scores.sq_norms)
     (grads,) = torch.autograd.grad(hidden, embeddings, scores.hidden_grads.to(hidden.dtype))
     grads = _counted(policy.embedding, policy.in_row(grads, tokens), tokens.input_ids).to(inputs.dtype)
+    grads = grads * getattr(policy.embedding, "embed_scale", 1.0)
     sq_norms = _embedding_sq_norms(grads, tokens)
     if residuals is not None:
         sq_norms = sq_norms + scores.sq_norms + 2.0 * _cross_terms(residuals, inputs, grads, tokens)
@@ -108,9 +109,10 @@ def require_closed_form(policy: TokenLogprobs, parameters: NormParameters) -> No
     Raises:
         ValueError: it transforms its embeddings. The message names the setting to change.
     """
-    # A subclass may scale its output (Gemma 3), which the gradient at that output does not show.
-    if parameters == "embeddings" and type(policy.embedding) is not nn.Embedding:
-        name, embedding = type(policy.model).__name__, type(policy.embedding).__name__
+    # The gradient at the output does not show what a subclass does before. Those of Gemma multiply by `embed_scale`.
+    name, embedding = type(policy.model).__name__, type(policy.embedding).__name__
+    is_scaled = embedding.endswith("ScaledWordEmbedding") and hasattr(policy.embedding, "embed_scale")
+    if parameters == "embeddings" and type(policy.embedding) is not nn.Embedding and not is_scaled:
         raise ValueError(
             f"spec.allocation.gradNorm.parameters: {name} uses {embedding} for embeddings, for which their gradient "
             "norm is not supported; set it to head"

@@ -86,7 +86,7 @@ def score_head(
         H = hidden.to(inputs.dtype)
         slices = _LogitSlices(hidden, head, max(1, chunk_elements // max(1, mask.numel())))
         logprobs, normalisers = _log_partition(slices, targets)
-        gram = H.new_zeros(len(rows), H.shape[1], H.shape[1])
+        gram = H.new_zeros(len(rows), H.shape[1], H.shape[1]) if is_gram else None
         for start, logits in slices:
             D = (logits - normalisers[..., None]).exp_()
             column, is_inside = _target_column(targets, start, D.shape[2])
@@ -94,7 +94,7 @@ def score_head(
             D.scatter_(2, column, residual[..., None]).mul_(mask[..., None])
             if (slope := head.transform.slope(logits)) is not None:
                 D *= slope
-            if is_gram:
+            if gram is not None:
                 gram.baddbmm_(D, D.mT)
             else:
                 scores.sq_norms[rows] += _product_sq_norms(D, H, chunk_elements)
@@ -103,7 +103,7 @@ def score_head(
                 scores.hidden_grads[index] += (D.to(W.dtype) @ W).to(H.dtype)
             if signed_sum is not None and coefficients is not None:
                 signed_sum.add(start, D, H, coefficients[rows])
-        if is_gram:
+        if gram is not None:
             scores.sq_norms[rows] = (gram * (H @ H.mT)).sum(dim=(1, 2)).clamp(min=0.0)
         scores.logprobs[index] = logprobs
         scores.log_normalisers[index] = normalisers

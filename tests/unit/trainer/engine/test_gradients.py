@@ -286,9 +286,25 @@ def test_norms_hold_for_models_that_scale_their_logits() -> None:
         torch.testing.assert_close(norms, autograd_sq_norms(model, batch, weight), rtol=1e-5, atol=0.0)
 
 
-def test_models_that_scale_their_embeddings_have_norms_of_the_head_alone() -> None:
-    model, batch = Gemma3ForCausalLM(Gemma3TextConfig(**SIZES, head_dim=8)).eval(), batch_of(37)
-    with pytest.raises(ValueError, match=r"gradNorm\.parameters: Gemma3ForCausalLM .* set it to head"):
+def test_norms_hold_for_models_that_scale_their_embeddings() -> None:
+    for model in (
+        Gemma2ForCausalLM(Gemma2Config(**SIZES, head_dim=8, final_logit_softcapping=1.5, attn_implementation="eager")),
+        Gemma3ForCausalLM(Gemma3TextConfig(**SIZES, head_dim=8)),
+    ):
+        batch, embedding = batch_of(37), model.get_input_embeddings()
+        assert embedding.embed_scale == 4
+        norms = sq_norms(policy_of(model.eval()), batch, "embeddings")
+        torch.testing.assert_close(norms, autograd_sq_norms(model, batch, embedding.weight), rtol=1e-5, atol=0.0)
+
+
+def test_models_that_transform_their_embeddings_otherwise_have_norms_of_the_head_alone() -> None:
+    class NormedEmbedding(torch.nn.Embedding):
+        def forward(self, ids: torch.Tensor) -> torch.Tensor:
+            return torch.nn.functional.normalize(super().forward(ids), dim=-1)
+
+    model, batch = qwen(tied=False), batch_of(37)
+    model.set_input_embeddings(NormedEmbedding(37, 16))
+    with pytest.raises(ValueError, match=r"gradNorm\.parameters: Qwen2ForCausalLM uses Normed.* set it to head"):
         sq_norms(policy_of(model), batch, "embeddings")
     norms = sq_norms(policy_of(model), batch, "head")
     torch.testing.assert_close(norms, autograd_sq_norms(model, batch, untied_head(model)), rtol=1e-5, atol=0.0)
