@@ -120,13 +120,16 @@ def _attention(
 ) -> Tensor:
     """[count, H, length, d]."""
     attend, length = nn.functional.scaled_dot_product_attention, q.shape[2]
+    # On GPUs only flash attention takes fewer heads of keys. Without it torch would keep all length² products.
+    if softcap is not None or q.is_cuda:
+        k, v = (x.repeat_interleave(q.shape[1] // x.shape[1], dim=1) for x in (k, v))
+    is_grouped = k.shape[1] < q.shape[1]
     if softcap is None and (window is None or length <= window):
-        return attend(q, k, v, is_causal=True, dropout_p=dropout, scale=scaling, enable_gqa=True)
+        return attend(q, k, v, is_causal=True, dropout_p=dropout, scale=scaling, enable_gqa=is_grouped)
     seen = q.new_ones(length, length, dtype=torch.bool).tril().triu(1 - (window or length))
     if softcap is None:
-        return attend(q, k, v, attn_mask=seen, dropout_p=dropout, scale=scaling, enable_gqa=True)
-    # Explicitly, because torch has no kernel with such a bound. No model with a bound uses dropout.
-    k, v = (x.repeat_interleave(q.shape[1] // x.shape[1], dim=1) for x in (k, v))
+        return attend(q, k, v, attn_mask=seen, dropout_p=dropout, scale=scaling, enable_gqa=is_grouped)
+    # Explicitly, because only FlexAttention has such a bound, and it needs a compiler. These models have no dropout.
     products = q @ k.mT * (q.shape[3] ** -0.5 if scaling is None else scaling)
     bounded = (torch.tanh(products / softcap) * softcap).masked_fill(~seen, -torch.inf)
     return bounded.softmax(dim=-1, dtype=torch.promote_types(q.dtype, torch.float32)).to(q.dtype) @ v

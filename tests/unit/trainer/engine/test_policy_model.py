@@ -142,9 +142,11 @@ def test_flash_attention_takes_a_row_as_it_is() -> None:
         output.sum().backward()
 
 
+@pytest.mark.gpu
 @pytest.mark.skipif(not torch.cuda.is_available(), reason="needs a GPU")
 @pytest.mark.parametrize("window", [None, 3])
-def test_flash_attention_on_a_gpu_equals_what_other_devices_do(window: int | None) -> None:
+@pytest.mark.parametrize("precision", [torch.bfloat16, torch.float32], ids=["flash", "by length"])
+def test_attention_on_a_gpu_equals_that_on_a_cpu(precision: torch.dtype, window: int | None) -> None:
     torch.manual_seed(0)
     boundaries = torch.tensor([0, 6, 7, 20], dtype=torch.int32)
     row = [torch.randn(1, heads, 20, 64) for heads in (4, 2, 2)]
@@ -157,7 +159,7 @@ def test_flash_attention_on_a_gpu_equals_what_other_devices_do(window: int | Non
             max_length_q=13,
             sliding_window=window,
         )[0]
-        for device, dtype in (("cpu", torch.float32), ("cuda", torch.bfloat16))
+        for device, dtype in (("cpu", torch.float32), ("cuda", precision))
     ]
     torch.testing.assert_close(outputs[1].cpu().float(), outputs[0], rtol=0.02, atol=0.02)
 
