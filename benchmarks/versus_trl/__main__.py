@@ -3,25 +3,24 @@
     python -m benchmarks.versus_trl [--job FILE] [--samples 512] [--repeats 5] [--iterations 16] [--seeds 0] [--json]
 
 `updates`: both learners train on the same samples in turn, with Dr. GRPO's loss. The losses of the first repetition
-must agree. `iterations`: everything in an iteration, including sampling. `seconds_to_accuracy`: time until the held-out
-accuracy that all runs reach, without evaluations. Our runs are the job file as it is, and Dr. GRPO with as many samples
-per prompt as TRL.
+must agree. `iterations`: everything in an iteration, including sampling. `seconds_to_accuracy` and
+`tokens_to_accuracy`: training time and generated tokens until the held-out accuracy that all runs reach. Our runs are
+the job file as it is, and Dr. GRPO with as many samples per prompt as TRL.
 
-Ratios are TRL's time divided by ours: smallest, median and largest of neighbouring repetitions, or of seeds. On a busy
+Ratios are TRL's cost divided by ours: smallest, median and largest of neighbouring repetitions, or of seeds. On a busy
 machine, processor time is more reliable than the clock. TRL is installed into its own folder (`--packages`).
 `--iterations 0` skips the runs.
 """
 
 import argparse
 import json
-import statistics
 from pathlib import Path
 from typing import Any
 
 import yaml
 from benchmarks.versus_trl.job import dr_grpo, written
 from benchmarks.versus_trl.process import VERSION
-from benchmarks.versus_trl.runs import compare_runs
+from benchmarks.versus_trl.runs import COSTS, compare_runs
 from benchmarks.versus_trl.times import Spread
 from benchmarks.versus_trl.updates import compare_updates
 
@@ -55,9 +54,10 @@ def described(result: dict[str, Any]) -> str:
     lines += _timed(f"an iteration's updates, {updates['num_tokens']} tokens", updates)
     for design, times in result.get("iterations", {}).items():
         lines += _timed(f"a whole iteration, {design}", times)
-        ratio, seconds = result["ratio_to_accuracy"][design], result["seconds_to_accuracy"]
-        reached = f"  to accuracy {result['accuracy']:.3f}: {statistics.median(seconds[design]):.0f} s, TRL "
-        lines.append(f"{reached}{statistics.median(seconds['trl']):.0f} s; ratio {_said(ratio)}")
+        for cost in COSTS:
+            ours, theirs = (result[f"{cost}_to_accuracy"][side] for side in (design, "trl"))
+            spent = f"{_said(ours['cost'], digits=0)} {cost}, TRL {_said(theirs['cost'], digits=0)}"
+            lines.append(f"  to accuracy {result['accuracy']:.3f}: {spent}; ratio {_said(ours['ratio'])}")
     return "\n".join(lines)
 
 
@@ -69,9 +69,9 @@ def _timed(title: str, times: dict[str, Any]) -> list[str]:
     ]
 
 
-def _said(values: Spread) -> str:
+def _said(values: Spread, digits: int = 2) -> str:
     least, median, largest = values
-    return f"{median:.2f} ({least:.2f} to {largest:.2f})"
+    return f"{median:,.{digits}f} ({least:,.{digits}f} to {largest:,.{digits}f})"
 
 
 if __name__ == "__main__":

@@ -1,24 +1,35 @@
-"""Whole runs in turn: the duration of an iteration, and held-out accuracy by training time."""
+"""Whole runs in turn: the duration of an iteration, and held-out accuracy by training time and by tokens."""
 
 import argparse
 import json
-import math
 import shutil
 import subprocess
 import sys
 import time
 from contextlib import suppress
-from itertools import pairwise
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
+import numpy as np
 import psutil
 from benchmarks.versus_trl.job import dr_grpo, written
 from benchmarks.versus_trl.process import lines, trl
 from benchmarks.versus_trl.times import Times, compared, ratios, spread
 
-Curve = list[tuple[float, float]]
-"""Seconds of training, and the held-out accuracy after them."""
+from gvm_cli.records.curves import first_reach
+
+COSTS = ("seconds", "tokens")
+
+
+class Point(NamedTuple):
+    """Seconds of training and generated tokens, and the held-out accuracy after them."""
+
+    seconds: float
+    tokens: float
+    accuracy: float
+
+
+Curve = list[Point]
 
 
 def compare_runs(options: argparse.Namespace, job: dict[str, Any]) -> dict[str, Any]:
@@ -32,13 +43,11 @@ def compare_runs(options: argparse.Namespace, job: dict[str, Any]) -> dict[str, 
             took, curve = trl_run(options, file) if design == "trl" else own_run(options, file)
             times[design] += took[1:]  # the first one warms up
             curves[design].append(curve)
-    reached = min(max(accuracy for _, accuracy in curve) for each in curves.values() for curve in each)
-    seconds = {design: [seconds_to(curve, reached) for curve in each] for design, each in curves.items()}
+    reached = min(max(point.accuracy for point in curve) for each in curves.values() for curve in each)
     return {
         "iterations": {design: compared(times[design], times["trl"]) for design in ("dr_grpo", "gvm")},
         "accuracy": reached,
-        "seconds_to_accuracy": seconds,
-        "ratio_to_accuracy": {design: spread(ratios(seconds[design], seconds["trl"])) for design in ("dr_grpo", "gvm")},
+        **{f"{cost}_to_accuracy": _to_accuracy(curves, cost, reached) for cost in COSTS},
         "curves": curves,
     }
 
@@ -48,12 +57,13 @@ def trl_run(options: argparse.Namespace, file: Path) -> tuple[list[Times], Curve
     arguments = ("--iterations", str(options.iterations), "--every", str(options.every))
     with trl(options, file, *arguments) as process:
         *times, last = lines(process)
+    curve = [Point(*point) for point in last["curve"]]
     # Only the iterations that `own_run` times, those without an evaluation, so that they can be compared in pairs.
-    return [each for number, each in enumerate(times[:-1], start=1) if number % options.every], last["curve"]
+    return [each for number, each in enumerate(times[:-1], start=1) if number % options.every], curve
 
 
 def own_run(options: argparse.Namespace, file: Path) -> tuple[list[Times], Curve]:
-    """Duration of each iteration of `gvm run`, and accuracies by training time, without evaluations."""
+    """Duration of each iteration of `gvm run`, and its curve. Neither includes evaluations."""
     run_dir = options.folder / file.stem
     shutil.rmtree(run_dir, ignore_errors=True)  # or the records of an earlier call would be read
     metrics = run_dir / "metrics.jsonl"
@@ -76,7 +86,7 @@ def own_run(options: argparse.Namespace, file: Path) -> tuple[list[Times], Curve
             if not line.get("eval"):  # evaluations take processor time too
                 times.append({"seconds": seconds, "cpu_seconds": seen[number] - seen[number - 1]})
         if line.get("eval"):
-            curve.append((spent, next(iter(line["eval"].values()))["accuracy"]))
+            curve.append(Point(spent, line.get("tokens_total") or 0, next(iter(line["eval"].values()))["accuracy"]))
     return times, curve
 
 
@@ -90,9 +100,11 @@ def processor_seconds(pid: int) -> float:
     return total
 
 
-def seconds_to(curve: Curve, accuracy: float) -> float:
-    """Time at which a curve first reaches an accuracy, linear between evaluations."""
-    for (earlier, low), (later, high) in pairwise(curve):
-        if high >= accuracy:
-            return earlier + (later - earlier) * max(0.0, accuracy - low) / max(high - low, 1e-9)
-    return math.inf
+def _to_accuracy(curves: dict[str, list[Curve]], cost: str, accuracy: float) -> dict[str, Any]:
+    """What each design spends until it first has an accuracy, linear between evaluations, and TRL's cost over it."""
+    spent = {}
+    for design, each in curves.items():
+        points = Point(*np.moveaxis(np.array(each), -1, 0))  # each of shape (seeds, evaluations)
+        targets = np.full(len(each), accuracy)
+        spent[design] = first_reach(getattr(points, cost), np.asarray(points.accuracy), targets).tolist()
+    return {design: {"cost": spread(own), "ratio": spread(ratios(own, spent["trl"]))} for design, own in spent.items()}

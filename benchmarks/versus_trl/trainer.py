@@ -49,11 +49,14 @@ class TimedTrainer(GRPOTrainer):  # type: ignore[misc]  # TRL is not installed w
 
     began = drawn = Instant(0.0, 0.0)
     losses: list[float]
+    num_generated = 0
+    """Tokens of all responses so far."""
 
     def _generate_and_score_completions(self, inputs: Any) -> Any:
         self.began, self.losses = Instant.now(), []
         found = super()._generate_and_score_completions(inputs)
         self.drawn = Instant.now()
+        self.num_generated += int(found["completion_mask"].sum())
         return found
 
     def _compute_loss(self, model: Any, inputs: Any) -> Any:
@@ -69,7 +72,7 @@ class Recorder(TrainerCallback):
         self.updates, self.every = updates, every
         self.trainer: TimedTrainer | None = None
         self.spent = 0.0
-        self.kept: list[tuple[float, dict[str, torch.Tensor]]] = []
+        self.kept: list[tuple[float, int, dict[str, torch.Tensor]]] = []
 
     def on_step_end(self, args: Any, state: Any, control: Any, **_: Any) -> None:  # noqa: ARG002 (as in the base)
         """See `TrainerCallback`."""
@@ -82,7 +85,7 @@ class Recorder(TrainerCallback):
         print(json.dumps(line), flush=True)
         self.spent += took["seconds"]
         if self.every and state.global_step // self.updates % self.every == 0:
-            self.kept.append((self.spent, copied(trainer.model)))
+            self.kept.append((self.spent, trainer.num_generated, copied(trainer.model)))
 
 
 def copied(model: torch.nn.Module) -> dict[str, torch.Tensor]:
@@ -173,9 +176,10 @@ def main() -> None:
         recorder.trainer.train()
     if options.every:
         sampler = Sampler(spec.model.path, end=int(tokenizer.eos_token_id))
-        kept = [(0.0, copied(sampler.model)), *recorder.kept]
+        kept = [(0.0, 0, copied(sampler.model)), *recorder.kept]
         found = next(iter(held_out.values()))
-        print(json.dumps({"curve": [[seconds, accuracy(sampler, w, spec, found)] for seconds, w in kept]}), flush=True)
+        curve = [[seconds, tokens, accuracy(sampler, weights, spec, found)] for seconds, tokens, weights in kept]
+        print(json.dumps({"curve": curve}), flush=True)
 
 
 if __name__ == "__main__":
