@@ -2,9 +2,10 @@
 
     python -m benchmarks.gpu [--model FOLDER] [--only PART …] [--device cpu] [--output FILE]
 
-Runs the tests marked `gpu`, a job with `gvm run` (random weights in the shape of Qwen2.5-0.5B, or your own model), and
-the benchmarks. The result, time and last lines of each part are written to docs/gpu-results.md under the device's name.
-If a part fails, the next ones still run, and the exit code is 1. `--device cpu` tries the same without a GPU.
+Runs the tests marked `gpu`, a job with `gvm run` (random weights in the shape of Qwen2.5-0.5B, or your own model),
+short variants of it with an adapter, colocation and NCCL, and the benchmarks. The result, time and last lines of each
+part are written to docs/gpu-results.md under the device's name. If a part fails, the next ones still run, and the exit
+code is 1. `--device cpu` tries the same without a GPU, as far as that is possible.
 """
 
 import argparse
@@ -21,13 +22,29 @@ from pathlib import Path
 from typing import Any
 
 import torch
+from benchmarks.devices import Device, add_device
+from benchmarks.job_files import Settings, set_fields
 from benchmarks.real_shapes import write_policy
+from benchmarks.servers import ONE_GPU, SHARED_GPU
 
+from gvm_api.spec import API_VERSION, KIND
 from gvm_cli.run import gpus
 
 ROOT = Path(__file__).parents[1]
-BENCHMARKS = ("learner_memory", "gradient_norms", "sketches", "sampling", "rollout")
-PARTS = ("tests", "job", *BENCHMARKS)
+TESTS = {
+    "tests": ["-m", "gpu", "tests"],
+    # On GPUs vLLM has another model runner than on CPUs, which also has to drop the samples of a client that has left.
+    "hang-up": ["-k", "nobody_waits", "tests/integration/test_servers.py"],
+}
+JOBS: Mapping[str, Settings] = {
+    "job": {},
+    "adapter": {"algorithm.maxIterations": 3, "algorithm.maxStaleness": 1, "model.lora": {"rank": 8}},
+    "colocation": {"algorithm.maxIterations": 3, "rollout.colocate": True},
+    "nccl": {"algorithm.maxIterations": 3, "weightSync.backend": "nccl"},
+}
+NEEDED_GPUS = {"tests": 1, "colocation": 1, "nccl": 2}
+BENCHMARKS = ("learner_memory", "gradient_norms", "sketches", "sampling", "rollout", "weight_sync")
+PARTS = (*TESTS, *JOBS, *BENCHMARKS)
 LAST_LINES = 30
 
 
@@ -48,32 +65,38 @@ def main() -> None:
     parser.add_argument("--model", type=Path, help="folder of a model; default: random weights")
     parser.add_argument("--iterations", type=int, default=20, help="of the job")
     parser.add_argument("--only", action="append", choices=PARTS, help="these parts only")
-    parser.add_argument("--device", choices=("cuda", "cpu"), default="cuda")
+    add_device(parser, default="cuda")
     parser.add_argument("--output", type=Path, default=ROOT / "docs/gpu-results.md")
     arguments = parser.parse_args()
     if arguments.device == "cuda" and not torch.cuda.is_available():
         sys.exit("gpu: torch finds no NVIDIA GPU here; run `make gpu` on a machine that has one")
+    num_gpus = torch.cuda.device_count() if arguments.device == "cuda" else 0
+    skipped = [part for part in arguments.only or PARTS if NEEDED_GPUS.get(part, 0) > num_gpus]
     with tempfile.TemporaryDirectory() as folder:
         outcomes = []
         for part in arguments.only or PARTS:
-            print(f"gpu: {part}", flush=True)
-            outcomes.append(run(part, Path(folder), arguments))
-    arguments.output.write_text(page(device_name(arguments.device), outcomes), encoding="utf-8")
+            if part not in skipped:
+                print(f"gpu: {part}", flush=True)
+                outcomes.append(run(part, Path(folder), arguments))
+    arguments.output.write_text(page(device_name(arguments.device), outcomes, skipped), encoding="utf-8")
     print(f"gpu: {arguments.output}")
     sys.exit(any(outcome.exit_code for outcome in outcomes))
 
 
 def run(part: str, folder: Path, arguments: argparse.Namespace) -> Outcome:
     environment: Mapping[str, str] = os.environ
-    if part == "tests":
-        command = ["pytest", "-q", "-m", "gpu", "tests"]
-    elif part == "job":
-        file = write_job(folder, arguments.model, arguments.iterations, on_gpu=arguments.device == "cuda")
-        command = ["gvm_cli.main", "run", str(file), "--run-dir", str(folder / "run")]
+    if part in TESTS:
+        command = ["pytest", "-q", *TESTS[part]]
+    elif part in JOBS:
+        job = manifest(policy(folder, arguments.model), arguments.device, is_trained=arguments.model is not None)
+        set_fields(job["spec"], {"algorithm.maxIterations": arguments.iterations, **JOBS[part]})
+        (file := folder / f"{part}.json").write_text(json.dumps(job))
+        command = ["gvm_cli.main", "run", str(file), "--run-dir", str(folder / part)]
         if len(found := gpus.visible_gpus()) == 1:  # named twice, so that server and learner share it
             environment = {**os.environ, gpus.VARIABLE: ",".join(found * 2)}
     else:
-        command = [f"benchmarks.{part}"]
+        # The memory benchmark starts the learner, which takes a GPU if there is one.
+        command = [f"benchmarks.{part}", *([] if part == "learner_memory" else ["--device", arguments.device])]
     start = time.monotonic()
     done = subprocess.run(
         [sys.executable, "-m", *command], cwd=ROOT, env=environment, text=True, stdout=subprocess.PIPE, check=False
@@ -87,31 +110,30 @@ def run(part: str, folder: Path, arguments: argparse.Namespace) -> Outcome:
     )
 
 
-def write_job(folder: Path, model: Path | None, num_iterations: int, *, on_gpu: bool) -> Path:
-    """Write a job with sums from the arithmetic example.
-
-    Without your own model, every response that ends with an even digit is accepted.
-    """
-    if model is None:
+def policy(folder: Path, model: Path | None) -> Path:
+    """The user's model, or else random weights, which are written once."""
+    if model is None and not (folder / "policy").exists():
         write_policy(folder / "policy", "Qwen2.5-0.5B")
-    rewards = {"type": "math"} if model else {"type": "regex", "pattern": "[02468]$"}
+    return (model or folder / "policy").absolute()
+
+
+def manifest(model: Path, device: Device, *, is_trained: bool) -> dict[str, Any]:
+    """A job with sums from the arithmetic example. It fits a single GPU of 24 GB with a model of 0.5B parameters.
+
+    Unless the model is trained, every response that ends with an even digit is accepted.
+    """
     spec: dict[str, Any] = {
-        "model": {"path": str((model or folder / "policy").absolute())},
+        "model": {"path": str(model)},
         "dataset": {"path": str(ROOT / "examples/arithmetic/train.jsonl"), "idField": "id", "maxPromptTokens": 128},
-        "reward": rewards,
-        "algorithm": {"maxIterations": num_iterations, "promptsPerIteration": 256},
+        "reward": {"type": "math"} if is_trained else {"type": "regex", "pattern": "[02468]$"},
+        "algorithm": {"promptsPerIteration": 256},
         "allocation": {"samplesPerPrompt": 4},
         "rollout": {"maxResponseTokens": 256},
-        "learner": {"gradientCheckpointing": True},
+        "learner": {"gradientCheckpointing": True, "microBatchTokens": 4096},
     }
-    if on_gpu:
-        for role in ("rollout", "learner"):
-            spec[role]["resources"] = {"limits": {"nvidia.com/gpu": 1}}
-        spec["rollout"]["engineArgs"] = {"gpu-memory-utilization": 0.4}  # a single GPU also has to hold the learner
-    manifest = {"apiVersion": "gvm.rlhflow.dev/v1alpha1", "kind": "GVMTrainingJob", "metadata": {"name": "gpu"}}
-    file = folder / "job.json"
-    file.write_text(json.dumps({**manifest, "spec": spec}))
-    return file
+    if device == "cuda":
+        set_fields(spec, {"rollout.resources": ONE_GPU, "rollout.engineArgs": SHARED_GPU, "learner.resources": ONE_GPU})
+    return {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": "gpu"}, "spec": spec}
 
 
 def device_name(device: str) -> str:
@@ -121,7 +143,7 @@ def device_name(device: str) -> str:
     return f"{len(names)} × {names[0]}"
 
 
-def page(device: str, outcomes: Sequence[Outcome]) -> str:
+def page(device: str, outcomes: Sequence[Outcome], skipped: Sequence[str]) -> str:
     """The results as Markdown."""
     versions = f"torch {torch.__version__}, {datetime.now(UTC):%Y-%m-%d}"
     lines = [f"# Measured on {device}", "", f"Written by `make gpu`; {versions}.", "", "| part | outcome | time |"]
@@ -129,6 +151,7 @@ def page(device: str, outcomes: Sequence[Outcome]) -> str:
     for outcome in outcomes:
         word = "done" if outcome.exit_code == 0 else f"failed (exit {outcome.exit_code})"
         lines.append(f"| {outcome.part} | {word} | {outcome.seconds:.0f} s |")
+    lines += [f"| {part} | not run, because there are too few GPUs | |" for part in skipped]
     for outcome in outcomes:
         lines += ["", f"## {outcome.part}", "", f"    {outcome.command}", "", "```", outcome.output, "```"]
     return "\n".join(lines) + "\n"

@@ -3,18 +3,18 @@
 The peer is a loop of `torch.autograd.grad` with respect to the same matrix, over response logits only, like in the
 paper's code. The floor is one forward and backward pass of an update over the same tokens, which gives no norms of
 single sequences. All sides run in this process, in turn. From the repository's root:
-    python -m benchmarks.gradient_norms [--json]
+    python -m benchmarks.gradient_norms [--device cuda] [--json]
 """
 
 import argparse
 import copy
 import json
 import statistics
-import time
 from collections.abc import Callable, Sequence
 from dataclasses import asdict, dataclass
 
 import torch
+from benchmarks.devices import Device, add_device, seconds
 from torch import Tensor
 from transformers import Qwen2Config, Qwen2ForCausalLM
 
@@ -35,7 +35,7 @@ class Case:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Result:
-    """CPU seconds for all sequences, medians over repetitions with their extremes, and how well the norms agree."""
+    """Seconds for all sequences, medians over repetitions with their extremes, and how well the norms agree."""
 
     case: str
     num_sequences: int
@@ -66,18 +66,20 @@ def main() -> None:
     parser.add_argument("--sequences", type=int, default=64)
     parser.add_argument("--max-tokens", type=int, default=4096, help="tokens of a micro-batch")
     parser.add_argument("--repeats", type=int, default=5)
+    add_device(parser)
     arguments = parser.parse_args()
     for case in CASES:
-        result = measured(case, arguments.sequences, arguments.max_tokens, arguments.repeats)
+        result = measured(case, arguments.sequences, arguments.max_tokens, arguments.repeats, arguments.device)
         print(json.dumps(asdict(result)) if arguments.json else described(result), flush=True)
 
 
-def measured(case: Case, num_sequences: int, max_tokens: int, repeats: int) -> Result:
+def measured(case: Case, num_sequences: int, max_tokens: int, repeats: int, device: Device) -> Result:
     model, sequences = tiny_model(case), drawn_sequences(case.num_vocab, num_sequences)
+    torch.nn.Module.to(model, device)
     lengths = [len(prompt) + len(response) for prompt, response in sequences]
     (batches,) = micro_batches(lengths, max_tokens, num_ranks=1, width=model.config.hidden_size)
     order = [i for batch in batches for i in batch]
-    collated = [collate_tokens([sequences[i] for i in batch]) for batch in batches]
+    collated = [collate_tokens([sequences[i] for i in batch]).to(device) for batch in batches]
     policy = TokenLogprobs(copy.deepcopy(model))
 
     def batched() -> Tensor:
@@ -94,7 +96,7 @@ def measured(case: Case, num_sequences: int, max_tokens: int, repeats: int) -> R
     expected = one_by_one()
     difference = ((batched() - expected).abs() / expected).max().item()
     update()
-    ours, peers, floors = in_turns((batched, one_by_one, update), repeats)
+    ours, peers, floors = in_turns((batched, one_by_one, update), repeats, device)
     return Result(
         case=case.name,
         num_sequences=num_sequences,
@@ -140,7 +142,8 @@ def autograd_sq_norm(model: Qwen2ForCausalLM, prompt: list[int], response: list[
 
     For tied matrices autograd sees a single one. To get the norm for the head alone, its use as embeddings is detached.
     """
-    ids, targets = torch.tensor([prompt + response]), torch.tensor(response)
+    ids = torch.tensor([prompt + response], device=model.device)
+    targets = ids[0, len(prompt) :]
     is_cut = case.is_tied and case.parameters == "head"
     source = {"inputs_embeds": model.model.embed_tokens(ids).detach()} if is_cut else {"input_ids": ids}
     log_probs = model(**source, use_cache=False).logits[0, len(prompt) - 1 : -1].log_softmax(-1)
@@ -150,15 +153,9 @@ def autograd_sq_norm(model: Qwen2ForCausalLM, prompt: list[int], response: list[
     return gradient.square().sum()
 
 
-def in_turns(runs: Sequence[Callable[[], object]], repeats: int) -> list[list[float]]:
-    """CPU seconds of each side, measured in turn so that other load affects all of them."""
-    seconds: list[list[float]] = [[] for _ in runs]
-    for _ in range(repeats):
-        for run, into in zip(runs, seconds, strict=True):
-            start = time.process_time()
-            run()
-            into.append(time.process_time() - start)
-    return seconds
+def in_turns(runs: Sequence[Callable[[], object]], repeats: int, device: Device) -> list[tuple[float, ...]]:
+    """Seconds of each side, measured in turn so that other load affects all of them."""
+    return list(zip(*([seconds(run, device) for run in runs] for _ in range(repeats)), strict=True))
 
 
 def described(result: Result) -> str:

@@ -20,6 +20,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import httpx
+from benchmarks.devices import add_device
 from benchmarks.figures import spread, tell
 from benchmarks.servers import rollout_server
 from transformers import AutoTokenizer, PreTrainedTokenizerBase
@@ -182,6 +183,7 @@ def main() -> None:
     parser.add_argument("--json", action="store_true", help="print one JSON object")
     parser.add_argument("--repeats", type=int, default=7)
     parser.add_argument("--schedule", choices=("sequential", "two_stage"), default="sequential")
+    add_device(parser)
     options = parser.parse_args()
     job = load_job(Path("examples/arithmetic.yaml"))
     by_rounds = options.schedule == "sequential"
@@ -191,7 +193,7 @@ def main() -> None:
     groups = [Group(prompt=prompt) for prompt in training.prompts[:num_prompts]]
     with (
         tempfile.TemporaryDirectory() as scratch,
-        rollout_server(job, Path(scratch) / "server.log") as url,
+        rollout_server(job, Path(scratch) / "server.log", options.device) as url,
         Verifier(job.spec.reward) as verifier,
     ):
         learner = Learner(job=job, url=url, tokenizer=tokenizer, verifier=verifier)

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any
 
 import httpx
+from benchmarks.devices import add_device
 from benchmarks.figures import spread
 from benchmarks.servers import rollout_server
 from transformers import AutoTokenizer, PreTrainedTokenizerBase
@@ -115,12 +116,16 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--json", action="store_true", help="print one JSON object")
     parser.add_argument("--repeats", type=int, default=7)
+    add_device(parser)
     options = parser.parse_args()
     job = load_job(Path("examples/arithmetic.yaml"))
     options.max_tokens = job.spec.rollout.max_response_tokens
     tokenizer = AutoTokenizer.from_pretrained(job.spec.model.path)
     training, _ = load_prompts(job.spec, tokenizer)
-    with tempfile.TemporaryDirectory() as scratch, rollout_server(job, Path(scratch) / "server.log") as url:
+    with (
+        tempfile.TemporaryDirectory() as scratch,
+        rollout_server(job, Path(scratch) / "server.log", options.device) as url,
+    ):
         shapes = [asyncio.run(compare(url, tokenizer, training.prompts[:n], width, options)) for n, width in SHAPES]
     result = {
         "benchmark": "sampling",

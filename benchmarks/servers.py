@@ -6,6 +6,8 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import httpx
+from benchmarks.devices import Device
+from benchmarks.job_files import set_fields
 
 from gvm_api import env
 from gvm_api.spec import GVMTrainingJob
@@ -14,10 +16,18 @@ from gvm_cli.run.ports import free_ports
 from gvm_operator.children import containers
 from gvm_operator.children.site import Images, cluster_site
 
+ONE_GPU = {"limits": {"nvidia.com/gpu": 1}}
+SHARED_GPU = {"gpu-memory-utilization": 0.2}
+"""Arguments of a server for a small model, which leave most of the GPU to a learner."""
+
 
 @contextmanager
-def rollout_server(job: GVMTrainingJob, log: Path) -> Iterator[str]:
+def rollout_server(job: GVMTrainingJob, log: Path, device: Device = "cpu") -> Iterator[str]:
     """One vLLM server with the job's policy. Yields its URL when it is ready."""
+    if device == "cuda":
+        manifest = job.model_dump(mode="json", by_alias=True, exclude_unset=True)
+        set_fields(manifest["spec"], {"rollout.resources": ONE_GPU, "rollout.engineArgs": SHARED_GPU})
+        job = GVMTrainingJob.model_validate(manifest)
     (port,) = free_ports(1)
     container = containers.rollout(job, cluster_site(job, Images()))
     variables = {entry["name"]: entry["value"] for entry in container["env"] if "value" in entry}

@@ -1,18 +1,17 @@
 """What sketches of gradients add to the training pass: forward and backward with and without them, in turn.
 
 Both sides run in this process on the same model and tensors. Responses are random tokens, because the cost only depends
-on shapes. Counts CPU seconds, which are more reliable than the clock on a busy machine. From the repository's root:
-    python -m benchmarks.sketches [--json]
+on shapes. From the repository's root:
+    python -m benchmarks.sketches [--device cuda] [--json]
 """
 
 import argparse
 import json
 import statistics
-import time
-from collections.abc import Callable
 from dataclasses import asdict, dataclass
 
 import torch
+from benchmarks.devices import Device, add_device, seconds
 from transformers import Qwen2Config, Qwen2ForCausalLM
 
 from gvm_trainer.engine.policy_model import TokenLogprobs
@@ -34,7 +33,7 @@ class Case:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Result:
-    """CPU seconds of a micro-batch's pass, medians with their extremes, and the median share of sketches."""
+    """Seconds of a micro-batch's pass, medians with their extremes, and the median share of sketches."""
 
     case: str
     num_tokens: int
@@ -55,15 +54,16 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
     parser.add_argument("--json", action="store_true", help="one JSON object a case")
     parser.add_argument("--repeats", type=int, default=15)
+    add_device(parser)
     arguments = parser.parse_args()
     for case in CASES:
-        result = measured(case, arguments.repeats)
+        result = measured(case, arguments.repeats, arguments.device)
         print(json.dumps(asdict(result)) if arguments.json else described(result), flush=True)
 
 
-def measured(case: Case, repeats: int) -> Result:
-    model, batch = small_model(case), drawn_batch(case)
-    maps = HeadSketch(num_vocab=case.num_vocab, width=case.width, seed=0)
+def measured(case: Case, repeats: int, device: Device) -> Result:
+    model, batch = small_model(case).to(device), drawn_batch(case).to(device)
+    maps = HeadSketch(num_vocab=case.num_vocab, width=case.width, seed=0).to(device)
 
     def training_pass(*, is_sketched: bool) -> None:
         sketch = SketchSum(maps, num_samples=case.num_sequences) if is_sketched else None
@@ -76,8 +76,8 @@ def measured(case: Case, repeats: int) -> Result:
     plain: list[float] = []
     sketched: list[float] = []
     for _ in range(repeats):  # in turn, so that other load affects both
-        plain.append(seconds(lambda: training_pass(is_sketched=False)))
-        sketched.append(seconds(lambda: training_pass(is_sketched=True)))
+        plain.append(seconds(lambda: training_pass(is_sketched=False), device))
+        sketched.append(seconds(lambda: training_pass(is_sketched=True), device))
     return Result(
         case=case.name,
         num_tokens=case.num_sequences * case.response_length,
@@ -87,12 +87,6 @@ def measured(case: Case, repeats: int) -> Result:
         sketched_seconds_range=(min(sketched), max(sketched)),
         added_share=statistics.median(b / a - 1.0 for a, b in zip(plain, sketched, strict=True)),
     )
-
-
-def seconds(call: Callable[[], None]) -> float:
-    start = time.process_time()
-    call()
-    return time.process_time() - start
 
 
 def small_model(case: Case) -> TokenLogprobs:

@@ -25,6 +25,7 @@ from pathlib import Path
 from typing import TypeVar
 
 import torch
+from benchmarks.devices import add_device
 from benchmarks.figures import spread, tell
 from benchmarks.real_shapes import SHAPES, write_policy
 from benchmarks.servers import rollout_server
@@ -83,6 +84,7 @@ def main() -> None:
     parser.add_argument("--layers", type=int, default=6, help="of the model; the vocabulary stays complete")
     parser.add_argument("--repeats", type=int, default=5)
     parser.add_argument("--folder", type=Path, help="where the learner writes the weights; by default a temporary one")
+    add_device(parser)
     options = parser.parse_args()
     with tempfile.TemporaryDirectory() as scratch, tempfile.TemporaryDirectory(dir=options.folder) as written:
         folder = Path(scratch)
@@ -99,8 +101,9 @@ def main() -> None:
                 },
             }
         )
-        weights = LoadedWeights(AutoModelForCausalLM.from_pretrained(folder / "policy", dtype=torch.float32))
-        with rollout_server(job, folder / "server.log") as url, file_server(folder) as files:
+        model: torch.nn.Module = AutoModelForCausalLM.from_pretrained(folder / "policy", dtype=torch.float32)
+        weights = LoadedWeights(model.to(options.device))
+        with rollout_server(job, folder / "server.log", options.device) as url, file_server(folder) as files:
             sync = HttpWeightSync(
                 [url], directory=Path(written), advertise_host="127.0.0.1", port=0, timeout_seconds=600
             )

@@ -1,6 +1,7 @@
 """Saves master weights and Adam's moments by parameter name, for any number of ranks and any ZeRO stage.
 
-All ranks must call both functions.
+All ranks must call both functions. DeepSpeed's universal checkpoint has the same purpose, but needs a conversion step
+between saving and loading, and a second copy on the disk.
 """
 
 from collections.abc import Iterator

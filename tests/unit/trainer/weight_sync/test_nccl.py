@@ -262,6 +262,7 @@ def test_the_c_functions_get_what_their_header_asks_for(library: Path) -> None:
         Communicator.join(nccl, unique_id, num_ranks=101)
 
 
+@pytest.mark.gpu
 @pytest.mark.skipif(not torch.cuda.is_available(), reason="needs a GPU, and the NCCL that torch brings")
 def test_on_a_gpu_the_real_library_takes_a_group_of_one() -> None:
     endpoint = CudaEndpoint()

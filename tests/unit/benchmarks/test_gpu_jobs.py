@@ -1,0 +1,24 @@
+"""The jobs of `make gpu`, as far as they can be checked without a GPU."""
+
+from pathlib import Path
+
+import pytest
+from benchmarks.gpu import JOBS, manifest
+from benchmarks.job_files import set_fields
+from benchmarks.real_shapes import SHAPES
+
+from gvm_api.load import validate_job
+from gvm_cli.capacity.duration import Assumptions
+from gvm_cli.capacity.estimate import estimate
+from gvm_cli.capacity.gpus import GPUS
+from gvm_cli.capacity.model_shape import model_shape
+
+
+@pytest.mark.parametrize("part", JOBS)
+def test_a_job_is_valid_and_its_server_and_learner_fit_one_gpu_of_24_gb_together(part: str) -> None:
+    job = manifest(Path("policy"), "cuda", is_trained=False)
+    set_fields(job["spec"], JOBS[part])
+    shape, assumed = model_shape(dict(SHAPES["Qwen2.5-0.5B"])), Assumptions(prompt_tokens=64, response_tokens=256)
+    found = estimate(validate_job(job), shape, "L4", assumed)
+    assert found.servers_fit
+    assert sum(found.learner_parts.values()) + found.server.weights + found.server.cache < GPUS["L4"].memory <= 24e9
