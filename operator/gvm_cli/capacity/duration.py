@@ -125,10 +125,14 @@ def training(spec: JobSpec, shape: ModelShape, work: Workload, assumed: Assumpti
 
 def weight_sync(spec: JobSpec, work: Workload, assumed: Assumptions) -> Stage:
     """The new weights on their way to the servers, averaged over iterations with and without a sync."""
-    first = range(1, min(spec.algorithm.max_iterations, 10_000) + 1)  # enough for an average
-    share = sum(map(spec.syncs_after, first)) / len(first)
     bound = "the learner's network; weightSync.backend nccl sends from GPU to GPU"
-    return Stage(name="weight sync", seconds=share * work.bytes_per_sync / assumed.network, bound=bound)
+    return Stage(name="weight sync", seconds=sync_share(spec) * work.bytes_per_sync / assumed.network, bound=bound)
+
+
+def sync_share(spec: JobSpec) -> float:
+    """Share of the iterations that end with a weight sync."""
+    first = range(1, min(spec.algorithm.max_iterations, 10_000) + 1)  # enough for an average
+    return sum(map(spec.syncs_after, first)) / len(first)
 
 
 def _multiplied(shape: ModelShape) -> int:

@@ -4,7 +4,16 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from gvm_api.spec import GVMTrainingJob, JobSpec
-from gvm_cli.capacity.duration import Assumptions, Stage, Workload, sampling, training, weight_sync, workload
+from gvm_cli.capacity.duration import (
+    Assumptions,
+    Stage,
+    Workload,
+    sampling,
+    sync_share,
+    training,
+    weight_sync,
+    workload,
+)
 from gvm_cli.capacity.gpus import GB, GPUS
 from gvm_cli.capacity.learner import LearnerMemory, learner_memory
 from gvm_cli.capacity.model_shape import ModelShape
@@ -27,6 +36,8 @@ class Estimate:
     """Whether servers draw the next samples while the learner trains."""
     sends_ahead: bool
     """Whether they also go on sampling while the new weights are sent."""
+    sync_share: float
+    """Share of the iterations that have a weight sync."""
     num_server_gpus: int
     num_learner_gpus: int
     learner: LearnerMemory
@@ -59,9 +70,10 @@ class Estimate:
     def seconds(self) -> float:
         """Seconds per iteration."""
         sampling, training, sync = (stage.seconds for stage in self.stages)
-        if self.sends_ahead:
-            return max(sampling, training + sync)
-        return (max(sampling, training) if self.is_overlapped else sampling + training) + sync
+        if not self.is_overlapped:
+            return sampling + training + sync
+        hidden = self.sync_share * max(0.0, sampling - training) if self.sends_ahead else 0.0
+        return max(sampling, training) + max(0.0, sync - hidden)
 
 
 def estimate(job: GVMTrainingJob, shape: ModelShape, gpu: str, assumed: Assumptions) -> Estimate:
@@ -76,6 +88,7 @@ def estimate(job: GVMTrainingJob, shape: ModelShape, gpu: str, assumed: Assumpti
         is_shared=spec.rollout.colocate,
         is_overlapped=spec.algorithm.max_staleness > 0,
         sends_ahead=spec.algorithm.max_staleness > 0 and spec.weight_sync.backend == "http",
+        sync_share=sync_share(spec),
         num_server_gpus=spec.rollout.replicas * spec.rollout.resources.num_gpus,
         num_learner_gpus=spec.learner.replicas * spec.learner.resources.num_gpus,
         learner=learner_memory(spec, shape, value_bytes=value_bytes),

@@ -4,6 +4,7 @@ Cases: parameters of every architecture; kept activations, both types; what fits
 """
 
 import json
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -165,6 +166,13 @@ def test_overlapped_stages_take_as_long_as_the_slower_one(tmp_path: Path) -> Non
     sampling, training, sync, whole = seconds("http")
     assert sampling > training, "or the two formulas would agree"
     assert whole == pytest.approx(max(sampling, training + sync))
+
+
+def test_only_iterations_with_a_weight_sync_can_hide_it(tmp_path: Path) -> None:
+    job, shape = load_job(write_job(tmp_path, algorithm={"maxStaleness": 4})), model_shape(QWEN_1_5B)
+    found = estimate(job, shape, "H100", Assumptions(prompt_tokens=100, response_tokens=100))
+    stages = tuple(replace(stage, seconds=own) for stage, own in zip(found.stages, (10, 6, 16 / 4), strict=True))
+    assert replace(found, stages=stages, sync_share=1 / 4).seconds == (3 * 10 + (6 + 16)) / 4
 
 
 @pytest.mark.parametrize(
