@@ -17,8 +17,9 @@ from gvm_operator.children import containers
 from gvm_operator.children.site import Images, cluster_site
 
 ONE_GPU = {"limits": {"nvidia.com/gpu": 1}}
-SHARED_GPU = {"gpu-memory-utilization": 0.2}
-"""Arguments of a server for a small model, which leave most of the GPU to a learner."""
+SHARED_GPU = {"gpu-memory-utilization": 0.2, "kv-cache-memory-bytes": 2 * 10**9}
+"""Arguments of a server that leaves most of its GPU to a learner. Without a fixed cache, vLLM would subtract whatever
+the learner allocates while the server is starting."""
 
 
 @contextmanager

@@ -102,7 +102,7 @@ def start_server(policy: Path, port: int, backend: str, log: Path) -> "subproces
     command += [part for middleware in MIDDLEWARE for part in ("--middleware", middleware)]
     command += ["--distributed-executor-backend", "vllm.v1.executor.uniproc_executor.UniProcExecutor"]
     if torch.cuda.is_available():  # both servers share the first GPU
-        command += ["--gpu-memory-utilization", "0.2"]
+        command += ["--gpu-memory-utilization", "0.2", "--kv-cache-memory-bytes", str(2**28)]
     with log.open("wb") as file:
         return subprocess.Popen(command, env=env, cwd=policy, stdout=file, stderr=file, start_new_session=True)
 
