@@ -9,7 +9,6 @@ import os
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack
-from copy import deepcopy
 from functools import partial
 from pathlib import Path
 
@@ -47,7 +46,7 @@ class InProcessSync:
 
     async def send_ahead(self, weights: Weights, version: int) -> None:  # noqa: ARG002 (the next push has it)
         """See `WeightSync.send_ahead`."""
-        self._ahead = await weights.read(lambda each: [(name, deepcopy(tensor)) for name, tensor in each])
+        self._ahead = await weights.read(lambda each: [(name, tensor.clone()) for name, tensor in each])
 
     async def push(self, weights: Weights, version: int) -> SyncResult:
         """See `WeightSync.push`."""

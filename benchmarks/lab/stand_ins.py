@@ -101,10 +101,10 @@ class Learner:
         assert not self._is_amid_updates, "prompt features were requested during the updates of an iteration"
         return np.stack([np.random.default_rng((self.policy, *prompt)).normal(size=4) for prompt in prompts])
 
-    def each_weight(self, trained_only: bool) -> Iterator[tuple[str, int]]:  # noqa: ARG002 (there is no adapter)
+    def each_weight(self, trained_only: bool) -> Iterator[tuple[str, torch.Tensor]]:  # noqa: ARG002 (there is no adapter)
         """The number."""
         self._send()
-        yield "policy", self.policy
+        yield "policy", torch.tensor(self.policy, dtype=torch.uint64)
 
     def follow_weights(self) -> None:
         """Does nothing, because there are no other ranks."""
@@ -145,8 +145,8 @@ class Servers:
     def load(self, weights: Iterable[tuple[str, Any]], version: int) -> int:
         """See `Sampler.load`."""
         self._load()
-        ((_, self.policy),) = weights
-        self.version = version
+        ((_, number),) = weights
+        self.policy, self.version = number.item(), version
         return 8
 
     def score(self, token_ids: Sequence[int]) -> list[float]:

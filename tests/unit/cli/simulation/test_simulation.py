@@ -390,10 +390,10 @@ def test_a_policy_that_needs_whole_samples_spends_the_same_budget_on_fewer_promp
     gvm_job, even, paper = simulated_jobs(
         manifest, ["gvm", "uniform", "gvm_paper,samplesPerPrompt=8,promptsPerIteration=64"]
     )
-    assert (gvm_job.spec.allocation.samples_per_prompt, gvm_job.remark) == (0.5, "")
+    assert (gvm_job.spec.allocation.samples_per_prompt, gvm_job.remarks) == (0.5, [])
     assert (even.spec.allocation.samples_per_prompt, even.spec.algorithm.prompts_per_iteration) == (1, 500)
-    assert even.remark == "uniform: spends the same budget as whole samples, 1 on each of 500 prompts."
-    assert (paper.spec.allocation.schedule, paper.remark) == ("two_stage", "")
+    assert even.remarks == ["uniform: spends the same budget as whole samples, 1 on each of 500 prompts."]
+    assert (paper.spec.allocation.schedule, paper.remarks) == ("two_stage", [])
 
 
 def test_what_is_known_of_a_run_has_room_for_hopeless_prompts() -> None:
