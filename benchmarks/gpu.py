@@ -57,7 +57,7 @@ class Outcome:
     exit_code: int
     seconds: float
     output: str
-    """Its last lines."""
+    """Its last lines. If it failed, they end with its error messages."""
 
 
 def main() -> None:
@@ -78,6 +78,7 @@ def main() -> None:
             if part not in skipped:
                 print(f"gpu: {part}", flush=True)
                 outcomes.append(run(part, Path(folder), arguments))
+                print(outcomes[-1].output, flush=True)
     arguments.output.write_text(page(device_name(arguments.device), outcomes, skipped), encoding="utf-8")
     print(f"gpu: {arguments.output}")
     sys.exit(any(outcome.exit_code for outcome in outcomes))
@@ -99,14 +100,15 @@ def run(part: str, folder: Path, arguments: argparse.Namespace) -> Outcome:
         command = [f"benchmarks.{part}", *([] if part == "learner_memory" else ["--device", arguments.device])]
     start = time.monotonic()
     done = subprocess.run(
-        [sys.executable, "-m", *command], cwd=ROOT, env=environment, text=True, stdout=subprocess.PIPE, check=False
+        [sys.executable, "-m", *command], cwd=ROOT, env=environment, text=True, capture_output=True, check=False
     )
+    output = done.stdout + (done.stderr if done.returncode else "")
     return Outcome(
         part=part,
         command=" ".join(["python -m", *command]).replace(str(folder), "FOLDER"),
         exit_code=done.returncode,
         seconds=time.monotonic() - start,
-        output="\n".join(done.stdout.splitlines()[-LAST_LINES:]),
+        output="\n".join(output.splitlines()[-LAST_LINES:]),
     )
 
 
