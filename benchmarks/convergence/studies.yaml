@@ -70,6 +70,8 @@ countdown:
   job: examples/countdown.yaml
   designs:
     <<: *raftpp-designs
+    # Here and on sorting gvm runs until it has as many tokens as the designs without replay, to get to their accuracy.
+    gvm: {algorithm.maxIterations: 56, evaluation.everyIterations: 8}
     # Hard prompts do not have longer responses here, so all designs with replay draw 128 samples.
     uniform-replay: &uniform-128-replay
       <<: *uniform-replay
@@ -90,9 +92,12 @@ countdown:
 sorting:
   <<: *raftpp
   job: examples/sorting.yaml
+  designs:
+    <<: *raftpp-designs
+    gvm: {algorithm.maxIterations: 40, evaluation.everyIterations: 8}
 
-countdown-grpo: &grpo
-  job: examples/countdown.yaml
+sorting-grpo: &grpo
+  job: examples/sorting.yaml
   seeds: [11, 12, 13, 14, 15]
   evaluation_samples: 4
   settings:
@@ -116,9 +121,26 @@ countdown-grpo: &grpo
     knapsack:
       allocation: {policy: knapsack, samplesPerPrompt: 2, groupSize: 4}
 
-sorting-grpo:
+countdown-grpo:
   <<: *grpo
-  job: examples/sorting.yaml
+  job: examples/countdown.yaml
+  designs:
+    <<: *grpo-designs
+    # There is no width 1, because GRPO compares the samples of a prompt with each other.
+    uniform-2:
+      allocation: {policy: uniform, samplesPerPrompt: 2}
+    uniform-8:
+      algorithm.promptsPerIteration: 64
+      allocation: {policy: uniform, samplesPerPrompt: 8}
+    pilot_commit:
+      allocation: {policy: pilot_commit, samplesPerPrompt: 2, pilotSamples: 2, groupSize: 4}
+    greso:
+      allocation: {policy: greso, samplesPerPrompt: 2, groupSize: 4}
+    dapo_filter:
+      allocation: {policy: dapo_filter, samplesPerPrompt: 2, groupSize: 4}
+    gvm-paper:
+      algorithm.promptsPerIteration: 128
+      allocation: *paper
 
 arithmetic-grpo:
   <<: *grpo

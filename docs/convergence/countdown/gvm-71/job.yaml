@@ -27,10 +27,11 @@ spec:
     workerMemoryGib: 4.0
   algorithm:
     name: raftpp
-    maxIterations: 24
+    maxIterations: 56
     promptsPerIteration: 1024
     updatesPerIteration: 4
     weights: prompt_mean
+    maskTruncated: false
     clipLow: 0.2
     clipHigh: 0.2
     dualClip: 3.0
@@ -113,6 +114,7 @@ spec:
     zeroStage: 2
     learningRate: 0.0002
     warmupSteps: 0
+    learningRateSchedule: constant
     weightDecay: 0.01
     adamBetas:
     - 0.9
@@ -146,7 +148,7 @@ spec:
     timeoutSeconds: 600.0
     paritySamples: 4
   evaluation:
-    everyIterations: 4
+    everyIterations: 8
     datasets:
     - path: examples/countdown/eval.jsonl
       split: train
@@ -156,6 +158,7 @@ spec:
       name: heldout
       samples: 4
       temperature: 1.0
+      topP: 1.0
   storage:
     size: 100Gi
     accessModes:
