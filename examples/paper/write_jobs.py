@@ -145,9 +145,7 @@ pilotSamples: 4
 gradNorm: {source: current}             # the pilot's own norms
 alpha: 0.001
 beta: 2.0"""
-_TWO_IN_EACH_STAGE = (
-    "\nminSamples: 2                           # with fewer, the pilot would not be trained on"
-)
+_TWO_IN_EACH_STAGE = "\nminSamples: 2                           # with fewer, the pilot would not be trained on"
 _REFERENCE = """policy: gvm_paper
 schedule: two_stage
 parity: reference                       # exactly the numbers of the authors' code
