@@ -76,7 +76,8 @@ def test_the_baselines_of_a_job_file_have_its_budget(job: str) -> None:
 
 def test_a_design_that_has_changed_is_tuned_again() -> None:
     study = STUDIES["sorting"]
-    changed = study.model_copy(update={"designs": {"gvm": {}, "greso": {"allocation.maxSamples": 4}}})
+    designs = {"gvm": study.designs["gvm"], "greso": {"allocation.maxSamples": 4}}
+    changed = study.model_copy(update={"designs": designs})
     assert set(published.reusable_scores("sorting", changed)) == {"gvm"}
 
 
