@@ -4,7 +4,7 @@
 
 Uses random weights in real architectures with two layers each. The engine makes a small update to create the
 optimiser's state, and then one with two full micro-batches. Memory is what torch allocates, on GPUs according to its
-allocator, on CPUs according to its profiler. Cases run one at a time, because the largest one takes about 12 GB on a
+allocator, on CPUs according to its profiler. Cases run one at a time, because the largest one takes about 18 GB on a
 CPU.
 """
 
