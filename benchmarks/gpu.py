@@ -133,6 +133,8 @@ def manifest(model: Path, device: Device, *, is_trained: bool) -> dict[str, Any]
         "rollout": {"maxResponseTokens": 256},
         "learner": {"gradientCheckpointing": True, "microBatchTokens": 4096},
     }
+    if is_trained:  # the math reward looks for a box
+        spec["dataset"]["promptTemplate"] = "{prompt} Put your final answer within \\boxed{}."
     if device == "cuda":
         set_fields(spec, {"rollout.resources": ONE_GPU, "rollout.engineArgs": SHARED_GPU, "learner.resources": ONE_GPU})
     return {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": "gpu"}, "spec": spec}
