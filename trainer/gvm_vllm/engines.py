@@ -112,7 +112,10 @@ class _StagedEngine(WeightTransferEngine[Any, StagedUpdateInfo]):  # type: ignor
         fetched = iterate_tensors(self._paths, self._shards)
         if not is_adapter(name for shard in self._shards for name in shard.tensors):
             return fetched
-        loader = get_model_loader(replace(self.vllm_config.load_config, use_tqdm_on_load=False))
+        config = self.vllm_config.load_config
+        # Mistral's models also come in files with other names for the weights, which vLLM would prefer.
+        load_format = "hf" if config.load_format in ("auto", "mistral") else config.load_format
+        loader = get_model_loader(replace(config, load_format=load_format, use_tqdm_on_load=False))
         base = loader.get_all_weights(self.model_config, self.model)
         return merged(base, fetched, dtype=self.model_config.dtype, device=self.device)
 

@@ -114,7 +114,7 @@ class JobSpec(SpecPart):
         if stops_by_verdicts and self.algorithm.weights == "token_mean":
             raise ValueError(
                 f"algorithm.weights token_mean is biased under policy {self.allocation.policy}, whose sample sizes "
-                "depend on the results; set weights: prompt_mean, or allocation.policy: uniform"
+                "can depend on the results; set weights: prompt_mean, or allocation.policy: uniform"
             )
         is_even = self.allocation.policy in those_that("gives_all_alike")
         if is_contrast and is_even and self.allocation.samples_per_prompt == 1:
@@ -176,6 +176,11 @@ class JobSpec(SpecPart):
     def checkpoints_after(self, iteration: int) -> bool:
         """Whether a checkpoint is due after this iteration, even if it is not the best so far."""
         return iteration % self.storage.checkpoint_every_iterations == 0 or iteration == self.algorithm.max_iterations
+
+    @property
+    def syncs_adapter(self) -> bool:
+        """Whether servers get only an adapter. NCCL sends the merged weights instead."""
+        return self.model.lora is not None and self.weight_sync.backend != "nccl"
 
     def syncs_after(self, iteration: int) -> bool:
         """Whether the servers get new weights after this iteration.

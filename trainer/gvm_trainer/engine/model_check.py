@@ -8,7 +8,10 @@ from transformers.models.auto.modeling_auto import MODEL_FOR_CAUSAL_LM_MAPPING_N
 from gvm_api.model_folder import check_folder
 from gvm_api.spec import JobSpec, ModelSpec
 
-_NOT_AS_IN_VLLM = ("deepseek_v3", "glm4_moe", "minimax_m2", "mixtral", "phimoe")
+_NOT_AS_IN_VLLM = (
+    "deepseek_v2", "deepseek_v3", "exaone_moe", "glm4_moe", "glm4_moe_lite", "lfm2_moe", "minimax_m2", "mixtral",
+    "nemotron_h", "phimoe",
+)  # fmt: skip
 """Mixtures of experts whose weights in transformers have other names or other parts than vLLM loads. Others, such as
 qwen3_moe, agree."""
 _NOT_CAUSAL = re.compile(
@@ -35,10 +38,10 @@ def check_model(spec: JobSpec) -> None:
             f"runs, or a hub ID such as org/name ({error})"
         ) from error
     _check_kind(model, config)
-    if spec.model.lora is None and config.model_type in _NOT_AS_IN_VLLM:
+    if not spec.syncs_adapter and config.model_type in _NOT_AS_IN_VLLM:
         raise ValueError(
             f"spec.model.path: the weights of {config.model_type} models are named differently in vLLM, so they cannot "
-            "be sent to the servers; set model.lora to train an adapter"
+            "be sent to the servers; set model.lora to train an adapter, with weightSync.backend http or filesystem"
         )
     _check_split(spec, config)
     _check_length(spec, config)

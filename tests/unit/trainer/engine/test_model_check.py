@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from gvm_api.model_folder import check_folder, is_hub_id
-from gvm_api.spec import JobSpec, LoraSpec
+from gvm_api.spec import JobSpec, LoraSpec, WeightSyncSpec
 from gvm_trainer.engine.model_check import check_model
 
 
@@ -76,7 +76,10 @@ def test_weights_that_vllm_cannot_load_are_refused_except_as_an_adapter(tmp_path
     job = spec(model(tmp_path / "m", model_type="mixtral", num_attention_heads=4))
     with pytest.raises(ValueError, match=r"^spec\.model\.path: the weights of mixtral .* set model\.lora"):
         check_model(job)
-    check_model(job.model_copy(update={"model": job.model.model_copy(update={"lora": LoraSpec()})}))
+    adapted = job.model_copy(update={"model": job.model.model_copy(update={"lora": LoraSpec()})})
+    check_model(adapted)
+    with pytest.raises(ValueError, match=r"with weightSync\.backend http"):  # NCCL sends the merged weights
+        check_model(adapted.model_copy(update={"weight_sync": WeightSyncSpec(backend="nccl")}))
 
 
 def split(path: Path, num_gpus: int, **engine_args: int) -> JobSpec:
