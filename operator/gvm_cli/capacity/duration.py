@@ -29,6 +29,8 @@ class Assumptions:
     """Shortest time of a decoding step, for scheduling and kernel launches."""
     network: float = 10e9 / 8
     """Bytes per second from the learner to the servers."""
+    disk: float = 2e9
+    """Bytes per second at which a server reads the model's files."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -57,9 +59,8 @@ def workload(spec: JobSpec, shape: ModelShape, assumed: Assumptions, *, value_by
     allocation, num_prompts = spec.allocation, spec.algorithm.prompts_per_iteration
     tokens = allocation.tokens_per_prompt or allocation.samples_per_prompt * assumed.response_tokens
     num_samples = round(num_prompts * tokens / assumed.response_tokens)
-    # Half of an adapter is sent in float32. NCCL sends the merged weights instead.
-    is_adapter = spec.model.lora is not None and spec.weight_sync.backend != "nccl"
-    sent = 4 * num_trained(spec, shape) if is_adapter else value_bytes * shape.num_parameters
+    # Half of an adapter is sent in float32.
+    sent = 4 * num_trained(spec, shape) if spec.syncs_adapter else value_bytes * shape.num_parameters
     return Workload(
         num_samples=num_samples,
         tokens_generated=round(num_prompts * tokens),
@@ -123,10 +124,14 @@ def training(spec: JobSpec, shape: ModelShape, work: Workload, assumed: Assumpti
     )
 
 
-def weight_sync(spec: JobSpec, work: Workload, assumed: Assumptions) -> Stage:
+def weight_sync(spec: JobSpec, work: Workload, assumed: Assumptions, *, model_bytes: int) -> Stage:
     """The new weights on their way to the servers, averaged over iterations with and without a sync."""
-    bound = "the learner's network; weightSync.backend nccl sends from GPU to GPU"
-    return Stage(name="weight sync", seconds=sync_share(spec) * work.bytes_per_sync / assumed.network, bound=bound)
+    seconds, limit = work.bytes_per_sync / assumed.network, "the learner's network"
+    if spec.syncs_adapter:
+        seconds += model_bytes / assumed.disk
+        limit = f"servers read the model again to add the adapter, at an assumed {assumed.disk / 1e9:g} GB/s"
+    bound = f"{limit}; weightSync.backend nccl sends from GPU to GPU"
+    return Stage(name="weight sync", seconds=sync_share(spec) * seconds, bound=bound)
 
 
 def sync_share(spec: JobSpec) -> float:

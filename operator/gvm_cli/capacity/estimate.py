@@ -35,7 +35,7 @@ class Estimate:
     is_overlapped: bool
     """Whether servers draw the next samples while the learner trains."""
     sends_ahead: bool
-    """Whether they also go on sampling while the new weights are sent."""
+    """Whether they also go on sampling while the new weights are sent. They pause to add an adapter."""
     sync_share: float
     """Share of the iterations that have a weight sync."""
     num_server_gpus: int
@@ -87,7 +87,7 @@ def estimate(job: GVMTrainingJob, shape: ModelShape, gpu: str, assumed: Assumpti
         gpu=gpu,
         is_shared=spec.rollout.colocate,
         is_overlapped=spec.algorithm.max_staleness > 0,
-        sends_ahead=spec.algorithm.max_staleness > 0 and spec.weight_sync.backend == "http",
+        sends_ahead=spec.algorithm.max_staleness > 0 and spec.weight_sync.backend == "http" and not spec.syncs_adapter,
         sync_share=sync_share(spec),
         num_server_gpus=spec.rollout.replicas * spec.rollout.resources.num_gpus,
         num_learner_gpus=spec.learner.replicas * spec.learner.resources.num_gpus,
@@ -97,7 +97,7 @@ def estimate(job: GVMTrainingJob, shape: ModelShape, gpu: str, assumed: Assumpti
         stages=(
             sampling(spec, shape, card, server, work, assumed, peak=peak),
             training(spec, shape, work, assumed, peak=peak),
-            weight_sync(spec, work, assumed),
+            weight_sync(spec, work, assumed, model_bytes=value_bytes * shape.num_parameters),
         ),
     )
 

@@ -75,7 +75,7 @@ def _for_learner(job: GVMTrainingJob) -> Iterator[Changes]:
                 "learner.processesPerNode": num_gpus,
                 "learner.resources.limits": {"nvidia.com/gpu": num_gpus},
             }
-    yield sharded | {"learner.offload": "optimizer"}
+    yield from (sharded | {"learner.offload": offload} for offload in ("optimizer", "all"))
     adapter = {"model.lora": {"rank": LoraSpec().rank}}
     yield adapter
     yield cheap | adapter

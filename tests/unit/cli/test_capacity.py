@@ -154,6 +154,26 @@ def test_an_adapter_needs_hardly_any_memory_for_the_optimiser_and_sends_megabyte
     assert lora["iteration"]["bytes_per_sync"] < 0.03 * full["iteration"]["bytes_per_sync"]
 
 
+def test_the_time_to_add_an_adapter_is_not_hidden_by_sampling(tmp_path: Path) -> None:
+    slow_servers = {"replicas": 1, "concurrency": 16}
+    file = write_job(tmp_path, model={"lora": {"rank": 16}}, algorithm={"maxStaleness": 1}, rollout=slow_servers)
+    found = json.loads(planned(str(file), "--json").output)
+    sampling, _, sync = (stage["seconds"] for stage in found["stages"])
+    assert sync > 3.0e9 / 2e9, "the model's 3 GB are read again"
+    assert found["iteration"]["seconds"] == pytest.approx(sampling + sync)
+
+
+def test_what_zero_3_keeps_on_the_host_is_not_counted(tmp_path: Path) -> None:
+    def memory(offload: str) -> dict[str, int]:
+        file = write_job(tmp_path, learner=ONE_GPU | {"zeroStage": 3, "offload": offload})
+        found: dict[str, int] = json.loads(planned(str(file), "--json").output)["learner_memory"]
+        return found
+
+    assert {"gradients", "optimiser"} <= memory("none").keys()
+    assert not {"gradients", "optimiser"} & memory("optimizer").keys()
+    assert memory("all")["weights"] < memory("optimizer")["weights"]
+
+
 def test_overlapped_stages_take_as_long_as_the_slower_one(tmp_path: Path) -> None:
     def seconds(backend: str) -> list[float]:
         slow_servers = {"replicas": 1, "concurrency": 16}
