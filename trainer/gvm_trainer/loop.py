@@ -137,13 +137,14 @@ class TrainingLoop:
         self.reporter.write(self._finished(IterationRecord(iteration=0, step=0, eval=scores), seconds), [])
 
     async def _resume(self, found: Path) -> None:
-        state = self.checkpoints.load(found)
+        state = await asyncio.to_thread(self.checkpoints.load, found)
         if not self.data_checksum.startswith(state.data_checksum):
             raise InvalidInputError(
                 f"spec.dataset.path: the prompts of {self.spec.dataset.path!r} are not those with which this run "
                 "started; restore them, or start a new run with --new, or as a job with another name"
             )
-        self.checkpoints.prune(state.best_iteration)  # a lower keepLast has to help before the disk is full again
+        # A lower keepLast has to help before the disk is full again.
+        await asyncio.to_thread(self.checkpoints.prune, state.best_iteration)
         self.reporter.stage("resuming")
         await self.collective.call(self.collective.engine.load_state, str(found))
         await self.allocator.restore(state.allocator)
@@ -154,7 +155,9 @@ class TrainingLoop:
         self.records.write_metrics(state.metrics_line)
         self.records.remove_samples(after_iteration=state.iteration)
         chosen = self.spec.algorithm.replay.responses_per_iteration
-        self.m_step.replay.load(found, reward=self.verifier.checksum, may_begin=chosen is not None)
+        await asyncio.to_thread(
+            self.m_step.replay.load, found, reward=self.verifier.checksum, may_begin=chosen is not None
+        )
         self.e_step.predictor.load(found)
         self.order = PromptOrder.from_state(state.prompt_order)  # type: ignore[arg-type]  # JSON of an OrderState
         self.iteration, self.elapsed_before = state.iteration, elapsed

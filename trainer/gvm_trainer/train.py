@@ -177,9 +177,7 @@ async def lead(
         if spec.rollout.colocate:
             turns = Turns(collective, settings.rollout_urls, timeout_seconds=spec.weight_sync.timeout_seconds)
             collective, client.before_use = in_turn(collective, turns), turns.servers
-        policy_sync = PolicySync(
-            spec=spec.weight_sync, sync=peers.sync, client=client, collective=collective, metrics=measures
-        )
+        policy_sync = PolicySync(spec=spec, sync=peers.sync, client=client, collective=collective, metrics=measures)
         measures.begun(parity_tolerance=policy_sync.tolerance, num_dropped=training.num_dropped)
         measures.follow_queues(rollout=lambda: client.num_waiting, verifier=lambda: verifier.num_waiting)
         reporter = Reporter(

@@ -126,7 +126,8 @@ class LocalRun:
             shared = gpus.in_turns(wanted, learners[0], visible)
         else:
             shared = gpus.share_gpus(wanted | dict.fromkeys(learners, spec.learner.resources.num_gpus), visible)
-        if spec.learner.zero_stage in (1, 2):
+        stage = spec.learner.zero_stage
+        if stage in (1, 2) or (stage == 0 and spec.model.dtype != "float32"):  # bfloat16 runs as stage 2
             gpus.check_numbers(shared.get(name, "") for name in learners)
         return shared
 

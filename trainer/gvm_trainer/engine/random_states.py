@@ -31,5 +31,5 @@ def set_random_states(states: dict[str, Any], device: torch.device) -> None:
     random.setstate(states["python"])
     np.random.set_state(states["numpy"])
     torch.set_rng_state(states["torch"])
-    if device.type == "cuda":
+    if device.type == "cuda" and "cuda" in states:  # the run may have begun on a CPU
         torch.cuda.set_rng_state(states["cuda"], device)

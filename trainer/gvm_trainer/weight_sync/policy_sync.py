@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from gvm_api.iteration import Synced
-from gvm_api.spec import WeightSyncSpec
+from gvm_api.spec import JobSpec
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.engine.scoring_batch import TokenSequence
 from gvm_trainer.records.prometheus import LearnerMetrics
@@ -17,7 +17,7 @@ from gvm_trainer.weight_sync.live_weights import LiveWeights
 class PolicySync:
     """Sends the learner's weights and compares the results."""
 
-    spec: WeightSyncSpec
+    spec: JobSpec
     sync: WeightSync
     client: RolloutClient
     collective: Collective
@@ -26,12 +26,13 @@ class PolicySync:
     @property
     def tolerance(self) -> float:
         """Mean |Δ log π| per token, in nats, above which servers and learner count as different policies."""
-        if self.spec.parity_tolerance is not None:
-            return self.spec.parity_tolerance
-        if self.collective.engine.is_bfloat16:
+        if self.spec.weight_sync.parity_tolerance is not None:
+            return self.spec.weight_sync.parity_tolerance
+        on_gpu = self.collective.gang.device.type == "cuda" or self.spec.rollout.resources.num_gpus > 0
+        if self.spec.model.dtype == "bfloat16" or (self.spec.model.dtype == "auto" and on_gpu):
             return 0.1
         # On GPUs vLLM's attention multiplies float32 with the precision of TF32.
-        return 1e-2 if self.collective.gang.device.type == "cuda" else 1e-3
+        return 1e-2 if on_gpu else 1e-3
 
     async def send_ahead(self, *, version: int) -> None:
         """Start to push `version` while the servers are still sampling; see `WeightSync.send_ahead`."""

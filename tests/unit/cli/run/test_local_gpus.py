@@ -43,8 +43,9 @@ def test_a_process_that_requests_no_gpu_sees_none(tmp_path: Path, monkeypatch: p
 
 def test_gpus_that_deepspeed_cannot_read_are_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CUDA_VISIBLE_DEVICES", ",".join(f"GPU-{i}a" for i in range(5)))
-    with pytest.raises(InvalidJobError, match=r"CUDA_VISIBLE_DEVICES: .* numbers, not GPU-4a; .* zeroStage: 3"):
-        run_of(gpu_job(), tmp_path)
+    for stage in (0, 2):  # in bfloat16, stage 0 runs as stage 2
+        with pytest.raises(InvalidJobError, match=r"CUDA_VISIBLE_DEVICES: .* numbers, not GPU-4a; .* zeroStage: 3"):
+            run_of(gpu_job(zeroStage=stage), tmp_path)
     run_of(gpu_job(zeroStage=3), tmp_path)
 
 

@@ -9,7 +9,7 @@ import pytest
 import torch
 from cluster_in_memory import new_job
 
-from gvm_api.spec import GVMTrainingJob
+from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.rollouts.client import RolloutClient
@@ -21,9 +21,6 @@ JOB = GVMTrainingJob.model_validate(new_job("math"))
 
 class Engine:
     """Gives every token log π = −1."""
-
-    def __init__(self, *, is_bfloat16: bool) -> None:
-        self.is_bfloat16 = is_bfloat16
 
     def score(self, sequences: Sequence[Any], *_: Any) -> tuple[list[Any], list[float]]:
         return [SimpleNamespace(logprobs=[-1.0] * len(s.response_token_ids)) for s in sequences], []
@@ -61,14 +58,17 @@ class Servers:
 
 
 def sync_of(
-    difference: float, *, is_bfloat16: bool = False, device: str = "cpu"
+    difference: float, *, dtype: str = "float32", device: str = "cpu", server_gpus: int = 0
 ) -> tuple[PolicySync, Servers, LearnerMetrics]:
     servers, metrics = Servers(difference), LearnerMetrics(JOB)
+    rollout = {"resources": {"limits": {"nvidia.com/gpu": server_gpus} if server_gpus else {}}}
     policy_sync = PolicySync(
-        spec=JOB.spec.weight_sync,
+        spec=JobSpec.model_validate(
+            {"model": {"path": "m", "dtype": dtype}, "dataset": {"path": "d"}, "rollout": rollout}
+        ),
         sync=cast(WeightSync, Push()),
         client=cast(RolloutClient, servers),
-        collective=cast(Collective, OneProcess(Engine(is_bfloat16=is_bfloat16), device)),
+        collective=cast(Collective, OneProcess(Engine(), device)),
         metrics=metrics,
     )
     return policy_sync, servers, metrics
@@ -102,7 +102,17 @@ def test_servers_that_differ_end_the_run_and_prometheus_has_seen_by_how_much() -
 
 
 @pytest.mark.parametrize(
-    ("is_bfloat16", "device", "tolerance"), [(False, "cpu", 1e-3), (False, "cuda", 1e-2), (True, "cuda", 0.1)]
+    ("dtype", "device", "server_gpus", "tolerance"),
+    [
+        ("auto", "cpu", 0, 1e-3),
+        ("bfloat16", "cpu", 0, 0.1),
+        ("float32", "cuda", 1, 1e-2),
+        ("auto", "cuda", 0, 0.1),
+        ("float32", "cpu", 1, 1e-2),
+        ("auto", "cpu", 1, 0.1),
+    ],
 )
-def test_less_precise_numbers_are_allowed_to_differ_more(is_bfloat16: bool, device: str, tolerance: float) -> None:
-    assert sync_of(0.0, is_bfloat16=is_bfloat16, device=device)[0].tolerance == tolerance
+def test_less_precise_numbers_are_allowed_to_differ_more(
+    dtype: str, device: str, server_gpus: int, tolerance: float
+) -> None:
+    assert sync_of(0.0, dtype=dtype, device=device, server_gpus=server_gpus)[0].tolerance == tolerance
