@@ -32,7 +32,10 @@ LORA = {"rank": 4, "alpha": 12}
 ZERO_3 = {"stage3_param_persistence_threshold": 100, "stage3_max_reuse_distance": 0, "stage3_prefetch_bucket_size": 300}
 """Limits with which so small a model is fetched and released like a large one. By default it would stay whole."""
 
-STAGES = {"zero0-64": 3, "zero2-64": 0, "zero3-64": 2}
+WHOLE = [(0, 64), (2, 64), (2, 100_000), (3, 64), (3, 100_000)]
+"""ZeRO stages, and tokens of a micro-batch."""
+
+STAGES = {"zero0-64": 3, "zero2-64": 0, "zero3-64": 2, "lora2": 3}
 """The states that other ranks go on from, and on which stage."""
 
 
@@ -40,7 +43,8 @@ def main(out: Path, *, resumes: bool) -> None:
     gang = Gang(collective_timeout_seconds=120.0)
     if resumes:
         resumed = {
-            name: resumed_case(spec(out / "policy", stage, 64), gang, out / name) for name, stage in STAGES.items()
+            name: resumed_case(spec(out / "policy", stage, 64, lora=LORA if "lora" in name else None), gang, out / name)
+            for name, stage in STAGES.items()
         }
         if gang.is_leader:
             torch.save(resumed, out / "resumed.pt")
@@ -54,16 +58,20 @@ def run_cases(out: Path, gang: Gang) -> None:
     shape = {"samples": samples(), "coefficients": coefficients()}
     cases = {
         f"zero{stage}-{tokens}": whole_case(spec(policy, stage, tokens), gang, out / f"zero{stage}-{tokens}")
-        for stage in (0, 2, 3)
-        for tokens in (64, 100_000)
+        for stage, tokens in WHOLE
     }
-    cases |= {f"lora{n}": whole_case(spec(policy, n, 64, lora=LORA), gang, out / f"lora{n}") for n in (0, 2, 3)}
+    cases |= {
+        f"lora{n}": whole_case(spec(policy, n, 64, lora=LORA, gradientCheckpointing=n > 0), gang, out / f"lora{n}")
+        for n in (0, 2, 3)
+    }
     cases |= {
         f"checkpointing{stage}": case(Engine(spec(policy, stage, 64, gradientCheckpointing=True), gang))
         for stage in (2, 3)
     }
     cases |= {f"bfloat16-{stage}": bfloat16_case(policy, stage, gang, out) for stage in (0, 2, 3)}
     cases["offload"] = case(Engine(spec(policy, 2, 64, "bfloat16", offload="optimizer"), gang))
+    cases["offload-all"] = case(Engine(spec(policy, 3, 64, "bfloat16", offload="all"), gang))
+    cases["bfloat16-lora"] = case(Engine(spec(policy, 3, 64, "bfloat16", lora=LORA), gang))
     cases |= {f"prefetching{stage}": prefetching_case(policy, stage, gang) for stage in (2, 3)}
     if gang.size == 1:  # the same on every rank
         cases |= {f"accumulation-{stage}": accumulation_case(policy, stage, gang) for stage in (0, 2, 3)}

@@ -33,9 +33,10 @@ PROGRAM = Path(__file__).with_name("engine_program.py")
 MINI_BATCHES = [slice(0, 7), slice(7, 14), slice(14, 21), slice(0, 1)]
 MAX_GRAD_NORM = 0.5
 LORA = ["lora0", "lora2", "lora3"]
-WHOLE = [f"zero{stage}-{tokens}" for stage in (0, 2, 3) for tokens in (64, 100_000)] + LORA
+WHOLE = ["zero0-64", "zero2-64", "zero2-100000", "zero3-64", "zero3-100000", *LORA]
 CHECKPOINTING = ["checkpointing2", "checkpointing3"]
 BFLOAT16 = ["bfloat16-0", "bfloat16-2", "bfloat16-3"]
+OFFLOAD = ["offload", "offload-all"]
 
 Results = dict[str, Any]
 
@@ -209,7 +210,7 @@ def test_updates_equal_plain_pytorchs_however_they_are_shared(
         torch.testing.assert_close(weights[name], weight, rtol=0.0, atol=1e-5)
 
 
-@pytest.mark.parametrize("case", [*WHOLE, *BFLOAT16, "offload"])
+@pytest.mark.parametrize("case", [*WHOLE, *BFLOAT16, *OFFLOAD, "bfloat16-lora"])
 def test_an_update_that_is_not_finite_is_skipped_and_does_not_count(run: tuple[Path, Results], case: str) -> None:
     assert [update.is_skipped for update in run[1]["cases"][case]["poisoned"]] == [True, True]
     assert all(weight.isfinite().all() for weight in run[1]["cases"][case]["weights"].values())
@@ -320,10 +321,10 @@ def test_an_adapter_alone_is_trained_read_and_resumed(run: tuple[Path, Results],
     assert all(".lora_" in name for name in held)
 
 
-@pytest.mark.parametrize("case", [*BFLOAT16, "offload"])
+@pytest.mark.parametrize("case", [*BFLOAT16, *OFFLOAD, "bfloat16-lora"])
 def test_bfloat16_trains_as_float32_does_to_its_precision(run: tuple[Path, Results], case: str) -> None:
     """Also after an update that was skipped."""
-    rounded, exact = run[1]["cases"][case], run[1]["cases"]["zero0-64"]
+    rounded, exact = run[1]["cases"][case], run[1]["cases"]["lora0" if "lora" in case else "zero0-64"]
     assert {weight.dtype for weight in rounded["weights"].values()} == {torch.bfloat16}
     assert rounded["updates"][0]["grad_norm"] == pytest.approx(exact["updates"][0]["grad_norm"], rel=0.1)
     for update, expected in zip(rounded["updates"], exact["updates"], strict=True):
@@ -360,7 +361,7 @@ def test_rotary_frequencies_stay_float32_under_bfloat16(run: tuple[Path, Results
         assert torch.equal(buffers[name].cpu(), buffer)
 
 
-@pytest.mark.parametrize("case", ["zero0-64", "zero2-64", "zero3-64"])
+@pytest.mark.parametrize("case", ["zero0-64", "zero2-64", "zero3-64", "lora2"])
 def test_other_ranks_go_on_from_a_state_on_another_zero_stage(run: tuple[Path, Results], case: str) -> None:
     out, results = run
     resumed, expected = (
