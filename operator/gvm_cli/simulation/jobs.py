@@ -88,12 +88,8 @@ def default_jobs(manifest: Fields) -> list[SimulatedJob]:
 
 def uniform_job(manifest: Fields) -> list[SimulatedJob]:
     """Uniform sampling with the manifest's budget, for comparison. Empty if it cannot have this budget."""
-    allocation, text = manifest["spec"].get("allocation", {}), "uniform"
-    if allocation.get("parity") == "reference":  # its pilot is not part of samplesPerPrompt
-        pilot = allocation.get("pilotSamples", AllocationSpec().pilot_samples)
-        text = f"uniform,samplesPerPrompt={allocation['samplesPerPrompt'] + pilot:g}"
     try:
-        return simulated_jobs(manifest, [text])
+        return simulated_jobs(manifest, ["uniform"])
     except ValueError:
         return []
 
@@ -105,13 +101,12 @@ def own_policy(manifest: Fields) -> str:
 
 def _job(manifest: Fields, text: str) -> SimulatedJob:
     asked = _parsed(text)
-    own = deepcopy(manifest)
+    is_other = asked.get("policy", own_policy(manifest)) != own_policy(manifest)
+    own = _for_another_policy(manifest) if is_other else deepcopy(manifest)
     for name, value in asked.items():
         _set(own, name, value, of=f"policy {text!r}")
-    if "policy" in asked and asked["policy"] != own_policy(manifest) and "parity" not in asked:
-        own["spec"].get("allocation", {}).pop("parity", None)  # only the paper's policy has it
     attempts = [own]
-    if "policy" in asked and asked["policy"] != own_policy(manifest) and "schedule" not in asked:
+    if is_other and "schedule" not in asked:
         attempts = [_with(own, "allocation", schedule=schedule) for schedule in ("sequential", "two_stage")]
     if not asked.keys() & {"samplesPerPrompt", "promptsPerIteration"}:
         attempts += [whole for each in attempts if (whole := _in_whole_samples(each)) is not None]
@@ -132,6 +127,17 @@ def _job(manifest: Fields, text: str) -> SimulatedJob:
     unknown = [fault for fault in faults if any(_UNKNOWN.search(problem) for problem in fault.problems)]
     of_policy = [fault for fault in faults if all("schedule" not in problem for problem in fault.problems)]
     raise (unknown or of_policy or faults)[0]
+
+
+def _for_another_policy(manifest: Fields) -> Fields:
+    """The manifest with the same budget, and without settings that only some policies allow."""
+    changed = deepcopy(manifest)
+    allocation, algorithm = (changed["spec"].get(section, {}) for section in ("allocation", "algorithm"))
+    if allocation.pop("parity", None) == "reference":  # its pilot is not part of samplesPerPrompt
+        allocation["samplesPerPrompt"] += allocation.get("pilotSamples", AllocationSpec().pilot_samples)
+    for without_effect in ("weights", "maxStaleness"):
+        algorithm.pop(without_effect, None)
+    return changed
 
 
 def _parsed(text: str) -> Fields:

@@ -412,3 +412,19 @@ def test_what_is_known_of_a_run_has_room_for_hopeless_prompts() -> None:
     assert together == pytest.approx(p.mean(), abs=0.01), "m stays the mean"
     alike = fitted(judged, generator.binomial(8, generator.beta(8.0, 2.0, 3000)).astype(float), np.full(3000, 0.8))
     assert alike.hopeless == 0.0, "and none are made up where there are none"
+
+
+@pytest.mark.parametrize("policy", ["gvm", "uniform"])
+def test_another_policy_gets_the_pilot_of_a_reference_job_and_none_of_its_restrictions(policy: str) -> None:
+    allocation = {"policy": "gvm_paper", "schedule": "two_stage", "parity": "reference", "samplesPerPrompt": 8}
+    manifest = new_job("reference")
+    manifest["spec"] |= {"algorithm": {"weights": "token_mean"}, "allocation": allocation | {"pilotSamples": 4}}
+    (other,) = simulated_jobs(base_manifest(validate_job(manifest), {}), [f"policy={policy}"])
+    assert other.spec.allocation.samples_per_prompt == 12
+
+
+def test_two_stages_can_be_simulated_for_a_job_with_overlap() -> None:
+    manifest = new_job("overlap")
+    manifest["spec"] |= {"algorithm": {"maxStaleness": 1}, "allocation": {"samplesPerPrompt": 8}}
+    (other,) = simulated_jobs(base_manifest(validate_job(manifest), {}), ["gvm_paper"])
+    assert other.spec.allocation.schedule == "two_stage"
