@@ -1,6 +1,6 @@
 """Compares allocation policies by their accuracy over generated tokens and over time.
 
-    python -m benchmarks.convergence --study all --parallel 2      # repeat docs/convergence.md; takes a night
+    python -m benchmarks.convergence --study all --parallel 2      # repeat docs/convergence.md; takes 16 hours
     python -m benchmarks.convergence --study sorting --reuse --variant short:algorithm.replay.maxAge=8
     python -m benchmarks.convergence --job job.yaml --designs gvm uniform-1 uniform-4 first_accept-replay
 
@@ -23,19 +23,31 @@ from benchmarks.convergence.options import chosen_studies, new_parser
 from benchmarks.convergence.plots import draw
 from benchmarks.convergence.published import publish, published_run, reusable_scores
 from benchmarks.convergence.results import Results, by_design, is_timed, read_curve, shared_tokens
-from benchmarks.convergence.runs import run_trials, tune
+from benchmarks.convergence.runs import Progress, run_trials, tune
 from benchmarks.convergence.studies import Scores, Study
 from pydantic_core import to_json
+from tqdm import tqdm
 
 
-def measure(name: str, study: Study, options: argparse.Namespace) -> tuple[Scores, Results]:
+def num_runs(name: str, study: Study, *, reuse: bool) -> int:
+    """Number of runs that a study needs, including those that tune it."""
+    scores = reusable_scores(name, study) if reuse else {}
+    per_design = len(study.tuning.learning_rates) * len(study.tuning.seeds) if study.tuning else 0
+    missing = [trial for trial in study.trials(scores) if not (reuse and published_run(name, study, trial))]
+    return per_design * (len(study.designs) - len(scores.keys() & study.designs)) + len(missing)
+
+
+def measure(name: str, study: Study, options: argparse.Namespace, progress: Progress) -> tuple[Scores, Results]:
     """Tune the learning rates, then run every design with every seed."""
     folder = options.folder / name
     scores = reusable_scores(name, study) if options.reuse else {}
-    scores |= tune(study, [design for design in study.designs if design not in scores], folder, options.parallel)
+    untuned = [design for design in study.designs if design not in scores]
+    scores |= tune(study, untuned, folder, options.parallel, progress)
     trials = study.trials(scores)
     records = {trial: record for trial in trials if options.reuse and (record := published_run(name, study, trial))}
-    run_dirs = run_trials(study, [trial for trial in trials if trial not in records], folder, options.parallel)
+    run_dirs = run_trials(
+        study, [trial for trial in trials if trial not in records], folder, options.parallel, progress
+    )
     if options.publish:
         publish(name, scores, run_dirs)
     curves = {trial: read_curve((records | run_dirs)[trial]) for trial in trials}
@@ -60,9 +72,10 @@ def as_json(results: Results) -> dict[str, Any]:
     return {"equal_tokens": tokens, "designs": designs}
 
 
-def report(name: str, study: Study, options: argparse.Namespace) -> None:
+def report(name: str, study: Study, options: argparse.Namespace, progress: Progress) -> None:
     """Measure one study, print its results and draw them."""
-    scores, results = measure(name, study, options)
+    scores, results = measure(name, study, options, progress)
+    progress.clear()
     picture = options.folder / f"{name}.png"
     picture.parent.mkdir(parents=True, exist_ok=True)
     draw(results, ["tokens", "seconds"] if is_timed(results) else ["tokens"], picture)
@@ -83,8 +96,11 @@ def main(arguments: Sequence[str] | None = None) -> None:
     """Run the command."""
     options = new_parser(__doc__).parse_args(arguments)
     try:
-        for name, study in chosen_studies(options).items():
-            report(name, study, options)
+        studies = chosen_studies(options)
+        total = sum(num_runs(name, study, reuse=options.reuse) for name, study in studies.items())
+        with tqdm(total=total, unit="run", smoothing=0, disable=not total) as progress:
+            for name, study in studies.items():
+                report(name, study, options, progress)
     except (OSError, ValueError) as error:
         sys.exit(str(error))
     except KeyboardInterrupt:

@@ -13,7 +13,9 @@ DEFAULT_BASELINES = (
     "uniform-1-replay",
     "uniform-4-replay",
     "gvm-paper",
+    "gvm-replay",
 )
+"""Those that exist for a job, and are valid with its algorithm. A job with policy gvm is its own gvm-replay."""
 
 
 def usual_designs(spec: JobSpec, samples: int | None) -> dict[str, Settings]:

@@ -33,7 +33,13 @@ def new_parser(description: str | None) -> argparse.ArgumentParser:
     )
     add = parser.add_argument
     add("--designs", nargs="*", metavar="NAME", help="run only these; the first is compared with the others")
-    add("--variant", action="append", default=[], metavar="NAME:FIELD=VALUE[;…]", help="add a design of your own")
+    add(
+        "--variant",
+        action="append",
+        default=[],
+        metavar="NAME:FIELD=VALUE[;…]",
+        help="add a design: the first one, with these changes",
+    )
     add("--seeds", type=int, nargs="+", help="default: the study's, or 0 1 2")
     add("--lab", action="store_true", help="sample in the learner's process, which starts sooner than vLLM")
     add("--parallel", type=int, default=1, help="runs at a time")
@@ -75,7 +81,7 @@ def chosen_studies(options: argparse.Namespace) -> dict[str, Study]:
     if not options.study:
         options = argparse.Namespace(**_JOB_DEFAULTS | vars(options))
         study = _of_job(options)
-        baselines = [name for name in DEFAULT_BASELINES if not study.problem_of(name)]  # GRPO has no width 1
+        baselines = [name for name in DEFAULT_BASELINES if name in study.designs and not study.problem_of(name)]
         return {f"job-{options.job.stem}": _narrowed(study, options, [next(iter(study.designs)), *baselines])}
     if given := [f"--{name.replace('_', '-')}" for name in _JOB_DEFAULTS if name in options]:
         raise ValueError(f"a study has its own {', '.join(given)}; leave that out, or use --job instead of --study")
@@ -114,7 +120,7 @@ def _narrowed(study: Study, options: argparse.Namespace, default_designs: list[s
             raise ValueError(f"--variant {variant!r} has no name; write it like short:algorithm.replay.maxAge=8")
         if name in designs or (options.study and name in study.designs):
             raise ValueError(f"--variant: there is already a design called {name}; choose another name")
-        designs[name] = parse_settings(settings.split(";"))
+        designs[name] = next(iter(study.designs.values())) | parse_settings(settings.split(";"))
     if not designs:
         raise ValueError("--designs is empty; name a design, or add one with --variant")
     changes = {"designs": designs, "seeds": options.seeds or study.seeds, "lab": options.lab or study.lab}

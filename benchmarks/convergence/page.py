@@ -20,11 +20,14 @@ _PICTURES: dict[str, list[Cost]] = {
     "countdown": ["tokens"],
     "sorting": ["tokens"],
     "wall-time": ["tokens", "seconds"],
+    "wall-time-countdown": ["tokens", "seconds"],
+    "wall-time-sorting": ["tokens", "seconds"],
 }
 _LABELS = {
     "gvm": "gvm",
     "uniform-replay": "uniform, same replay",
     "uniform-1": "uniform, 512 prompts × 1 sample",
+    "uniform-1-small": "uniform, 170 prompts × 1 sample",
     "uniform-2": "uniform, 256 prompts × 2 samples",
     "uniform-4": "uniform, 128 prompts × 4 samples",
     "uniform-8": "uniform, 64 prompts × 8 samples",

@@ -7,6 +7,7 @@ import sys
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
+from typing import NoReturn, TypeAlias
 
 from benchmarks.convergence.results import read_curve
 from benchmarks.convergence.studies import Scores, Study, Trial
@@ -15,8 +16,13 @@ from tqdm import tqdm
 
 from gvm_api import yaml_format
 
+Progress: TypeAlias = "tqdm[NoReturn]"
+"""Counts the runs of all studies of a call."""
 
-def run_trials(study: Study, trials: Sequence[Trial], folder: Path, parallel: int) -> dict[Trial, Path]:
+
+def run_trials(
+    study: Study, trials: Sequence[Trial], folder: Path, parallel: int, progress: Progress
+) -> dict[Trial, Path]:
     """Finish all trials, `parallel` at a time, and return their run directories.
 
     Raises:
@@ -29,26 +35,29 @@ def run_trials(study: Study, trials: Sequence[Trial], folder: Path, parallel: in
         _write_job(study, trial, run_dir)
     unfinished = [run_dir for run_dir in run_dirs.values() if not _has_succeeded(run_dir)]
     if num_done := len(trials) - len(unfinished):
-        print(
+        tqdm.write(
             f"{folder}: {num_done} of {len(trials)} runs are done; remove them if the code has changed", file=sys.stderr
         )
+        progress.total -= num_done  # they take no time, so they must not count towards the speed
+    progress.set_description(str(folder))
     pool = ThreadPoolExecutor(parallel)
     try:
         runs = [pool.submit(_run, run_dir, lab=study.lab) for run_dir in unfinished]
-        for run in tqdm(as_completed(runs), str(folder), len(runs), unit="run", smoothing=0, disable=not runs):
+        for run in as_completed(runs):
             run.result()
+            progress.update()
     finally:
         pool.shutdown(cancel_futures=True)
     return run_dirs
 
 
-def tune(study: Study, designs: Sequence[str], folder: Path, parallel: int) -> Scores:
+def tune(study: Study, designs: Sequence[str], folder: Path, parallel: int, progress: Progress) -> Scores:
     """Try each of the study's learning rates with these designs. Raises the same errors as `run_trials`."""
     if study.tuning is None:
         return {}
     rates, seeds = study.tuning.learning_rates, study.tuning.seeds
     trials = [Trial(design, seed, rate) for seed in seeds for design in designs for rate in rates]
-    run_dirs = run_trials(study.for_tuning(study.tuning), trials, folder / "tuning", parallel)
+    run_dirs = run_trials(study.for_tuning(study.tuning), trials, folder / "tuning", parallel, progress)
     final = {trial: read_curve(run_dir).accuracy[-1] for trial, run_dir in run_dirs.items()}
     return {
         design: {rate: statistics.fmean(final[Trial(design, seed, rate)] for seed in seeds) for rate in rates}

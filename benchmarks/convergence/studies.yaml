@@ -6,49 +6,54 @@ arithmetic: &raftpp
   evaluation_samples: 4
   settings: &long {algorithm.maxIterations: 24, evaluation.everyIterations: 4}
   tuning: &tuning {learning_rates: [1.0e-4, 2.0e-4, 4.0e-4], seeds: [10], iterations: 12, margin: 0.02}
-  designs: &raftpp-designs
-    gvm: {}
-    # gvm draws 128 samples, but chooses prompts with longer responses. 170 samples cost about as many tokens.
-    uniform-replay: &uniform-replay
-      <<: &replay {algorithm.replay.responsesPerIteration: 256}
-      algorithm.promptsPerIteration: 170
-      allocation: {policy: uniform, samplesPerPrompt: 1}
-    first_accept: &first_accept
-      <<: *replay
-      allocation: {policy: first_accept, samplesPerPrompt: 0.166, maxSamples: 8}
-    pilot_commit:
-      <<: *replay
-      allocation: {policy: pilot_commit, samplesPerPrompt: 0.166, pilotSamples: 2, groupSize: 4}
-    greso:
-      <<: *replay
-      allocation: {policy: greso, samplesPerPrompt: 0.166, groupSize: 4}
-    dapo_filter:
-      <<: *replay
-      allocation: {policy: dapo_filter, samplesPerPrompt: 0.166, groupSize: 4}
-    uniform-1: &uniform-1
-      <<: &without-replay
+  designs:
+    <<: &raftpp-designs
+      gvm: {}
+      # gvm draws 128 samples, but chooses prompts with longer responses. 170 samples cost about as many tokens.
+      uniform-replay: &uniform-replay
+        <<: &replay {algorithm.replay.responsesPerIteration: 256}
+        algorithm.promptsPerIteration: 170
+        allocation: {policy: uniform, samplesPerPrompt: 1}
+      first_accept: &first_accept
+        <<: *replay
+        allocation: {policy: first_accept, samplesPerPrompt: 0.166, maxSamples: 8}
+      pilot_commit:
+        <<: *replay
+        allocation: {policy: pilot_commit, samplesPerPrompt: 0.166, pilotSamples: 2, groupSize: 4}
+      greso:
+        <<: *replay
+        allocation: {policy: greso, samplesPerPrompt: 0.166, groupSize: 4}
+      dapo_filter:
+        <<: *replay
+        allocation: {policy: dapo_filter, samplesPerPrompt: 0.166, groupSize: 4}
+      uniform-1: &uniform-1
+        <<: &without-replay
+          algorithm.maxIterations: 12
+          evaluation.everyIterations: 3
+          algorithm.replay.responsesPerIteration: 0
+        algorithm.promptsPerIteration: 512
+        allocation: {policy: uniform, samplesPerPrompt: 1}
+      uniform-2: &uniform-2
+        <<: *without-replay
+        algorithm.promptsPerIteration: 256
+        allocation: {policy: uniform, samplesPerPrompt: 2}
+      uniform-4: &uniform-4
+        <<: *without-replay
+        algorithm.promptsPerIteration: 128
+        allocation: {policy: uniform, samplesPerPrompt: 4}
+      uniform-8: &uniform-8
+        <<: *without-replay
+        algorithm.promptsPerIteration: 64
+        allocation: {policy: uniform, samplesPerPrompt: 8}
+      gvm-paper: &gvm-paper
         algorithm.maxIterations: 12
         evaluation.everyIterations: 3
-        algorithm.replay.responsesPerIteration: 0
-      algorithm.promptsPerIteration: 512
-      allocation: {policy: uniform, samplesPerPrompt: 1}
-    uniform-2: &uniform-2
-      <<: *without-replay
-      algorithm.promptsPerIteration: 256
-      allocation: {policy: uniform, samplesPerPrompt: 2}
-    uniform-4: &uniform-4
-      <<: *without-replay
-      algorithm.promptsPerIteration: 128
-      allocation: {policy: uniform, samplesPerPrompt: 4}
-    uniform-8: &uniform-8
-      <<: *without-replay
-      algorithm.promptsPerIteration: 64
-      allocation: {policy: uniform, samplesPerPrompt: 8}
-    gvm-paper: &gvm-paper
-      algorithm.maxIterations: 12
-      evaluation.everyIterations: 3
-      algorithm.promptsPerIteration: 128
-      allocation: &paper {policy: gvm_paper, schedule: two_stage, samplesPerPrompt: 4, pilotSamples: 2}
+        algorithm.promptsPerIteration: 128
+        allocation: &paper {policy: gvm_paper, schedule: two_stage, samplesPerPrompt: 4, pilotSamples: 2}
+    # Without replay too, uniform sampling can have batches as small as those of gvm, and with them as many updates.
+    uniform-1-small: &uniform-1-small
+      <<: *uniform-replay
+      algorithm.replay.responsesPerIteration: 0
 
 arithmetic-stronger:
   <<: *raftpp
@@ -64,6 +69,7 @@ arithmetic-stronger:
     uniform-4: *uniform-4
     uniform-8: *uniform-8
     gvm-paper: *gvm-paper
+    uniform-1-small: *uniform-1-small
 
 countdown:
   <<: *raftpp
@@ -156,13 +162,26 @@ arithmetic-grpo:
     uniform-155x4-replay:
       <<: [*uniform-155x4, *replay]
 
-# Times can only be compared within one call on one machine, so this study is short enough to repeat as a whole.
-wall-time:
+# Times can only be compared within one call on one machine, so these studies are short enough to repeat as a whole.
+wall-time: &wall-time
   job: examples/arithmetic.yaml
   seeds: [90, 91, 92]
   evaluation_samples: 4
   settings: {algorithm.maxIterations: 12, evaluation.everyIterations: 3}
   designs: {gvm: {}, uniform-replay: *uniform-replay, uniform-1: *uniform-1, uniform-4: *uniform-4}
+
+wall-time-countdown: &against-the-best-width
+  <<: *wall-time
+  job: examples/countdown.yaml
+  seeds: [90, 91, 92, 93, 94]
+  settings: {algorithm.maxIterations: 32, evaluation.everyIterations: 8}
+  designs: {gvm: {}, uniform-2: *uniform-2}
+
+wall-time-sorting:
+  <<: *against-the-best-width
+  job: examples/sorting.yaml
+  settings: {algorithm.maxIterations: 24, evaluation.everyIterations: 6}
+  designs: {gvm: {}, uniform-4: *uniform-4}
 
 ablation: &ablation
   job: examples/arithmetic.yaml
@@ -198,6 +217,16 @@ small-pool:
     dataset.limit: 256
     algorithm.promptsPerIteration: 256
     allocation.samplesPerPrompt: 0.5
+  designs:
+    gvm: {}
+    uniform-replay: *uniform-replay
+    greso:
+      <<: *replay
+      allocation: {policy: greso, samplesPerPrompt: 0.664, groupSize: 4}
+    uniform-4-replay:
+      <<: *replay
+      algorithm.promptsPerIteration: 42
+      allocation: {policy: uniform, samplesPerPrompt: 4}
 
 lucky-verifier:
   <<: *limit

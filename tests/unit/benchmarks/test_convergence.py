@@ -6,7 +6,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 from benchmarks.convergence import published, tables
-from benchmarks.convergence.__main__ import main
+from benchmarks.convergence.__main__ import main, num_runs
 from benchmarks.convergence.lucky_verifier import verify
 from benchmarks.convergence.options import chosen_studies, new_parser
 from benchmarks.convergence.results import Curve, Result, read_curve
@@ -72,6 +72,27 @@ def test_the_baselines_of_a_job_file_have_its_budget(job: str) -> None:
     specs = [validate_job(study.manifest(trial)).spec for trial in study.trials({})]
     assert {"gvm", "uniform-4", "uniform-4-replay"} <= set(study.designs)
     assert len({spec.algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt for spec in specs}) == 1
+
+
+def test_a_job_with_another_policy_is_compared_with_gvm(tmp_path: Path) -> None:
+    file = tmp_path / "job.yaml"
+    file.write_text(Path("examples/arithmetic.yaml").read_text().replace("policy: gvm", "policy: first_accept"))
+    (study,) = chosen_studies(new_parser(None).parse_args(["--job", str(file)])).values()
+    assert {"first_accept", "gvm-replay"} <= set(study.designs)
+
+
+def test_a_variant_has_the_budget_of_the_first_design() -> None:
+    call = "--study sorting-grpo --designs gvm --variant mine:allocation.exploration=0"
+    (study,) = chosen_studies(new_parser(None).parse_args(call.split())).values()
+    gvm, mine = (validate_job(study.manifest(Trial(name, 0, 1e-4))).spec.allocation for name in study.designs)
+    assert (mine.samples_per_prompt, mine.exploration) == (gvm.samples_per_prompt, 0)
+
+
+def test_the_runs_that_are_left_include_those_that_tune() -> None:
+    study = STUDIES["sorting"]
+    assert num_runs("sorting", study, reuse=False) == len(study.designs) * (3 + 5)
+    extended = study.model_copy(update={"designs": study.designs | {"mine": {}}})
+    assert num_runs("sorting", extended, reuse=True) == 3 + 5
 
 
 def test_a_design_that_has_changed_is_tuned_again() -> None:
