@@ -2,10 +2,9 @@
 
     python -m benchmarks.learner_memory [--shape NAME …] [--json]
 
-Uses random weights in real architectures with two layers each. The engine makes a small update to create the
-optimiser's state, and then one with two full micro-batches. Memory is what torch allocates, on GPUs according to its
-allocator, on CPUs according to its profiler. Cases run one at a time, because the largest one takes about 18 GB on a
-CPU.
+Uses random weights in real architectures with fewer layers. The engine makes a small update to create the optimiser's
+state, and then one with two full micro-batches. Memory is what torch allocates, on GPUs according to its allocator, on
+CPUs according to its profiler. Cases run one at a time, because the largest one takes about 18 GB on a CPU.
 """
 
 import argparse
@@ -28,7 +27,7 @@ from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.samples import TrainingSample
 
-NUM_SEQUENCES, PROMPT_TOKENS, RESPONSE_TOKENS = 2, 16, 112
+NUM_SEQUENCES, PROMPT_TOKENS = 2, 16
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -41,6 +40,7 @@ class Case:
     num_ranks: int = 1
     is_checkpointed: bool = False
     num_layers: int = 2
+    micro_batch_tokens: int = 256
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -60,6 +60,7 @@ class Result:
 
 CASES = (
     Case(shape="Qwen2.5-0.5B", dtype="bfloat16", zero_stage=2),
+    Case(shape="Qwen2.5-0.5B", dtype="float32", zero_stage=0, num_layers=6, micro_batch_tokens=4096),
     Case(shape="Qwen2.5-Math-1.5B", dtype="float32", zero_stage=0),
     Case(shape="Qwen2.5-Math-1.5B", dtype="bfloat16", zero_stage=2),
     Case(shape="Qwen3-0.6B", dtype="bfloat16", zero_stage=3, num_ranks=2),
@@ -104,17 +105,16 @@ def run(case: Case) -> Result:
 
 
 def job(case: Case, policy: Path) -> JobSpec:
-    length = PROMPT_TOKENS + RESPONSE_TOKENS
     return JobSpec.model_validate(
         {
             "model": {"path": str(policy), "dtype": case.dtype},
             "dataset": {"path": "none", "maxPromptTokens": PROMPT_TOKENS},
-            "rollout": {"maxResponseTokens": RESPONSE_TOKENS},
+            "rollout": {"maxResponseTokens": case.micro_batch_tokens // NUM_SEQUENCES - PROMPT_TOKENS},
             "learner": {
                 "processesPerNode": case.num_ranks,
                 "zeroStage": case.zero_stage,
                 "gradientCheckpointing": case.is_checkpointed,
-                "microBatchTokens": NUM_SEQUENCES * length,
+                "microBatchTokens": case.micro_batch_tokens,
             },
         }
     )
@@ -128,7 +128,8 @@ def measure(job_file: Path, out: Path) -> None:
     def train() -> None:
         engine = Engine(spec, gang)
         engine.update([sample(0, length=8)] * gang.size)
-        engine.update([sample(number) for number in range(2 * NUM_SEQUENCES * gang.size)])
+        length = spec.rollout.max_response_tokens
+        engine.update([sample(number, length=length) for number in range(2 * NUM_SEQUENCES * gang.size)])
 
     peak = peak_on_gpu(train) if gang.device.type == "cuda" else peak_on_cpu(train)
     if gang.is_leader:
@@ -137,7 +138,7 @@ def measure(job_file: Path, out: Path) -> None:
     gang.close()
 
 
-def sample(number: int, *, length: int = RESPONSE_TOKENS) -> TrainingSample:
+def sample(number: int, *, length: int) -> TrainingSample:
     return TrainingSample(
         key=(str(number), "main", 0),
         prompt_token_ids=tuple(range(3, 3 + PROMPT_TOKENS)),
@@ -171,7 +172,10 @@ def peak_on_cpu(call: Callable[[], None]) -> int:
 
 def described(result: Result) -> str:
     case = result.case
-    settings = f"{case.num_layers} layers, {case.dtype}, ZeRO {case.zero_stage}, {case.num_ranks} processes"
+    settings = (
+        f"{case.num_layers} layers, {case.micro_batch_tokens} tokens, {case.dtype}, ZeRO {case.zero_stage}, "
+        f"{case.num_ranks} processes"
+    )
     return (
         f"{case.shape} ({settings}{', recomputed' if case.is_checkpointed else ''}; {result.device}): "
         f"measured {result.measured / 1e9:.2f} GB, planned {result.planned / 1e9:.2f} GB, ratio {result.ratio:.2f}"

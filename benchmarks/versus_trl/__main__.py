@@ -5,7 +5,8 @@
 `updates`: both learners train on the same samples in turn, with Dr. GRPO's loss. The losses of the first repetition
 must agree. `iterations`: everything in an iteration, including sampling. `seconds_to_accuracy` and
 `tokens_to_accuracy`: training time and generated tokens until the held-out accuracy that all runs reach. Our runs are
-the job file as it is, and Dr. GRPO with as many samples per prompt as TRL.
+the job file as it is, and Dr. GRPO with as many samples per prompt as TRL. Their accuracy is drawn in accuracy.png in
+`--folder`.
 
 Ratios are TRL's cost divided by ours: smallest, median and largest of neighbouring repetitions, or of seeds. On a busy
 machine, processor time is more reliable than the clock. TRL is installed into its own folder (`--packages`).
@@ -52,6 +53,8 @@ def described(result: dict[str, Any]) -> str:
     updates = result["updates"]
     lines = [f"losses differ by at most {updates['largest_difference_of_losses']:.1e}"]
     lines += _timed(f"an iteration's updates, {updates['num_tokens']} tokens", updates)
+    ours, theirs = (_said(updates["tokens_per_second"][side], digits=0) for side in ("ours", "trl"))
+    lines.append(f"  {ours} tokens per second, TRL {theirs}")
     for design, times in result.get("iterations", {}).items():
         lines += _timed(f"a whole iteration, {design}", times)
         for cost in COSTS:

@@ -8,28 +8,21 @@ import sys
 import time
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 import numpy as np
 import psutil
+from benchmarks.convergence.plots import draw
+from benchmarks.convergence.results import Cost, Curve, Result, read_curve
 from benchmarks.versus_trl.job import dr_grpo, written
 from benchmarks.versus_trl.process import lines, trl
 from benchmarks.versus_trl.times import Times, compared, ratios, spread
 
+from gvm_api.load import load_job
 from gvm_cli.records.curves import first_reach
 
-COSTS = ("seconds", "tokens")
-
-
-class Point(NamedTuple):
-    """Seconds of training and generated tokens, and the held-out accuracy after them."""
-
-    seconds: float
-    tokens: float
-    accuracy: float
-
-
-Curve = list[Point]
+COSTS: tuple[Cost, ...] = ("tokens", "seconds")
+_LABELS = {"gvm": "ours, the job file as it is", "dr_grpo": "ours, Dr. GRPO", "trl": "TRL, Dr. GRPO"}
 
 
 def compare_runs(options: argparse.Namespace, job: dict[str, Any]) -> dict[str, Any]:
@@ -43,21 +36,27 @@ def compare_runs(options: argparse.Namespace, job: dict[str, Any]) -> dict[str, 
             took, curve = trl_run(options, file) if design == "trl" else own_run(options, file)
             times[design] += took[1:]  # the first one warms up
             curves[design].append(curve)
-    reached = min(max(point.accuracy for point in curve) for each in curves.values() for curve in each)
+    rate = load_job(options.job).spec.learner.learning_rate
+    results = {label: Result(rate, curves[design]) for design, label in _LABELS.items()}
+    draw(results, COSTS, options.folder / "accuracy.png")
+    reached = min(float(curve.accuracy.max()) for each in curves.values() for curve in each)
     return {
         "iterations": {design: compared(times[design], times["trl"]) for design in ("dr_grpo", "gvm")},
         "accuracy": reached,
         **{f"{cost}_to_accuracy": _to_accuracy(curves, cost, reached) for cost in COSTS},
-        "curves": curves,
+        "curves": {
+            design: [{name: values.tolist() for name, values in curve._asdict().items()} for curve in each]
+            for design, each in curves.items()
+        },
     }
 
 
 def trl_run(options: argparse.Namespace, file: Path) -> tuple[list[Times], Curve]:
-    """The same for TRL."""
+    """Duration of each iteration of TRL, and its curve. Neither includes evaluations."""
     arguments = ("--iterations", str(options.iterations), "--every", str(options.every))
     with trl(options, file, *arguments) as process:
         *times, last = lines(process)
-    curve = [Point(*point) for point in last["curve"]]
+    curve = Curve(*np.array(last["curve"], dtype=float).T)
     # Only the iterations that `own_run` times, those without an evaluation, so that they can be compared in pairs.
     return [each for number, each in enumerate(times[:-1], start=1) if number % options.every], curve
 
@@ -77,17 +76,11 @@ def own_run(options: argparse.Namespace, file: Path) -> tuple[list[Times], Curve
     if process.returncode:
         raise RuntimeError(f"gvm run ended with exit code {process.returncode}; its logs are in {run_dir}/logs")
     times: list[Times] = []
-    curve: Curve = []
-    spent = 0.0
     for number, line in enumerate(map(json.loads, metrics.read_text().splitlines())):
-        seconds = line["seconds"]["total"] - line["seconds"]["evaluate"] - line["seconds"]["checkpoint"]
-        if number:
-            spent += seconds
-            if not line.get("eval"):  # evaluations take processor time too
-                times.append({"seconds": seconds, "cpu_seconds": seen[number] - seen[number - 1]})
-        if line.get("eval"):
-            curve.append(Point(spent, line.get("tokens_total") or 0, next(iter(line["eval"].values()))["accuracy"]))
-    return times, curve
+        if number and not line.get("eval"):  # evaluations take processor time too
+            seconds = line["seconds"]["total"] - line["seconds"]["checkpoint"]
+            times.append({"seconds": seconds, "cpu_seconds": seen[number] - seen[number - 1]})
+    return times, read_curve(run_dir)
 
 
 def processor_seconds(pid: int) -> float:
@@ -100,11 +93,11 @@ def processor_seconds(pid: int) -> float:
     return total
 
 
-def _to_accuracy(curves: dict[str, list[Curve]], cost: str, accuracy: float) -> dict[str, Any]:
+def _to_accuracy(curves: dict[str, list[Curve]], cost: Cost, accuracy: float) -> dict[str, Any]:
     """What each design spends until it first has an accuracy, linear between evaluations, and TRL's cost over it."""
     spent = {}
     for design, each in curves.items():
-        points = Point(*np.moveaxis(np.array(each), -1, 0))  # each of shape (seeds, evaluations)
+        points = Curve(*np.stack(each, axis=1))  # each of shape (seeds, evaluations)
         targets = np.full(len(each), accuracy)
-        spent[design] = first_reach(getattr(points, cost), np.asarray(points.accuracy), targets).tolist()
+        spent[design] = first_reach(getattr(points, cost), points.accuracy, targets).tolist()
     return {design: {"cost": spread(own), "ratio": spread(ratios(own, spent["trl"]))} for design, own in spent.items()}

@@ -72,7 +72,8 @@ class Recorder(TrainerCallback):
         self.updates, self.every = updates, every
         self.trainer: TimedTrainer | None = None
         self.spent = 0.0
-        self.kept: list[tuple[float, int, dict[str, torch.Tensor]]] = []
+        self.kept: list[tuple[dict[str, torch.Tensor], int, float, int]] = []
+        """Weights, and the generated tokens, seconds and updates that they took."""
 
     def on_step_end(self, args: Any, state: Any, control: Any, **_: Any) -> None:  # noqa: ARG002 (as in the base)
         """See `TrainerCallback`."""
@@ -85,7 +86,7 @@ class Recorder(TrainerCallback):
         print(json.dumps(line), flush=True)
         self.spent += took["seconds"]
         if self.every and state.global_step // self.updates % self.every == 0:
-            self.kept.append((self.spent, trainer.num_generated, copied(trainer.model)))
+            self.kept.append((copied(trainer.model), trainer.num_generated, self.spent, state.global_step))
 
 
 def copied(model: torch.nn.Module) -> dict[str, torch.Tensor]:
@@ -176,9 +177,9 @@ def main() -> None:
         recorder.trainer.train()
     if options.every:
         sampler = Sampler(spec.model.path, end=int(tokenizer.eos_token_id))
-        kept = [(0.0, 0, copied(sampler.model)), *recorder.kept]
+        kept = [(copied(sampler.model), 0, 0.0, 0), *recorder.kept]
         found = next(iter(held_out.values()))
-        curve = [[seconds, tokens, accuracy(sampler, weights, spec, found)] for seconds, tokens, weights in kept]
+        curve = [[accuracy(sampler, weights, spec, found), *costs] for weights, *costs in kept]
         print(json.dumps({"curve": curve}), flush=True)
 
 

@@ -12,7 +12,7 @@ from benchmarks.lab.run import one_rank
 from benchmarks.lab.sampler import Row, Sampler
 from benchmarks.versus_trl.job import WIDTH, reward_of
 from benchmarks.versus_trl.process import lines, trl
-from benchmarks.versus_trl.times import Times, compared
+from benchmarks.versus_trl.times import Times, compared, spread
 from transformers import AutoTokenizer
 
 from gvm_api.load import load_job
@@ -51,6 +51,10 @@ def compare_updates(options: argparse.Namespace, file: Path) -> dict[str, Any]:
     return {
         "num_tokens": num_tokens,
         "largest_difference_of_losses": max(differences[: len(batches)]),
+        "tokens_per_second": {
+            side: spread([num_tokens / each["seconds"] for each in times[1:]])
+            for side, times in (("ours", ours), ("trl", theirs))
+        },
         **compared(ours[1:], theirs[1:]),
     }
 
