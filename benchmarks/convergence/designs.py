@@ -22,7 +22,8 @@ def usual_designs(spec: JobSpec, samples: int | None) -> dict[str, Settings]:
     """Designs by name. The first is the job as it is, and is named after its policy.
 
     All others draw `samples` per iteration, by default as many as the job. uniform-4 gives four samples each to a
-    quarter of the prompts of uniform-1. Designs that end in -replay replay as much as the job, the others nothing.
+    quarter of the prompts of uniform-1. Designs that end in -replay replay as much as the job, or, if that has no
+    replay, as much as gvm does by default. The others replay nothing.
 
     Raises:
         ValueError: `samples` is None, and the job's budget is in tokens.
@@ -49,8 +50,9 @@ def usual_designs(spec: JobSpec, samples: int | None) -> dict[str, Settings]:
     own = spec.allocation.policy
     others = [policy for policy in BUILT_IN if policy not in (own, "gvm_paper", "uniform")]
     baselines |= {policy: {"allocation": {"policy": policy, **budget}} for policy in others}
+    stored = spec.num_replayed(num_samples=samples) or min(2 * samples, spec.algorithm.prompts_per_iteration)
     return {own: {}} | {
         name + suffix: settings | {"algorithm.replay.responsesPerIteration": replayed}
         for name, settings in baselines.items()
-        for suffix, replayed in (("", 0), ("-replay", spec.num_replayed(num_samples=samples)))
+        for suffix, replayed in (("", 0), ("-replay", stored))
     }

@@ -38,7 +38,7 @@ def new_parser(description: str | None) -> argparse.ArgumentParser:
         action="append",
         default=[],
         metavar="NAME:FIELD=VALUE[;…]",
-        help="add a design: the first one, with these changes",
+        help="add a design that changes the job, or the study's first design",
     )
     add("--seeds", type=int, nargs="+", help="default: the study's, or 0 1 2")
     add("--lab", action="store_true", help="sample in the learner's process, which starts sooner than vLLM")

@@ -60,7 +60,6 @@ class Learner:
     """
 
     device = torch.device("cpu")
-    is_bfloat16 = False
 
     def __init__(self, update: Callable[[], None], send: Callable[[], None]) -> None:
         self._update, self._send = update, send

@@ -70,7 +70,7 @@ def check_numbers(shares: Iterable[str]) -> None:
     if unread := [gpu for gpu in gpus if not gpu.isdecimal()]:
         raise InvalidJobError(
             [
-                f"{VARIABLE}: with learner.zeroStage 1 and 2 DeepSpeed only reads numbers, not {unread[0]}; number the "
-                "GPUs, or set zeroStage: 3"
+                f"{VARIABLE}: with learner.zeroStage 1 and 2, and 0 in bfloat16, DeepSpeed only reads numbers, not "
+                f"{unread[0]}; number the GPUs, or set zeroStage: 3"
             ]
         )

@@ -78,7 +78,8 @@ def test_a_job_with_another_policy_is_compared_with_gvm(tmp_path: Path) -> None:
     file = tmp_path / "job.yaml"
     file.write_text(Path("examples/arithmetic.yaml").read_text().replace("policy: gvm", "policy: first_accept"))
     (study,) = chosen_studies(new_parser(None).parse_args(["--job", str(file)])).values()
-    assert {"first_accept", "gvm-replay"} <= set(study.designs)
+    gvm = validate_job(study.manifest(Trial("gvm-replay", 0, 1e-4))).spec
+    assert (gvm.allocation.policy, gvm.num_replayed(num_samples=128)) == ("gvm", 256)
 
 
 def test_a_variant_has_the_budget_of_the_first_design() -> None:
