@@ -32,9 +32,6 @@ LORA = {"rank": 4, "alpha": 12}
 ZERO_3 = {"stage3_param_persistence_threshold": 100, "stage3_max_reuse_distance": 0, "stage3_prefetch_bucket_size": 300}
 """Limits with which so small a model is fetched and released like a large one. By default it would stay whole."""
 
-WHOLE = [(0, 64), (2, 64), (2, 100_000), (3, 64), (3, 100_000)]
-"""ZeRO stages, and tokens of a micro-batch."""
-
 STAGES = {"zero0-64": 3, "zero2-64": 0, "zero3-64": 2, "lora2": 3}
 """The states that other ranks go on from, and on which stage."""
 
@@ -58,7 +55,8 @@ def run_cases(out: Path, gang: Gang) -> None:
     shape = {"samples": samples(), "coefficients": coefficients()}
     cases = {
         f"zero{stage}-{tokens}": whole_case(spec(policy, stage, tokens), gang, out / f"zero{stage}-{tokens}")
-        for stage, tokens in WHOLE
+        for stage in (0, 2, 3)
+        for tokens in (64, 100_000)
     }
     cases |= {
         f"lora{n}": whole_case(spec(policy, n, 64, lora=LORA, gradientCheckpointing=n > 0), gang, out / f"lora{n}")
