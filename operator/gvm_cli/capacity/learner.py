@@ -53,8 +53,11 @@ def learner_memory(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> Lea
     trained = num_trained(spec, shape)
     stage = learner.zero_stage if e == 4 else max(2, learner.zero_stage)  # like the learner
     num_ranks = learner.replicas * learner.processes_per_node
-    own = 0 if learner.offload == "all" else size // num_ranks if stage == 3 else size
-    weights = e * (own + (min(size, _MOST_GATHERED) if own < size else 0))
+    own = size // num_ranks if stage == 3 else size
+    if learner.offload == "all":
+        own = 0
+    gathered = min(size, _MOST_GATHERED) if own < size else 0
+    weights = e * (own + gathered)
     gradients = 4 * (trained // num_ranks if stage >= 2 else trained)
     if stage == 3 and learner.offload != "none":  # they are added up next to the optimiser
         gradients = 0
