@@ -12,8 +12,8 @@ _NOT_AS_IN_VLLM = (
     "deepseek_v2", "deepseek_v3", "exaone_moe", "glm4_moe", "glm4_moe_lite", "lfm2_moe", "minimax_m2", "mixtral",
     "nemotron_h", "phimoe",
 )  # fmt: skip
-"""Mixtures of experts whose weights in transformers have other names or other parts than vLLM loads. Others, such as
-qwen3_moe, agree."""
+"""Mixtures of experts whose weights in transformers have other names or other parts than vLLM loads. Those of
+qwen3_moe are known to agree."""
 _NOT_CAUSAL = re.compile(
     r"For(MaskedLM|PreTraining|SequenceClassification|TokenClassification|QuestionAnswering)$|(?<!Head)(?<!Heads)Model$"
 )
