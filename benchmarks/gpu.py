@@ -39,11 +39,12 @@ TESTS = {
 JOBS: Mapping[str, Settings] = {
     "job": {},
     "adapter": {"algorithm.maxIterations": 3, "algorithm.maxStaleness": 1, "model.lora": {"rank": 8}},
+    "served-adapter": {"algorithm.maxIterations": 3, "model.lora": {"rank": 8, "serving": "adapter"}},
     "colocation": {"algorithm.maxIterations": 3, "rollout.colocate": True},
     "nccl": {"algorithm.maxIterations": 3, "weightSync.backend": "nccl"},
 }
 NEEDED_GPUS = {"tests": 1, "colocation": 1, "nccl": 2}
-BENCHMARKS = ("learner_memory", "gradient_norms", "sketches", "sampling", "rollout", "weight_sync")
+BENCHMARKS = ("learner_memory", "gradient_norms", "sketches", "sampling", "rollout", "weight_sync", "adapter")
 VARIANTS = {
     "two-stages": ["benchmarks.rollout", "--schedule", "two_stage"],
     "download": ["benchmarks.weight_sync", "--folder", "/dev/shm"],  # another disk, so files cannot be linked

@@ -19,10 +19,10 @@ import sys
 import tempfile
 import time
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import torch
 from benchmarks.devices import add_device
@@ -41,18 +41,30 @@ T = TypeVar("T")
 
 
 class LoadedWeights:
-    """`Weights` of a model that is completely in memory."""
+    """`Weights` that are completely in memory."""
 
-    def __init__(self, model: torch.nn.Module) -> None:
-        self._named = [(name, parameter.detach()) for name, parameter in model.named_parameters()]
+    def __init__(self, named: Iterable[tuple[str, Tensor]]) -> None:
+        self._named = [(name, tensor.detach()) for name, tensor in named]
 
     def declared(self) -> list[WeightShape]:
         """See `Weights.declared`."""
         return [WeightShape(name, tensor.dtype, tuple(tensor.shape)) for name, tensor in self._named]
 
-    async def read(self, use: Callable[[Iterator[tuple[str, Tensor]]], T], *, trained_only: bool = False) -> T:  # noqa: ARG002  # it has no adapter
+    async def read(self, use: Callable[[Iterator[tuple[str, Tensor]]], T], *, trained_only: bool = False) -> T:  # noqa: ARG002  # they were chosen before
         """See `Weights.read`."""
         return await asyncio.to_thread(use, iter(self._named))
+
+
+def server_job(model: dict[str, Any]) -> GVMTrainingJob:
+    """A job with this `spec.model` and short sequences, of which only the server is started."""
+    spec = {
+        "model": model,
+        "dataset": {"path": "unused.jsonl", "maxPromptTokens": 64},
+        "rollout": {"maxResponseTokens": 64},
+    }
+    return GVMTrainingJob.model_validate(
+        {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": "weight-sync"}, "spec": spec}
+    )
 
 
 @contextmanager
@@ -90,20 +102,9 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as scratch, tempfile.TemporaryDirectory(dir=options.folder) as written:
         folder = Path(scratch)
         write_policy(folder / "policy", options.shape, num_hidden_layers=options.layers)
-        job = GVMTrainingJob.model_validate(
-            {
-                "apiVersion": API_VERSION,
-                "kind": KIND,
-                "metadata": {"name": "weight-sync"},
-                "spec": {
-                    "model": {"path": str(folder / "policy"), "dtype": "float32"},
-                    "dataset": {"path": "unused.jsonl", "maxPromptTokens": 64},
-                    "rollout": {"maxResponseTokens": 64},
-                },
-            }
-        )
+        job = server_job({"path": str(folder / "policy"), "dtype": "float32"})
         model: torch.nn.Module = AutoModelForCausalLM.from_pretrained(folder / "policy", dtype=torch.float32)
-        weights = LoadedWeights(model.to(options.device))
+        weights = LoadedWeights(model.to(options.device).named_parameters())
         with rollout_server(job, folder / "server.log", options.device) as url, file_server(folder) as files:
             sync = HttpWeightSync(
                 [url], directory=Path(written), advertise_host="127.0.0.1", port=0, timeout_seconds=600

@@ -133,6 +133,18 @@ spec:
                           type: string
                           maxLength: 253
                         x-kubernetes-list-type: atomic
+                      serving:
+                        type: string
+                        description: 'How the servers use the adapter. merged: they
+                          add it to their weights, for which they read the model again
+                          at each weight sync; sampling is as fast as without an adapter.
+                          adapter: with vLLM''s LoRA support, so weight syncs take
+                          almost no time but sampling is slower. Choose it for large
+                          models and short iterations.'
+                        enum:
+                        - merged
+                        - adapter
+                        default: merged
                       export:
                         type: string
                         description: 'Format of checkpoints/final and of the `model`
@@ -143,6 +155,10 @@ spec:
                         - merged
                         - adapter
                         default: merged
+                    x-kubernetes-validations:
+                    - rule: self.serving != 'adapter' || self.rank <= 512
+                      message: 'rank is more than the 512 that vLLM supports with
+                        serving adapter; lower it, or set serving: merged'
                 required:
                 - path
               dataset:
@@ -693,10 +709,13 @@ spec:
                         type: string
                         description: 'embeddings: gradient of the embedding matrix,
                           as in the paper''s code. head: gradient of the output head,
-                          which needs no backward pass.'
+                          which needs no backward pass. adapter: gradient of all matrices
+                          of model.lora, which is the gradient that such a job trains
+                          with.'
                         enum:
                         - head
                         - embeddings
+                        - adapter
                         default: embeddings
                       source:
                         type: string
@@ -2259,6 +2278,24 @@ spec:
               message: 'allocation.minSamples is too low for pilotReuse fixed, because
                 this algorithm compares the samples of each stage; set minSamples:
                 2'
+            - rule: has(self.model.lora) || self.allocation.gradNorm.parameters !=
+                'adapter'
+              message: 'allocation.gradNorm.parameters adapter needs model.lora; add
+                lora: {}, or set parameters: embeddings'
+            - rule: '!(has(self.model.lora) && self.model.lora.serving == ''adapter'')
+                || self.weightSync.backend != ''nccl'''
+              message: 'model.lora.serving adapter does not work with weightSync.backend
+                nccl, which sends merged weights; set backend: http, or serving: merged'
+            - rule: '!(has(self.model.lora) && self.model.lora.serving == ''adapter'')
+                || self.model.dtype != ''float32'' || self.rollout.resources.limits.filter(k,
+                (k.endsWith(''.com/gpu'') || k.startsWith(''nvidia.com/mig-'') ||
+                k in [''nvidia.com/gpu.shared'', ''gpu.intel.com/i915'', ''gpu.intel.com/xe'',
+                ''habana.ai/gaudi'', ''volcano.sh/vgpu-number'']) && string(self.rollout.resources.limits[k]).matches(''^[0-9]+$'')).map(k,
+                int(self.rollout.resources.limits[k])).sum() + size(self.rollout.resources.claims)
+                == 0'
+              message: 'model.lora.serving adapter does not work with model.dtype
+                float32 on GPUs, because vLLM has no kernels for it; set dtype: bfloat16,
+                or serving: merged'
           status:
             type: object
             description: The state of the job, and the reason for it.

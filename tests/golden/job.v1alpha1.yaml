@@ -16,6 +16,7 @@ spec:
       targetModules:
       - q_proj
       - v_proj
+      serving: merged
       export: adapter
   dataset:
     path: ScaleML-RLHF/numina_math_15_all

@@ -85,6 +85,7 @@ def spec(
             "model": {"path": str(policy), "dtype": dtype, "lora": lora},
             "dataset": {"path": "unused", "maxPromptTokens": 8},
             "algorithm": {"name": "grpo", "promptsPerIteration": 8, "klCoefficient": 20.0},
+            "allocation": {"gradNorm": {"parameters": "adapter" if lora and stage else "embeddings"}},
             "rollout": {"maxResponseTokens": 32},
             "learner": {
                 "zeroStage": stage,

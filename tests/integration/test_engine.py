@@ -34,6 +34,7 @@ MINI_BATCHES = [slice(0, 7), slice(7, 14), slice(14, 21), slice(0, 1)]
 MAX_GRAD_NORM = 0.5
 LORA = ["lora0", "lora2", "lora3"]
 WHOLE = [f"zero{stage}-{tokens}" for stage in (0, 2, 3) for tokens in (64, 100_000)] + LORA
+ADAPTER_NORMS = ["lora2", "lora3"]
 CHECKPOINTING = ["checkpointing2", "checkpointing3"]
 BFLOAT16 = ["bfloat16-0", "bfloat16-2", "bfloat16-3"]
 OFFLOAD = ["offload", "offload-all"]
@@ -217,7 +218,7 @@ def test_an_update_that_is_not_finite_is_skipped_and_does_not_count(run: tuple[P
     # That the weights are as if it had not been, the comparison with plain PyTorch tells.
 
 
-@pytest.mark.parametrize("case", WHOLE + CHECKPOINTING)
+@pytest.mark.parametrize("case", [case for case in WHOLE + CHECKPOINTING if case not in ADAPTER_NORMS])
 def test_scores_and_signed_sums_equal_autograds(run: tuple[Path, Results], case: str) -> None:
     results = run[1]["cases"][case]
     model = load(run[0] / "policy")
@@ -230,6 +231,22 @@ def test_scores_and_signed_sums_equal_autograds(run: tuple[Path, Results], case:
         sums += torch.tensor(row)[:, None, None].float() * head_gradient(model, sample)
     assert results["sums"] == pytest.approx(sums.square().sum((1, 2)).tolist(), rel=1e-4)
     assert results["logprobs"] == [pytest.approx(score.logprobs, abs=2e-5) for score in results["scores"]]
+
+
+@pytest.mark.parametrize("case", ADAPTER_NORMS)
+def test_norms_and_signed_sums_over_an_adapter_equal_autograds(run: tuple[Path, Results], case: str) -> None:
+    results, model = run[1]["cases"][case], load(run[0] / "policy")
+    add_products(model, results["trained"])
+    matrices = [parameter for parameter in model.parameters() if parameter.requires_grad]
+    rows = []
+    for sample, score in zip(run[1]["samples"], results["scores"], strict=True):
+        logprobs = token_logprobs(model, sample)
+        assert score.logprobs == pytest.approx(logprobs.tolist(), abs=2e-5)
+        rows.append(torch.cat([gradient.flatten() for gradient in torch.autograd.grad(logprobs.sum(), matrices)]))
+    gradients = torch.stack(rows)
+    assert [score.grad_norm for score in results["scores"]] == pytest.approx(gradients.norm(dim=1).tolist(), rel=1e-4)
+    sums = torch.tensor(run[1]["coefficients"]).float().T @ gradients
+    assert results["sums"] == pytest.approx(sums.square().sum(dim=1).tolist(), rel=1e-4)
 
 
 def head_gradient(model: PreTrainedModel, sample: TrainingSample) -> Tensor:

@@ -172,7 +172,9 @@ def test_a_killed_run_with_a_damaged_checkpoint_goes_on_from_the_one_before_and_
     tmp_path: Path,
 ) -> None:
     run_dir = tmp_path / "run"
-    file = short_job(tmp_path, "killed", algorithm={"maxStaleness": 1}, model={"lora": {"rank": 4}})
+    file = short_job(
+        tmp_path, "killed", algorithm={"maxStaleness": 1}, model={"lora": {"rank": 4, "serving": "adapter"}}
+    )
     kill_after(2, start(file, run_dir), run_dir)
     newest = max((run_dir / "checkpoints").glob("iteration-??????"))
     (optimiser,) = newest.glob("state/*.safetensors")

@@ -1,23 +1,27 @@
 """The learner's side against real vLLM servers on the CPU, one per weight-transfer backend.
 
 Cases: ids in and out with EOS; logprobs equal to transformers'; one call of n = n calls; sync by http and by
-filesystem, of all weights or an adapter; the server's own version; broken transfers; a version that a restarted server
+filesystem, of all weights or an adapter, merged or by vLLM's LoRA support; the server's own version; broken transfers; a version that a restarted server
 does not have. Many rows in one call: the samples of vLLM's own endpoints, whatever the company; a client that goes
 away; the version of each row.
 """
 
 import asyncio
+import base64
 import json
 import os
 import signal
 import subprocess
 import sys
 from collections.abc import Callable, Coroutine, Iterator, Sequence
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
+from unittest import mock
 
 import httpx
+import numpy as np
 import pytest
 import torch
 from listed_weights import ListedWeights
@@ -85,7 +89,7 @@ async def wait_until_ready(urls: Sequence[str], policy: Path) -> None:
         await client.wait_until_ready(600)
 
 
-def start_server(policy: Path, port: int, backend: str, log: Path) -> "subprocess.Popen[bytes]":
+def start_server(policy: Path, port: int, backend: str, log: Path, *options: str) -> "subprocess.Popen[bytes]":
     env = os.environ | {
         "VLLM_SERVER_DEV_MODE": "1",
         "TORCH_COMPILE_DISABLE": "1",
@@ -98,7 +102,7 @@ def start_server(policy: Path, port: int, backend: str, log: Path) -> "subproces
     command = [sys.executable, "-m", "vllm.entrypoints.openai.api_server", "--model", str(policy)]
     command += ["--served-model-name", "policy", "--host", "127.0.0.1", "--port", str(port), "--dtype", "float32"]
     command += ["--enforce-eager", "--enable-scale-out", "--max-model-len", "256", "--max-num-seqs", "64"]
-    command += ["--weight-transfer-config", json.dumps({"backend": backend})]
+    command += ["--weight-transfer-config", json.dumps({"backend": backend}), *options]
     command += [part for middleware in MIDDLEWARE for part in ("--middleware", middleware)]
     command += ["--distributed-executor-backend", "vllm.v1.executor.uniproc_executor.UniProcExecutor"]
     if torch.cuda.is_available():  # both servers share the first GPU
@@ -142,6 +146,22 @@ def load_policy(path: Path, *, noise: float = 0.0, seed: int = 0) -> Qwen2ForCau
         for parameter in model.parameters():
             parameter.add_(noise * torch.randn(parameter.shape, generator=generator))
     return model
+
+
+def with_adapter(path: Path, *, seed: int) -> Qwen2ForCausalLM:
+    """The policy that the servers started with, and an adapter that changes it."""
+    torch.manual_seed(seed)
+    model = load_policy(path)
+    add_adapter(model, LoraSpec(rank=4))
+    with torch.no_grad():
+        for name, parameter in model.named_parameters():
+            if ".lora_B." in name:
+                parameter.normal_(0.0, 0.05)
+    return model
+
+
+def adapter_of(model: Qwen2ForCausalLM) -> ListedWeights:
+    return ListedWeights((weight.name, weight.read()) for weight in weights(model, trained_only=True))
 
 
 def score(model: Qwen2ForCausalLM, tokens: Sequence[int]) -> list[float]:
@@ -194,16 +214,15 @@ def version_of(url: str) -> str:
     return asyncio.run(call(url, lambda control: control.version()))
 
 
+def http_sync(url: str, directory: Path) -> WeightSync:
+    return HttpWeightSync(
+        [url], directory=directory, advertise_host="127.0.0.1", bind_host="127.0.0.1", port=0, timeout_seconds=30
+    )
+
+
 def open_sync(backend: str, servers: Servers, directory: Path) -> WeightSync:
     if backend == "http":
-        return HttpWeightSync(
-            [servers.http],
-            directory=directory,
-            advertise_host="127.0.0.1",
-            bind_host="127.0.0.1",
-            port=0,
-            timeout_seconds=30,
-        )
+        return http_sync(servers.http, directory)
     return FilesystemWeightSync([servers.filesystem], directory=directory, timeout_seconds=30)
 
 
@@ -272,14 +291,9 @@ def test_a_sync_puts_the_learners_weights_in_place_under_their_version(
 def test_an_adapter_sent_alone_is_merged_into_what_the_server_started_with(servers: Servers, tmp_path: Path) -> None:
     sync = open_sync("filesystem", servers, tmp_path / "weights")
     push(sync, load_policy(servers.path, noise=0.02, seed=11), 20)
-    model = load_policy(servers.path)
-    add_adapter(model, LoraSpec(rank=4))
-    with torch.no_grad():
-        for name, parameter in model.named_parameters():
-            if ".lora_B." in name:
-                parameter.normal_(0.0, 0.05)
+    model = with_adapter(servers.path, seed=0)
 
-    adapter = ListedWeights((weight.name, weight.read()) for weight in weights(model, trained_only=True))
+    adapter = adapter_of(model)
     asyncio.run(sync.push(adapter, 21))
 
     assert compare(servers, servers.filesystem, model).max_abs < 1e-4
@@ -503,19 +517,75 @@ def test_each_row_bears_the_version_of_the_weights_that_drew_it(servers: Servers
     sync.close()
 
 
-def test_a_server_that_is_stopped_exits_although_a_request_waits_for_its_engine(tmp_path: Path) -> None:
-    """Its engine is gone by then, so the request would never end."""
-    save_policy(tmp_path / "policy")
+class OwnServer(NamedTuple):
+    """A server with vLLM's LoRA support, which the last test stops."""
+
+    url: str
+    process: "subprocess.Popen[bytes]"
+
+
+@pytest.fixture(scope="module")
+def lora_server(servers: Servers) -> Iterator[OwnServer]:
     (port,) = free_ports(1)
-    server = start_server(tmp_path / "policy", port, "gvm_http", tmp_path / "server.log")
+    log = servers.path.with_name("lora.log")
+    server = OwnServer(f"http://127.0.0.1:{port}", start_server(servers.path, port, "gvm_http", log, "--enable-lora"))
     try:
-        url = f"http://127.0.0.1:{port}"
-        asyncio.run(wait_until_ready([url], tmp_path / "policy"))
-        httpx.post(f"{url}/pause", params={"mode": "keep"}, timeout=60).raise_for_status()
-        body = samples_api.call_body(ROWS[:1], SamplingParams(max_tokens=48))
-        with httpx.stream("POST", url + samples_api.PATH, json=body, timeout=60):
-            server.terminate()
-            server.wait(timeout=60)
+        asyncio.run(wait_until_ready([server.url], servers.path))
+        yield server
     finally:
-        server.kill()
-        server.wait()
+        server.process.kill()
+        server.process.wait()
+
+
+def test_vllm_s_lora_support_samples_with_the_adapter_of_each_version(
+    servers: Servers, lora_server: OwnServer, tmp_path: Path
+) -> None:
+    url = lora_server.url
+    assert compare(servers, url, load_policy(servers.path)).max_abs < 1e-4
+    older, newer = (with_adapter(servers.path, seed=seed) for seed in (1, 2))
+    body = samples_api.call_body(ROWS[:1], SamplingParams(max_tokens=48))
+    with closing(http_sync(url, tmp_path / "weights")) as sync:
+        httpx.post(f"{url}/pause", params={"mode": "keep"}, timeout=60).raise_for_status()
+        with httpx.stream("POST", url + samples_api.PATH, json=body, timeout=60) as waiting:
+            with mock.patch.object(ServerControl, "pause"):  # it is paused, and would wait for this request
+                asyncio.run(sync.push(adapter_of(older), 1))
+            row = json.loads(next(waiting.iter_lines()))
+        assert row["weight_versions"] == ["1"]
+        expected = score(older, (*PROMPT.token_ids, *row["token_ids"]))[len(PROMPT.token_ids) - 1 :]
+        assert np.frombuffer(base64.b64decode(row["logprobs"]), "<f4") == pytest.approx(expected, abs=1e-4)
+
+        asyncio.run(sync.push(adapter_of(newer), 2))
+
+    assert compare(servers, url, newer).max_abs < 1e-4
+    assert compare(servers, url, older).max_abs > 0.05
+    for completion in draw(servers, url, 4):
+        expected = score(newer, (*PROMPT.token_ids, *completion.token_ids))[len(PROMPT.token_ids) - 1 :]
+        assert (completion.policy_version, completion.logprobs) == (2, pytest.approx(expected, abs=1e-4))
+
+
+@pytest.mark.parametrize(
+    ("name", "rank", "says"),
+    [
+        ("model.layers.9.mlp.up_proj.lora_A", 4, r"vLLM has no LoRA layer for model\.layers\.9\.mlp\.up_proj"),
+        ("model.layers.0.mlp.up_proj.lora_A", 32, "rank 32 is greater than max_lora_rank"),
+        ("model.layers.0.mlp.up_proj.bias", 4, "needs an adapter that fits it"),
+    ],
+)
+def test_what_vllm_s_lora_support_cannot_use_is_an_error_of_the_sync(  # noqa: PLR0913, PLR0917  # three are a case
+    servers: Servers, lora_server: OwnServer, tmp_path: Path, name: str, rank: int, says: str
+) -> None:
+    model = with_adapter(servers.path, seed=3)
+    with closing(http_sync(lora_server.url, tmp_path / "weights")) as sync:
+        with pytest.raises(WeightSyncError, match=says):
+            asyncio.run(sync.push(ListedWeights([(name, torch.ones(rank, 128))]), 3))
+        asyncio.run(sync.push(adapter_of(model), 4))
+    assert compare(servers, lora_server.url, model).max_abs < 1e-4
+
+
+def test_a_server_that_is_stopped_exits_although_a_request_waits_for_its_engine(lora_server: OwnServer) -> None:
+    """Its engine is gone by then, so the request would never end."""
+    httpx.post(f"{lora_server.url}/pause", params={"mode": "keep"}, timeout=60).raise_for_status()
+    body = samples_api.call_body(ROWS[:1], SamplingParams(max_tokens=48))
+    with httpx.stream("POST", lora_server.url + samples_api.PATH, json=body, timeout=60):
+        lora_server.process.terminate()
+        lora_server.process.wait(timeout=60)

@@ -31,6 +31,8 @@ def job_with(changes: Changes, base: dict[str, Any] = MINIMAL) -> dict[str, Any]
 
 
 GPU = {"nvidia.com/gpu": 1}
+ON_GPUS = {"spec/rollout/resources/limits": GPU, "spec/learner/resources/limits": GPU}
+SERVED = {"serving": "adapter"}
 COLOCATED = {
     "spec/rollout/colocate": True,
     "spec/rollout/replicas": 2,
@@ -64,6 +66,18 @@ BAD: list[tuple[Changes, str, str]] = [
         },
         "spec",
         "set rollout.resources.limits",
+    ),
+    ({"spec/allocation/gradNorm/parameters": "adapter"}, "spec", "parameters adapter needs model.lora"),
+    ({"spec/model/lora": SERVED | {"rank": 513}}, "spec.model.lora", "more than the 512 that vLLM supports"),
+    (
+        {**ON_GPUS, "spec/model/lora": SERVED, "spec/weightSync/backend": "nccl"},
+        "spec",
+        "serving adapter does not work with weightSync.backend nccl",
+    ),
+    (
+        {**ON_GPUS, "spec/model/lora": SERVED, "spec/model/dtype": "float32"},
+        "spec",
+        "serving adapter does not work with model.dtype float32 on GPUs",
     ),
     ({"spec/rollout/colocate": True}, "spec", "rollout.colocate needs the same number of GPUs"),
     ({**COLOCATED, "spec/rollout/replicas": 3}, "spec", "rollout.colocate needs the same number of GPUs"),
@@ -339,6 +353,8 @@ GOOD_CHANGES: list[Changes] = [
     {"spec/learner": {"processesPerNode": 2, "resources": {"claims": [{"name": "a"}, {"name": "b"}]}}},
     COLOCATED,
     {"spec/model/lora": {}},
+    {"spec/model/lora": SERVED | {"rank": 512}, "spec/model/dtype": "float32"},
+    {**ON_GPUS, "spec/model/lora": SERVED, "spec/allocation/gradNorm/parameters": "adapter"},
     {"spec/model/lora": {"rank": 8, "targetModules": ["q_proj"], "export": "adapter"}},
 ]
 

@@ -21,7 +21,8 @@ from vllm.model_executor.model_loader import get_model_loader
 from vllm.model_executor.model_loader.reload import finalize_layerwise_reload, initialize_layerwise_reload
 from vllm.platforms import current_platform
 
-from gvm_vllm.adapter import is_adapter, merged
+from gvm_vllm.merged_adapter import is_adapter, merged
+from gvm_vllm.served_adapter import ServedAdapter
 from gvm_vllm.shards import HttpSource, Shard, Spool, WeightsRejectedError, iterate_tensors, stop_sharing, verify
 
 
@@ -60,6 +61,12 @@ class _StagedEngine(WeightTransferEngine[Any, StagedUpdateInfo]):  # type: ignor
 
     _shards: list[Shard]
     _paths: list[Path]
+    _served: ServedAdapter | None = None
+
+    def __init__(self, *arguments: Any, **settings: Any) -> None:
+        super().__init__(*arguments, **settings)
+        if self.vllm_config.lora_config is not None:
+            self._served = ServedAdapter(self.model)
 
     @abstractmethod
     def _fetch(self, shards: Sequence[Shard]) -> list[Path]:
@@ -92,6 +99,9 @@ class _StagedEngine(WeightTransferEngine[Any, StagedUpdateInfo]):  # type: ignor
                 self._forget()
 
     def _load(self) -> None:
+        if self._served is not None:
+            self._served.replace(iterate_tensors(self._paths, self._shards))
+            return
         weights = self._weights()
         try:
             _pack_experts_again(self.model)

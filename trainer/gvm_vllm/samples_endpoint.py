@@ -14,6 +14,7 @@ from uuid import uuid4
 
 from starlette.responses import PlainTextResponse
 from vllm.exceptions import VLLMClientError
+from vllm.lora.request import LoRARequest
 from vllm.sampling_params import RequestOutputKind, SamplingParams
 
 from gvm_vllm.samples_wire import (
@@ -27,6 +28,7 @@ from gvm_vllm.samples_wire import (
     read_call,
     write_line,
 )
+from gvm_vllm.served_adapter import policy_adapter
 
 if TYPE_CHECKING:
     from starlette.types import ASGIApp, Receive, Scope, Send
@@ -57,16 +59,19 @@ class SamplesEndpoint:
             return
         except ConnectionResetError:
             return
-        await _Answer(engine, call, params).stream(receive, send)
+        await _Answer(engine, call, params, policy_adapter(scope["app"].state)).stream(receive, send)
 
 
 class _Answer:
     """A call in progress: one task per row, whose lines go into one queue."""
 
-    def __init__(self, engine: "EngineClient", call: Call, params: list[SamplingParams]) -> None:
+    def __init__(
+        self, engine: "EngineClient", call: Call, params: list[SamplingParams], adapter: LoRARequest | None
+    ) -> None:
         self._engine = engine
         self._call = call
         self._params = params
+        self._adapter = adapter
         self._name = f"gvm-{uuid4().hex[:16]}"
         # There is at most one line per row, and the number of rows is limited, so a slow client only affects itself.
         self._lines: asyncio.Queue[bytes | None] = asyncio.Queue()
@@ -108,7 +113,8 @@ class _Answer:
         prompt, _ = self._call.rows[row]
         inputs = {"type": "token", "prompt_token_ids": self._call.prompts[prompt]}
         try:
-            async for output in self._engine.generate(inputs, self._params[row], f"{self._name}-{row}"):
+            name = f"{self._name}-{row}"
+            async for output in self._engine.generate(inputs, self._params[row], name, lora_request=self._adapter):
                 line = _line(row, output.outputs[0])
         except Exception as error:  # noqa: BLE001  # the client must learn of every failure
             line = ErrorLine(row, f"{type(error).__name__}: {error}")

@@ -27,9 +27,10 @@ class PriorSpec(SpecPart):
 class GradNormSpec(SpecPart):
     """The gradient norm G that policy gvm_paper allocates by."""
 
-    parameters: Literal["head", "embeddings"] = "embeddings"
+    parameters: Literal["head", "embeddings", "adapter"] = "embeddings"
     """embeddings: gradient of the embedding matrix, as in the paper's code. head: gradient of the output head, which
-    needs no backward pass."""
+    needs no backward pass. adapter: gradient of all matrices of model.lora, which is the gradient that such a job
+    trains with."""
 
     source: Literal["lagged", "current"] = "lagged"
     """lagged: G comes from earlier visits and from similar prompts, so pilot samples can be used for training without

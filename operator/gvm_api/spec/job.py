@@ -162,6 +162,23 @@ class JobSpec(SpecPart):
                 "algorithm.maxStaleness need both; set backend: http and maxStaleness: 0, or colocate: false"
             )
 
+    @rule
+    def _fits_the_adapter(self) -> None:
+        if self.model.lora is None and self.allocation.grad_norm.parameters == "adapter":
+            raise ValueError(
+                "allocation.gradNorm.parameters adapter needs model.lora; add lora: {}, or set parameters: embeddings"
+            )
+        if self.serves_adapter and self.weight_sync.backend == "nccl":
+            raise ValueError(
+                "model.lora.serving adapter does not work with weightSync.backend nccl, which sends merged weights; "
+                "set backend: http, or serving: merged"
+            )
+        if self.serves_adapter and self.model.dtype == "float32" and self.rollout.resources.num_gpus:
+            raise ValueError(
+                "model.lora.serving adapter does not work with model.dtype float32 on GPUs, because vLLM has no "
+                "kernels for it; set dtype: bfloat16, or serving: merged"
+            )
+
     @property
     def longest_sequence(self) -> int:
         """Tokens of the longest sequence for which a server needs room, prompt and response together."""
@@ -181,6 +198,16 @@ class JobSpec(SpecPart):
     def syncs_adapter(self) -> bool:
         """Whether servers get only an adapter. NCCL sends the merged weights instead."""
         return self.model.lora is not None and self.weight_sync.backend != "nccl"
+
+    @property
+    def serves_adapter(self) -> bool:
+        """Whether servers use an adapter through vLLM's LoRA support, instead of adding it to their weights."""
+        return self.model.lora is not None and self.model.lora.serving == "adapter"
+
+    @property
+    def merges_on_servers(self) -> bool:
+        """Whether servers read the model again at each weight sync, to add an adapter to it."""
+        return self.syncs_adapter and not self.serves_adapter
 
     def syncs_after(self, iteration: int) -> bool:
         """Whether the servers get new weights after this iteration.

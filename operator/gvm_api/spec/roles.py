@@ -175,6 +175,8 @@ class PodSpec(SpecPart):
                 raise ValueError(f"entry {index} has no name; write - name: NAME, value: VALUE")
             if name.startswith(OUR_VARIABLES):
                 raise ValueError(f"{name} is set by the operator; remove it")
+            if name == "enable-lora":
+                raise ValueError(f"key {name!r} is set by the operator; remove it, and set model.lora.serving: adapter")
             if not isinstance(entry.get("value", ""), str):
                 raise ValueError(f"{name} has the value {entry['value']!r}, which is not a string; write it in quotes")
         _refuse_twice(env, "name")
@@ -286,6 +288,8 @@ class RolloutSpec(PodSpec):
                 raise ValueError(f"key {name!r}: write the name as on vLLM's command line, without leading dashes")
             if name in ours:
                 raise ValueError(f"key {name!r} is set by the operator; remove it")
+            if name == "enable-lora":
+                raise ValueError(f"key {name!r} is set by the operator; remove it, and set model.lora.serving: adapter")
         return args
 
     @rule

@@ -15,6 +15,9 @@ MAX_PROMPTS = 2**17
 """Largest promptsPerIteration: the allocator takes an iteration's prompts in one request, and answers nothing else
 while it works on it."""
 
+SERVED_RANKS = (1, 8, 16, 32, 64, 128, 256, 320, 512)
+"""The values that vLLM accepts for max-lora-rank."""
+
 # Limits where a natural one exists, so that the API server can calculate the cost of a validation rule in advance.
 Name = Annotated[str, Field(max_length=253)]
 """A name in Kubernetes, on a model hub or in a data set."""
@@ -44,9 +47,22 @@ class LoraSpec(SpecPart):
     target_modules: Annotated[tuple[Name, ...], Field(max_length=64)] = ()
     """Names of the linear layers to adapt, e.g. [q_proj, v_proj]. Empty: all except the output layer."""
 
+    serving: Literal["merged", "adapter"] = "merged"
+    """How the servers use the adapter. merged: they add it to their weights, for which they read the model again at
+    each weight sync; sampling is as fast as without an adapter. adapter: with vLLM's LoRA support, so weight syncs take
+    almost no time but sampling is slower. Choose it for large models and short iterations."""
+
     export: Literal["merged", "adapter"] = "merged"
     """Format of checkpoints/final and of the `model` folder in checkpoints. merged: a complete Hugging Face model that
     includes the adapter. adapter: only the adapter, as PEFT writes it."""
+
+    @rule
+    def _can_be_served(self) -> None:
+        if self.serving == "adapter" and self.rank > SERVED_RANKS[-1]:
+            raise ValueError(
+                f"rank {self.rank} is more than the {SERVED_RANKS[-1]} that vLLM supports with serving adapter; "
+                "lower it, or set serving: merged"
+            )
 
 
 class ModelSpec(SpecPart):

@@ -99,6 +99,8 @@ def sampling(
     tail = max(0, spec.rollout.max_response_tokens - assumed.response_tokens) * alone
     prefill = 2 * _multiplied(shape) * own * assumed.prompt_tokens / (peak * num_gpus)
     fix = "rollout.maxResponseTokens bounds it" if tail > together else "more rollout.replicas help"
+    if spec.serves_adapter:
+        fix += "; the time of vLLM's LoRA layers is not included"
     return Stage(
         name="sampling",
         seconds=together + tail + prefill,
@@ -126,11 +128,15 @@ def training(spec: JobSpec, shape: ModelShape, work: Workload, assumed: Assumpti
 
 def weight_sync(spec: JobSpec, work: Workload, assumed: Assumptions, *, model_bytes: int) -> Stage:
     """The new weights on their way to the servers, averaged over iterations with and without a sync."""
-    seconds, limit = work.bytes_per_sync / assumed.network, "the learner's network"
-    if spec.syncs_adapter:
+    seconds, bound = work.bytes_per_sync / assumed.network, "the learner's network"
+    if spec.merges_on_servers:
         seconds += model_bytes / assumed.disk
-        limit = f"servers read the model again to add the adapter, at an assumed {assumed.disk / 1e9:g} GB/s"
-    bound = f"{limit}; weightSync.backend nccl sends from GPU to GPU"
+        bound = (
+            f"servers read the model again to add the adapter, at an assumed {assumed.disk / 1e9:g} GB/s; "
+            "model.lora.serving adapter avoids this, but samples more slowly"
+        )
+    elif not spec.serves_adapter:
+        bound += "; weightSync.backend nccl sends from GPU to GPU"
     return Stage(name="weight sync", seconds=sync_share(spec) * seconds, bound=bound)
 
 

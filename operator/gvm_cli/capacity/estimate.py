@@ -87,7 +87,9 @@ def estimate(job: GVMTrainingJob, shape: ModelShape, gpu: str, assumed: Assumpti
         gpu=gpu,
         is_shared=spec.rollout.colocate,
         is_overlapped=spec.algorithm.max_staleness > 0,
-        sends_ahead=spec.algorithm.max_staleness > 0 and spec.weight_sync.backend == "http" and not spec.syncs_adapter,
+        sends_ahead=spec.algorithm.max_staleness > 0
+        and spec.weight_sync.backend == "http"
+        and not spec.merges_on_servers,
         sync_share=sync_share(spec),
         num_server_gpus=spec.rollout.replicas * spec.rollout.resources.num_gpus,
         num_learner_gpus=spec.learner.replicas * spec.learner.resources.num_gpus,

@@ -117,6 +117,7 @@ def _reduction(stage: int, size: int) -> int:
 
 
 def _scoring(spec: JobSpec, shape: ModelShape) -> int:
-    """Four sums of head gradients, with which two_stage measures the variance."""
+    """Four sums of the gradients of head or adapter, with which two_stage measures the variance."""
     is_measured = spec.allocation.schedule == "two_stage" and spec.allocation.measure_variance
-    return 16 * shape.vocabulary_parameters if is_measured else 0
+    is_adapter = spec.allocation.grad_norm.parameters == "adapter"
+    return 16 * (num_trained(spec, shape) if is_adapter else shape.vocabulary_parameters) if is_measured else 0

@@ -8,17 +8,19 @@ from collections.abc import Mapping
 from typing import Any
 
 from gvm_api import env, names
-from gvm_api.spec import GVMTrainingJob, PodSpec
+from gvm_api.spec import GVMTrainingJob, LoraSpec, PodSpec
+from gvm_api.spec.training import SERVED_RANKS
 from gvm_operator.children.site import PORT, Site
 
 TOKEN_KEY = "token"
 MIDDLEWARE = (
     "gvm_vllm.samples_endpoint.SamplesEndpoint",
     "gvm_vllm.prefetch.PrefetchEndpoint",
+    "gvm_vllm.served_adapter.AdapterAsPolicy",
     "gvm_vllm.shutdown.LimitedShutdown",
 )
-"""The endpoints from which the learner samples and to which it announces weights, and a server that exits although
-clients still wait for it."""
+"""The endpoints from which the learner samples and to which it announces weights, the adapter that requests use, and a
+server that exits although clients still wait for it."""
 EnvEntry = dict[str, Any]
 
 
@@ -49,6 +51,7 @@ def rollout(job: GVMTrainingJob, site: Site) -> dict[str, Any]:
         "max-num-batched-tokens": None if on_gpu else max(8192, longest),
         "trust-remote-code": spec.model.trust_remote_code or None,
         "revision": spec.model.revision,
+        **_adapter_args(spec.model.lora),
         **spec.rollout.engine_args,
     }
     variables = {"VLLM_SERVER_DEV_MODE": "1", "VLLM_NO_USAGE_STATS": "1", **_LISTEN}
@@ -107,6 +110,13 @@ _CPU_SERVER = {
 # engine's process, a step of a small model takes half of the processor time, and the server starts faster. vLLM accepts
 # this name, but would ignore "uni".
 _IN_ENGINE = "vllm.v1.executor.uniproc_executor.UniProcExecutor"
+
+
+def _adapter_args(lora: LoraSpec | None) -> dict[str, Any]:
+    """vLLM's LoRA support, if the job uses it."""
+    if lora is None or lora.serving == "merged":
+        return {}
+    return {"enable-lora": True, "max-lora-rank": next(rank for rank in SERVED_RANKS if rank >= lora.rank)}
 
 
 def _is_split(engine_args: Mapping[str, object]) -> bool:

@@ -8,6 +8,7 @@ Kubernetes 1.25 supports.
 from gvm_api import names
 from gvm_api.spec.policies import BUILT_IN, only_for, those_that, usual_size
 from gvm_api.spec.roles import GPUS, OUR_VARIABLES, OUR_VOLUMES
+from gvm_api.spec.training import SERVED_RANKS
 from gvm_operator.definition import immutability
 from gvm_operator.definition.immutability import Rule
 
@@ -27,6 +28,7 @@ def rules() -> dict[str, tuple[Rule, ...]]:
     return {
         "": (_name(), *immutability.rules()),
         "spec": _SPEC,
+        "spec.model.lora": _LORA,
         "spec.dataset": _DATASET,
         "spec.reward": _REWARD,
         "spec.algorithm": _ALGORITHM,
@@ -49,6 +51,7 @@ def _in(policies: tuple[str, ...]) -> str:
 
 
 _EVEN = _in(those_that("gives_all_alike"))
+_SERVES_ADAPTER = "(has(self.model.lora) && self.model.lora.serving == 'adapter')"
 
 _SPEC = (
     Rule(
@@ -123,6 +126,28 @@ _SPEC = (
         f"self.allocation.pilotReuse != 'fixed' || {_IS_RAFT} || self.allocation.minSamples >= 2",
         "allocation.minSamples is too low for pilotReuse fixed, because this algorithm compares the samples of each "
         "stage; set minSamples: 2",
+    ),
+    Rule(
+        "has(self.model.lora) || self.allocation.gradNorm.parameters != 'adapter'",
+        "allocation.gradNorm.parameters adapter needs model.lora; add lora: {}, or set parameters: embeddings",
+    ),
+    Rule(
+        f"!{_SERVES_ADAPTER} || self.weightSync.backend != 'nccl'",
+        "model.lora.serving adapter does not work with weightSync.backend nccl, which sends merged weights; "
+        "set backend: http, or serving: merged",
+    ),
+    Rule(
+        f"!{_SERVES_ADAPTER} || self.model.dtype != 'float32' || {_num_gpus('self.rollout')} == 0",
+        "model.lora.serving adapter does not work with model.dtype float32 on GPUs, because vLLM has no kernels for "
+        "it; set dtype: bfloat16, or serving: merged",
+    ),
+)
+
+_LORA = (
+    Rule(
+        f"self.serving != 'adapter' || self.rank <= {SERVED_RANKS[-1]}",
+        f"rank is more than the {SERVED_RANKS[-1]} that vLLM supports with serving adapter; lower it, or set "
+        "serving: merged",
     ),
 )
 

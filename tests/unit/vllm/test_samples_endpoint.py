@@ -38,7 +38,9 @@ class FakeEngine:
         self.aborted = 0
         self.versions = ["3"]
 
-    async def generate(self, inputs: dict[str, Any], params: Any, request_id: str) -> AsyncGenerator[Any, None]:
+    async def generate(
+        self, inputs: dict[str, Any], params: Any, request_id: str, **_: Any
+    ) -> AsyncGenerator[Any, None]:
         self.asked.append((inputs, params, request_id))
         try:
             if params.seed == 999:
@@ -64,6 +66,7 @@ def app_of(engine: FakeEngine) -> Starlette:
     app = Starlette(routes=[Route(PATH, lambda _: PlainTextResponse("mine"), methods=["GET"])])
     app.add_middleware(SamplesEndpoint)
     app.state.engine_client = engine
+    app.state.openai_serving_models = SimpleNamespace(lora_requests={}, model_name=lambda: "policy")
     return app
 
 

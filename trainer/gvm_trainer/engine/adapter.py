@@ -100,7 +100,12 @@ def _matrices(layers: dict[str, LoraLayer]) -> Iterator[Weight]:
 
 def adapter_parameters(model: nn.Module) -> list[nn.Parameter]:
     """A and B of every adapted layer."""
-    return [parameter for _, layer in _layers(model) for parameter in _factors(layer)[:2]]
+    return [layer.get_parameter("weight") for layer in adapter_layers(model)]
+
+
+def adapter_layers(model: nn.Module) -> list[nn.Linear]:
+    """The linear layers that multiply by A and by B, for every adapted layer."""
+    return [cast(nn.Linear, each[_NAME]) for _, layer in _layers(model) for each in (layer.lora_A, layer.lora_B)]
 
 
 def without_adapter(policy: nn.Module) -> Callable[..., Any]:

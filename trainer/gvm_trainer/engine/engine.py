@@ -268,8 +268,10 @@ class Engine:
     def _signed_sum(self, num_columns: int) -> SignedGradientSum | None:
         if not num_columns:
             return None
-        num_vocab, width = whole_shape(self.policy.head.weight)
-        return SignedGradientSum(num_columns=num_columns, num_vocab=num_vocab, width=width, device=self.gang.device)
+        shape = whole_shape(self.policy.head.weight)
+        if self.spec.allocation.grad_norm.parameters == "adapter":
+            shape = (sum(math.prod(whole_shape(matrix)) for matrix in adapter_parameters(self.policy.model)),)
+        return SignedGradientSum(num_columns=num_columns, shape=shape, device=self.gang.device)
 
     def each_weight(self, trained_only: bool = False) -> Iterator[tuple[str, Tensor]]:
         """Every weight under its Hugging Face name, gathered from all ranks until the next one is requested.

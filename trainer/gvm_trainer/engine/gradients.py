@@ -1,8 +1,8 @@
 """Exact gradient norms of whole batches: ‖∇ Σ_t log π(y_t)‖² for each sequence, with no backward of its own.
 
-Contains the scoring pass and the closed form for the input embeddings; the head's is in `head_gradients`. It does not
-change any parameter's `.grad`, and recomputes activations if training does. Under ZeRO 3 the caller must pass
-`gathered`.
+Contains the scoring pass and the closed form for the input embeddings; the others are in `head_gradients` and
+`adapter_gradients`. It does not change any parameter's `.grad`, and recomputes activations if training does. Under
+ZeRO 3 the caller must pass `gathered`.
 
 Let g_j be the gradient of −Σ_t log π(y_t) with respect to the embedding read at position j, x_j the token there, E the
 gradient of the embedding matrix, and H and D as in `head_gradients`. Then
@@ -16,13 +16,17 @@ from typing import Literal, NamedTuple
 
 import torch
 from torch import Tensor, nn
+from transformers import PreTrainedModel
 
+from gvm_trainer.engine.adapter import adapter_layers
+from gvm_trainer.engine.adapter_gradients import AdapterGradients
 from gvm_trainer.engine.head_gradients import Head, HeadInputs, residuals_at, score_head
 from gvm_trainer.engine.policy_model import TokenLogprobs
+from gvm_trainer.engine.pretrained import switch_off_dropout
 from gvm_trainer.estimator.signed_gradients import SignedGradientSum
 from gvm_trainer.losses.batching import TokenBatch
 
-NormParameters = Literal["head", "embeddings"]
+NormParameters = Literal["head", "embeddings", "adapter"]
 Gathered = Callable[[Sequence[Tensor]], AbstractContextManager[object]]
 
 
@@ -47,16 +51,17 @@ def score_batch(
     coefficients: Tensor | None = None,
     chunk_elements: int | None = None,
 ) -> BatchScores:
-    """Log-probabilities and squared gradient norms from one forward pass, and for embeddings one backward pass.
+    """Log-probabilities and squared gradient norms from one forward pass, and at most one backward pass.
 
     Args:
         policy: the module itself, e.g. `.module` of a DeepSpeed engine. Dropout must be off.
         tokens: B sequences with R response tokens.
-        parameters: "head" for the output matrix (without its bias), which only needs a forward pass, or "embeddings"
-            for the input matrix, including the head if the two are tied.
+        parameters: "head" for the output matrix (without its bias), which only needs a forward pass; "embeddings"
+            for the input matrix, including the head if the two are tied; "adapter" for all matrices of the adapter.
         gathered: takes parameters, and returns a context in which they are complete. Under ZeRO 3 this is
             `deepspeed.zero.GatheredParameters`.
-        signed_sum: Σ_b coefficients[b, k] (DᵀH)_b is added to it.
+        signed_sum: Σ_b coefficients[b, k] g_b is added to it. g is the gradient of the adapter if `parameters` says
+            so, and otherwise that of the head, DᵀH.
         coefficients: [B, K], needed with `signed_sum`.
         chunk_elements: largest number of floats in a temporary tensor over the vocabulary. The default depends on the
             device, see `default_chunk_elements`.
@@ -67,16 +72,26 @@ def score_batch(
     require_closed_form(policy, parameters)
     if (signed_sum is None) != (coefficients is None):
         raise ValueError("signed_sum and coefficients go together: give both or neither")
+    chunk_elements = chunk_elements or default_chunk_elements(tokens.input_ids.device)
+    if parameters == "adapter":
+        found = AdapterGradients(
+            adapter_layers(policy.model),
+            tokens,
+            is_padded=not policy.takes_rows,
+            signed_sum=signed_sum,
+            coefficients=coefficients,
+        )
+        with found.watching():
+            logprobs = _forward_and_backward(policy, tokens, gathered, chunk_elements)
+        return BatchScores(logprobs, found.sq_norms)
     needs_embeddings = parameters == "embeddings"
     hidden, embeddings = _decoded(policy, tokens, needs_embeddings)
-    inputs = HeadInputs(hidden=hidden.detach(), targets=tokens.targets, lengths=tokens.response_lengths.tolist())
-    linear = policy.head
-    with torch.no_grad(), gathered([linear.weight] if linear.bias is None else [linear.weight, linear.bias]):
-        head = Head(linear, policy.transform)
+    inputs = _head_inputs(hidden, tokens)
+    with _whole_head(policy, gathered) as head:
         scores = score_head(
             inputs,
             head,
-            chunk_elements=chunk_elements or default_chunk_elements(hidden.device),
+            chunk_elements=chunk_elements,
             needs_hidden_grads=needs_embeddings,
             signed_sum=signed_sum,
             coefficients=coefficients,
@@ -119,6 +134,27 @@ def require_closed_form(policy: TokenLogprobs, parameters: NormParameters) -> No
         )
 
 
+def _forward_and_backward(policy: TokenLogprobs, tokens: TokenBatch, gathered: Gathered, chunk_elements: int) -> Tensor:
+    """Log-probabilities [R], after a backward pass of their sum that goes through all layers."""
+    hidden, embeddings = _decoded(policy, tokens, needs_embeddings=True)
+    assert embeddings is not None, "they were requested"
+    with _whole_head(policy, gathered) as head:
+        scores = score_head(_head_inputs(hidden, tokens), head, chunk_elements=chunk_elements, needs_hidden_grads=True)
+    torch.autograd.grad(hidden, embeddings, scores.hidden_grads.to(hidden.dtype))
+    return scores.logprobs
+
+
+def _head_inputs(hidden: Tensor, tokens: TokenBatch) -> HeadInputs:
+    return HeadInputs(hidden=hidden.detach(), targets=tokens.targets, lengths=tokens.response_lengths.tolist())
+
+
+@contextmanager
+def _whole_head(policy: TokenLogprobs, gathered: Gathered) -> Iterator[Head]:
+    linear = policy.head
+    with torch.no_grad(), gathered([linear.weight] if linear.bias is None else [linear.weight, linear.bias]):
+        yield Head(linear, policy.transform)
+
+
 def _decoded(policy: TokenLogprobs, tokens: TokenBatch, needs_embeddings: bool) -> tuple[Tensor, Tensor | None]:
     """The head's inputs [R, d], and the embeddings as the leaf on which they depend."""
     if not needs_embeddings:
@@ -129,21 +165,18 @@ def _decoded(policy: TokenLogprobs, tokens: TokenBatch, needs_embeddings: bool) 
 
 
 @contextmanager
-def _checkpointing(model: nn.Module) -> Iterator[None]:
+def _checkpointing(model: PreTrainedModel) -> Iterator[None]:
     """Recompute activations if the model is configured to, which transformers only does in training mode.
 
-    Only the layers are put into training mode, not their submodules, so dropout stays off. The choice is already made
-    when the backward pass recomputes them.
+    The choice is already made when the backward pass recomputes them.
     """
-    layers = [layer for layer in model.modules() if getattr(layer, "gradient_checkpointing", False)]
-    were_training = [layer.training for layer in layers]
-    for layer in layers:
-        layer.training = True
+    modes = [(module, module.training) for module in model.modules()]
+    switch_off_dropout(model)
     try:
         yield
     finally:
-        for layer, was_training in zip(layers, were_training, strict=True):
-            layer.training = was_training
+        for module, mode in modes:
+            module.training = mode
 
 
 @contextmanager

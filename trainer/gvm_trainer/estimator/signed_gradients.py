@@ -1,7 +1,7 @@
 """The realised variance of a gradient estimate, from one sum of its samples' gradients with random signs.
 
-Contains the signs and the accumulator of head gradients. Independent of models and of how samples were allocated: the
-scoring pass provides slices of D and H (see `gradients`).
+Contains the signs and the accumulator of gradients. Independent of models and of how samples were allocated: the
+scoring pass provides slices of the head's D and H, or the gradients of an adapter (see `gradients`).
 
 A prompt's accepted-mean gradient has the variance σ²/k, where σ² = E‖g − E g‖². Give k' = 2⌊k/2⌋ of its k accepted
 samples signs s_a, half of them + and half −. Then E‖Σ_a s_a g_a‖² = k'σ², because the mean cancels. Prompts are
@@ -16,14 +16,14 @@ from torch import Tensor
 
 
 class SignedGradientSum:
-    """K sums S_k = Σ_b c[b, k] (DᵀH)_b over micro-batches: [K, V, d], float32.
+    """K sums S_k = Σ_b c[b, k] g_b over micro-batches, in float32. g has the `shape` [V, d], or [P] for an adapter.
 
     With V = 151,936 and d = 1,536 a column takes 0.93 GB. `sums` may be all-reduced (summed) over ranks
     before `sq_norms` is read.
     """
 
-    def __init__(self, *, num_columns: int, num_vocab: int, width: int, device: torch.device | str) -> None:
-        self.sums = torch.zeros(num_columns, num_vocab, width, dtype=torch.float32, device=device)
+    def __init__(self, *, num_columns: int, shape: Sequence[int], device: torch.device | str) -> None:
+        self.sums = torch.zeros(num_columns, *shape, dtype=torch.float32, device=device)
 
     def add(self, start: int, D: Tensor, H: Tensor, coefficients: Tensor) -> None:
         """Add the slice of the vocabulary from `start`: D [B, T, v], H [B, T, d], coefficients [B, K]."""
@@ -33,9 +33,13 @@ class SignedGradientSum:
         for total, column in zip(self.sums, coefficients.to(H).unbind(dim=1), strict=True):
             total[start : start + D.shape[2]] += flat.mT @ (H * column[:, None, None]).flatten(0, 1)
 
+    def add_gradients(self, start: int, gradients: Tensor, coefficients: Tensor) -> None:
+        """Add the p entries from `start`: gradients [B, p], coefficients [B, K]."""
+        self.sums[:, start : start + gradients.shape[1]] += coefficients.to(gradients).mT @ gradients
+
     def sq_norms(self) -> Tensor:
         """‖S_k‖² for each column: [K]."""
-        squares: Tensor = torch.linalg.vector_norm(self.sums, dim=(1, 2)).square()  # norms need no squared copy
+        squares: Tensor = torch.linalg.vector_norm(self.sums.flatten(1), dim=1).square()  # norms need no squared copy
         return squares
 
 

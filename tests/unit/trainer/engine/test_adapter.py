@@ -35,7 +35,7 @@ from gvm_trainer.engine.adapter import (
     without_adapter,
     write_adapter,
 )
-from gvm_vllm import adapter as server_side
+from gvm_vllm import merged_adapter as server_side
 
 IDS = torch.arange(3, 15)[None]
 

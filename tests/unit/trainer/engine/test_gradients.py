@@ -219,7 +219,7 @@ def test_logprobs_come_with_the_norms(parameters: str) -> None:
 def test_signed_sums_over_micro_batches_equal_autograd(parameters: str, chunk_elements: int) -> None:
     model, batch = qwen(tied=False), batch_of(37)
     coefficients = torch.randn(5, 2, generator=torch.Generator().manual_seed(1))
-    signed = SignedGradientSum(num_columns=2, num_vocab=37, width=16, device="cpu")
+    signed = SignedGradientSum(num_columns=2, shape=(37, 16), device="cpu")
     for rows in (slice(0, 2), slice(2, 5)):
         score_batch(
             policy_of(model),
@@ -323,7 +323,7 @@ def test_a_gpu_is_given_chunks_of_hundreds_of_tokens() -> None:
 
 def test_a_signed_sum_needs_its_coefficients() -> None:
     policy, batch = TokenLogprobs(qwen(tied=False)), batch_of(37)
-    signed = SignedGradientSum(num_columns=2, num_vocab=37, width=16, device="cpu")
+    signed = SignedGradientSum(num_columns=2, shape=(37, 16), device="cpu")
     with pytest.raises(ValueError, match="go together"):
         score_batch(policy, batch, parameters="head", signed_sum=signed)
     with pytest.raises(ValueError, match=r"give \(\d, 2\)"):
