@@ -1,6 +1,7 @@
 """What every test may use: golden files, a Prometheus, Hypothesis without time limits; what is said at the end."""
 
 import contextlib
+import gc
 import json
 import os
 import subprocess
@@ -24,6 +25,10 @@ __all__ = ["pytest_configure", "pytest_sessionfinish", "pytest_terminal_summary"
 # they wait for each other.
 os.environ.setdefault("OMP_NUM_THREADS", "1")
 
+_STARTUP = str(Path(__file__).parent / "support/startup")
+os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [os.environ.get("PYTHONPATH"), _STARTUP]))
+gc.set_threshold(50_000)  # as there
+
 # A busy machine is no fault of the code under test, and the same code gives the same result each time. To search for
 # new counterexamples, run pytest --hypothesis-profile searching.
 settings.register_profile("searching", deadline=None, suppress_health_check=[HealthCheck.too_slow])
@@ -33,6 +38,11 @@ settings.load_profile("repeatable")
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--update-golden", action="store_true", help="Rewrite tests/golden from what the code gives now.")
+
+
+def pytest_collection_finish() -> None:
+    """Modules and tests stay until the end, so the garbage collector need not look at them again."""
+    gc.freeze()
 
 
 class _ByFile(LoadScopeScheduling):  # type: ignore[misc]  # ships no types

@@ -37,6 +37,7 @@ STAGES = {"zero0-64": 3, "zero2-64": 0, "zero3-64": 2, "lora2": 3}
 
 
 def main(out: Path, *, resumes: bool) -> None:
+    gc.freeze()  # DeepSpeed and the cases collect garbage some fifty times, and would look at all modules each time
     gang = Gang(collective_timeout_seconds=120.0)
     if resumes:
         resumed = {

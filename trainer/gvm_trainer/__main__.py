@@ -4,11 +4,16 @@ This module stays light, because reward processes import their parent's main mod
 """
 
 if __name__ == "__main__":
+    import gc
+
     from gvm_trainer.launch import end_with_torchrun
 
     end_with_torchrun()
+    gc.disable()  # it would take a quarter of the time of these imports, and find nothing
     from torch.distributed.elastic.multiprocessing.errors import record
 
     from gvm_trainer.train import main
 
+    gc.freeze()
+    gc.enable()
     record(main)()  # makes torchrun's final report name the first rank's error
