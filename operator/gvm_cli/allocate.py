@@ -125,7 +125,7 @@ def _blocks(source: BinaryIO) -> Iterator[bytes]:
     rest = b""
     while len(data := source.read(_BLOCK_BYTES)) == _BLOCK_BYTES:  # a terminal reports its end only once
         rest += data
-        if (between := max(rest.rfind(b"}\n{"), rest.rfind(b"}\r\n{"))) >= 0:
+        if (between := rest.rfind(b"}\n{")) >= 0 or (between := rest.rfind(b"}\r\n{")) >= 0:
             end = rest.index(b"{", between)
             yield rest[:end]
             rest = rest[end:]
@@ -175,11 +175,11 @@ def _explain(text: bytes, error: Exception) -> str:
 
 
 def _statistics(lines: list[PromptLine], pseudo_counts: tuple[float, float] | None) -> tuple[FloatArray, FloatArray]:
-    p = np.fromiter((line.accept_rate for line in lines), np.float64, len(lines))
-    G = np.fromiter((line.grad_norm for line in lines), np.float64, len(lines))
+    p = np.fromiter([line.accept_rate for line in lines], np.float64, len(lines))
+    G = np.fromiter([line.grad_norm for line in lines], np.float64, len(lines))
     if pseudo_counts is not None:
         accepted, rejected = pseudo_counts
-        n = np.fromiter((line.num_pilot or 0 for line in lines), np.float64, len(lines))
+        n = np.fromiter([line.num_pilot or 0 for line in lines], np.float64, len(lines))
         p = (p * n + accepted) / (n + accepted + rejected)
     return p, G
 

@@ -39,7 +39,7 @@ class _Commands(TyperGroup):
 
     def __init__(self, **settings: Any) -> None:
         super().__init__(**settings)
-        self.commands = {name: TyperCommand(name, help=about) for name, (_, about) in COMMANDS.items()}
+        self.commands = {name: TyperCommand(name, short_help=about) for name, (_, about) in COMMANDS.items()}
 
     def main(self, *arguments: Any, **settings: Any) -> Any:
         """Start. A terminal that cannot show a character gets a question mark, and not half of the output."""
@@ -99,6 +99,7 @@ app = typer.Typer(
     epilog="Start with gvm run examples/arithmetic.yaml. Exit codes: 0 success, 1 the run failed, 2 invalid input.",
     no_args_is_help=True,
     pretty_exceptions_enable=False,
+    rich_markup_mode=None,  # the list of commands needs no boxes, whose imports would double the time it takes
 )
 
 
