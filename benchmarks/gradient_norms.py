@@ -18,6 +18,8 @@ from benchmarks.devices import Device, add_device, seconds
 from torch import Tensor
 from transformers import Qwen2Config, Qwen2ForCausalLM
 
+from gvm_api.spec import LoraSpec
+from gvm_trainer.engine.adapter import adapter_parameters, add_adapter
 from gvm_trainer.engine.gradients import NormParameters, score_batch
 from gvm_trainer.engine.policy_model import TokenLogprobs
 from gvm_trainer.losses.batching import collate_tokens, micro_batches
@@ -55,6 +57,7 @@ class Result:
 CASES = (
     Case(name="head, V=18, tied", num_vocab=18, is_tied=True, parameters="head"),
     Case(name="embeddings, V=18, tied", num_vocab=18, is_tied=True, parameters="embeddings"),
+    Case(name="adapter of rank 16, V=18", num_vocab=18, is_tied=True, parameters="adapter"),
     Case(name="head, V=32000, untied", num_vocab=32_000, is_tied=False, parameters="head"),
     Case(name="embeddings, V=32000, untied", num_vocab=32_000, is_tied=False, parameters="embeddings"),
     Case(name="embeddings, V=32000, tied", num_vocab=32_000, is_tied=True, parameters="embeddings"),
@@ -126,6 +129,10 @@ def tiny_model(case: Case) -> Qwen2ForCausalLM:
         tie_word_embeddings=case.is_tied,
     )
     model = Qwen2ForCausalLM(config)  # type: ignore[no-untyped-call]  # transformers
+    if case.parameters == "adapter":
+        add_adapter(model, LoraSpec())
+        for matrix in adapter_parameters(model):
+            torch.nn.init.normal_(matrix, std=0.02)
     model.train(False)
     return model
 
@@ -139,7 +146,7 @@ def drawn_sequences(num_vocab: int, count: int) -> list[tuple[list[int], list[in
 
 
 def autograd_sq_norm(model: Qwen2ForCausalLM, prompt: list[int], response: list[int], case: Case) -> Tensor:
-    """The norm of one sequence, with respect to the head or the input embeddings alone.
+    """The norm of one sequence, with respect to the head, the input embeddings or the adapter alone.
 
     For tied matrices autograd sees a single one. To get the norm for the head alone, its use as embeddings is detached.
     """
@@ -150,8 +157,8 @@ def autograd_sq_norm(model: Qwen2ForCausalLM, prompt: list[int], response: list[
     log_probs = model(**source, use_cache=False).logits[0, len(prompt) - 1 : -1].log_softmax(-1)
     total = log_probs.gather(-1, targets[:, None]).sum()
     weight = model.lm_head.weight if case.parameters == "head" else model.model.embed_tokens.weight
-    gradient: Tensor = torch.autograd.grad(total, weight)[0]
-    return gradient.square().sum()
+    gradients = torch.autograd.grad(total, adapter_parameters(model) if case.parameters == "adapter" else weight)
+    return torch.stack([gradient.square().sum() for gradient in gradients]).sum()
 
 
 def in_turns(runs: Sequence[Callable[[], object]], repeats: int, device: Device) -> list[tuple[float, ...]]:

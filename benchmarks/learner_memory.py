@@ -3,8 +3,9 @@
     python -m benchmarks.learner_memory [--shape NAME …] [--json]
 
 Uses random weights in real architectures with fewer layers. The engine makes a small update to create the optimiser's
-state, and then one with two full micro-batches. Memory is what torch allocates, on GPUs according to its allocator, on
-CPUs according to its profiler. Cases run one at a time, because the largest one takes about 18 GB on a CPU.
+state, and then one with two full micro-batches. Some cases then compute gradient norms, as schedule two_stage does.
+Memory is what torch allocates, on GPUs according to its allocator, on CPUs according to its profiler. Cases run
+one at a time, because the largest one takes about 18 GB on a CPU.
 """
 
 import argparse
@@ -16,6 +17,7 @@ from collections.abc import Callable
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
+import numpy as np
 import torch
 from benchmarks.real_shapes import write_policy
 from torch.profiler import ProfilerActivity, profile
@@ -25,6 +27,8 @@ from gvm_cli.capacity.learner import learner_memory
 from gvm_cli.capacity.model_shape import model_shape
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.gang import Gang
+from gvm_trainer.engine.gradients import NormParameters
+from gvm_trainer.engine.scoring_batch import TokenSequence
 from gvm_trainer.samples import TrainingSample
 
 NUM_SEQUENCES, PROMPT_TOKENS = 2, 16
@@ -41,6 +45,8 @@ class Case:
     is_checkpointed: bool = False
     num_layers: int = 2
     micro_batch_tokens: int = 256
+    norms: NormParameters | None = None
+    """The parameters of gradient norms, if there are any. With `adapter`, an adapter is trained."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -63,6 +69,8 @@ CASES = (
     Case(shape="Qwen2.5-0.5B", dtype="float32", zero_stage=0, num_layers=6, micro_batch_tokens=4096),
     Case(shape="Qwen2.5-Math-1.5B", dtype="float32", zero_stage=0),
     Case(shape="Qwen2.5-Math-1.5B", dtype="bfloat16", zero_stage=2),
+    Case(shape="Qwen2.5-Math-1.5B", dtype="bfloat16", zero_stage=2, norms="embeddings"),
+    Case(shape="Qwen2.5-Math-1.5B", dtype="bfloat16", zero_stage=2, norms="adapter"),
     Case(shape="Qwen3-0.6B", dtype="bfloat16", zero_stage=3, num_ranks=2),
     Case(shape="Llama-3.2-1B", dtype="bfloat16", zero_stage=2, is_checkpointed=True, num_layers=4),
     Case(shape="Gemma-2-2B", dtype="float32", zero_stage=0, num_layers=1),
@@ -105,9 +113,11 @@ def run(case: Case) -> Result:
 
 
 def job(case: Case, policy: Path) -> JobSpec:
+    two_stage = {"policy": "gvm_paper", "schedule": "two_stage", "gradNorm": {"parameters": case.norms}}
     return JobSpec.model_validate(
         {
-            "model": {"path": str(policy), "dtype": case.dtype},
+            "model": {"path": str(policy), "dtype": case.dtype, "lora": {} if case.norms == "adapter" else None},
+            "allocation": two_stage if case.norms else {},
             "dataset": {"path": "none", "maxPromptTokens": PROMPT_TOKENS},
             "rollout": {"maxResponseTokens": case.micro_batch_tokens // NUM_SEQUENCES - PROMPT_TOKENS},
             "learner": {
@@ -129,7 +139,14 @@ def measure(job_file: Path, out: Path) -> None:
         engine = Engine(spec, gang)
         engine.update([sample(0, length=8)] * gang.size)
         length = spec.rollout.max_response_tokens
-        engine.update([sample(number, length=length) for number in range(2 * NUM_SEQUENCES * gang.size)])
+        samples = [sample(number, length=length) for number in range(2 * NUM_SEQUENCES * gang.size)]
+        engine.update(samples)
+        if spec.allocation.schedule == "two_stage":
+            sequences = [
+                TokenSequence(prompt_token_ids=s.prompt_token_ids, response_token_ids=s.response_token_ids)
+                for s in samples
+            ]
+            engine.score(sequences, np.ones((len(samples), 4)), with_norms=True)
 
     peak = peak_on_gpu(train) if gang.device.type == "cuda" else peak_on_cpu(train)
     if gang.is_leader:
@@ -174,7 +191,7 @@ def described(result: Result) -> str:
     case = result.case
     settings = (
         f"{case.num_layers} layers, {case.micro_batch_tokens} tokens, {case.dtype}, ZeRO {case.zero_stage}, "
-        f"{case.num_ranks} processes"
+        f"{case.num_ranks} processes{f', norms over the {case.norms}' if case.norms else ''}"
     )
     return (
         f"{case.shape} ({settings}{', recomputed' if case.is_checkpointed else ''}; {result.device}): "

@@ -1,12 +1,11 @@
-"""What the variance meter and the prediction of acceptance rates add to the updates of a run.
+"""What sketches, the variance meter and the prediction of acceptance rates add to the updates of a run.
 
     python -m benchmarks.meter [--job FILE] [--iterations 8] [--json]
 
-Runs a job in the lab, and times its updates, which include the sketches (see benchmarks.sketches). `meter` is all the
-rest of the training stage, so it is an upper bound: gradient norms and moments from the sketches, the allocator's
-variances, and putting the mini-batches together. `prediction` is the pass over all prompts that the allocator chooses
-from, without fitting the predictor. Both are shares of the updates' time: smallest, median and largest over the
-iterations after the first.
+Runs a job in the lab, and times its parts. `sketches` are computed during the updates. `meter` is what follows from
+them: gradient norms, moments and the signal, including the allocator's answer. `prediction` is the pass over all
+prompts that the allocator chooses from, without fitting the predictor. All are shares of the time that the updates
+take without sketches: smallest, median and largest over the iterations after the first.
 """
 
 import argparse
@@ -14,9 +13,14 @@ import logging
 import tempfile
 import time
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager
+from functools import wraps
+from inspect import iscoroutinefunction
 from pathlib import Path
+from unittest.mock import patch
 
+import numpy as np
 import yaml
 from benchmarks.figures import spread, tell
 from benchmarks.job_files import read_job, set_fields
@@ -26,41 +30,71 @@ from benchmarks.overlap import read
 from transformers import AutoTokenizer
 
 from gvm_api.load import load_job
-from gvm_api.spec import JobSpec
-from gvm_trainer.engine.engine import Engine, UpdateStats
-from gvm_trainer.engine.gang import Gang
-from gvm_trainer.samples import TrainingSample
+from gvm_trainer import m_step
+from gvm_trainer.engine.engine import Engine
+from gvm_trainer.engine.sketches import SketchSum
+from gvm_trainer.gradient_book import GradientBook
 
 
-class TimedEngine(Engine):
-    """An engine that adds up the seconds of each iteration's updates."""
+class Clock:
+    """Adds up the seconds that calls take, by part and iteration."""
 
-    def __init__(self, spec: JobSpec, gang: Gang) -> None:
-        super().__init__(spec, gang)
-        self.seconds: defaultdict[int, float] = defaultdict(float)
+    def __init__(self) -> None:
+        self.iteration = 0
+        self.seconds: defaultdict[tuple[str, int], float] = defaultdict(float)
 
-    def update(self, samples: Sequence[TrainingSample] | None, position: int = 0) -> UpdateStats:
-        """See `Engine.update`."""
+    def timing(self, part: str, owner: object, name: str) -> AbstractContextManager[object]:
+        """Count the calls of a function towards `part`."""
+        function = getattr(owner, name)
+
+        @wraps(function)
+        def timed(*arguments: object, **settings: object) -> object:
+            with self._running(part):
+                return function(*arguments, **settings)
+
+        @wraps(function)
+        async def awaited(*arguments: object, **settings: object) -> object:
+            with self._running(part):
+                return await function(*arguments, **settings)
+
+        return patch.object(owner, name, awaited if iscoroutinefunction(function) else timed)
+
+    @contextmanager
+    def _running(self, part: str) -> Iterator[None]:
+        self.iteration += part == "iteration"
         begun = time.perf_counter()
-        done = super().update(samples, position)
-        self.seconds[1 + position // self.spec.algorithm.updates_per_iteration] += time.perf_counter() - begun
-        return done
+        yield
+        self.seconds[part, self.iteration] += time.perf_counter() - begun
+
+
+PARTS = (
+    ("iteration", m_step.MStep, "run"),
+    ("updates", Engine, "update"),
+    ("sketches", SketchSum, "add"),
+    ("sketches", SketchSum, "sketches"),
+    ("meter", m_step, "keyed"),
+    ("meter", m_step, "agreement"),
+    ("meter", GradientBook, "report"),
+)
 
 
 def measure(job_file: Path, run_dir: Path) -> dict[str, list[float]]:
     """The figures of a run."""
-    spec = load_job(job_file).spec
+    spec, clock = load_job(job_file).spec, Clock()
     gang = one_rank(spec)
-    engine = TimedEngine(spec, gang)
     sampler = Sampler(spec.model.path, end=int(AutoTokenizer.from_pretrained(spec.model.path).eos_token_id))
-    run_around(gang, engine, sampler, job_file, run_dir)
+    with ExitStack() as stack:
+        for part in PARTS:
+            stack.enter_context(clock.timing(*part))
+        run_around(gang, Engine(spec, gang), sampler, job_file, run_dir)
     gang.close()
-    timed = [(line, engine.seconds[line.iteration]) for line in read(run_dir) if line.iteration > 1]
-    return {
-        "update_seconds": spread([seconds for _, seconds in timed]),
-        "meter": spread([(line.stage_seconds("train") or 0.0) / seconds - 1 for line, seconds in timed]),
-        "prediction": spread([(line.stage_seconds("score") or 0.0) / seconds for line, seconds in timed]),
-    }
+    lines = [line for line in read(run_dir) if line.iteration > 1]
+    updates, sketches, meter = (
+        np.array([clock.seconds[part, line.iteration] for line in lines]) for part in ("updates", "sketches", "meter")
+    )
+    prediction, plain = np.array([line.stage_seconds("score") or 0.0 for line in lines]), updates - sketches
+    shares = {"sketches": sketches, "meter": meter, "together": sketches + meter, "prediction": prediction}
+    return {"update_seconds": spread(plain.tolist())} | {n: spread((s / plain).tolist()) for n, s in shares.items()}
 
 
 def main() -> None:
