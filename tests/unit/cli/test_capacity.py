@@ -58,6 +58,14 @@ QWEN_1_5B = {
     "num_key_value_heads": 2,
     "tie_word_embeddings": True,
 }
+QWEN_7B = QWEN_1_5B | {
+    "vocab_size": 152_064,
+    "hidden_size": 3584,
+    "intermediate_size": 18_944,
+    "num_attention_heads": 28,
+    "num_key_value_heads": 4,
+    "tie_word_embeddings": False,
+}
 
 
 def configured(kind: str, num_layers: int, **changes: Any) -> Any:
@@ -143,6 +151,24 @@ def test_a_job_that_fits_is_told_its_gpus_memory_and_times(tmp_path: Path) -> No
     assert "An iteration draws 2,048 samples, generates 3,145,728 tokens" in done.output
     for part in ("weights", "optimiser", "activations", "KV cache", "weight sync", "B200"):
         assert part in done.output
+
+
+@pytest.mark.parametrize("name", ["7b-two-nodes", "paper/7b/raftpp-gvm-paper", "paper/7b/grpo-gvm"])
+def test_the_7b_examples_fit_gpus_of_80_gb_but_not_without_gradient_checkpointing(tmp_path: Path, name: str) -> None:
+    (tmp_path / "config.json").write_text(json.dumps(QWEN_7B))
+    file, options = ROOT / f"examples/{name}.yaml", ("--gpu", "A100-80", "--model", str(tmp_path))
+    done = planned(str(file), *options)
+    assert done.exit_code == 0, done.output
+    assert "7,615,616,512 parameters" in done.output
+    job = yaml.safe_load(file.read_text())
+    job["spec"]["learner"]["gradientCheckpointing"] = False
+    (tmp_path / "job.yaml").write_text(yaml.safe_dump(job))
+    assert planned(str(tmp_path / "job.yaml"), *options).exit_code == 2
+
+
+def test_with_vllm_s_lora_support_a_sync_does_not_read_the_model(tmp_path: Path) -> None:
+    found = json.loads(planned(str(write_job(tmp_path, model={"lora": {"serving": "adapter"}})), "--json").output)
+    assert found["stages"][2]["seconds"] == pytest.approx(found["iteration"]["bytes_per_sync"] / 1.25e9)
 
 
 def test_an_adapter_needs_hardly_any_memory_for_the_optimiser_and_sends_megabytes(tmp_path: Path) -> None:

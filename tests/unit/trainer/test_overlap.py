@@ -6,9 +6,11 @@ around pools whose policy is a number, which only equal runs have in common.
 | sampling is slower than training, or faster | the same samples and updates |
 | killed between checkpoints and run again | likewise, and the ledger has every sample once |
 | sampling is still going on after training | the new weights are on their way already |
+| maxStaleness 0 | nothing overlaps, and no file is written on the event loop |
 | maxStaleness above 1 | likewise, with fewer weight syncs, and evaluations see the current policy |
 """
 
+import asyncio
 import json
 import threading
 import time
@@ -23,6 +25,8 @@ import yaml
 from benchmarks.lab.stand_ins import run, write_job
 
 from gvm_api.iteration import IterationRecord, read_record
+from gvm_trainer.checkpoints import Checkpoints
+from gvm_trainer.records.run_directory import Records
 
 SLOW = 0.05
 
@@ -97,6 +101,40 @@ def test_new_weights_are_sent_while_the_servers_still_sample_and_loaded_afterwar
     run(file, tmp_path / "run", update=train, draw=draw, send=send, load=load)
     before, first, last = "sent loaded drawn", "trained trained sent drawn loaded", "trained trained sent loaded"
     assert " ".join(events) == f"{before} {first} {last}"
+
+
+def test_without_staleness_each_stage_waits_for_the_one_before(tmp_path: Path) -> None:
+    events: list[str] = []
+
+    def happening(event: str) -> Callable[..., None]:
+        def happen(*_: object) -> None:
+            pause()
+            events.append(event)
+
+        return happen
+
+    file = write_job(tmp_path, policy="uniform", maxIterations=2, maxStaleness=0)
+    run(file, tmp_path / "run", update=happening("trained"), draw=happening("drawn"), load=happening("loaded"))
+    assert events == ["loaded", *["drawn", "trained", "trained", "loaded"] * 2]
+
+
+def test_samples_and_checkpoints_are_not_written_on_the_event_loop(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It sends the heartbeats, and a large checkpoint takes minutes."""
+    on_the_loop: dict[str, bool] = {}
+
+    def watched(write: Callable[..., object]) -> Callable[..., object]:
+        def call(*arguments: object) -> object:
+            on_the_loop[write.__name__] = asyncio._get_running_loop() is not None
+            return write(*arguments)
+
+        return call
+
+    monkeypatch.setattr(Checkpoints, "save", watched(Checkpoints.save))
+    monkeypatch.setattr(Records, "write_samples", watched(Records.write_samples))
+    run(write_job(tmp_path, maxIterations=1), tmp_path / "run", update=at_once, draw=at_once)
+    assert on_the_loop == {"save": False, "write_samples": False}
 
 
 def test_with_a_larger_staleness_servers_get_weights_less_often_also_in_a_resumed_run(tmp_path: Path) -> None:
