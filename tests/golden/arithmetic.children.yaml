@@ -598,8 +598,6 @@ spec:
         - --middleware
         - gvm_vllm.prefetch.PrefetchEndpoint
         - --middleware
-        - gvm_vllm.served_adapter.AdapterAsPolicy
-        - --middleware
         - gvm_vllm.shutdown.LimitedShutdown
         env:
         - name: VLLM_SERVER_DEV_MODE

@@ -1,9 +1,9 @@
 """The learner's side against real vLLM servers on the CPU, one per weight-transfer backend.
 
 Cases: ids in and out with EOS; logprobs equal to transformers'; one call of n = n calls; sync by http and by
-filesystem, of all weights or an adapter, merged or by vLLM's LoRA support; the server's own version; broken transfers; a version that a restarted server
-does not have. Many rows in one call: the samples of vLLM's own endpoints, whatever the company; a client that goes
-away; the version of each row.
+filesystem, of all weights or an adapter, merged or by vLLM's LoRA support; the server's own version; broken transfers;
+a version that a restarted server does not have. Many rows in one call: the samples of vLLM's own endpoints, whatever
+the company; a client that goes away; the version of each row.
 """
 
 import asyncio
@@ -30,7 +30,7 @@ from transformers import AutoTokenizer, PreTrainedTokenizerFast, Qwen2Config, Qw
 
 from gvm_api.spec import LoraSpec
 from gvm_cli.run.ports import free_ports
-from gvm_operator.children.containers import MIDDLEWARE
+from gvm_operator.children.containers import ADAPTER_MIDDLEWARE, MIDDLEWARE
 from gvm_trainer.engine.adapter import add_adapter, weights
 from gvm_trainer.rollouts import samples_api
 from gvm_trainer.rollouts.client import RolloutClient, RolloutError, SampleRequest, SamplingParams
@@ -528,7 +528,8 @@ class OwnServer(NamedTuple):
 def lora_server(servers: Servers) -> Iterator[OwnServer]:
     (port,) = free_ports(1)
     log = servers.path.with_name("lora.log")
-    server = OwnServer(f"http://127.0.0.1:{port}", start_server(servers.path, port, "gvm_http", log, "--enable-lora"))
+    options = ("--enable-lora", "--middleware", ADAPTER_MIDDLEWARE)
+    server = OwnServer(f"http://127.0.0.1:{port}", start_server(servers.path, port, "gvm_http", log, *options))
     try:
         asyncio.run(wait_until_ready([server.url], servers.path))
         yield server
@@ -571,7 +572,7 @@ def test_vllm_s_lora_support_samples_with_the_adapter_of_each_version(
         ("model.layers.0.mlp.up_proj.bias", 4, "needs an adapter that fits it"),
     ],
 )
-def test_what_vllm_s_lora_support_cannot_use_is_an_error_of_the_sync(  # noqa: PLR0913, PLR0917  # three are a case
+def test_what_vllm_s_lora_support_cannot_use_is_an_error_of_the_sync(  # three are a case
     servers: Servers, lora_server: OwnServer, tmp_path: Path, name: str, rank: int, says: str
 ) -> None:
     model = with_adapter(servers.path, seed=3)

@@ -34,7 +34,7 @@ class AdapterAsPolicy:
 
     async def __call__(self, scope: "Scope", receive: "Receive", send: "Send") -> None:
         """Register the adapter when the server starts, and pass all requests through (ASGI)."""
-        if scope["type"] == "lifespan" and scope["app"].state.vllm_config.lora_config is not None:
+        if scope["type"] == "lifespan":
             models = scope["app"].state.openai_serving_models
             name = models.model_name()
             models.lora_requests[name] = LoRARequest(lora_name=name, lora_int_id=_ID, lora_path="in-memory")

@@ -175,8 +175,6 @@ class PodSpec(SpecPart):
                 raise ValueError(f"entry {index} has no name; write - name: NAME, value: VALUE")
             if name.startswith(OUR_VARIABLES):
                 raise ValueError(f"{name} is set by the operator; remove it")
-            if name == "enable-lora":
-                raise ValueError(f"key {name!r} is set by the operator; remove it, and set model.lora.serving: adapter")
             if not isinstance(entry.get("value", ""), str):
                 raise ValueError(f"{name} has the value {entry['value']!r}, which is not a string; write it in quotes")
         _refuse_twice(env, "name")
@@ -288,9 +286,12 @@ class RolloutSpec(PodSpec):
                 raise ValueError(f"key {name!r}: write the name as on vLLM's command line, without leading dashes")
             if name in ours:
                 raise ValueError(f"key {name!r} is set by the operator; remove it")
-            if name == "enable-lora":
-                raise ValueError(f"key {name!r} is set by the operator; remove it, and set model.lora.serving: adapter")
         return args
+
+    @rule
+    def _leaves_lora_to_the_model(self) -> None:
+        if "enable-lora" in self.engine_args:
+            raise ValueError("engineArgs.enable-lora is set by the operator; remove it, and use model.lora.serving")
 
     @rule
     def _splits_over_its_gpus(self) -> None:

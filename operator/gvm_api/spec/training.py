@@ -50,7 +50,7 @@ class LoraSpec(SpecPart):
     serving: Literal["merged", "adapter"] = "merged"
     """How the servers use the adapter. merged: they add it to their weights, for which they read the model again at
     each weight sync; sampling is as fast as without an adapter. adapter: with vLLM's LoRA support, so weight syncs take
-    almost no time but sampling is slower. Choose it for large models and short iterations."""
+    almost no time but sampling is slower. It is meant for large models on GPUs, and not for mixtures of experts."""
 
     export: Literal["merged", "adapter"] = "merged"
     """Format of checkpoints/final and of the `model` folder in checkpoints. merged: a complete Hugging Face model that

@@ -16,11 +16,12 @@ TOKEN_KEY = "token"
 MIDDLEWARE = (
     "gvm_vllm.samples_endpoint.SamplesEndpoint",
     "gvm_vllm.prefetch.PrefetchEndpoint",
-    "gvm_vllm.served_adapter.AdapterAsPolicy",
     "gvm_vllm.shutdown.LimitedShutdown",
 )
-"""The endpoints from which the learner samples and to which it announces weights, the adapter that requests use, and a
-server that exits although clients still wait for it."""
+"""The endpoints from which the learner samples and to which it announces weights, and a server that exits although
+clients still wait for it."""
+ADAPTER_MIDDLEWARE = "gvm_vllm.served_adapter.AdapterAsPolicy"
+"""Makes requests use the adapter, in a server with vLLM's LoRA support."""
 EnvEntry = dict[str, Any]
 
 
@@ -59,7 +60,8 @@ def rollout(job: GVMTrainingJob, site: Site) -> dict[str, Any]:
         variables |= _CPU_SERVER
     command = ["python", "-m", "vllm.entrypoints.openai.api_server", *_flags(args)]
     # Not in `args`: vLLM accepts the flag several times, and a value from the user must not replace ours.
-    command += [part for middleware in MIDDLEWARE for part in ("--middleware", middleware)]
+    ours = (*MIDDLEWARE, ADAPTER_MIDDLEWARE) if spec.serves_adapter else MIDDLEWARE
+    command += [part for middleware in ours for part in ("--middleware", middleware)]
     return _container("vllm", site.images.rollout, site, spec.rollout, command, _values(variables))
 
 

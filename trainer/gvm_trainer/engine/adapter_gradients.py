@@ -10,6 +10,7 @@ Shapes: B sequences; b sequences of a group, padded to L tokens.
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from functools import partial
+from itertools import chain
 from typing import Any
 
 import torch
@@ -26,6 +27,7 @@ class AdapterGradients:
         layers: the adapter's matrices, as linear layers without a bias.
         tokens: the batch.
         is_padded: whether the decoder gets padded sequences instead of one row.
+        chunk_elements: largest number of gradients that are formed at once, unless one sequence has more.
         signed_sum: Σ_b coefficients[b, k] g_b is added to it, where g_b holds the gradients of all layers in turn.
         coefficients: [B, K], needed with `signed_sum`.
     """
@@ -36,10 +38,12 @@ class AdapterGradients:
         tokens: TokenBatch,
         *,
         is_padded: bool,
+        chunk_elements: int,
         signed_sum: SignedGradientSum | None = None,
         coefficients: Tensor | None = None,
     ) -> None:
         self._layers, self._signed_sum, self._coefficients = layers, signed_sum, coefficients
+        self._chunk_elements = chunk_elements
         self._shape = tuple(tokens.mask.shape) if is_padded else (1, len(tokens.input_ids))
         self._groups = list(_groups(tokens, is_padded=is_padded))
         self.sq_norms = torch.zeros(len(tokens.lengths), device=tokens.input_ids.device)
@@ -66,10 +70,12 @@ class AdapterGradients:
 
     def _add(self, start: int, inputs: Tensor, grads: Tensor) -> None:
         narrow, wide = sorted((grads.flatten(0, -2), inputs.flatten(0, -2)), key=lambda side: side.shape[1])
-        for rows, index, mask in self._groups:
+        at_once = max(1, self._chunk_elements // (narrow.shape[1] * wide.shape[1]))
+        parts = (zip(*(torch.split(each, at_once) for each in group), strict=True) for group in self._groups)
+        for rows, index, mask in chain.from_iterable(parts):
             # Half of them are transposed, which changes no norm.
             gradients = ((narrow[index] * mask[..., None]).mT @ wide[index]).flatten(1).float()
-            self.sq_norms[rows] += gradients.square().sum(dim=1)
+            self.sq_norms[rows] += torch.linalg.vector_norm(gradients, dim=1).square()
             if self._signed_sum is not None and self._coefficients is not None:
                 self._signed_sum.add_gradients(start, gradients, self._coefficients[rows])
 

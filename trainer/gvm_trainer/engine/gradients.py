@@ -63,8 +63,8 @@ def score_batch(
         signed_sum: Σ_b coefficients[b, k] g_b is added to it. g is the gradient of the adapter if `parameters` says
             so, and otherwise that of the head, DᵀH.
         coefficients: [B, K], needed with `signed_sum`.
-        chunk_elements: largest number of floats in a temporary tensor over the vocabulary. The default depends on the
-            device, see `default_chunk_elements`.
+        chunk_elements: largest number of floats in a temporary tensor over the vocabulary or the adapter. The default
+            depends on the device, see `default_chunk_elements`.
 
     Raises:
         ValueError: the model transforms its embeddings, so the closed form does not apply.
@@ -78,6 +78,7 @@ def score_batch(
             adapter_layers(policy.model),
             tokens,
             is_padded=not policy.takes_rows,
+            chunk_elements=chunk_elements,
             signed_sum=signed_sum,
             coefficients=coefficients,
         )

@@ -14,6 +14,7 @@ _NOT_AS_IN_VLLM = (
 )  # fmt: skip
 """Mixtures of experts whose weights in transformers have other names or other parts than vLLM loads. Those of
 qwen3_moe are known to agree."""
+_WITHOUT_LORA_IN_VLLM = ("bloom", "falcon", "gemma3n_text", "gpt2", "gptj", "stablelm")
 _NOT_CAUSAL = re.compile(
     r"For(MaskedLM|PreTraining|SequenceClassification|TokenClassification|QuestionAnswering)$|(?<!Head)(?<!Heads)Model$"
 )
@@ -43,6 +44,8 @@ def check_model(spec: JobSpec) -> None:
             f"spec.model.path: the weights of {config.model_type} models are named differently in vLLM, so they cannot "
             "be sent to the servers; set model.lora to train an adapter, with weightSync.backend http or filesystem"
         )
+    if spec.serves_adapter:
+        _check_served(config)
     _check_split(spec, config)
     _check_length(spec, config)
 
@@ -64,6 +67,23 @@ def _check_kind(model: ModelSpec, config: PretrainedConfig) -> None:
     raise ValueError(
         f"spec.model.path: {model.path!r} is not a causal language model but of the type "
         f"{architecture or config.model_type}; give one that continues a text, such as Qwen/Qwen2.5-0.5B-Instruct"
+    )
+
+
+def _check_served(config: PretrainedConfig) -> None:
+    """Check that vLLM's LoRA support suits the model, as far as that is known without vLLM."""
+    text = config.get_text_config()
+    if getattr(text, "kv_lora_rank", None):
+        reason = "it would ignore a part of the adapter in latent attention (MLA)"
+    elif getattr(text, "num_experts_per_tok", None):
+        reason = "it would also keep and compute an empty adapter for every expert"
+    elif text.model_type in _WITHOUT_LORA_IN_VLLM:
+        reason = "it does not have LoRA layers for them"
+    else:
+        return
+    raise ValueError(
+        f"spec.model.lora.serving: vLLM cannot use an adapter for {config.model_type} models, because {reason}; set "
+        "serving: merged"
     )
 
 

@@ -131,6 +131,14 @@ def test_a_slice_and_a_claim_are_gpus(resources: dict[str, Any]) -> None:
     assert container["resources"] == resources
 
 
+@pytest.mark.parametrize(("serving", "rank", "room"), [("merged", 9, None), ("adapter", 8, "8"), ("adapter", 9, "16")])
+def test_vllm_s_lora_support_is_on_if_the_job_asks_for_it(serving: str, rank: int, room: str | None) -> None:
+    job = job_with(model={"path": "org/model", "lora": {"rank": rank, "serving": serving}})
+    command = containers.rollout(job, site_of(job))["command"]
+    assert dict(pairwise(command)).get("--max-lora-rank") == room
+    assert ("--enable-lora" in command) == (containers.ADAPTER_MIDDLEWARE in command) == (serving == "adapter")
+
+
 def test_a_middleware_of_the_user_s_stands_beside_our_endpoint() -> None:
     job = job_with(rollout={"engineArgs": {"middleware": "team.Trace"}})
     command = containers.rollout(job, site_of(job))["command"]

@@ -69,7 +69,12 @@ def test_norms_and_signed_sums_equal_autograds(
     coefficients = torch.randn(len(LENGTHS), 2)
 
     found = score_batch(
-        TokenLogprobs(model), tokens, parameters="adapter", signed_sum=signed, coefficients=coefficients
+        TokenLogprobs(model),
+        tokens,
+        parameters="adapter",
+        signed_sum=signed,
+        coefficients=coefficients,
+        chunk_elements=150,
     )
 
     torch.testing.assert_close(found.sq_norms, expected.square().sum(dim=1), rtol=1e-4, atol=0.0)
@@ -93,7 +98,7 @@ def test_a_batch_without_responses_has_norm_zero() -> None:
 def test_a_layer_that_gets_only_some_tokens_is_refused() -> None:
     expert = torch.nn.Linear(4, 2, bias=False)
     with (
-        AdapterGradients([expert], batch(), is_padded=False).watching(),
+        AdapterGradients([expert], batch(), is_padded=False, chunk_elements=100).watching(),
         pytest.raises(ValueError, match="does not get all tokens in their order; set it to embeddings or head"),
     ):
         expert(torch.zeros(3, 4))

@@ -82,6 +82,21 @@ def test_weights_that_vllm_cannot_load_are_refused_except_as_an_adapter(tmp_path
         check_model(adapted.model_copy(update={"weight_sync": WeightSyncSpec(backend="nccl")}))
 
 
+@pytest.mark.parametrize(
+    ("model_type", "reason"), [("deepseek_v3", "latent attention"), ("qwen3_moe", "every expert"), ("gpt2", "not have")]
+)
+def test_vllm_s_lora_support_is_refused_where_it_does_not_suit_the_model(
+    tmp_path: Path, model_type: str, reason: str
+) -> None:
+    def served(name: str) -> JobSpec:
+        given = {"path": str(model(tmp_path / name, model_type=name)), "lora": {"serving": "adapter"}}
+        return JobSpec.model_validate({"model": given, "dataset": {"path": "d"}})
+
+    check_model(served("qwen2"))
+    with pytest.raises(ValueError, match=rf"^spec\.model\.lora\.serving: .*{reason}.*; set serving: merged"):
+        check_model(served(model_type))
+
+
 def split(path: Path, num_gpus: int, **engine_args: int) -> JobSpec:
     given = {name.replace("_", "-"): value for name, value in engine_args.items()}
     rollout = {"resources": {"limits": {"nvidia.com/gpu": num_gpus}}, "engineArgs": given}
