@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 from typing import Literal, Self
 
 from gvm_api.stopping import StoppingRule
+from gvm_trainer.prompt import Prompt as Prompt
 
 Stage = Literal["pilot", "main"]
 Outcome = Literal["accepted", "rejected", "timeout", "error"]
@@ -17,20 +18,6 @@ SampleKey = tuple[str, Stage, int]
 """Identifies a sample within an iteration: prompt ID, stage and index."""
 TrainingKey = SampleKey | tuple[str, Literal["replay"], int]
 """Like SampleKey, with "replay" as the stage for a stored response from an earlier iteration."""
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Prompt:
-    """A prompt, rendered and tokenised once, with its correct answer.
-
-    Example:
-        Prompt(id="17", text="12+9=", token_ids=(1, 5, 6), answer="21")
-    """
-
-    id: str
-    text: str
-    token_ids: tuple[int, ...]
-    answer: str
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

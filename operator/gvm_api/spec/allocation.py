@@ -6,7 +6,7 @@ from pydantic import Field
 
 from gvm_api.base import SpecPart, rule
 from gvm_api.spec.policies import BUILT_IN, POLICY_NAME, PolicyFacts, usual_size
-from gvm_api.spec.training import Fraction, Positive
+from gvm_api.spec.values import Fraction, Positive
 
 
 class PriorSpec(SpecPart):

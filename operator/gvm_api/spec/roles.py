@@ -7,7 +7,7 @@ from typing import Annotated, Any, Literal
 from pydantic import AfterValidator, Field, field_validator
 
 from gvm_api.base import SpecPart, rule
-from gvm_api.spec.training import Name, Positive
+from gvm_api.spec.values import Name, Positive
 
 KubernetesObject = dict[str, Any]
 """A fragment of the Kubernetes API, passed on unchanged."""

@@ -6,7 +6,7 @@ from pydantic import Field
 
 from gvm_api.base import SpecPart, rule
 from gvm_api.spec.roles import KubernetesObject, Quantity
-from gvm_api.spec.training import Name, Positive
+from gvm_api.spec.values import Name, Positive
 
 
 class WeightSyncSpec(SpecPart):

@@ -1,15 +1,12 @@
-"""What to train, on which data and by which rule: model, dataset, reward, algorithm, evaluation."""
+"""What to train, and by which rule: `model` and `algorithm`."""
 
-import re
 from typing import Annotated, Literal
 
-from pydantic import Field, field_validator
+from pydantic import Field
 
 from gvm_api.base import SpecPart, rule
 from gvm_api.spec.policies import Family
-
-Positive = Annotated[int, Field(ge=1)]
-Fraction = Annotated[float, Field(gt=0, le=1)]
+from gvm_api.spec.values import Fraction, Location, Name, Positive, Template
 
 MAX_PROMPTS = 2**17
 """Largest promptsPerIteration: the allocator takes an iteration's prompts in one request, and answers nothing else
@@ -17,22 +14,6 @@ while it works on it."""
 
 SERVED_RANKS = (1, 8, 16, 32, 64, 128, 256, 320, 512)
 """The values that vLLM accepts for max-lora-rank."""
-
-# Limits where a natural one exists, so that the API server can calculate the cost of a validation rule in advance.
-Name = Annotated[str, Field(max_length=253)]
-"""A name in Kubernetes, on a model hub or in a data set."""
-
-Location = Annotated[str, Field(min_length=1, max_length=4096)]
-"""A path or a hub ID."""
-
-Template = Annotated[str, Field(max_length=65536)]
-"""A text that may be long."""
-
-
-def _refuse_escapes(name: str, text: str | None) -> None:
-    r"""Raise ValueError if a text contains a control character, as YAML makes of \boxed in double quotes."""
-    if text is not None and (found := re.search(r"[\x00-\x08\x0b\x0c\x0e-\x1f]", text)):
-        raise ValueError(f"{name} contains the control character {found[0]!r}; use single quotes for text with \\")
 
 
 class LoraSpec(SpecPart):
@@ -88,126 +69,6 @@ class ModelSpec(SpecPart):
     """Train a low-rank adapter (LoRA) instead of all weights; `{}` uses the defaults below. It needs less memory, and
     servers download megabytes instead of gigabytes at each weight sync. Use about ten times the learning rate. Unset:
     all weights are trained."""
-
-
-class DataSpec(SpecPart):
-    """A data set with one prompt per row."""
-
-    path: Location
-    """A .jsonl, .json, .parquet, .csv or .tsv file, a directory with one such file per split, or the hub ID of a
-    Hugging Face data set."""
-
-    config: Name | None = None
-    """Configuration of a hub data set, the `name` argument of `load_dataset`. Unset: the default configuration."""
-
-    split: Name = "train"
-    """Split of a hub data set or a directory. Single files have only the split `train`."""
-
-    prompt_field: Name = "prompt"
-    """Column with the question: either text or a list of chat messages, which CSV files contain as JSON."""
-
-    answer_field: Name = "answer"
-    """Column with the correct answer, which is passed to the reward. `a.b` is the entry b of the objects in column a,
-    such as reward_model.ground_truth."""
-
-    id_field: Name | None = None
-    """Column with a unique ID for each row. Set it if rows may be added or reordered between runs. Unset: rows are
-    numbered."""
-
-    limit: Annotated[int, Field(ge=1)] | None = None
-    """Number of rows to use, from the first one. Unset: all rows."""
-
-
-class DatasetSpec(DataSpec):
-    """The training prompts, and how a row is turned into a prompt."""
-
-    system_prompt: Template | None = None
-    """System message placed before the question, except in rows whose chat messages have one of their own. Without a
-    chat template it becomes plain text, followed by an empty line. Unset: no system message."""
-
-    prompt_template: Template = "{prompt}"
-    """Template of the user message, or of the last message if a row contains several. `{prompt}` is replaced by the
-    question, `{column}` by the value of any other column."""
-
-    use_chat_template: bool = True
-    """Apply the chat template, if there is one. Set to false for base models that have one but expect plain text."""
-
-    max_prompt_tokens: Positive = 1024
-    """Longest prompt, in tokens. Longer prompts are dropped, and the number dropped is reported. The default is that of
-    the paper's code."""
-
-    shuffle: bool = True
-    """Draw prompts in random order, reshuffled every epoch. The order depends only on algorithm.seed."""
-
-    @field_validator("prompt_template")
-    @classmethod
-    def _holds_a_column(cls, template: str) -> str:
-        if not re.search(r"\{[^{}]+\}", template):
-            raise ValueError("contains no column; write {prompt} where the question should go")
-        return template
-
-    @rule
-    def _is_not_escaped(self) -> None:
-        for name, text in (("systemPrompt", self.system_prompt), ("promptTemplate", self.prompt_template)):
-            _refuse_escapes(name, text)
-
-
-class RewardSpec(SpecPart):
-    """How responses are judged. Rewards run in worker processes, so one that hangs or crashes cannot stop the run."""
-
-    type: Literal["math", "exact", "regex", "python"] = "math"
-    """math: compare numbers and LaTeX expressions with math-verify. exact: compare the extracted answer as text. regex:
-    search the response for a pattern. python: call your own function."""
-
-    pattern: Template | None = None
-    """Regular expression. math and exact: its one group captures the final answer; the last match counts. Unset: math
-    looks for an answer that the response declares, and exact compares the whole response. regex: a response that
-    matches is accepted; `{answer}` is replaced by the row's answer."""
-
-    function: Name | None = None
-    """Function for the type python, as `package.module:function`. Called as function(completion, answer), it returns a
-    number or a bool."""
-
-    accept_threshold: float = 1.0
-    """Responses with at least this reward count as accepted. raft and raftpp train only on accepted responses. Other
-    algorithms train on the reward itself, except with policies such as gvm that stop sampling a prompt depending on its
-    results: then it only matters whether a response is accepted."""
-
-    timeout_seconds: Annotated[float, Field(gt=0)] = 5.0
-    """Seconds allowed for judging one response. After that the worker is killed, and the response counts as a timeout,
-    not as a wrong answer."""
-
-    workers: Positive = 2
-    """Number of processes that judge responses. Raise it if the metric gvm_queue_depth shows a growing verifier
-    queue."""
-
-    worker_memory_gib: Annotated[float, Field(ge=0.25)] = 4.0
-    """Memory of one verifier process (GiB). One that takes more is killed, and the outcome is `error`. Raise it for a
-    function that loads a model; all workers together have to fit into the learner's memory."""
-
-    @rule
-    def _fits_its_type(self) -> None:
-        if self.type == "regex" and self.pattern is None:
-            raise ValueError("type regex needs `pattern`; add pattern: '...{answer}...'")
-        if self.type == "python" and self.function is None:
-            raise ValueError("type python needs `function`; add function: package.module:function")
-        if self.type == "python" and self.pattern is not None:
-            raise ValueError(f"pattern {self.pattern!r} is not used by type {self.type}; remove it")
-        if self.type != "python" and self.function is not None:
-            raise ValueError(f"function {self.function!r} is only used by type python; remove it, or set type: python")
-        if self.function is not None and not re.fullmatch(r"[\w.]+:\w+", self.function):
-            raise ValueError(f"function {self.function!r} is not a function's name; write package.module:function")
-        _refuse_escapes("pattern", self.pattern)
-        if self.pattern is not None:
-            self._check_pattern(self.pattern)
-
-    def _check_pattern(self, pattern: str) -> None:
-        try:
-            num_groups = re.compile(pattern.replace("{answer}", "0")).groups
-        except re.error as error:
-            raise ValueError(f"pattern {pattern!r} is not a regular expression ({error}); correct it") from error
-        if self.type != "regex" and num_groups != 1:
-            raise ValueError(f"pattern {pattern!r} has {num_groups} groups; use exactly one, around the final answer")
 
 
 class ReplaySpec(SpecPart):
@@ -317,51 +178,3 @@ class AlgorithmSpec(SpecPart):
     def _corrects_for_the_servers(self) -> bool:
         """Whether a token's weight holds the ratio of the learner's probability to that of the server that drew it."""
         return self.importance_cap > 0 or (self.name != "raft" and self.old_logprobs == "rollout")
-
-
-class EvaluationDataset(DataSpec):
-    """A held-out set. Its prompts are rendered like the training prompts."""
-
-    name: str = Field(min_length=1, max_length=40, pattern=r"^[a-z0-9]([a-z0-9_-]*[a-z0-9])?$")
-    """Name of the set in metrics and reports."""
-
-    samples: Positive = 1
-    """Responses per prompt, by default 1; accuracy is the mean over them (avg@k). Needs a temperature above 0 if more
-    than 1."""
-
-    temperature: Annotated[float, Field(ge=0)] = 0.0
-    """Sampling temperature. 0, the default, is greedy decoding."""
-
-    top_p: Annotated[float, Field(gt=0, le=1)] = 1.0
-    """Nucleus sampling: the smallest set of tokens with this probability. 1 samples from all of them."""
-
-    max_response_tokens: Positive | None = None
-    """Longest response, in tokens. Unset: rollout.maxResponseTokens."""
-
-    @rule
-    def _greedy_once(self) -> None:
-        if self.temperature == 0 and self.samples > 1:
-            raise ValueError(
-                f"samples {self.samples} at temperature 0 would all be the same; set a temperature above 0, or "
-                "samples: 1"
-            )
-
-
-class EvaluationSpec(SpecPart):
-    """Held-out accuracy, measured before training, after it, and at regular intervals."""
-
-    every_iterations: Positive = 5
-    """Iterations between evaluations."""
-
-    datasets: Annotated[tuple[EvaluationDataset, ...], Field(max_length=32)] = ()
-    """Held-out sets. The accuracy on the first one is shown as the job's accuracy and decides which checkpoint is
-    best. Split and columns have the same defaults as in spec.dataset."""
-
-    @field_validator("datasets")
-    @classmethod
-    def _names_differ(cls, datasets: tuple[EvaluationDataset, ...]) -> tuple[EvaluationDataset, ...]:
-        names = [d.name for d in datasets]
-        twice = sorted({n for n in names if names.count(n) > 1})
-        if twice:
-            raise ValueError(f"name {twice[0]!r} is used twice; give each set a different name")
-        return datasets

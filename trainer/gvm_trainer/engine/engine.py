@@ -5,7 +5,6 @@ other ranks pass None and receive their share as tensors.
 """
 
 import math
-import pickle
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
@@ -34,12 +33,12 @@ from gvm_trainer.engine.deepspeed_config import deepspeed_config
 from gvm_trainer.engine.gang import Gang, Tensors
 from gvm_trainer.engine.gradients import require_closed_form, score_batch
 from gvm_trainer.engine.learning_rate import learning_rate
-from gvm_trainer.engine.optimizer_state import load_optimizer, save_optimizer
 from gvm_trainer.engine.policy_loss import PolicyLoss
 from gvm_trainer.engine.policy_model import TokenLogprobs, head_chunks
 from gvm_trainer.engine.pretrained import choose_frequencies, derive_buffers, save_pretrained, switch_off_dropout
 from gvm_trainer.engine.prompt_features import pooled, projection
-from gvm_trainer.engine.random_states import random_states, seed_everything, set_random_states
+from gvm_trainer.engine.random_states import seed_everything
+from gvm_trainer.engine.saved_state import load_state, save_state
 from gvm_trainer.engine.scoring_batch import ScoringBatch, TokenSequence, collate_scoring
 from gvm_trainer.engine.sketches import HeadSketch, SketchSum
 from gvm_trainer.estimator.choice import needs_grad_norms, needs_sketches
@@ -48,10 +47,6 @@ from gvm_trainer.losses.batching import TokenBatch, TrainingBatch, collate
 from gvm_trainer.losses.stats import LossStats
 from gvm_trainer.losses.terms import Clip, TokenScores
 from gvm_trainer.samples import SequenceScore, TrainingSample
-from gvm_trainer.storage import writing
-from gvm_trainer.termination import InvalidInputError
-
-_STATE = "state"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -309,35 +304,11 @@ class Engine:
 
     def save_state(self, directory: str) -> None:
         """Write weights, optimiser and random states. `load_state` accepts any number of ranks and any ZeRO stage."""
-        state = Path(directory) / _STATE
-        # Every rank writes its share. The caller commits the checkpoint, and reports the leader's errors.
-        with nullcontext() if self.gang.is_leader else writing(Path(directory)):
-            state.mkdir(parents=True, exist_ok=True)
-            save_optimizer(self.engine, state)
-            own = {"num_updates": self.num_updates, "random": random_states(self.gang.device)}
-            torch.save(own, state / _rank_file(self.gang.rank))
-        self.gang.wait()
+        save_state(self.engine, self.gang, Path(directory), num_updates=self.num_updates)
 
     def load_state(self, directory: str) -> None:
-        """Restore what `save_state` wrote. Additional ranks keep the random states they started with.
-
-        Raises:
-            InvalidInputError: the directory does not contain such a state.
-        """
-        state = Path(directory) / _STATE
-        own = state / _rank_file(self.gang.rank)
-        try:
-            # weights_only: whoever wrote the file cannot make this process run code.
-            known = torch.load(own if own.exists() else state / _rank_file(0), weights_only=True)
-        except (FileNotFoundError, pickle.UnpicklingError) as error:
-            raise InvalidInputError(
-                f"{directory} has no state that this version can resume; start a new run with another name, and with "
-                f"model.path: {directory}/model if it should continue from these weights"
-            ) from error
-        self.num_updates = known["num_updates"]
-        load_optimizer(self.engine, state, num_steps=self.num_updates)
-        if own.exists():
-            set_random_states(known["random"], self.gang.device)
+        """Restore what `save_state` wrote."""
+        self.num_updates = load_state(self.engine, self.gang, Path(directory))
 
     def leave_gpu(self) -> None:
         """Move everything that is kept between updates to the host's memory, until `take_gpu`."""
@@ -436,7 +407,3 @@ def _parameter_groups(policy: nn.Module, weight_decay: float) -> list[dict[str, 
 def whole_shape(parameter: Tensor) -> tuple[int, ...]:
     """A parameter's full shape, even if each rank only has a part of it."""
     return tuple(getattr(parameter, "ds_shape", parameter.shape))
-
-
-def _rank_file(rank: int) -> str:
-    return f"{rank:04}.pt"

@@ -1,0 +1,55 @@
+"""The learner's part of a checkpoint: weights, optimiser and random states. All ranks call both functions."""
+
+import pickle
+from contextlib import nullcontext
+from pathlib import Path
+from typing import Any
+
+import torch
+
+from gvm_trainer.engine.gang import Gang
+from gvm_trainer.engine.optimizer_state import load_optimizer, save_optimizer
+from gvm_trainer.engine.random_states import random_states, set_random_states
+from gvm_trainer.storage import writing
+from gvm_trainer.termination import InvalidInputError
+
+_STATE = "state"
+
+
+def save_state(engine: Any, gang: Gang, directory: Path, *, num_updates: int) -> None:
+    """Write the state of a DeepSpeed engine. `load_state` accepts any number of ranks and any ZeRO stage."""
+    state = directory / _STATE
+    # Every rank writes its share. The caller commits the checkpoint, and reports the leader's errors.
+    with nullcontext() if gang.is_leader else writing(directory):
+        state.mkdir(parents=True, exist_ok=True)
+        save_optimizer(engine, state)
+        own = {"num_updates": num_updates, "random": random_states(gang.device)}
+        torch.save(own, state / _rank_file(gang.rank))
+    gang.wait()
+
+
+def load_state(engine: Any, gang: Gang, directory: Path) -> int:
+    """Restore what `save_state` wrote, and return the number of updates. Additional ranks keep their random states.
+
+    Raises:
+        InvalidInputError: the directory does not contain such a state.
+    """
+    state = directory / _STATE
+    own = state / _rank_file(gang.rank)
+    try:
+        # weights_only: whoever wrote the file cannot make this process run code.
+        known = torch.load(own if own.exists() else state / _rank_file(0), weights_only=True)
+    except (FileNotFoundError, pickle.UnpicklingError) as error:
+        raise InvalidInputError(
+            f"{directory} has no state that this version can resume; start a new run with another name, and with "
+            f"model.path: {directory}/model if it should continue from these weights"
+        ) from error
+    num_updates: int = known["num_updates"]
+    load_optimizer(engine, state, num_steps=num_updates)
+    if own.exists():
+        set_random_states(known["random"], gang.device)
+    return num_updates
+
+
+def _rank_file(rank: int) -> str:
+    return f"{rank:04}.pt"
