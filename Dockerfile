@@ -7,7 +7,7 @@ ARG ROLLOUT_BASE=${BASE_IMAGE}
 ARG TORCH_REQUIREMENTS=requirements/torch.txt
 ARG TRAINER_REQUIREMENTS=requirements/trainer.txt
 ARG ROLLOUT_REQUIREMENTS=requirements/rollout.txt
-ARG VERSION=0.1.0
+ARG VERSION=0.3.0
 
 
 FROM ${BASE_IMAGE} AS wheel

@@ -27,7 +27,7 @@ spec:
     samplesPerPrompt: 0.5                   # on average
   rollout:
     replicas: 2
-    image: registry.example.com/gvm-rollout:0.1.0
+    image: registry.example.com/gvm-rollout:0.3.0
     imagePullSecrets:
     - name: images
     resources:
@@ -40,7 +40,7 @@ spec:
     volumeMounts: &at-models
     - {name: models, mountPath: /models, readOnly: true}
   learner:
-    image: registry.example.com/gvm-trainer:0.1.0
+    image: registry.example.com/gvm-trainer:0.3.0
     imagePullSecrets:
     - name: images
     resources:
