@@ -1,0 +1,85 @@
+"""How deep and how long users' input may be, and readers that refuse anything beyond that at once.
+
+The limits are far above real files. Without them, a few hundred bytes can exhaust the stack or the memory.
+"""
+
+import json
+from collections.abc import Iterator
+from typing import IO, Any, AnyStr
+
+MAX_DEPTH = 64
+"""Levels of lists and objects inside one another, in JSON and YAML. A job with a full pod template has about 15."""
+MAX_LINE_LENGTH = 64 * 2**20
+"""Length of one line of data: bytes, or characters if the stream is text. A million tokens take about 4 MiB."""
+MAX_JOB_BYTES = 2**20
+"""Size of a job file, and of its text with all YAML aliases written out. etcd stores no object above 1.5 MiB."""
+MAX_JOB_VALUES = 20_000
+"""Keys and values in a job file, each counted as often as YAML aliases repeat it. A large job has about 1,000."""
+
+TOO_DEEP = f"lists and objects are nested more than {MAX_DEPTH} levels deep; flatten them"
+
+
+class LimitError(ValueError):
+    """The input is beyond a limit. The message names the place, the limit and the fix."""
+
+
+def numbered_lines(stream: IO[AnyStr]) -> Iterator[tuple[int, AnyStr]]:
+    """Each line with its number, from 1, and with its line end. No more than the limit is read into memory.
+
+    Raises:
+        LimitError: a line is longer than MAX_LINE_LENGTH.
+    """
+    number = 0
+    while line := stream.readline(MAX_LINE_LENGTH + 1):
+        number += 1
+        if len(line) > MAX_LINE_LENGTH:
+            raise LimitError(
+                f"line {number}: is longer than {MAX_LINE_LENGTH // 2**20} MiB; "
+                "shorten or remove it, and write one record per line"
+            )
+        yield number, line
+
+
+def parse_json(text: str, *, line: int = 1, decoder: json.JSONDecoder | None = None) -> Any:
+    """The value of one JSON text, which starts at that line of its file.
+
+    Raises:
+        json.JSONDecodeError: it is not JSON.
+        LimitError: it is nested deeper than MAX_DEPTH.
+    """
+    try:
+        value = decoder.decode(text) if decoder else json.loads(text)
+    except RecursionError:
+        pass
+    else:
+        if text.count("[") + text.count("{") <= MAX_DEPTH or not is_too_deep(value):
+            return value
+    raise LimitError(f"line {line + _lines_before_too_deep(text)}: {TOO_DEEP}")
+
+
+def is_too_deep(value: Any) -> bool:
+    """Whether a parsed value has more than MAX_DEPTH levels of lists and dictionaries."""
+    level = [value] if isinstance(value, list | dict) else []
+    for _ in range(MAX_DEPTH):
+        level = [
+            inner
+            for outer in level
+            for inner in (outer.values() if isinstance(outer, dict) else outer)
+            if isinstance(inner, list | dict)
+        ]
+        if not level:
+            return False
+    return True
+
+
+def _lines_before_too_deep(text: str) -> int:
+    """A JSON string has no line break, so the depth can be counted line by line."""
+    depth = 0
+    *lines, _ = text.rstrip().split("\n")
+    for index, line in enumerate(lines):
+        outside_strings = "".join(line.replace("\\\\", "").replace('\\"', "").split('"')[::2])
+        for character in outside_strings:
+            depth += (character in "[{") - (character in "]}")
+            if depth > MAX_DEPTH:
+                return index
+    return len(lines)

@@ -1,0 +1,47 @@
+"""Input up to a limit is read, and input beyond it is refused with its line."""
+
+import io
+import json
+
+import pytest
+
+from gvm_api import limits
+from gvm_api.limits import MAX_DEPTH, LimitError, numbered_lines, parse_json
+
+
+def nested(depth):
+    return "[" * depth + "]" * depth
+
+
+@pytest.mark.parametrize("stream", [io.StringIO("a\n\nb"), io.BytesIO(b"a\n\nb")])
+def test_lines_are_numbered_from_one(stream):
+    assert [(number, len(line)) for number, line in numbered_lines(stream)] == [(1, 2), (2, 1), (3, 1)]
+
+
+def test_a_long_line_is_refused_before_all_of_it_is_read(monkeypatch):
+    monkeypatch.setattr(limits, "MAX_LINE_LENGTH", 2**20)
+    stream = io.BytesIO(b"x" * 2**22)
+    with pytest.raises(LimitError, match="line 1: is longer than 1 MiB; shorten"):
+        list(numbered_lines(stream))
+    assert stream.tell() == 2**20 + 1
+
+
+@pytest.mark.parametrize("text", [nested(MAX_DEPTH), json.dumps(["[{" * 500]), json.dumps([[]] * 500), "7"])
+def test_json_within_the_limit_is_parsed(text):
+    assert parse_json(text) == json.loads(text)
+
+
+@pytest.mark.parametrize("text", [nested(MAX_DEPTH + 1), nested(10**6), "[" * 10**6, '{"a":' * 99 + "1" + "}" * 99])
+def test_deep_json_is_refused_with_its_line(text):
+    with pytest.raises(LimitError, match=f"line 7: lists and objects are nested more than {MAX_DEPTH} levels"):
+        parse_json(text + "\n", line=7)
+
+
+def test_in_a_whole_file_the_line_is_the_one_that_goes_too_deep():
+    text = '[\n"' + "[" * 99 + '\\"\\\\",\n' + nested(5000) + ",\n1\n]"
+    with pytest.raises(LimitError, match=r"^line 3: "):
+        parse_json(text)
+
+
+def test_a_decoder_chooses_how_numbers_are_read():
+    assert parse_json("[0.50]", decoder=json.JSONDecoder(parse_float=str)) == ["0.50"]
