@@ -453,7 +453,7 @@ spec:
     spec:
       containers:
       - name: allocator
-        image: gvm-allocator:0.1.0
+        image: gvm-allocator:0.3.0
         command:
         - python
         - -m
@@ -559,7 +559,7 @@ spec:
     spec:
       containers:
       - name: vllm
-        image: gvm-rollout:0.1.0
+        image: gvm-rollout:0.3.0
         command:
         - python
         - -m
@@ -703,7 +703,7 @@ spec:
     spec:
       containers:
       - name: learner
-        image: gvm-trainer:0.1.0
+        image: gvm-trainer:0.3.0
         command:
         - python
         - -m

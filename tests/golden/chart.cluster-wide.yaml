@@ -1,6 +1,6 @@
 ---
 # NOTES.txt
-The GVM operator 0.1.0 is installed and runs the GVMTrainingJobs of all namespaces.
+The GVM operator 0.3.0 is installed and runs the GVMTrainingJobs of all namespaces.
 
 1. Wait until it is ready:
 
@@ -19,7 +19,7 @@ The GVM operator 0.1.0 is installed and runs the GVMTrainingJobs of all namespac
 
 Jobs in gvm-system, the operator's own namespace, are rejected, because they could use its service account and token key.
 
-images.registry is empty, so the nodes must be able to pull gvm-operator:0.1.0 and the other images by these names.
+images.registry is empty, so the nodes must be able to pull gvm-operator:0.3.0 and the other images by these names.
 
 Prometheus cannot scrape the jobs' pods. Set settings.monitoringNamespace to its namespace.
 ---
@@ -33,8 +33,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: gvm-operator-0.1.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: gvm-operator-0.3.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -52,8 +52,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: gvm-operator-0.1.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: gvm-operator-0.3.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -74,8 +74,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: gvm-operator-0.1.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: gvm-operator-0.3.0
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
 - apiGroups: [gvm.rlhflow.dev]
@@ -99,8 +99,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: gvm-operator-0.1.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: gvm-operator-0.3.0
 spec:
   # Two operators at a time would work on the same jobs.
   replicas: 1
@@ -118,8 +118,8 @@ spec:
         app.kubernetes.io/instance: gvm-operator
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: gvm-operator
-        app.kubernetes.io/version: 0.1.0
-        helm.sh/chart: gvm-operator-0.1.0
+        app.kubernetes.io/version: 0.3.0
+        helm.sh/chart: gvm-operator-0.3.0
       annotations:
         checksum/token-key: e5a546c3ce0e740cff61b77c5554fd31da35db2b5e4c9c8e665e94769ce5125c
         kubectl.kubernetes.io/default-container: operator
@@ -137,7 +137,7 @@ spec:
           type: RuntimeDefault
       containers:
       - name: operator
-        image: gvm-operator:0.1.0
+        image: gvm-operator:0.3.0
         env:
         - name: GVM_OPERATOR_NAMESPACE
           valueFrom:
@@ -146,11 +146,11 @@ spec:
         - name: GVM_OPERATOR_WATCH_NAMESPACES
           value: ""
         - name: GVM_OPERATOR_ROLLOUT_IMAGE
-          value: gvm-rollout:0.1.0
+          value: gvm-rollout:0.3.0
         - name: GVM_OPERATOR_ALLOCATOR_IMAGE
-          value: gvm-allocator:0.1.0
+          value: gvm-allocator:0.3.0
         - name: GVM_OPERATOR_LEARNER_IMAGE
-          value: gvm-trainer:0.1.0
+          value: gvm-trainer:0.3.0
         - name: GVM_OPERATOR_IMAGE_PULL_SECRETS
           value: ""
         - name: GVM_OPERATOR_IMAGE_PULL_POLICY
@@ -247,8 +247,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: gvm-operator-0.1.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: gvm-operator-0.3.0
 spec:
   selector:
     matchLabels:
@@ -272,8 +272,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: gvm-operator-0.1.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: gvm-operator-0.3.0
 spec:
   namespaceSelector:
     any: true
@@ -312,8 +312,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: gvm-operator-0.1.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: gvm-operator-0.3.0
 rules:
 - apiGroups: [gvm.rlhflow.dev]
   resources: [gvmtrainingjobs]
@@ -361,8 +361,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: gvm-operator-0.1.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: gvm-operator-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -383,8 +383,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: gvm-operator-0.1.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: gvm-operator-0.3.0
   annotations:
     # Another key would give running jobs' pods tokens that no longer fit.
     helm.sh/resource-policy: keep
@@ -403,8 +403,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: gvm-operator-0.1.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: gvm-operator-0.3.0
 spec:
   selector:
     app.kubernetes.io/name: gvm-operator
@@ -427,5 +427,5 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: gvm-operator-0.1.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: gvm-operator-0.3.0

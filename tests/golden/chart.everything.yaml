@@ -1,6 +1,6 @@
 ---
 # NOTES.txt
-The GVM operator 0.1.0 is installed and runs the GVMTrainingJobs of red, blue.
+The GVM operator 0.3.0 is installed and runs the GVMTrainingJobs of red, blue.
 
 1. Wait until it is ready:
 
@@ -28,8 +28,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: gvm-operator-0.1.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: gvm-operator-0.3.0
     team: research
 spec:
   # Two operators at a time would work on the same jobs.
@@ -48,9 +48,9 @@ spec:
         app.kubernetes.io/instance: gvm-operator
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: gvm-operator
-        app.kubernetes.io/version: 0.1.0
+        app.kubernetes.io/version: 0.3.0
         example/pod: two
-        helm.sh/chart: gvm-operator-0.1.0
+        helm.sh/chart: gvm-operator-0.3.0
         team: research
       annotations:
         checksum/token-key: e5a546c3ce0e740cff61b77c5554fd31da35db2b5e4c9c8e665e94769ce5125c
@@ -86,9 +86,9 @@ spec:
         - name: GVM_OPERATOR_ROLLOUT_IMAGE
           value: registry.example/team/vllm-gvm:1.2
         - name: GVM_OPERATOR_ALLOCATOR_IMAGE
-          value: registry.example/team/gvm-allocator:0.1.0
+          value: registry.example/team/gvm-allocator:0.3.0
         - name: GVM_OPERATOR_LEARNER_IMAGE
-          value: registry.example/team/gvm-trainer:0.1.0
+          value: registry.example/team/gvm-trainer:0.3.0
         - name: GVM_OPERATOR_IMAGE_PULL_SECRETS
           value: "registry,mirror"
         - name: GVM_OPERATOR_IMAGE_PULL_POLICY
@@ -200,8 +200,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: gvm-operator-0.1.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: gvm-operator-0.3.0
     team: research
 spec:
   podSelector:
@@ -254,8 +254,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: gvm-operator-0.1.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: gvm-operator-0.3.0
     release: prom
     team: research
 spec:
@@ -282,8 +282,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: gvm-operator-0.1.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: gvm-operator-0.3.0
     release: prom
     team: research
 spec:
@@ -328,8 +328,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: gvm-operator-0.1.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: gvm-operator-0.3.0
     release: prom
     team: research
 spec:
@@ -577,8 +577,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: gvm-operator-0.1.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: gvm-operator-0.3.0
     team: research
 rules:
 - apiGroups: [gvm.rlhflow.dev]
@@ -634,8 +634,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: gvm-operator-0.1.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: gvm-operator-0.3.0
     team: research
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -656,8 +656,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: gvm-operator-0.1.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: gvm-operator-0.3.0
     team: research
 rules:
 - apiGroups: [gvm.rlhflow.dev]
@@ -713,8 +713,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: gvm-operator-0.1.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: gvm-operator-0.3.0
     team: research
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -735,8 +735,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: gvm-operator-0.1.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: gvm-operator-0.3.0
     team: research
 rules:
 - apiGroups: [kueue.x-k8s.io]
@@ -752,8 +752,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: gvm-operator-0.1.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: gvm-operator-0.3.0
     team: research
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -775,8 +775,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: gvm-operator-0.1.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: gvm-operator-0.3.0
     team: research
   annotations:
     # Another key would give running jobs' pods tokens that no longer fit.
@@ -796,8 +796,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: gvm-operator-0.1.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: gvm-operator-0.3.0
     team: research
   annotations:
     example/service: three
@@ -823,8 +823,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: gvm-operator-0.1.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: gvm-operator-0.3.0
     team: research
   annotations:
     example/role: gvm

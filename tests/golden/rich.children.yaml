@@ -524,7 +524,7 @@ spec:
     spec:
       containers:
       - name: allocator
-        image: gvm-allocator:0.1.0
+        image: gvm-allocator:0.3.0
         command:
         - python
         - -m
@@ -820,7 +820,7 @@ spec:
     spec:
       containers:
       - name: learner
-        image: gvm-trainer:0.1.0
+        image: gvm-trainer:0.3.0
         command:
         - python
         - -m
