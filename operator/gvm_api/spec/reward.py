@@ -25,6 +25,15 @@ class RewardSpec(SpecPart):
     """Function for the type python, as `package.module:function`. Called as function(completion, answer), it returns a
     number or a bool."""
 
+    skip_special_tokens: bool = True
+    """Remove the tokenizer's special tokens from a response before it is judged. Set it to false if your answer tag is
+    one of them. The tags around thoughts, such as `<think>`, always stay, and the token that ends a response never
+    does."""
+
+    include_thinking: bool | None = None
+    """Whether the reward sees a response's thoughts (`<think>...</think>`). If not, it gets what follows them, and
+    nothing if they never end. Unset: only the type python sees them, and a `pattern` that contains one of the tags."""
+
     accept_threshold: float = 1.0
     """Responses with at least this reward count as accepted. raft and raftpp train only on accepted responses. Other
     algorithms train on the reward itself, except with policies such as gvm that stop sampling a prompt depending on its

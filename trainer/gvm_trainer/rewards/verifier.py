@@ -8,7 +8,7 @@ from concurrent.futures.process import BrokenProcessPool
 from contextlib import suppress
 from dataclasses import dataclass
 from types import TracebackType
-from typing import Self
+from typing import Any, Literal, Self
 
 from pebble import ProcessExpired, ProcessPool
 from pebble.pool.process import WORKERS_NAME
@@ -17,7 +17,8 @@ from gvm_api.spec import RewardSpec
 from gvm_trainer.rewards.python import PythonReward
 from gvm_trainer.rewards.registry import build_reward
 from gvm_trainer.rewards.worker import judge, prepare, resident_bytes
-from gvm_trainer.samples import Outcome
+
+Outcome = Literal["accepted", "rejected", "timeout", "error"]
 
 _MEMORY_BYTES = 4 * 1024**3  # address space of a worker with a built-in reward
 _CHECK_SECONDS = 0.2
@@ -63,7 +64,7 @@ class Verifier:
         self._reward = build_reward(reward)
         self.checksum = self._reward.checksum() if isinstance(self._reward, PythonReward) else ""
         """Checksum of the user's files as they were imported. "" for built-in rewards."""
-        self._waiting: dict[Future[Verdict], tuple[str, str]] = {}
+        self._waiting: dict[Future[Verdict], tuple[str, Any]] = {}
         self._lost_once: set[Future[Verdict]] = set()
         """Completions whose first worker ended while it judged them."""
         self._overgrown: set[int] = set()
@@ -98,7 +99,7 @@ class Verifier:
         """Number of responses waiting to be judged."""
         return len(self._waiting)
 
-    def submit(self, completion: str, answer: str) -> Future[Verdict]:
+    def submit(self, completion: str, answer: Any) -> Future[Verdict]:
         """Queue one completion. The future's result is always a verdict. Cancelling it frees the worker.
 
         The time limit starts when a worker begins, so a long queue does not cause timeouts.
@@ -114,7 +115,7 @@ class Verifier:
             self._schedule(future)
         return future
 
-    def score(self, pairs: Sequence[tuple[str, str]]) -> list[Verdict]:
+    def score(self, pairs: Sequence[tuple[str, Any]]) -> list[Verdict]:
         """Judge (completion, answer) pairs, in their order."""
         futures = [self.submit(completion, answer) for completion, answer in pairs]
         return [future.result() for future in futures]

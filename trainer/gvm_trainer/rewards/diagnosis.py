@@ -1,0 +1,118 @@
+"""Says why a reward accepts nothing, or little."""
+
+import re
+import shlex
+from collections import Counter
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from gvm_api.spec import RewardSpec
+from gvm_trainer.rewards import thinking
+from gvm_trainer.rewards.answers import after_hashes, declares_answer
+from gvm_trainer.rewards.references import references
+
+LAST_NUMBER = r"(-?\d+(?:,\d{3})*(?:\.\d+)?)\D*$"
+_MOST = 0.5
+_DECIMAL_COMMA = re.compile(r"-?(?![1-9]\d{0,2},\d{3}(?!\d))\d[\d.]*,\d+(?![\d,])(?:\s*[^\d\s,].*)?")
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class JudgedResponse:
+    """A response as the reward saw it. `reward` is None after a timeout or an error."""
+
+    text: str
+    answer: Any
+    is_cut_off: bool
+    reward: float | None
+    is_accepted: bool
+    removed_tokens: Collection[str] = ()
+    """See `ResponseText.removed_tokens`."""
+
+
+def diagnose(responses: Sequence[JudgedResponse], reward: RewardSpec, run_dir: Path | str) -> str | None:
+    """A remark that names the likely causes with their shares, the largest first.
+
+    None if some responses are accepted, and no single cause rejects more than half of all.
+    """
+    judged = [response for response in responses if response.reward is not None]
+    rejected = [response for response in judged if not response.is_accepted]
+    if not rejected:
+        return None
+    counts = Counter(cause for response in rejected for cause in _causes(response, reward))
+    found = [
+        f"{count} of {len(judged)} ({100 * count / len(judged):.0f} %) {cause}"
+        for cause, count in counts.most_common()
+        if len(rejected) == len(judged) or count > _MOST * len(judged)
+    ]
+    if len(rejected) < len(judged):
+        if not found:
+            return None
+        sentences = [f"{len(rejected)} of {len(judged)} responses were rejected", *found]
+    else:
+        sentences = [*_threshold(rejected, reward), *found] or [_contained(rejected)]
+        sentences.insert(0, f"all {len(judged)} responses were rejected")
+    return ". ".join([*sentences, f"`gvm samples {shlex.quote(str(run_dir))} --outcome rejected` shows them"])
+
+
+def _causes(response: JudgedResponse, reward: RewardSpec) -> Iterator[str]:
+    if response.is_cut_off:
+        yield "were cut off; raise rollout.maxResponseTokens"
+    elif tags := _removed_tags(response, reward):
+        yield (
+            f"had the special token {tags[0]!r} removed before the reward saw them; if it is the answer tag, set "
+            "reward.skipSpecialTokens: false"
+        )
+    elif fix := _why_no_answer(response, reward):
+        yield f"have no answer that the reward can find; {fix}"
+    if reward.type != "python" and any(_DECIMAL_COMMA.fullmatch(text) for text in _references(response)):
+        yield "have a decimal comma in their reference, as in 3,5; write 3.5 in the data set"
+
+
+def _removed_tags(response: JudgedResponse, reward: RewardSpec) -> list[str]:
+    tokens = sorted(response.removed_tokens)
+    if reward.pattern is not None:
+        return [token for token in tokens if token in reward.pattern.replace("\\", "")]
+    return [] if reward.type == "math" and declares_answer(response.text) else tokens
+
+
+def _why_no_answer(response: JudgedResponse, reward: RewardSpec) -> str | None:
+    if reward.type == "python":
+        return None
+    text = thinking.reply(response.text)
+    if text is None:
+        return "they never close their thoughts"
+    if reward.pattern is not None:
+        is_found = re.search(reward.pattern.replace("{answer}", ".+?"), text)
+        return None if is_found else "reward.pattern does not match them; correct it, or ask for that format"
+    if reward.type == "exact":
+        return "without reward.pattern, the whole response has to equal it" if _contains_answer(response) else None
+    if declares_answer(text):
+        return None
+    return rf"ask for \boxed{{}} in dataset.systemPrompt, or take the last number with reward.pattern '{LAST_NUMBER}'"
+
+
+def _threshold(rejected: Sequence[JudgedResponse], reward: RewardSpec) -> list[str]:
+    rewards = {response.reward for response in rejected if response.reward is not None}
+    if len(rewards) < 2 and max(rewards) <= 0:
+        return []
+    return [
+        f"The highest reward is {max(rewards):g}, below reward.acceptThreshold {reward.accept_threshold:g}; lower the "
+        "threshold if it is too strict"
+    ]
+
+
+def _contained(rejected: Sequence[JudgedResponse]) -> str:
+    return f"{sum(map(_contains_answer, rejected))} of them contain the correct answer"
+
+
+def _contains_answer(response: JudgedResponse) -> bool:
+    return any(text in response.text for text in _references(response))
+
+
+def _references(response: JudgedResponse) -> list[str]:
+    try:
+        return [after_hashes(text).strip() for text in references(response.answer)]
+    except TypeError:  # an object, which only the user's function understands
+        return []

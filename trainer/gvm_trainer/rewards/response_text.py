@@ -1,0 +1,75 @@
+"""Turns sampled tokens into the text that a reward sees and that the run records."""
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from tokenizers.decoders import DecodeStream
+
+from gvm_api.spec import RewardSpec
+from gvm_trainer.prompt import Prompt
+from gvm_trainer.rewards import thinking
+
+if TYPE_CHECKING:
+    from transformers import PreTrainedTokenizerBase
+
+_LONGEST_CHARACTER = 64
+"""Number of tokens without text after which no character will come of them. Emoji take up to some 30 bytes."""
+
+
+class ResponseText:
+    """Decodes responses as vLLM does, but keeps the tags around thoughts even if they are special tokens.
+
+    Other special tokens are removed unless `reward.skip_special_tokens` is false. The token that ended the response is
+    always removed. If the prompt opens the thoughts, the text begins with that tag.
+
+    Example:
+        ResponseText(tokenizer, RewardSpec()).decode(prompt, [19, 2], is_cut_off=False) == "4"
+    """
+
+    def __init__(self, tokenizer: "PreTrainedTokenizerBase", reward: RewardSpec) -> None:
+        self._tokenizer = tokenizer
+        special = {number: token.content for number, token in tokenizer.added_tokens_decoder.items() if token.special}
+        tags = {*thinking.TAGS, *thinking.TAGS.values()}
+        self._shown = {n: text for n, text in special.items() if text in tags or not reward.skip_special_tokens}
+        self._removed = {n: text for n, text in special.items() if n not in self._shown}
+
+    def decode(self, prompt: Prompt, token_ids: Sequence[int], *, is_cut_off: bool) -> str:
+        """The text of a response. Unless it was cut off, its last token is the one that ended it."""
+        kept = [number for number in _written(token_ids, is_cut_off) if number not in self._removed]
+        if hasattr(self._tokenizer, "backend_tokenizer"):
+            text = self._decode_stepwise(prompt, kept)
+        else:
+            text = str(self._tokenizer.decode(kept, skip_special_tokens=False, clean_up_tokenization_spaces=False))
+        return thinking.opened_by(prompt.text) + text
+
+    def removed_tokens(self, token_ids: Sequence[int], *, is_cut_off: bool) -> frozenset[str]:
+        """The special tokens inside a response that `decode` leaves out."""
+        return frozenset(self._removed[n] for n in _written(token_ids, is_cut_off) if n in self._removed)
+
+    def _decode_stepwise(self, prompt: Prompt, token_ids: list[int]) -> str:
+        """Token by token, like vLLM, which shows where UTF-8 is invalid."""
+        backend = self._tokenizer.backend_tokenizer
+        # The prompt comes first, so that a response keeps its leading space.
+        stream = DecodeStream(ids=list(map(int, prompt.token_ids)), skip_special_tokens=True)
+        pieces: list[str | None] = []
+        held = 0
+        for token_id in token_ids:
+            if token_id in self._shown:
+                pieces.append(self._shown[token_id])
+                continue
+            held = 0 if pieces and pieces[-1] is not None else held + 1
+            if held > _LONGEST_CHARACTER:  # it is no character, and the rest would take quadratic time
+                stream, held = DecodeStream(skip_special_tokens=True), 0
+            try:
+                pieces.append(stream.step(backend, token_id))
+            except Exception as error:  # tokenizers does not raise a narrower one
+                if not str(error).startswith("Invalid prefix"):
+                    raise
+                # Invalid UTF-8 breaks the stream's state, so a new one is needed, as in vLLM.
+                stream = DecodeStream(skip_special_tokens=True)
+                pieces.append(stream.step(backend, token_id))
+        return "".join(piece or "" for piece in pieces)
+
+
+def _written(token_ids: Sequence[int], is_cut_off: bool) -> list[int]:
+    return list(map(int, token_ids if is_cut_off else token_ids[:-1]))

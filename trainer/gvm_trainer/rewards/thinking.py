@@ -1,0 +1,37 @@
+"""Tells the thoughts of a reasoning model from its reply."""
+
+import re
+
+TAGS = {
+    "<think>": "</think>",
+    "<thinking>": "</thinking>",
+    "<seed:think>": "</seed:think>",
+    "[THINK]": "[/THINK]",
+    "◁think▷": "◁/think▷",
+    "<|begin_of_thought|>": "<|end_of_thought|>",
+    "<|START_THINKING|>": "<|END_THINKING|>",
+}
+"""The tags that open thoughts, and those that close them."""
+
+_OPENING = re.compile("|".join(map(re.escape, TAGS)))
+_CLOSING = re.compile("|".join(map(re.escape, TAGS.values())))
+
+
+def reply(completion: str) -> str | None:
+    """What follows the last thoughts, or the whole response if it has none. None if it ends inside its thoughts."""
+    *thoughts, text = _CLOSING.split(completion)
+    if _OPENING.search(text):
+        return None
+    return text.lstrip() if thoughts else text
+
+
+def opened_by(prompt: str) -> str:
+    """The tag with which a chat template opens the thoughts that the response goes on with. "" if there is none."""
+    text = prompt.rstrip()
+    return next((tag for tag in TAGS if text.endswith(tag)), "")
+
+
+def names_a_tag(pattern: str) -> bool:
+    """Whether a regular expression looks for the tags themselves, as one that checks the format does."""
+    plain = pattern.replace("\\", "").replace("/?", "/")
+    return bool(_OPENING.search(plain) or _CLOSING.search(plain))
