@@ -1,0 +1,141 @@
+"""The run directory: where its files are, how one is replaced, and how its records are read.
+
+docs/run-directory.md describes the formats. What the files mean is left to those who write them.
+"""
+
+import contextlib
+import os
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+from gvm_api.iteration import IterationRecord, read_record
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Metrics:
+    """The content of metrics.jsonl."""
+
+    lines: list[tuple[str, IterationRecord]]
+    """Each record with its text, in the order of the file."""
+
+    num_unreadable: int
+    """Lines that are damaged, or still being written."""
+
+    @property
+    def records(self) -> list[IterationRecord]:
+        """The records without their texts."""
+        return [record for _, record in self.lines]
+
+
+class RunDirectory:
+    """The paths in one run's directory, whether they exist or not."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self.job = path / "job.yaml"
+        self.metrics = path / "metrics.jsonl"
+        self.plans = path / "plans"
+        self.samples = path / "samples"
+        self.latest_samples = path / "latest_samples.json"
+        self.checkpoints = path / "checkpoints"
+        self.final_model = self.checkpoints / "final"
+        self.database = path / "allocator.sqlite"
+        self.tensorboard = path / "tensorboard"
+        self.report = path / "report.html"
+        # Only `gvm run` writes the rest. In a cluster, Kubernetes has the status and the logs.
+        self.status = path / "status.json"
+        self.logs = path / "logs"
+        self.termination_log = self.logs / "termination-log"
+        self.processes = path / "processes.json"
+        self.targets = path / "targets.json"
+        self.lock = path / ".lock"
+
+    def plan_file(self, iteration: int) -> Path:
+        """How many samples each prompt got in an iteration, and why."""
+        return self.plans / f"{iteration:06}.json"
+
+    def sample_file(self, iteration: int) -> Path:
+        """All samples of an iteration."""
+        return self.samples / f"{iteration:06}.parquet"
+
+    def checkpoint(self, iteration: int) -> Path:
+        """The state after an iteration."""
+        return self.checkpoints / f"iteration-{iteration:06}"
+
+    def log(self, process: str) -> Path:
+        """The output of a process, e.g. of learner-0."""
+        return self.logs / f"{process}.log"
+
+    def find_plans(self) -> dict[int, Path]:
+        """The plan files that exist, by ascending iteration."""
+        return _numbered(self.plans, r"([0-9]+)\.json")
+
+    def find_samples(self) -> dict[int, Path]:
+        """The sample files that exist, by ascending iteration."""
+        return _numbered(self.samples, r"([0-9]+)\.parquet")
+
+    def find_checkpoints(self) -> dict[int, Path]:
+        """The committed checkpoints, by ascending iteration."""
+        return _numbered(self.checkpoints, r"iteration-([0-9]{6,})")
+
+    def read_metrics(self) -> Metrics:
+        """The records so far; none if there is no file. A line counts once its newline is written."""
+        try:
+            # The last line may be cut off within a character.
+            *texts, unfinished = self.metrics.read_text(encoding="utf-8", errors="replace").split("\n")
+        except FileNotFoundError:
+            return Metrics(lines=[], num_unreadable=0)
+        found = [(text, read_record(text)) for text in texts if text.strip()]
+        lines = [(text, record) for text, record in found if record is not None]
+        return Metrics(lines=lines, num_unreadable=len(found) - len(lines) + bool(unfinished.strip()))
+
+
+def _numbered(folder: Path, pattern: str) -> dict[int, Path]:
+    try:
+        matches = [re.fullmatch(pattern, path.name) for path in folder.iterdir()]
+    except (FileNotFoundError, NotADirectoryError):
+        return {}
+    return dict(sorted((int(match[1]), folder / match[0]) for match in matches if match))
+
+
+@contextlib.contextmanager
+def replacing(path: Path, *, is_shared: bool = False) -> Iterator[Path]:
+    """A temporary file to write in the block, which then replaces `path` atomically.
+
+    Readers, and whoever comes after a crash, find either the old or the new content.
+
+    Args:
+        path: the file, in a directory that exists.
+        is_shared: whether other processes may write it at the same time. Otherwise the temporary file always has the
+            same name, so that crashes cannot leave more than one behind.
+
+    Raises:
+        OSError: it cannot be written. The old content is kept.
+    """
+    writer = f".{os.getpid()}" if is_shared else ""
+    temporary = path.with_name(f".{path.name}{writer}.writing")
+    try:
+        yield temporary
+        flush(temporary)
+        temporary.replace(path)
+    except BaseException:
+        with contextlib.suppress(OSError):  # the directory itself may be the problem
+            temporary.unlink()
+        raise
+
+
+def replace_file(path: Path, content: str | bytes, *, is_shared: bool = False) -> None:
+    """Replace a file's content atomically, see `replacing`. Text is written as UTF-8."""
+    with replacing(path, is_shared=is_shared) as temporary:
+        temporary.write_bytes(content.encode() if isinstance(content, str) else content)
+
+
+def flush(path: Path) -> None:
+    """Flush the content of a file, or the entries of a directory, to disk."""
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
