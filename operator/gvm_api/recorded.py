@@ -20,22 +20,23 @@ _FIRST_FIELDS = frozenset(
 )  # fmt: skip
 """The fields of `allocation` in 0.1.0. Later records have more, and a file written by hand has fewer."""
 
-_ADDED = (
-    "allocation.schedule",
-    "allocation.prior.source",
-    "allocation.discount_per",
-    "algorithm.importance_cap",
-    "algorithm.replay.responses_per_iteration",
-)
-"""Fields that 0.1.0 did not have, and whose default does something that it did not do."""
+_ADDED: Mapping[str, object] = {
+    "allocation.schedule": "two_stage",
+    "allocation.prior.source": "fixed",
+    "allocation.discount_per": "visit",
+    "algorithm.importance_cap": 0.0,
+    "algorithm.replay.responses_per_iteration": 0,
+}
+"""Fields that 0.1.0 did not have, with the values that do what it did."""
 
-_OTHER_DEFAULTS = ("allocation.discount", "algorithm.old_logprobs")
+_SIZE = "allocation.samples_per_prompt"
+_OTHER_DEFAULTS = (_SIZE, "allocation.discount", "algorithm.old_logprobs")
 """Fields that had another default in 0.1.0."""
 
 
 def upgraded_allocation(allocation: Any) -> Any:
     """An `allocation` in a job file, a database or a snapshot of any release, with today's fields."""
-    if not _is_of_first_release(allocation):
+    if not _has_first_fields(allocation):
         return allocation
     return {
         **allocation,
@@ -49,7 +50,7 @@ def upgraded_allocation(allocation: Any) -> Any:
 def upgraded_job(manifest: dict[str, Any]) -> dict[str, Any]:
     """A job that any release recorded, with the values that make today's release do the same."""
     spec = manifest.get("spec")
-    if not isinstance(spec, dict) or not _is_of_first_release(spec.get("allocation")):
+    if not isinstance(spec, dict) or not _has_first_fields(spec.get("allocation")):
         return manifest
     spec = copy.deepcopy(spec)
     spec["allocation"] = upgraded_allocation(spec["allocation"])
@@ -58,23 +59,48 @@ def upgraded_job(manifest: dict[str, Any]) -> dict[str, Any]:
     return {**manifest, "spec": spec}
 
 
-def _is_of_first_release(allocation: Any) -> bool:
+def _has_first_fields(allocation: Any) -> bool:
     is_complete = isinstance(allocation, Mapping) and allocation.keys() == _FIRST_FIELDS
     return is_complete and isinstance(allocation["prior"], Mapping)
 
 
-def resuming(job: GVMTrainingJob, started: GVMTrainingJob) -> GVMTrainingJob:
-    """`job` as it continues the run that recorded `started`: what it leaves to defaults stays as it was then."""
-    kept = [] if _is_set(job.spec, "allocation.samples_per_prompt") else ["allocation.samples_per_prompt"]
-    if started.spec.allocation.discount_per == "visit":
+def resuming(job: GVMTrainingJob, started: GVMTrainingJob, *, is_written_out: bool = False) -> GVMTrainingJob:
+    """`job` as it continues the run that recorded `started`: what it leaves to defaults stays as it was then.
+
+    Args:
+        job: the job as it is now.
+        started: the job that the run recorded.
+        is_written_out: whether `job` comes from a file with all defaults, which hides the fields that its author set.
+    """
+    kept = [] if _is_set(job.spec, _SIZE) else [_SIZE]
+    if is_of_first_release(started):
         # The API server fills in the defaults of new fields, so in a cluster they only look as if they were set.
         kept += [path for path in _ADDED if _is_default(job.spec, path)]
-        kept += [path for path in _OTHER_DEFAULTS if not _is_set(job.spec, path)]
+        kept += [
+            path
+            for path in _OTHER_DEFAULTS
+            if not _is_set(job.spec, path) or (is_written_out and _is_default(job.spec, path))
+        ]
         if (job.spec.allocation.policy, started.spec.allocation.policy) == ("gvm", "gvm_paper"):
             kept.append("allocation.policy")
+    return _changed(job, {path: getattr(*_place(started.spec, path)) for path in kept})
+
+
+def is_of_first_release(job: GVMTrainingJob) -> bool:
+    """Whether the job runs as release 0.1.0 ran it."""
+    return all(getattr(*_place(job.spec, path)) == value for path, value in _ADDED.items())
+
+
+def as_first_release(job: GVMTrainingJob) -> GVMTrainingJob:
+    """The job with the meaning that it had in release 0.1.0, if all its defaults were written out."""
+    policy = job.spec.allocation.policy
+    return _changed(job, {**_ADDED, "allocation.policy": "gvm_paper" if policy == "gvm" else policy})
+
+
+def _changed(job: GVMTrainingJob, values: Mapping[str, object]) -> GVMTrainingJob:
     spec = job.spec
-    for path in kept:
-        spec = _with(spec, path, getattr(*_place(started.spec, path)))
+    for path, value in values.items():
+        spec = _with(spec, path, value)
     return job.model_copy(update={"spec": spec})
 
 
@@ -91,7 +117,8 @@ def _is_set(model: BaseModel, path: str) -> bool:
 
 def _is_default(model: BaseModel, path: str) -> bool:
     part, name = _place(model, path)
-    return bool(getattr(part, name) == type(part).model_fields[name].default)
+    default = type(part).model_fields[name].get_default(call_default_factory=True, validated_data=dict(part))
+    return bool(getattr(part, name) == default)
 
 
 def _with(model: Any, path: str, value: object) -> Any:

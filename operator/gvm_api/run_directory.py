@@ -11,6 +11,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from gvm_api.iteration import IterationRecord, read_record
+from gvm_api.load import load_job
+from gvm_api.recorded import as_first_release
+from gvm_api.spec import GVMTrainingJob
+
+FIRST_RELEASE_RANKS = "ranks.pt"
+"""A file that only the checkpoints of release 0.1.0 have."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -80,16 +86,27 @@ class RunDirectory:
         """The committed checkpoints, by ascending iteration."""
         return _numbered(self.checkpoints, r"iteration-([0-9]{6,})")
 
+    def read_job(self) -> GVMTrainingJob:
+        """The job with the settings that the run used, whichever release recorded it.
+
+        Raises:
+            InvalidJobError: there is no job file, or it is invalid.
+        """
+        job = load_job(self.job, is_recorded=True)
+        # Release 0.2.0 wrote its own defaults into the job file of such a run, and then failed to resume it.
+        is_first = any((path / FIRST_RELEASE_RANKS).exists() for path in self.find_checkpoints().values())
+        return as_first_release(job) if is_first and job.spec.allocation.discount_per is None else job
+
     def read_metrics(self) -> Metrics:
-        """The records so far; none if there is no file. A line counts once its newline is written."""
+        """The records so far; none if there is no file."""
         try:
             # The last line may be cut off within a character.
-            *texts, unfinished = self.metrics.read_text(encoding="utf-8", errors="replace").split("\n")
+            texts = self.metrics.read_text(encoding="utf-8-sig", errors="replace").split("\n")
         except FileNotFoundError:
-            return Metrics(lines=[], num_unreadable=0)
+            texts = []
         found = [(text, read_record(text)) for text in texts if text.strip()]
         lines = [(text, record) for text, record in found if record is not None]
-        return Metrics(lines=lines, num_unreadable=len(found) - len(lines) + bool(unfinished.strip()))
+        return Metrics(lines=lines, num_unreadable=len(found) - len(lines))
 
 
 def _numbered(folder: Path, pattern: str) -> dict[int, Path]:
