@@ -10,13 +10,13 @@ PACKAGES := operator/gvm_api operator/gvm_metrics operator/gvm_operator operator
 PARALLEL := --numprocesses auto --maxprocesses 8 --no-loadscope-reorder
 CHECKED := operator trainer tests benchmarks examples docs
 
-# What `make test` leaves out because it takes long, or a GPU.
+# What `make test` and `make test-integration` leave out because it takes long, or a GPU.
 APART := not slow and not gpu
 
-.PHONY: setup run test test-quick test-slow gpu lint fix generate docs lock bench chaos e2e release-check release-golden clean help
+.PHONY: setup run test test-quick test-integration test-slow gpu lint fix generate docs lock bench chaos e2e release-check release-golden clean help
 
 help: ## list the commands
-	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 14
+	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 18
 
 setup: $(READY) ## make the environment (.venv) from the pinned requirements
 
@@ -37,11 +37,14 @@ $(READY): $(addprefix requirements/,cpu.txt dev.txt torch.sh torch-cpu.txt torch
 run: $(READY) ## train the example: examples/arithmetic.yaml into runs/arithmetic
 	$(BIN)/gvm run examples/arithmetic.yaml
 
-test: $(READY) ## all tests; those that need a cluster skip without KUBECONFIG
-	$(BIN)/python -m pytest $(PARALLEL) -m "$(APART)" tests
+test: $(READY) ## the unit tests, and one real run on vLLM and DeepSpeed
+	$(BIN)/python -m pytest $(PARALLEL) -m "$(APART)" tests/smoke tests/unit
 
-test-quick: $(READY) ## tests that start no servers
-	$(BIN)/python -m pytest $(PARALLEL) -m "not servers and not cluster and $(APART)"
+test-quick: $(READY) ## the unit tests alone
+	$(BIN)/python -m pytest $(PARALLEL) -m "$(APART)" tests/unit
+
+test-integration: $(READY) ## all other tests on real servers, in a browser and on a Kubernetes control plane
+	$(BIN)/python -m pytest $(PARALLEL) -m "$(APART)" tests/cluster tests/integration
 
 test-slow: $(READY) ## real architectures through a whole iteration, one at a time: an hour, and most of 24 GB of memory
 	$(BIN)/python -m pytest -m slow tests
