@@ -91,7 +91,7 @@ class Sampled(Figures):
     """The samples, and how they were judged."""
 
     accept_rate: float | None = None
-    """Share of judged samples that were accepted."""
+    """Share of judged samples that were accepted; null if none was judged."""
 
     reward_mean: float | None = None
     """Mean reward of the judged samples."""
@@ -151,7 +151,8 @@ class Planned(Figures):
     """Samples drawn in the main stage; under schedule sequential, all samples."""
 
     predicted_variance: float | None = None
-    """two_stage: variance of the gradient expected from the plan, (1/m²) Σ G²/(n p), pilot included."""
+    """two_stage: variance of the gradient expected from the plan, (1/m²) Σ G²/(n p), pilot included. Null under
+    sequential, which has `predicted_error` instead."""
 
     predicted_variance_uniform: float | None = None
     """two_stage: the same if all prompts got equally many samples at the same cost."""
@@ -249,7 +250,8 @@ class Updated(Figures):
     """KL(π_old, π), in nats per token."""
 
     reference_kl: float | None = None
-    """KL(π, π_ref), in nats per token."""
+    """KL(π, π_ref), in nats per token. Only measured if algorithm.klCoefficient is above 0; otherwise null, or 0 in
+    runs of releases before 0.3.0."""
 
     entropy: float | None = None
     """Entropy of the policy, in nats per token."""
@@ -360,6 +362,11 @@ class IterationRecord(Synced, Resent, Updated, Replayed, Planned, Sampled, Place
         """Results by evaluation set; empty if there were none."""
         return {name: score for name, score in (self.eval or {}).items() if score is not None}
 
+    @property
+    def num_judged(self) -> int:
+        """Samples that got a verdict."""
+        return self.num_samples - (self.num_timeouts or 0) - (self.num_errors or 0)
+
     def stage_seconds(self, stage: str) -> float | None:
         """Seconds spent in one stage of the loop, or `total`; None if not recorded."""
         return (self.seconds or {}).get(stage)
@@ -384,9 +391,18 @@ def read_record(text: str | bytes) -> IterationRecord | None:
     """Parse a line of metrics.jsonl; None if it is incomplete, for example because it is still being written."""
     value = read_object(text)
     try:
-        return None if value is None else IterationRecord.model_validate(value)
+        return None if value is None else _without_placeholders(IterationRecord.model_validate(value))
     except ValidationError:
         return None
+
+
+def _without_placeholders(line: IterationRecord) -> IterationRecord:
+    """Releases before 0.3.0 recorded 0 for means over no samples."""
+    if line.num_samples_main is None or line.num_judged:
+        return line
+    means = ["accept_rate", "reward_mean"]
+    means += [] if line.num_samples else ["response_tokens_mean", "truncated_fraction", "zero_gradient_fraction"]
+    return line.model_copy(update={name: None for name in means if getattr(line, name) == 0})
 
 
 def read_object(text: str | bytes) -> dict[str, Any] | None:

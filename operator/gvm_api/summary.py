@@ -1,7 +1,7 @@
-"""One iteration as a line of plain text, which `gvm run` prints and the learner logs."""
+"""What the records of a run say, in the figures and words that terminal, log, status and report share."""
 
 import math
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import get_args
 
 from gvm_api.iteration import IterationRecord, VarianceKind
@@ -9,61 +9,171 @@ from gvm_api.iteration import IterationRecord, VarianceKind
 VARIANCES: tuple[VarianceKind, ...] = get_args(VarianceKind)
 """Variance of the gradient under a plan, as measured from its samples and as predicted by the allocator."""
 RECENT_ITERATIONS = 10
-"""Number of iterations that `variance_saved` covers, because the measurement of a single one scatters widely."""
+"""Number of iterations that `variance_ratio` covers, because the measurement of a single one scatters widely."""
+VARIANCE_CAVEAT = "skipping prompts can lower it without any gain, so judge the run by its accuracy"
+UNCHANGED = "no update was made; the model is unchanged"
+_STAGE_NAMES = {
+    "pilot": "pilot sampling",
+    "grad_norms": "gradient norms",
+    "plan": "allocation",
+    "main": "sampling",
+    "score": "scoring",
+    "train": "training",
+    "sync": "weight sync",
+    "first sync": "weight sync",
+    "evaluate": "evaluation",
+    "records": "writing samples",
+}
 _MISSING, _BEFORE = "–", "before training"
 _NUM_STAGES = 3
 _LONGEST_MESSAGE = 200
 _SMALLEST_SHARE = 0.03
-"""Stages with a smaller share of the iteration's time are not named."""
+"""Stages with a smaller share of the time are not named."""
+
+
+def variance_ratio(lines: Iterable[IterationRecord], kind: VarianceKind) -> float | None:
+    """Σ variance / Σ variance with equal sample sizes, over the last RECENT_ITERATIONS. None if none has both.
+
+    Sums over a whole run would say little: the variance falls as the model learns, so its first iterations decide.
+
+    Example:
+        variances 3 and 5 where those of equal sample sizes are 6 and 4 give 8/10 = 0.8
+    """
+    known = _recent_variances(list(lines), kind)
+    return sum(own for own, _ in known) / sum(uniform for _, uniform in known) if known else None
 
 
 def variance_saved(lines: Iterable[IterationRecord], kind: VarianceKind) -> float | None:
-    """1 − Σ variance / Σ variance of the uniform plan, over the iterations that have both. None if there are none.
+    """1 − `variance_ratio`, the form that it has in realisedVarianceReduction and gvm_variance_saved."""
+    ratio = variance_ratio(lines, kind)
+    return None if ratio is None else 1 - ratio
+
+
+def variance_basis(lines: Sequence[IterationRecord]) -> str:
+    """The iterations that `variance_ratio` covers, in words."""
+    num = sum(line.iteration > 0 for line in _recent(lines))
+    return f"last {num} iterations" if num > 1 else "last iteration"
+
+
+def _recent(lines: Sequence[IterationRecord]) -> list[IterationRecord]:
+    return [line for line in lines[-RECENT_ITERATIONS:] if line.iteration > lines[-1].iteration - RECENT_ITERATIONS]
+
+
+def _recent_variances(lines: Sequence[IterationRecord], kind: VarianceKind) -> list[tuple[float, float]]:
+    pairs = [tuple(map(_finite, line.variances(kind))) for line in _recent(lines)]
+    return [(own, uniform) for own, uniform in pairs if own is not None and uniform is not None and uniform > 0]
+
+
+def summary_line(
+    line: IterationRecord, max_iterations: int, *, earlier: Iterable[IterationRecord] = (), width: int | None = None
+) -> str:
+    """One iteration as text. Columns keep their position, with a dash for what was not measured.
+
+    The most important columns come first, and those beyond `width` are left out. `accuracy` is that of the first
+    evaluation set, and the realised variance ratio also covers the `earlier` records. `remarks` has the rest.
 
     Example:
-        variances 3 and 5 where the uniform plan's are 6 and 4 give 1 − 8/10 = 0.2
+        iteration  4/20  accuracy 0.807  accept 0.677   6.1 s  19.2k tokens  loss -0.395     91 samples/s
+          variance ratio 0.74  (sampling 2.9, training 2.7)
     """
-    pairs = [tuple(map(_finite, line.variances(kind))) for line in lines]
-    known = [(variance, uniform) for variance, uniform in pairs if variance is not None and uniform is not None]
-    whole = sum(uniform for _, uniform in known)
-    return 1 - sum(variance for variance, _ in known) / whole if whole else None
-
-
-def summary_line(line: IterationRecord, max_iterations: int) -> str:
-    """One line of metrics.jsonl as text. Columns keep their position, with a dash for what was not measured.
-
-    `variance` is relative to the uniform plan, predicted and, if the schedule measures it, realised. Below 1 the
-    allocation helps. The first evaluation set has a column, others follow at the end. If samples could not be judged,
-    their share follows `accept`, where narrow terminals still show it, and the reason is at the end.
-
-    Example:
-        iteration  4/20  accuracy 0.807  accept 0.677  loss -0.3953  variance 0.74 predicted, 0.67 realised
-           91 samples/s  19.2k tokens    6.1 s (main 2.9, pilot 2.7)
-    """
-    accuracy, *others = list(_accuracies(line).items()) or [("", None)]
-    iteration = line.iteration
-    width = len(str(max_iterations))
-    parts = [
-        f"iteration {iteration:>{width}}/{max_iterations}".ljust(len(_BEFORE)),
-        f"accuracy {_padded(accuracy[1], '.3f', 5)}",
+    accuracy = next(iter(_accuracies(line).values()), None)
+    columns = [
+        f"iteration {line.iteration:>{len(str(max_iterations))}}/{max_iterations}".ljust(len(_BEFORE)),
+        f"accuracy {_padded(accuracy, '.3f', 5)}",
         f"accept {_padded(_finite(line.accept_rate), '.3f', 5)}",
-        f"loss {_loss(_finite(line.loss)):<7}",
-        _variances(line),
-        f"{compact(_finite(line.samples_per_second)):>5} samples/s",
+        f"{_seconds(_finite(line.stage_seconds('total'))):>6}",
         f"{compact(_generated_tokens(line)):>5} tokens",
-        _time(line),
+        f"loss {_loss(_finite(line.loss)):<6}",
+        f"{compact(_finite(line.samples_per_second)):>5} samples/s",
+        f"variance ratio {_padded(_ratio_up_to(line, earlier), '.2f', 4)}",
     ]
-    if not iteration:
-        parts = [_BEFORE.ljust(len(parts[0])), parts[1], _time(line).lstrip()]
-    share, why = _unjudged(line)
-    others_too = [f"{name} {_padded(value, '.3f', 5)}" for name, value in others]
-    return "  ".join([*parts[:3], *share, *parts[3:], *others_too, *why])
+    if not line.iteration:
+        columns = [_BEFORE.ljust(len(columns[0])), columns[1], " " * len(columns[2]), columns[3]]
+    if stages := list(largest_stages([line]).items())[:_NUM_STAGES]:
+        columns.append(f"({', '.join(f'{name} {seconds:.1f}' for name, seconds in stages)})")
+    while width is not None and len(columns) > 1 and len("  ".join(columns)) > width:
+        columns.pop()
+    return "  ".join(columns).rstrip()
+
+
+def _ratio_up_to(line: IterationRecord, earlier: Iterable[IterationRecord]) -> float | None:
+    return variance_ratio([*(each for each in earlier if each.iteration < line.iteration), line], "realised")
+
+
+def remarks(line: IterationRecord) -> list[str]:
+    """The lines below an iteration's: further evaluation sets, then one for each warning."""
+    others = [f"{name} {_padded(value, '.3f', 0)}" for name, value in list(_accuracies(line).items())[1:]]
+    found = [f"accuracy on {', '.join(others)}"] if others else []
+    unjudged = [("", unjudged_fraction(line), line.unjudged_message)]
+    unjudged += [(f" of {name}", each.unjudged_fraction, each.unjudged_message) for name, each in line.scores.items()]
+    found += [
+        f"warning: {percent(fraction)} of the samples{where} were not judged" + (f": {_cut(why)}" if why else "")
+        for where, fraction, why in unjudged
+        if fraction
+    ]
+    if line.num_updates_skipped:
+        found.append(f"warning: {counted(line.num_updates_skipped, 'update')} skipped: loss or gradient not finite")
+    return found
+
+
+def unchanged_message(lines: Sequence[IterationRecord]) -> str:
+    """That a run has not made a single update, and why. Empty if it has, or if that was not recorded."""
+    trained = [line for line in lines if line.iteration > 0]
+    if not trained or trained[-1].step != 0:
+        return ""
+    return f"{UNCHANGED}: {_why_unchanged(trained)}"
+
+
+def _why_unchanged(lines: Sequence[IterationRecord]) -> str:
+    if num_skipped := sum(line.num_updates_skipped or 0 for line in lines):
+        return f"{counted(num_skipped, 'update')} had a loss or gradient that was not finite"
+    num_samples, rate = sum(line.num_samples for line in lines), accept_rate(lines)
+    if not num_samples:
+        return "no response was sampled; raise spec.allocation.samplesPerPrompt"
+    responses = counted(num_samples, "response")
+    if rate is None:
+        why = next((line.unjudged_message for line in reversed(lines) if line.unjudged_message), None)
+        causes = [f"none of {responses} could be judged" + (f" ({_cut(why)})" if why else "")]
+    elif rate == 0:
+        causes = [f"none of {responses} was accepted"]
+    else:
+        causes = [f"{percent(rate)} of {responses} were accepted, but no prompt's responses gave a gradient"]
+        causes += ["the algorithm needs different rewards among the responses to one prompt"]
+    if num_cut := round(sum((line.truncated_fraction or 0) * line.num_samples for line in lines)):
+        causes.append(f"{percent(num_cut / num_samples)} were cut off at spec.rollout.maxResponseTokens")
+    return "; ".join(causes)
+
+
+def accept_rate(lines: Sequence[IterationRecord]) -> float | None:
+    """Accepted share of all judged samples of these iterations. None if there are none."""
+    known = [(line.accept_rate, line.num_judged) for line in lines if line.accept_rate is not None]
+    num_judged = sum(num for _, num in known)
+    return sum(rate * num for rate, num in known) / num_judged if num_judged else None
 
 
 def unjudged_fraction(line: IterationRecord) -> float | None:
     """Share of an iteration's samples that could not be judged. None if nothing was sampled."""
-    num_unjudged = (line.num_timeouts or 0) + (line.num_errors or 0)
-    return num_unjudged / line.num_samples if line.num_samples else None
+    return (line.num_samples - line.num_judged) / line.num_samples if line.num_samples else None
+
+
+def stage_name(stage: str) -> str:
+    """What readers are told for a stage of the loop: sampling for main."""
+    return _STAGE_NAMES.get(stage, stage.replace("_", " "))
+
+
+def largest_stages(lines: Sequence[IterationRecord]) -> dict[str, float]:
+    """Seconds by `stage_name`, largest first, without those that hardly count."""
+    spent: dict[str, float] = {}
+    for stage, seconds in (each for line in lines for each in (line.seconds or {}).items()):
+        spent[stage] = spent.get(stage, 0.0) + (_finite(seconds) or 0.0)
+    total = spent.pop("total", 0.0)
+    ordered = sorted(spent, key=lambda stage: -spent[stage])
+    return {stage_name(stage): spent[stage] for stage in ordered if total and spent[stage] > _SMALLEST_SHARE * total}
+
+
+def counted(num: float, noun: str) -> str:
+    """A number with its noun: 1 GPU, 1,024 prompts."""
+    return f"{num:,.0f} {noun}{'' if round(num) == 1 else 's'}"
 
 
 def percent(fraction: float) -> str:
@@ -72,57 +182,6 @@ def percent(fraction: float) -> str:
     if fraction < 1 and float(shown) == 100:
         return "more than 99 %"
     return f"{shown} %" if float(shown) else "less than 0.1 %"
-
-
-def _unjudged(line: IterationRecord) -> tuple[list[str], list[str]]:
-    """Shares of samples that could not be judged, in training and in evaluation, and the first reason."""
-    found = [("", unjudged_fraction(line), line.unjudged_message)]
-    found += [(f" in {name}", score.unjudged_fraction, score.unjudged_message) for name, score in line.scores.items()]
-    shares = [f"not judged{where} {percent(fraction)}" for where, fraction, _ in found if fraction]
-    messages = [f"({_cut(message)})" for _, fraction, message in found if fraction and message]
-    return shares, messages[:1]
-
-
-def _cut(text: str) -> str:
-    return text if len(text) <= _LONGEST_MESSAGE else f"{text[: _LONGEST_MESSAGE - 1]}…"
-
-
-def _accuracies(line: IterationRecord) -> dict[str, float | None]:
-    return {name: _finite(score.accuracy) if score else None for name, score in (line.eval or {}).items()}
-
-
-def _finite(value: float | None) -> float | None:
-    return value if value is not None and math.isfinite(value) else None
-
-
-def _ratio(line: IterationRecord, kind: VarianceKind) -> float | None:
-    value, uniform = map(_finite, line.variances(kind))
-    return None if value is None or not uniform else value / uniform
-
-
-def _variances(line: IterationRecord) -> str:
-    """The predicted and, if it was measured, the realised variance."""
-    text = f"variance {_padded(_ratio(line, 'predicted'), '.2f', 4)} predicted"
-    realised = _ratio(line, "realised")
-    if line.price is not None and realised is None:
-        return text
-    return f"{text}, {_padded(realised, '.2f', 4)} realised"
-
-
-def _generated_tokens(line: IterationRecord) -> float | None:
-    known = [tokens for tokens in (line.tokens_generated_pilot, line.tokens_generated_main) if tokens is not None]
-    return sum(known) if known else None
-
-
-def _padded(value: float | None, form: str, width: int) -> str:
-    return f"{_MISSING if value is None else format(value, form):<{width}}"
-
-
-def _loss(value: float | None) -> str:
-    """Seven characters for values below 1000."""
-    if value is None:
-        return _MISSING
-    return f"{value:+.{4 if abs(value) < 10 else 3 if abs(value) < 100 else 2}f}"
 
 
 def compact(value: float | None) -> str:
@@ -136,13 +195,38 @@ def compact(value: float | None) -> str:
     return f"{value:.0f}" if value >= 9.95 or value == int(value) else f"{value:.1f}"
 
 
-def _time(line: IterationRecord) -> str:
-    """Seconds of the iteration, and of its largest stages."""
-    seconds = {name: _finite(spent) for name, spent in (line.seconds or {}).items()}
-    total = seconds.pop("total", None)
-    if total is None:
-        return f"{_MISSING:>6} s"
-    stages = {name: spent or 0.0 for name, spent in seconds.items()}
-    largest = sorted(stages, key=lambda name: -stages[name])[:_NUM_STAGES]
-    named = [f"{name} {stages[name]:.1f}" for name in largest if stages[name] > _SMALLEST_SHARE * total]
-    return f"{total:6.1f} s" + (f" ({', '.join(named)})" if named else "")
+def _cut(text: str) -> str:
+    text = " ".join(text.split())
+    return text if len(text) <= _LONGEST_MESSAGE else f"{text[: _LONGEST_MESSAGE - 1]}…"
+
+
+def _accuracies(line: IterationRecord) -> dict[str, float | None]:
+    return {name: _finite(score.accuracy) if score else None for name, score in (line.eval or {}).items()}
+
+
+def _finite(value: float | None) -> float | None:
+    return value if value is not None and math.isfinite(value) else None
+
+
+def _generated_tokens(line: IterationRecord) -> float | None:
+    known = [tokens for tokens in (line.tokens_generated_pilot, line.tokens_generated_main) if tokens is not None]
+    return sum(known) if known else None
+
+
+def _padded(value: float | None, form: str, width: int) -> str:
+    return (_MISSING if value is None else format(value, form)).ljust(width)
+
+
+def _loss(value: float | None) -> str:
+    """Six characters: -0.395, +12.25, +4e-05."""
+    if value is None:
+        return _MISSING
+    fitting = (text for digits in (3, 2, 1, 0) if len(text := f"{value:+.{digits}f}") <= 6)
+    return f"{value:+.0e}" if 0 < abs(value) < 1e-3 else next(fitting, f"{value:+.0e}")
+
+
+def _seconds(value: float | None) -> str:
+    """At most six characters: 6.1 s, 1234 s, 3.5 h."""
+    if value is None:
+        return f"{_MISSING} s"
+    return f"{value:.1f} s" if value < 99.95 else f"{value:.0f} s" if value < 9999.5 else f"{value / 3600:.1f} h"

@@ -1,10 +1,9 @@
 """The output of `gvm run`: one line per iteration, a progress bar or plain progress, and a table at the end."""
 
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
 
 from rich.console import Console
 from rich.progress import BarColumn, Progress, TaskID, TextColumn, TimeElapsedColumn
@@ -12,17 +11,35 @@ from rich.table import Table
 from rich.text import Text
 
 from gvm_allocator.live.kept_file import version_of
-from gvm_api.iteration import EvaluationScore, IterationRecord, VarianceKind
+from gvm_api.iteration import EvaluationScore, IterationRecord
+from gvm_api.spec import JobSpec
 from gvm_api.status import JobStatus
-from gvm_api.summary import compact, percent, summary_line
+from gvm_api.summary import (
+    RECENT_ITERATIONS,
+    VARIANCE_CAVEAT,
+    VARIANCES,
+    accept_rate,
+    compact,
+    counted,
+    largest_stages,
+    percent,
+    remarks,
+    stage_name,
+    summary_line,
+    variance_basis,
+    variance_ratio,
+)
 from gvm_api.wire import Progress as LearnerProgress
 from gvm_api.wire import Waiting
 from gvm_cli.records import run_directory
-from gvm_cli.records.figures import variance_ratio
+from gvm_cli.records.figures import duration, total
 from gvm_cli.terminal import printable
 
 _REMINDER_SECONDS = 30.0
 """Interval after which a log gets a line of progress if nothing else was printed."""
+_LOG_COLUMNS = 80
+"""Width of an iteration's line in a file or pipe, which may well be read in a terminal."""
+_BAR_COLUMNS = 12
 
 
 @dataclass(kw_only=True, slots=True)
@@ -35,6 +52,8 @@ class Display:
 
     console: Console
     run_dir: Path
+    spec: JobSpec | None = None
+    """If given, the start says what is being loaded."""
     as_json: bool = False
     quiet: bool = False
     clock: Callable[[], float] = time.monotonic
@@ -61,9 +80,12 @@ class Display:
 
     def __enter__(self) -> "Display":
         self._seen = len(run_directory.read_metrics(self.run_dir))
+        if self.spec is not None and not self.quiet:
+            self._print(_loading(self.spec))
         if self._is_interactive and not self.as_json and not self.quiet:
-            columns = (TextColumn("[bold]{task.description}"), BarColumn(), TextColumn("{task.fields[facts]}"))
-            self._bar = Progress(*columns, TimeElapsedColumn(), console=self.console)
+            where = TextColumn("{task.description}", style="bold", markup=False)
+            columns = (where, BarColumn(_BAR_COLUMNS), TextColumn("{task.fields[facts]}", markup=False))
+            self._bar = Progress(*columns, TimeElapsedColumn(), console=self.console, transient=True)
             self._task = self._bar.add_task("starting", total=1.0, facts="")
             self._bar.start()
         return self
@@ -79,21 +101,25 @@ class Display:
 
     def show(self, status: JobStatus, progress: LearnerProgress | None) -> None:
         """Print new iterations and messages, and the progress of the current stage."""
-        if status.message and status.message != self._message:
+        lines = self._read_lines()
+        self._seen = min(self._seen, len(lines))  # a restarted learner removes lines
+        for at in range(self._seen, len(lines)):
+            self._print_line(lines[at], lines[max(0, at - RECENT_ITERATIONS) : at], status.progress.max_iterations)
+        self._seen = len(lines)
+        # The message of a run that succeeded follows the final table.
+        if status.message and status.message != self._message and status.phase != "Succeeded":
             self._message = status.message
-            self._print(printable(status.message), style="yellow", whole=True)
+            self._print(status.message, style="yellow")
         if progress is not None:
             self._show_waiting(progress.waiting)
             self._note_iteration(progress)
-        lines = self._read_lines()
-        self._seen = min(self._seen, len(lines))  # a restarted learner removes lines
-        for line in lines[self._seen :]:
-            self._print_line(line, status.progress.max_iterations)
-        self._seen = len(lines)
+        where = self._where(status, progress)
         if self._bar is not None and self._task is not None:
-            self._move_bar(self._bar, self._task, status, progress)
+            done = progress.iteration / progress.max_iterations if progress and progress.max_iterations else 0.0
+            room = self.console.width - len(where) - _BAR_COLUMNS - len("   0:00:00")
+            self._bar.update(self._task, completed=done, description=where, facts=_within(room, self._facts(progress)))
         elif not self.quiet and self.clock() - self._printed_at >= _REMINDER_SECONDS:
-            self._print("  ".join(_nonempty(self._where(status, progress), *self._facts(progress))))
+            self._print(_within(_LOG_COLUMNS, [where, *self._facts(progress)]))
 
     def _read_lines(self) -> list[IterationRecord]:
         """The run's records. The file is only read if it has changed, because a long run has thousands of lines."""
@@ -106,51 +132,49 @@ class Display:
         """Print a line when the learner starts waiting for a server, and another when it continues."""
         before, self._waiting = self._waiting, waiting
         if before is None and waiting is not None:
-            text = f"{waiting.who} is waiting for {waiting.target}: {waiting.cause}"
-            self._print(printable(text), style="yellow")
+            self._print(f"{waiting.who} is waiting for {waiting.target}: {waiting.cause}", style="yellow")
         elif before is not None and waiting is None:
             self._print(f"{before.who} continues after {self.unix_clock() - before.since:.0f} s", style="yellow")
 
-    def _print(self, text: str, *, style: str = "", whole: bool = False) -> None:
+    def _print(self, text: str, *, style: str = "") -> None:
         self._printed_at = self.clock()
-        # Terminals get shortened lines, so that columns stay aligned. Logs get the whole line.
-        is_cut = self._is_interactive and not whole
-        fit: Any = {"no_wrap": True, "overflow": "ellipsis", "soft_wrap": False} if is_cut else {}
-        self.console.print(text, style=style, highlight=False, markup=False, **({"soft_wrap": True} | fit))
+        self.console.print(printable(text), style=style, highlight=False, markup=False, soft_wrap=True)
 
-    def _print_line(self, line: IterationRecord, max_iterations: int) -> None:
+    def _print_line(self, line: IterationRecord, earlier: Sequence[IterationRecord], max_iterations: int) -> None:
         if self.quiet:
             return
         if self.as_json:
             self._printed_at = self.clock()
             print(line.to_json(), flush=True)
             return
-        self._print(summary_line(line, max_iterations))
-
-    def _move_bar(self, bar: Progress, task: TaskID, status: JobStatus, progress: LearnerProgress | None) -> None:
-        done = progress.iteration / progress.max_iterations if progress and progress.max_iterations else 0.0
-        facts = "  ".join(_nonempty(*self._facts(progress)))
-        bar.update(task, completed=done, description=self._where(status, progress), facts=facts)
+        width = self.console.width if self.console.is_terminal else _LOG_COLUMNS
+        self._print(summary_line(line, max_iterations, earlier=earlier, width=width))
+        for remark in remarks(line):
+            self._print(f"  {remark}", style="yellow" if remark.startswith("warning") else "")
 
     def _where(self, status: JobStatus, progress: LearnerProgress | None) -> str:
-        """The current iteration and its stage, e.g. iteration 3/20 main 45 %."""
-        if progress is None or not progress.max_iterations or not progress.stage:
-            return status.phase.lower()
-        stage = progress.stage + ("" if progress.stage_fraction is None else f" {100 * progress.stage_fraction:.0f} %")
+        """The current iteration and its stage, e.g. iteration 3/20 sampling 45 %."""
+        if progress is None or not progress.max_iterations:  # the learner reports once it has loaded
+            return "loading the model and the prompts" if status.phase == "Starting" else status.phase.lower()
+        if not progress.stage:
+            return "waiting for vLLM to load the model" if progress.phase == "Starting" else status.phase.lower()
+        fraction = "" if progress.stage_fraction is None else f" {100 * progress.stage_fraction:.0f} %"
+        stage = stage_name(progress.stage) + fraction
         if not self._seen and not progress.iteration:
-            return f"before training {stage}"
+            return f"before training: {stage}"
         current = min(progress.iteration + 1, progress.max_iterations)
         return f"iteration {current}/{progress.max_iterations} {stage}"
 
     def _facts(self, progress: LearnerProgress | None) -> list[str]:
+        """Most important first."""
         if progress is None or not progress.max_iterations:
             return []
         return [
             self._wait(progress.waiting),
-            "" if progress.samples_per_second is None else f"samples/s {compact(progress.samples_per_second)}",
-            _fact("accept", progress.accept_rate, ".2f"),
-            _fact("accuracy", progress.accuracy, ".3f"),
             self._time_left(progress),
+            _fact("accuracy", progress.accuracy, ".3f"),
+            _fact("accept", progress.accept_rate, ".2f"),
+            "" if progress.samples_per_second is None else f"samples/s {compact(progress.samples_per_second)}",
         ]
 
     def _wait(self, waiting: Waiting | None) -> str:
@@ -179,34 +203,39 @@ def _fact(name: str, value: float | None, form: str) -> str:
     return "" if value is None else f"{name} {value:{form}}"
 
 
-def _nonempty(*texts: str) -> list[str]:
-    return [text for text in texts if text]
+def _within(width: int, texts: Sequence[str]) -> str:
+    """Those texts that fit, earlier ones first."""
+    line = ""
+    for text in filter(None, texts):
+        longer = f"{line}  {text}".lstrip()
+        line = longer if len(longer) <= width else line
+    return line
+
+
+def _loading(spec: JobSpec) -> str:
+    servers = counted(spec.rollout.replicas, "vLLM server")
+    return f"loading {spec.model.path} into the learner and {servers}\nreading prompts from {spec.dataset.path}"
 
 
 def final_table(lines: Sequence[IterationRecord], facts: Mapping[str, str]) -> Table:
     """The results and cost of a run. `facts` are additional rows, e.g. the path of the checkpoint."""
     table = Table(show_header=False, title="run")
-    evaluated = [line for line in lines if line.eval]
+    table.add_column(overflow="fold")
+    table.add_column(overflow="fold")
+    trained = [line for line in lines if line.iteration > 0]
+    for name, value in (_accuracies(lines) | (_training(trained) if trained else {}) | dict(facts)).items():
+        table.add_row(Text(printable(name)), Text(printable(value)))  # brackets in them are not markup
+    return table
+
+
+def _accuracies(lines: Sequence[IterationRecord]) -> dict[str, str]:
+    evaluated, rows = [line for line in lines if line.eval], {}
     for name in evaluated[0].scores if evaluated else ():
         first, *others = [line.scores[name] for line in evaluated if name in line.scores]
         after = f", {_accuracy(others[-1])} after" if others else ""  # a run that was cut short has none
         when = "before" if evaluated[0].iteration == 0 else f"at iteration {evaluated[0].iteration}"  # a lost record
-        table.add_row(f"accuracy {name}", f"{_accuracy(first)} {when}{after}")
-    trained = [line for line in lines if line.iteration > 0]
-    if trained:
-        pilot, num_samples = _sum(line.num_samples_pilot for line in trained), trained[-1].samples_total
-        num_samples = num_samples or sum(line.num_samples for line in trained)
-        pilot_tokens = _sum(line.tokens_generated_pilot for line in trained)
-        num_tokens = trained[-1].tokens_total or sum(line.tokens_generated for line in trained)
-        table.add_row("samples", f"{num_samples:,.0f}" + (f" (pilot {pilot:,.0f})" if pilot else ""))
-        table.add_row("tokens generated", f"{num_tokens:,.0f}" + (f" (pilot {pilot_tokens:,.0f})" if pilot else ""))
-        table.add_row("variance, predicted", _mean_ratio(trained, "predicted"))
-        table.add_row("variance, realised", _mean_ratio(trained, "realised"))
-        for stage, share in _stage_shares(trained).items():
-            table.add_row(f"time in {stage}", f"{share:.0%}")
-    for name, value in facts.items():
-        table.add_row(name, Text(value))  # brackets in it are not markup
-    return table
+        rows[f"accuracy {name}"] = f"{_accuracy(first)} {when}{after}"
+    return rows
 
 
 def _accuracy(score: EvaluationScore) -> str:
@@ -216,19 +245,33 @@ def _accuracy(score: EvaluationScore) -> str:
     return f"{score.accuracy:.3f}{unjudged}"
 
 
-def _stage_shares(lines: Sequence[IterationRecord]) -> dict[str, float]:
-    total = _sum(line.stage_seconds("total") for line in lines)
-    stages = dict.fromkeys(stage for line in lines for stage in line.seconds or {} if stage != "total")
-    spent = {stage: _sum(line.stage_seconds(stage) for line in lines) for stage in stages}
-    return {stage: own / total for stage, own in spent.items() if own} if total else {}
+def _training(lines: Sequence[IterationRecord]) -> dict[str, str]:
+    last, rate = lines[-1], accept_rate(lines)
+    num_samples = last.samples_total or total(lines, lambda line: line.num_samples)
+    num_tokens = last.tokens_total or total(lines, lambda line: line.tokens_generated)
+    pilot = total(lines, lambda line: line.num_samples_pilot)
+    pilot_tokens = total(lines, lambda line: line.tokens_generated_pilot)
+    rows = {
+        "updates": "" if last.step is None else f"{last.step:,} in {counted(last.iteration, 'iteration')}",
+        "accept rate": "not measured" if rate is None else f"{rate:.3f} of all judged samples",
+        "samples": f"{num_samples:,.0f}" + (f" (pilot {pilot:,.0f})" if pilot else ""),
+        "tokens generated": f"{num_tokens:,.0f}" + (f" (pilot {pilot_tokens:,.0f})" if pilot else ""),
+        "variance ratio": _variance(lines),
+        "time": _time(lines),
+    }
+    return {name: value for name, value in rows.items() if value}
 
 
-def _sum(values: Iterable[float | None]) -> float:
-    return sum(value or 0 for value in values)
-
-
-def _mean_ratio(lines: Sequence[IterationRecord], kind: VarianceKind) -> str:
-    ratio, num_known = variance_ratio(lines, kind)
-    if not num_known:
+def _variance(lines: Sequence[IterationRecord]) -> str:
+    ratios = [f"{ratio:.2f} {kind}" for kind in VARIANCES if (ratio := variance_ratio(lines, kind)) is not None]
+    if not ratios:
         return "not measured"
-    return f"{ratio:.2f} × that of equal sample sizes, over {num_known} iterations"
+    skips = any((line.num_sampled or 0) < (line.num_prompts or 0) for line in lines if line.num_sampled is not None)
+    caveat = f"\n{VARIANCE_CAVEAT}" if skips else ""
+    return f"{', '.join(ratios)} ({variance_basis(lines)}; equal sample sizes have 1){caveat}"
+
+
+def _time(lines: Sequence[IterationRecord]) -> str:
+    seconds = total(lines, lambda line: line.stage_seconds("total"))
+    stages = ", ".join(f"{name} {percent(own / seconds)}" for name, own in largest_stages(lines).items())
+    return f"{duration(seconds)} in iterations{': ' if stages else ''}{stages}" if seconds else ""

@@ -1,12 +1,23 @@
 """One iteration in one line of text: what it says, that columns stand under one another, that gaps do no harm."""
 
+import json
 import math
 from typing import Any
 
 import pytest
 
-from gvm_api.iteration import IterationRecord
-from gvm_api.summary import percent, summary_line, variance_saved
+from gvm_api.iteration import IterationRecord, read_record
+from gvm_api.summary import (
+    accept_rate,
+    counted,
+    percent,
+    remarks,
+    summary_line,
+    unchanged_message,
+    variance_basis,
+    variance_ratio,
+    variance_saved,
+)
 
 SECONDS = {"pilot": 1.0, "main": 2.5, "plan": 0.01, "train": 4.0, "sync": 0.4, "total": 8.0}
 
@@ -33,18 +44,35 @@ BEFORE = IterationRecord(
 )
 
 
-def test_a_line_says_accuracy_first_then_training_variance_speed_and_the_largest_stages() -> None:
+def test_a_line_says_accuracy_first_then_cost_loss_speed_variance_and_the_largest_stages() -> None:
     assert summary_line(line(4, eval={"held-out": {"accuracy": 0.8071}}), 20) == (
-        "iteration  4/20  accuracy 0.807  accept 0.250  loss -0.5000  variance 0.75 predicted, 0.75 realised  "
-        "  412 samples/s  19.1k tokens     8.0 s (train 4.0, main 2.5, pilot 1.0)"
+        "iteration  4/20  accuracy 0.807  accept 0.250   8.0 s  19.1k tokens  loss -0.500    412 samples/s  "
+        "variance ratio 0.75  (training 4.0, sampling 2.5, pilot sampling 1.0)"
     )
-    assert summary_line(BEFORE, 20) == "before training  accuracy 0.125  1.0 s (sync 0.2)"
+    assert summary_line(BEFORE, 20) == "before training  accuracy 0.125                 1.0 s  (weight sync 0.2)"
 
 
-def test_further_evaluation_sets_follow_at_the_end() -> None:
-    text = summary_line(line(4, eval={"a": {"accuracy": 0.5}, "b": {"accuracy": 1.0}, "c": {"accuracy": 0.1}}), 20)
-    assert text.startswith("iteration  4/20  accuracy 0.500  ")
-    assert text.endswith("  b 1.000  c 0.100")
+@pytest.mark.parametrize("loss", [0.0, 3e-5, -0.396, 9.9996, -123.456, 99_999.7, -1e30])
+@pytest.mark.parametrize("seconds", [0.04, 99.96, 9_999.6, 200_000.0])
+def test_eighty_columns_hold_everything_up_to_the_loss_whatever_the_values(loss: float, seconds: float) -> None:
+    text = summary_line(line(4, loss=loss, seconds={"total": seconds}, tokens_generated_main=10**9), 20, width=80)
+    assert len(text) <= 80
+    assert float(text.partition("  loss ")[2]) == pytest.approx(loss, rel=0.01)
+
+
+def test_a_narrower_line_loses_whole_columns_from_its_end() -> None:
+    whole = summary_line(line(4), 100_000)
+    for width in range(23, len(whole)):
+        text = summary_line(line(4), 100_000, width=width)
+        assert len(text) <= width
+        assert whole.startswith(f"{text}  ")
+    assert "variance" not in summary_line(line(4), 20, width=110)
+
+
+def test_further_evaluation_sets_have_a_line_of_their_own() -> None:
+    three = line(4, eval={"a": {"accuracy": 0.5}, "b": {"accuracy": 1.0}, "c": {"accuracy": 0.1}})
+    assert summary_line(three, 20).startswith("iteration  4/20  accuracy 0.500  ")
+    assert remarks(three) == ["accuracy on b 1.000, c 0.100"]
 
 
 def test_columns_stand_under_one_another_whatever_was_measured() -> None:
@@ -56,31 +84,32 @@ def test_columns_stand_under_one_another_whatever_was_measured() -> None:
         line(3, predicted_variance_uniform=0.0),
     ]
     texts = [summary_line(each, 20) for each in lines]
-    for word in ("accuracy", "accept", "loss", "variance", "realised", "samples/s", "tokens", " s ("):
+    for word in ("accuracy", "accept", "loss", "variance", "samples/s", "tokens", " s ", "("):
         assert len({text.index(word) for text in texts}) == 1, (word, texts)
 
 
-def test_a_variance_that_is_not_measured_under_a_price_has_no_column() -> None:
+def test_a_variance_that_is_not_measured_is_a_dash_and_not_the_prediction() -> None:
     unmeasured = {"realised_variance": None, "realised_variance_uniform": None}
-    text = summary_line(line(4, price=0.03, **unmeasured), 20)
-    assert "  variance 0.75 predicted    412 samples/s  " in text
-    assert "realised" not in text
-    assert "  variance 0.75 predicted, –    realised    412 samples/s  " in summary_line(line(4, **unmeasured), 20)
-    assert "  variance 0.75 predicted, 0.75 realised    412 samples/s  " in summary_line(line(4, price=0.03), 20)
+    for price in (None, 0.03):
+        assert "  variance ratio –     (" in summary_line(line(4, price=price, **unmeasured), 20)
+    assert "  variance ratio 0.75  (" in summary_line(line(4, price=0.03), 20)
 
 
-def test_the_share_without_a_verdict_is_told_early_and_why_at_the_end_only_where_there_is_any() -> None:
+def test_samples_without_a_verdict_get_a_warning_with_their_share_and_the_reason() -> None:
     counts = {"num_samples_pilot": 56, "num_samples_main": 200}
-    why = {"unjudged_message": "my_rewards:score raised ValueError: no digits in 'seven'"}
-    assert "not judged" not in summary_line(line(4, **counts, num_errors=0, num_timeouts=0, unjudged_message=None), 20)
-    some = summary_line(line(4, **counts, **why, num_errors=30, num_timeouts=2), 20)
-    assert some.startswith("iteration  4/20  accuracy –      accept 0.250  not judged 12 %  loss -0.5000  ")
-    assert some.endswith("pilot 1.0)  (my_rewards:score raised ValueError: no digits in 'seven')")
-    late = summary_line(line(4, **counts, num_timeouts=1), 20)
-    assert "  not judged 0.4 %  loss" in late
-    assert late.endswith("pilot 1.0)")
-    long = summary_line(line(4, **counts, num_errors=1, unjudged_message="x" * 300), 20)
-    assert long.endswith("pilot 1.0)  (" + "x" * 199 + "…)")
+    why = {"unjudged_message": "my_rewards:score raised ValueError:\nno digits in 'seven'"}
+    assert remarks(line(4, **counts, num_errors=0, num_timeouts=0, unjudged_message=None)) == []
+    assert remarks(line(4, **counts, **why, num_errors=30, num_timeouts=2)) == [
+        "warning: 12 % of the samples were not judged: my_rewards:score raised ValueError: no digits in 'seven'"
+    ]
+    assert remarks(line(4, **counts, num_timeouts=1)) == ["warning: 0.4 % of the samples were not judged"]
+    (long,) = remarks(line(4, **counts, num_errors=1, unjudged_message="x" * 300))
+    assert long.endswith(": " + "x" * 199 + "…")
+    assert summary_line(line(4, **counts, **why, num_errors=30), 20) == summary_line(line(4, **counts), 20)
+
+
+def test_skipped_updates_get_a_warning() -> None:
+    assert remarks(line(4, num_updates_skipped=1)) == ["warning: 1 update skipped: loss or gradient not finite"]
 
 
 @pytest.mark.parametrize(
@@ -129,8 +158,74 @@ def test_the_variance_saved_is_of_sums_over_the_lines_that_were_measured() -> No
     assert variance_saved([], "predicted") is None
 
 
+def test_the_variance_ratio_is_that_of_the_last_ten_iterations_in_the_line_too() -> None:
+    early = [line(n, realised_variance=100.0, realised_variance_uniform=100.0) for n in range(1, 6)]
+    lines = [BEFORE, *early, *(line(n) for n in range(6, 16))]
+    assert variance_ratio(lines, "realised") == pytest.approx(0.75)
+    assert variance_ratio(lines[:-1], "realised") == pytest.approx(127 / 136)
+    assert "variance ratio 0.93" in summary_line(lines[-2], 20, earlier=lines)
+    assert variance_ratio([*early, lines[-1]], "realised") == pytest.approx(0.75), "lost records do not widen it"
+    assert [variance_basis(lines[:end]) for end in (2, 4, 16)] == [
+        "last iteration",
+        "last 3 iterations",
+        "last 10 iterations",
+    ]
+
+
 def test_an_evaluation_says_how_many_of_its_samples_were_not_judged_and_why() -> None:
     score = {"accuracy": 0.5, "num_prompts": 36, "samples": 2, "num_unjudged": 18, "unjudged_message": "f:g raised"}
-    text = summary_line(IterationRecord.model_validate({"iteration": 0, "eval": {"held-out": score}}), 20)
-    assert text.startswith("before training  accuracy 0.500  ")
-    assert text.endswith("  not judged in held-out 25 %  (f:g raised)")
+    before = IterationRecord.model_validate({"iteration": 0, "eval": {"held-out": score}})
+    assert summary_line(before, 20).startswith("before training  accuracy 0.500  ")
+    assert remarks(before) == ["warning: 25 % of the samples of held-out were not judged: f:g raised"]
+
+
+@pytest.mark.parametrize(
+    ("measured", "why"),
+    [
+        (
+            {"accept_rate": 0.0, "truncated_fraction": 17 / 18},
+            "none of 36 responses was accepted; 94 % were cut off at spec.rollout.maxResponseTokens",
+        ),
+        ({"accept_rate": 0.0, "truncated_fraction": 0.0}, "none of 36 responses was accepted"),
+        (
+            {"accept_rate": 0.0, "num_errors": 18, "unjudged_message": "f:g raised"},
+            "none of 36 responses could be judged (f:g raised)",
+        ),
+        (
+            {"accept_rate": 1.0},
+            "100 % of 36 responses were accepted, but no prompt's responses gave a gradient; the algorithm needs "
+            "different rewards among the responses to one prompt",
+        ),
+        ({"num_updates_skipped": 4}, "8 updates had a loss or gradient that was not finite"),
+        ({"num_samples_main": 0}, "no response was sampled; raise spec.allocation.samplesPerPrompt"),
+    ],
+)
+def test_a_run_without_an_update_says_that_the_model_is_unchanged_and_why(measured: dict[str, Any], why: str) -> None:
+    lines = [BEFORE, *(line(n, **{"step": 0, "num_samples_main": 18} | measured) for n in (1, 2))]
+    assert unchanged_message(lines) == f"no update was made; the model is unchanged: {why}"
+    assert unchanged_message([*lines, line(3, step=1)]) == ""
+
+
+def test_a_model_is_not_called_unchanged_before_training_or_without_a_count_of_updates() -> None:
+    assert unchanged_message([]) == unchanged_message([BEFORE]) == unchanged_message([line(1)]) == ""
+
+
+def test_the_accept_rate_of_a_run_counts_each_judged_sample_once() -> None:
+    lines = [line(1, accept_rate=1.0, num_samples_main=40, num_errors=30), line(2, accept_rate=0, num_samples_main=30)]
+    assert accept_rate(lines) == 0.25
+
+
+def test_means_over_no_samples_that_an_earlier_release_recorded_as_zero_are_not_measured() -> None:
+    zeros = {"iteration": 1, "accept_rate": 0.0, "reward_mean": 0.0, "truncated_fraction": 0.0}
+
+    def read(**counts: int) -> tuple[float | None, ...]:
+        record = read_record(json.dumps(zeros | counts))
+        return record.accept_rate, record.reward_mean, record.truncated_fraction
+
+    assert read(num_samples_main=0) == (None, None, None)
+    assert read(num_samples_main=8, num_timeouts=8) == (None, None, 0.0)
+    assert read(num_samples_main=8, num_timeouts=7) == read() == (0.0, 0.0, 0.0)
+
+
+def test_one_of_a_kind_is_singular() -> None:
+    assert [counted(num, "GPU") for num in (0, 1, 1024)] == ["0 GPUs", "1 GPU", "1,024 GPUs"]

@@ -354,7 +354,8 @@ def test_a_run_into_a_file_prints_no_control_characters_even_where_colours_are_f
     lines = text.splitlines()
     assert lines[0].startswith("starting a in runs/a")
     assert re.fullmatch(LIVE_PAGE, lines[1])
-    assert lines[2].startswith("iteration   1/100  accuracy 0.500  accept 0.500  loss +0.2500")
+    (iteration,) = [line for line in lines if line.startswith("iteration   1/100  accuracy 0.500  accept 0.500")]
+    assert len(iteration) <= 80
     assert any("accuracy held-out" in line and "0.500 at iteration 1" in line for line in lines[3:])
 
 
@@ -391,7 +392,8 @@ def test_a_run_on_a_terminal_draws_a_bar_and_leaves_the_iteration_in_one_line(tm
     assert "\x1b[" in text
     assert re.search(LIVE_PAGE, text)
     (iteration,) = re.findall(r"iteration   1/100  accuracy 0\.500[^\r\n]*", text)
-    assert len(re.sub(r"\x1b\[[\d;]*m", "", iteration)) == 100
+    assert 80 < len(re.sub(r"\x1b\[[\d;]*m", "", iteration)) <= 100
+    assert iteration.endswith("samples/s")
     assert "━" in text
 
 

@@ -10,6 +10,7 @@ import pytest
 from rich.console import Console
 
 from gvm_api.iteration import IterationRecord
+from gvm_api.spec import JobSpec
 from gvm_api.status import JobProgress, JobStatus
 from gvm_api.summary import summary_line
 from gvm_api.wire import Progress, Waiting
@@ -140,8 +141,8 @@ def test_on_a_terminal_a_bar_tells_stage_rates_and_time_left(tmp_path: Path, mon
         clock.now += 60.0
         display.show(JobStatus(phase="Running"), RUNNING.model_copy(update={"iteration": 3, "stage_fraction": None}))
     text = out.getvalue()
-    assert "iteration 4/20 main" in text
-    assert "samples/s 412  accept 0.25  accuracy 0.500  left 0:17:00" in text
+    assert "iteration 4/20 sampling" in text
+    assert "left 0:17:00  accuracy 0.500  accept 0.25  samples/s 412" in text
 
 
 def test_the_time_left_does_not_count_iterations_from_before_a_run_was_resumed(tmp_path: Path) -> None:
@@ -152,21 +153,40 @@ def test_the_time_left_does_not_count_iterations_from_before_a_run_was_resumed(t
             clock.now += 60.0
             update = {"phase": phase, "iteration": iteration}
             display.show(JobStatus(phase="Running"), RUNNING.model_copy(update=update))
-    lefts = [text.partition("  left ")[2] for text in out.getvalue().splitlines()]
+    lefts = [text.partition("  left ")[2][:7] for text in out.getvalue().splitlines()]
     assert lefts == ["", "", "", "0:09:00"]
 
 
-def test_on_a_terminal_a_long_line_is_cut_and_in_a_log_it_is_whole(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize(("terminal", "width", "end"), [(True, 60, "8.0 s"), (True, 100, "/s"), (False, 300, "-0.500")])
+def test_a_line_has_the_columns_that_fit_the_terminal_or_eighty_and_its_warnings_stay_whole(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, terminal: bool, width: int, end: str
 ) -> None:
     monkeypatch.setenv("TERM", "xterm")
-    append(tmp_path, line(1))
-    whole = summary_line(IterationRecord(**line(1)), 20)
-    for terminal in (True, False):
-        out = io.StringIO()
-        to = Console(file=out, width=60, force_terminal=terminal, color_system=None)
-        Display(console=to, run_dir=tmp_path).show(JobStatus(progress=JobProgress(max_iterations=20)), None)
-        assert out.getvalue() == (f"{whole[:59]}…\n" if terminal else f"{whole}\n")
+    append(tmp_path, line(1, num_timeouts=33, unjudged_message="reward math took longer than 5 s"))
+    out = io.StringIO()
+    to = Console(file=out, width=width, force_terminal=terminal, color_system=None)
+    Display(console=to, run_dir=tmp_path).show(JobStatus(progress=JobProgress(max_iterations=20)), None)
+    first, warning = out.getvalue().splitlines()
+    assert summary_line(IterationRecord(**line(1)), 20).startswith(first)
+    assert first.endswith(end)
+    assert warning == "  warning: 33 % of the samples were not judged: reward math took longer than 5 s"
+
+
+def test_the_start_says_what_is_being_loaded(tmp_path: Path) -> None:
+    clock = Clock()
+    to, out = console()
+    spec = JobSpec.model_validate({"model": {"path": "org/model"}, "dataset": {"path": "train.csv"}})
+    with Display(console=to, run_dir=tmp_path, spec=spec, clock=clock) as display:
+        for progress in (None, Progress(phase="Starting"), Progress(phase="Starting", max_iterations=20)):
+            clock.now += 31.0
+            display.show(JobStatus(phase="Starting"), progress)
+    assert out.getvalue().splitlines() == [
+        "loading org/model into the learner and 1 vLLM server",
+        "reading prompts from train.csv",
+        "loading the model and the prompts",
+        "loading the model and the prompts",
+        "waiting for vLLM to load the model",
+    ]
 
 
 def test_a_message_is_whole_on_a_terminal_too(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -199,10 +219,10 @@ def test_a_log_or_a_dumb_terminal_gets_a_line_of_progress_where_nothing_was_prin
         clock.now += 31.0
         display.show(JobStatus(phase="Starting"), None)
     texts = [text.rstrip() for text in out.getvalue().splitlines()]
-    assert texts[0] == "before training evaluate 45 %  samples/s 0.3  accept 0.25  accuracy 0.500"
+    assert texts[0] == "before training: evaluation 45 %  accuracy 0.500  accept 0.25  samples/s 0.3"
     assert [text[:15] for text in texts[1:4]] == ["before training", "iteration  1/20", "iteration  2/20"]
-    facts = "samples/s 412  accept 0.25  accuracy 0.500  left 0:02:43"  # 18 iterations of 10.75 s, less 30 s
-    assert texts[4:] == [f"iteration 3/20 main 45 %  {facts}", "starting"]
+    facts = "left 0:02:43  accuracy 0.500  accept 0.25"  # 18 iterations of 10.75 s, less 30 s
+    assert texts[4:] == [f"iteration 3/20 sampling 45 %  {facts}", "loading the model and the prompts"]
     assert not re.search(r"[^\x20-\x7e\n–]", out.getvalue())
 
 
@@ -226,7 +246,7 @@ def test_a_wait_for_a_server_is_told_when_it_begins_while_it_lasts_and_when_it_e
             display.show(status, progress)
     first, reminder, last = out.getvalue().splitlines()
     assert first == "sampling is waiting for http://10.0.0.7:8000: Connection refused"
-    assert reminder.startswith("iteration 3/20 main 45 %  waiting for http://10.0.0.7:8000 (33 s)  samples/s 412")
+    assert reminder.startswith("iteration 3/20 sampling 45 %  waiting for http://10.0.0.7:8000 (33 s)")
     assert last == "sampling continues after 44 s"
 
 
@@ -239,7 +259,7 @@ def test_with_json_the_line_of_progress_goes_where_messages_go_and_quiet_has_non
         with Display(console=to, run_dir=tmp_path, as_json=True, quiet=quiet, clock=clock) as display:
             clock.now += 31.0
             display.show(JobStatus(phase="Running"), RUNNING)
-        assert out.getvalue().startswith("iteration 3/20 main 45 %") is not quiet
+        assert out.getvalue().startswith("iteration 3/20 sampling 45 %") is not quiet
     assert capsys.readouterr().out == ""
 
 
@@ -257,36 +277,37 @@ def rows(lines: list[dict[str, Any]], **facts: str) -> dict[str, str]:
 
 def test_the_final_table_says_what_was_achieved_and_what_it_cost() -> None:
     realised = {"realised_variance": 1.0, "realised_variance_uniform": 4.0}
-    last = line(3, eval={"held-out": {"accuracy": 0.75}}, **realised)
+    last = line(3, step=12, eval={"held-out": {"accuracy": 0.75}}, **realised)
     assert rows([BEFORE, line(1), line(2, **realised), last], checkpoint="runs/a/final") == {
         "accuracy held-out": "0.125 before, 0.750 after",
+        "updates": "12 in 3 iterations",
+        "accept rate": "0.250 of all judged samples",
         "samples": "300 (pilot 120)",
         "tokens generated": "3,000 (pilot 1,200)",
-        "variance, predicted": "0.75 × that of equal sample sizes, over 3 iterations",
-        "variance, realised": "0.25 × that of equal sample sizes, over 2 iterations",
-        "time in pilot": "12%",
-        "time in main": "31%",
-        "time in plan": "0%",
-        "time in train": "50%",
+        "variance ratio": "0.25 realised, 0.75 predicted (last 3 iterations; equal sample sizes have 1)",
+        "time": "24.0 s in iterations: training 50 %, sampling 31 %, pilot sampling 12 %",
         "checkpoint": "runs/a/final",
     }
 
 
 def test_the_final_table_of_one_stream_of_samples_speaks_of_no_pilot_and_no_stage_that_did_not_run() -> None:
-    changes: dict[str, Any] = {"num_samples_pilot": 0, "tokens_generated_pilot": 0, "price": 0.02}
-    changes |= {"realised_variance": None, "realised_variance_uniform": None}
+    changes: dict[str, Any] = {"num_samples_pilot": 0, "tokens_generated_pilot": 0, "price": 0.02, "step": 1}
+    changes |= {"realised_variance": None, "realised_variance_uniform": None, "num_prompts": 80, "num_sampled": 50}
     seconds = {"pilot": 0.0, "grad_norms": 0.0, "main": 3.0, "score": 0.0, "train": 1.0, "total": 4.0}
     table = rows([line(1, **changes, seconds=seconds)])
     assert "pilot" not in table["samples"] + table["tokens generated"]
-    assert table["variance, predicted"].startswith("0.75 × that of equal sample sizes")
-    assert table["variance, realised"] == "not measured"
-    assert [name for name in table if name.startswith("time in")] == ["time in main", "time in train"]
+    assert table["updates"] == "1 in 1 iteration"
+    assert table["variance ratio"] == (
+        "0.75 predicted (last iteration; equal sample sizes have 1)\n"
+        "skipping prompts can lower it without any gain, so judge the run by its accuracy"
+    )
+    assert table["time"] == "4.0 s in iterations: sampling 75 %, training 25 %"
 
 
 def test_the_final_table_of_a_run_without_iterations_has_its_facts_only() -> None:
     assert rows([], memory="1 GiB") == {"memory": "1 GiB"}
     assert rows([BEFORE]) == {"accuracy held-out": "0.125 before"}
-    assert rows([line(1)])["variance, realised"] == "not measured"
+    assert "realised" not in rows([line(1)])["variance ratio"]
 
 
 def test_brackets_in_a_fact_are_text_in_the_final_table() -> None:
@@ -298,4 +319,4 @@ def test_brackets_in_a_fact_are_text_in_the_final_table() -> None:
 def test_the_final_table_leaves_out_what_old_or_broken_lines_lack() -> None:
     table = rows([{"iteration": 1}, {"iteration": 2, "seconds": None, "num_samples_main": 7}])
     assert table["samples"] == "7"
-    assert table["variance, predicted"] == "not measured"
+    assert table["variance ratio"] == table["accept rate"] == "not measured"
