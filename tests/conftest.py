@@ -21,6 +21,8 @@ from gvm_cli.run.ports import free_ports
 
 __all__ = ["pytest_configure", "pytest_sessionfinish", "pytest_terminal_summary"]
 
+pytest.register_assert_rewrite("real_runs")
+
 # Several tests run at a time, and processes of theirs. With more threads than cores, OpenMP's would mostly spin while
 # they wait for each other.
 os.environ.setdefault("OMP_NUM_THREADS", "1")
@@ -46,12 +48,12 @@ def pytest_collection_finish() -> None:
 
 
 class _ByFile(LoadScopeScheduling):  # type: ignore[misc]  # ships no types
-    """A file's tests stay together, because they share what they set up; those on a cluster share the cluster."""
+    """A file's tests stay together, because they share what they set up. Two folders share a cluster and a run."""
 
     def _split_scope(self, nodeid: str) -> str:
         file = nodeid.partition("::")[0]
         folder = file.rpartition("/")[0]
-        return folder if folder == "tests/cluster" else file
+        return folder if folder in ("tests/cluster", "tests/smoke") else file
 
 
 @pytest.hookimpl(optionalhook=True)
@@ -101,6 +103,7 @@ class PrometheusServer:
             f"--web.listen-address=127.0.0.1:{port}",
         ]
         self._process: subprocess.Popen[bytes] | None = None
+        self._http = httpx.Client(base_url=self.url, timeout=30)
 
     def start(self) -> None:
         with (self.folder / "prometheus.log").open("wb") as log:
@@ -112,19 +115,20 @@ class PrometheusServer:
             time.sleep(0.1)
 
     def stop(self) -> None:
+        self._http.close()
         if self._process is not None:
             self._process.terminate()
             self._process.wait(timeout=30)
 
     def ask(self, path: str, **parameters: Any) -> Any:
         """`data` of an answer of the API, such as of `query_range`."""
-        answer = httpx.get(f"{self.url}/api/v1/{path}", params=parameters, timeout=30)
+        answer = self._http.get(f"/api/v1/{path}", params=parameters)
         assert answer.status_code == 200, f"{parameters}: {answer.text}"
         return answer.json()["data"]
 
     def _is_ready(self) -> bool:
         with contextlib.suppress(httpx.HTTPError):
-            return httpx.get(f"{self.url}/-/ready", timeout=2).status_code == 200
+            return self._http.get("/-/ready", timeout=2).status_code == 200
         return False
 
 

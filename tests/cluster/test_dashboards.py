@@ -1,7 +1,7 @@
 """The fleet's and the operator's dashboards on a real operator, scraped by a real Prometheus: no empty panel.
 
 One job runs, one waits, one has failed, one is paused; the operator meets a conflict. What the fleet's dashboard takes
-from learners is tested on a real run (tests/integration).
+from learners is tested on a real run (tests/smoke).
 """
 
 import re

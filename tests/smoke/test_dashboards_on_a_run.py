@@ -1,0 +1,116 @@
+"""The training dashboard on a real run, scraped by a real Prometheus as docs/metrics.md says: no empty panel.
+
+| what | must hold |
+|---|---|
+| every query of the training dashboard | at least one series with at least one number, over the time of the run |
+| of the fleet's dashboard, what learners say | the same |
+| variables, annotations | values to choose from; queries that can be read |
+| alerts about jobs | silent on a run that is well |
+| series | few, and the same after each iteration: labels are bounded |
+"""
+
+import re
+import time
+
+import pytest
+from dashboards import Watched, board, rules
+from needed import HAS_PROMETHEUS, NO_PROMETHEUS
+from real_runs import metrics
+
+from gvm_metrics.dashboards.substitution import targets
+
+pytestmark = pytest.mark.skipif(not HAS_PROMETHEUS, reason=NO_PROMETHEUS)
+
+
+@pytest.fixture(scope="module")
+def seen(run) -> Watched:
+    """The run as Prometheus saw it, up to the last moment at which the learner was scraped."""
+    found = run.prometheus.ask("query_range", query="gvm_iteration", start=run.started, end=time.time(), step=1)
+    assert found["result"], "the learner was never scraped"
+    return Watched(
+        prometheus=run.prometheus,
+        start=run.started,
+        end=max(float(moment) for moment, _ in found["result"][0]["values"]),
+        variables={"namespace": "default", "job": "watched"},
+    )
+
+
+def test_no_panel_of_the_training_dashboard_is_empty(seen: Watched) -> None:
+    queries = list(targets(board("training")))
+    # What the samples show of the variance takes compared gradients, which a short run may lack.
+    wanted = [each for each in queries if not re.search(r"realised|gradient_noise", each.expr)]
+    assert len(wanted) > 80
+    assert 0 < len(queries) - len(wanted) < 7
+    assert seen.without_numbers(wanted) == []
+
+
+def test_what_the_fleet_s_dashboard_takes_from_learners_is_there(seen: Watched) -> None:
+    wanted = [each for each in targets(board("fleet")) if not re.search(r"\bgvm_(job|operator)_", each.expr)]
+    assert [each.panel for each in wanted] == ["Tokens by job"]
+    assert seen.without_numbers(wanted) == []
+
+
+def test_variables_offer_the_run(seen: Watched) -> None:
+    for variable in board("training")["templating"]["list"]:
+        if variable["type"] == "query":
+            found = re.fullmatch(r"label_values\((.*), (\w+)\)", variable["query"]["query"])
+            assert found
+            answer = seen.prometheus.ask(
+                f"label/{found[2]}/values",
+                **{"match[]": seen.view.fill(found[1]), "start": seen.start, "end": seen.end},
+            )
+            assert answer == [seen.view.values[variable["name"]]]
+
+
+def test_every_process_is_scraped_and_says_whose_it_is(seen: Watched) -> None:
+    found = {each["metric"]["role"]: each["metric"] for each in seen.series("up == 1")}
+    assert found.keys() == {"rollout", "allocator", "learner"}
+    assert {(labels["namespace"], labels["job"]) for labels in found.values()} == {("default", "watched")}
+    foreign = seen.series('{__name__=~"gvm_.+|vllm:.+", exported_job!=""} or {__name__=~"gvm_.+", job!="watched"}')
+    assert foreign == []
+
+
+def test_figures_agree_with_the_run_s_own_records(run, seen: Watched) -> None:
+    lines = metrics(run.run_dir)
+
+    def value(expr: str) -> float:
+        (found,) = seen.series(expr, is_instant=True)
+        return float(found["values"][-1][1])
+
+    # The learner may end before its last iteration is scraped.
+    iteration = int(value("gvm_iteration"))
+    assert iteration >= run.num_iterations - 1
+    last = lines[iteration]
+    assert value("gvm_step") == last["step"]
+    assert value("gvm_accept_rate") == pytest.approx(last["accept_rate"])
+    assert value('gvm_accuracy{set="heldout"}') == pytest.approx(last["eval"]["heldout"]["accuracy"])
+    assert value('sum(gvm_samples_total{stage=~"pilot|main"})') == last["samples_total"]
+    assert value("sum(gvm_ledger_samples_total)") in (last["samples_total"], lines[-1]["samples_total"])
+    assert value("gvm_response_tokens_sum") == last["tokens_total"]
+
+
+def test_the_job_s_alerts_are_silent_on_a_run_that_is_well(seen: Watched) -> None:
+    for rule in rules():
+        firing = [each["metric"] for each in seen.series(rule["expr"])]
+        assert (firing == []) == (rule["alert"] != "GVMOperatorAbsent"), (rule["alert"], firing)
+
+
+LATE = "gvm_gradient_noise|gvm_realised_variance.*|gvm_variance_.+|gvm_prior_strength"
+"""Series that begin when something was measured, or change their label."""
+
+
+def test_a_job_has_few_series_and_iterations_add_none(run, seen: Watched) -> None:
+    def count(iteration: int) -> float:
+        """Most series of ours while this iteration was the last one."""
+        ours = f'{{__name__=~"gvm_.+", __name__!~"{LATE}"}}'
+        expr = f"count({ours}) and on () (gvm_iteration == {iteration})"
+        (found,) = seen.series(expr)
+        return max(float(value) for _, value in found["values"])
+
+    # The first iteration has no stored responses yet, and so no age of them.
+    assert count(run.num_iterations - 1) == count(2) < 500
+
+
+def test_annotations_can_be_read(seen: Watched) -> None:
+    for annotation in board("training")["annotations"]["list"]:
+        assert seen.series(annotation["expr"]) == [], "there was no restart"
