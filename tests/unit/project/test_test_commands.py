@@ -1,0 +1,37 @@
+"""Every test belongs to exactly one of `make test` and `make test-integration`, unless it is slow or needs a GPU."""
+
+import re
+import shlex
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).parents[3]
+TARGETS = ("test", "test-integration")
+
+
+def selection(target: str) -> tuple[str, list[Path]]:
+    """The markers and the folders that a target gives to pytest."""
+    makefile = (ROOT / "Makefile").read_text()
+    variables = dict(re.findall(r"^(\w+) := (.*)", makefile, flags=re.MULTILINE))
+    (arguments,) = re.findall(rf"^{target}:.*\n\t.* -m pytest (.*)", makefile, flags=re.MULTILINE)
+    words = shlex.split(re.sub(r"\$\((\w+)\)", lambda found: variables[found[1]], arguments))
+    assert not [word for word in words if word.startswith(("-k", "--ignore", "--deselect"))]
+    return words[words.index("-m") + 1], [ROOT / word for word in words if Path(word).parts[0] == "tests"]
+
+
+def test_every_file_of_tests_is_run_by_exactly_one_command() -> None:
+    folders = [folder for target in TARGETS for folder in selection(target)[1]]
+    files = list((ROOT / "tests").rglob("test_*.py"))
+    assert Path(__file__) in files
+    assert [file for file in files if sum(map(file.is_relative_to, folders)) != 1] == []
+
+
+def test_only_slow_tests_and_those_for_gpus_are_left_out() -> None:
+    assert [selection(target)[0] for target in TARGETS] == ["not slow and not gpu"] * 2
+    assert selection("test-slow") == ("slow", [ROOT / "tests"])
+
+
+@pytest.mark.parametrize("target", ["lint", *TARGETS])
+def test_continuous_integration_calls_it(target: str) -> None:
+    assert f"make {target}" in (ROOT / ".ci/run").read_text().splitlines()
