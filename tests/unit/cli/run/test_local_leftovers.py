@@ -51,13 +51,26 @@ ENGINE = (
 
 
 @pytest.fixture
-def running(tmp_path: Path) -> Iterator[tuple[subprocess.Popen[str], Path, list[int]]]:
+def ignored() -> tuple[signal.Signals, ...]:
+    """Signals that `gvm run` inherits as ignored: none, however the tests themselves were started."""
+    return ()
+
+
+@pytest.fixture
+def running(
+    tmp_path: Path, ignored: tuple[signal.Signals, ...]
+) -> Iterator[tuple[subprocess.Popen[str], Path, list[int]]]:
     """`gvm run` as a process, its run directory, and the numbers of its learner and its server's engine."""
+
+    def set_signals() -> None:
+        for number in (signal.SIGHUP, signal.SIGINT):
+            signal.signal(number, signal.SIG_IGN if number in ignored else signal.SIG_DFL)
+
     (tmp_path / "job.yaml").write_text(yaml.safe_dump(manifest(learner=FOREVER, rollout=ENGINE)))
     run_dir = tmp_path / "run"
     command = [*CLI, str(tmp_path / "job.yaml"), "--run-dir", str(run_dir)]
     with (tmp_path / "out").open("w") as out:
-        runner = subprocess.Popen(command, stdout=out, stderr=subprocess.STDOUT, text=True)
+        runner = subprocess.Popen(command, stdout=out, stderr=subprocess.STDOUT, text=True, preexec_fn=set_signals)
     logs = [run_dir / "logs" / f"{name}.log" for name in ("learner-0", "rollout-0")]
     try:
         wait_for(lambda: all(path.exists() and path.read_text().endswith("\n") for path in logs))
@@ -92,6 +105,19 @@ def test_a_signal_suspends_the_run_and_leaves_no_process(
         assert (run_dir.parent / "out").read_text().splitlines()[-1] == (
             "gvm: interrupted; run the same command to resume"
         )
+
+
+@pytest.mark.parametrize("ignored", [(signal.SIGHUP, signal.SIGINT)], ids=["nohup gvm run &"])
+def test_a_run_in_the_background_outlives_its_terminal_and_still_stops_on_sigint(
+    running: tuple[subprocess.Popen[str], Path, list[int]],
+) -> None:
+    runner, _, pids = running
+    runner.send_signal(signal.SIGHUP)
+    with pytest.raises(subprocess.TimeoutExpired):
+        runner.wait(timeout=1)
+    runner.send_signal(signal.SIGINT)
+    assert runner.wait(timeout=60) == 130
+    assert all(is_gone(pid) for pid in pids)
 
 
 @pytest.mark.parametrize("pause", [0.001, 0.01, 0.05, 0.2])
