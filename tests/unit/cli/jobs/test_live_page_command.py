@@ -6,15 +6,15 @@ import signal
 import stat
 import subprocess
 import sys
-import time
 from pathlib import Path
 
+import psutil
 import pytest
 
 from gvm_api.tokens import read_token
 
 KUBECTL = """#!{python}
-import pathlib, sys, time
+import os, pathlib, sys, time
 folder = pathlib.Path({folder!r})
 with (folder / "calls").open("a") as file:
     file.write(" ".join(sys.argv[1:]) + "\\n")
@@ -25,13 +25,14 @@ if "get" in sys.argv:
         sys.exit("Error from server (Forbidden): secrets is forbidden")
     print({token!r}, end="")
 else:
+    (folder / "pid").write_text(str(os.getpid()))
     port = sys.argv[-1].partition(":")[0]
     print(f"Forwarding from 127.0.0.1:{{port if port != '0' else 40123}} -> 8000", flush=True)
     print("Forwarding from [::1]:40123 -> 8000", flush=True)
     if not (folder / "broke").exists():
         (folder / "broke").touch()
         sys.exit("error: lost connection to pod")
-    time.sleep(60)
+    time.sleep(3600)
 """
 
 
@@ -97,7 +98,9 @@ def test_ending_the_command_ends_kubectl(environment: dict[str, str], tmp_path: 
     process = gvm_page(environment, "math", "--port", "40555")
     assert process.stdout is not None
     assert process.stdout.readline() == f"live page: http://127.0.0.1:40555/#token={read_token('s3cret')}\n"
-    begun = time.monotonic()
+    kubectl = psutil.Process(int((tmp_path / "pid").read_text()))
+    assert kubectl.ppid() == process.pid
     process.send_signal(signal.SIGINT)
     process.communicate(timeout=30)
-    assert time.monotonic() - begun < 20, "kubectl would have slept for a minute"
+    assert process.returncode == 0
+    assert not kubectl.is_running(), "the command has ended it, and waited for it"

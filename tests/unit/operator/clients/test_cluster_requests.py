@@ -14,6 +14,7 @@ import time
 from collections.abc import Callable, Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, NamedTuple
 from urllib.parse import parse_qsl, urlsplit
 
@@ -90,6 +91,14 @@ class Handler(BaseHTTPRequestHandler):
 
     def log_message(self, *_: Any) -> None:
         """Not on the tests' output."""
+
+
+@pytest.fixture(autouse=True)
+def pauses(monkeypatch: pytest.MonkeyPatch) -> list[float]:
+    """Seconds that the client waits before it asks again. They are noted, and take no time."""
+    noted: list[float] = []
+    monkeypatch.setattr("urllib3.util.retry.time", SimpleNamespace(sleep=noted.append, time=time.time))
+    return noted
 
 
 @pytest.fixture
@@ -406,13 +415,12 @@ def test_a_server_that_has_no_time_is_asked_again(
 
 
 def test_the_time_that_the_server_asks_for_is_waited_and_a_creation_is_sent_again(
-    server: Server, cluster: Cluster
+    server: Server, cluster: Cluster, pauses: list[float]
 ) -> None:
-    server.will_answer((*refusal(429, "TooManyRequests"), {"Retry-After": "1"}), (201, {"kind": "Job"}))
+    server.will_answer((*refusal(429, "TooManyRequests"), {"Retry-After": "7"}), (201, {"kind": "Job"}))
     manifest = {"kind": "Job", "metadata": {"name": "x", "namespace": "ml"}}
-    began = time.monotonic()
     assert cluster.create(manifest) == {"kind": "Job"}
-    assert 0.9 < time.monotonic() - began < 5
+    assert pauses == [7]
     assert [request.body for request in server.requests] == [manifest, manifest]
 
 

@@ -11,7 +11,7 @@ import json
 import time
 from collections.abc import Callable, Coroutine
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from threading import Lock
+from threading import Event, Lock
 from typing import Any
 
 import pytest
@@ -34,6 +34,8 @@ class Allocator(ThreadingHTTPServer):
         self.asked: list[tuple[str, str | None]] = []
         self.num_now = self.most = 0
         self.lock = Lock()
+        self.was_asked, self.may_answer = Event(), Event()
+        self.may_answer.set()
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -45,6 +47,8 @@ class Handler(BaseHTTPRequestHandler):
             server.asked.append((self.path, self.headers.get("Authorization")))
             server.num_now += 1
             server.most = max(server.most, server.num_now)
+        server.was_asked.set()
+        server.may_answer.wait(60)
         time.sleep(server.seconds)
         with server.lock:
             server.num_now -= 1
@@ -124,11 +128,26 @@ def test_nobody_listening_is_an_unknown() -> None:
     assert read(gone) is None
 
 
-def test_an_allocator_that_takes_too_long_is_an_unknown_after_three_seconds(allocator: Allocator) -> None:
-    allocator.content, allocator.seconds = b'{"phase": "Running"}', 4.0
-    began = time.monotonic()
-    assert read(allocator) is None
-    assert 2.5 < time.monotonic() - began < 3.9
+def test_an_allocator_that_takes_too_long_is_an_unknown_after_three_seconds(
+    allocator: Allocator, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """On a clock that stands still unless the test moves it."""
+    allocator.content, now = b'{"phase": "Running"}', [0.0]
+
+    async def scene(reader: ProgressReader) -> Progress | None:
+        monkeypatch.setattr(asyncio.get_running_loop(), "time", lambda: now[0])
+        reading = asyncio.create_task(reader.read("ml", "a", "t0k3n"))
+        assert await asyncio.to_thread(allocator.was_asked.wait, 60)
+        now[0] = 2.9
+        await asyncio.to_thread(time.sleep, 0.1)
+        assert not reading.done()
+        now[0] = 3.1
+        await asyncio.to_thread(time.sleep, 0.1)
+        allocator.may_answer.set()
+        return await reading
+
+    allocator.may_answer.clear()
+    assert run(allocator, scene) is None
 
 
 def test_many_allocators_are_asked_at_once_but_no_more_than_32(allocator: Allocator) -> None:

@@ -29,6 +29,7 @@ from gvm_operator.decision.reconcile import Operator
 from gvm_operator.runtime import controller
 from gvm_operator.runtime.controller import Controller
 from gvm_operator.runtime.metrics import Metrics
+from gvm_operator.runtime.workqueue import WorkQueue
 
 KEY = b"0123456789abcdef"
 STATUS = "GVMTrainingJob/status"
@@ -50,6 +51,35 @@ class FakeReader:
 
     async def close(self) -> None:
         self.is_closed = True
+
+
+class HeldQueue(WorkQueue[Any]):
+    """A queue in which a pause of half a second or more only passes when the test lets it."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.pauses: dict[Any, float] = {}
+
+    def add_after(self, key: Any, seconds: float) -> None:
+        if seconds < 0.5:
+            super().add_after(key, seconds)
+        else:
+            self.pauses[key] = min(seconds, self.pauses.get(key, seconds))
+
+    async def let_pass(self, scene: "Scene", name: str = "a") -> float:
+        """Make a job due once it pauses. Returns the seconds that it would have waited."""
+        key = ("default", name)
+        await scene.until(lambda: key in self.pauses and key not in self._at_work)
+        self.add(key)
+        return self.pauses.pop(key)
+
+
+@pytest.fixture
+def queue(monkeypatch: pytest.MonkeyPatch) -> HeldQueue:
+    """The queue of the test's controller."""
+    held = HeldQueue()
+    monkeypatch.setattr(controller, "WorkQueue", lambda: held)
+    return held
 
 
 class Scene:
@@ -256,12 +286,12 @@ def test_a_status_that_meets_a_newer_job_is_decided_anew(cluster, make_job) -> N
     assert requests[first + 1] == ("get", "GVMTrainingJob")
 
 
-def test_a_job_whose_status_is_refused_is_tried_again_later_and_holds_up_no_other(cluster, make_job) -> None:
-    tries: list[float] = []
+def test_a_job_whose_status_is_refused_is_tried_again_later_and_holds_up_no_other(cluster, make_job, queue) -> None:
+    tries: list[str] = []
 
     def fault(verb: str, kind: str, name: str) -> None:
         if (verb, kind, name) == ("patch", STATUS, "a"):
-            tries.append(time.monotonic())
+            tries.append(name)
             raise ClusterError(422, "Invalid", "status.iteration: must be an integer")
 
     for name in ("a", "b"):
@@ -271,13 +301,14 @@ def test_a_job_whose_status_is_refused_is_tried_again_later_and_holds_up_no_othe
     async def story(scene: Scene) -> None:
         await scene.until(lambda: len(tries) == 1)
         await scene.until_phase("Pending", "b")
-        await scene.until(lambda: len(tries) == 3)
+        await scene.quiet()
+        assert len(tries) == 1
+        assert [await queue.let_pass(scene) for _ in range(3)] == [1, 2, 4], "each wait is twice as long"
+        await scene.until(lambda: len(tries) == 4)
         assert scene.count("operator_reconcile_errors_total", reason="Invalid") >= 2
         assert scene.count("operator_reconcile_total", result="error") >= 2
 
     play(Scene(cluster, resync_seconds=1000), story)
-    assert tries[1] - tries[0] > 0.9
-    assert tries[2] - tries[1] > 1.8, "each wait is twice as long"
 
 
 def test_a_job_that_is_deleted_while_its_status_is_written_is_let_go(cluster, make_job) -> None:
@@ -311,17 +342,17 @@ def test_a_job_that_another_controller_manages_is_left_alone(cluster, make_job) 
     assert {event["involvedObject"]["name"] for event in cluster.events} == {"own"}
 
 
-def forbid(kind: str, name: str, tries: list[float]) -> Callable[[str, str, str], None]:
+def forbid(kind: str, name: str, tries: list[str]) -> Callable[[str, str, str], None]:
     def fault(verb: str, its_kind: str, its_name: str) -> None:
         if (verb, its_kind, its_name) == ("create", kind, name):
-            tries.append(time.monotonic())
+            tries.append(name)
             raise ClusterError(403, "Forbidden", f"{kind} {name} is forbidden: exceeded quota: gpus, used: 8")
 
     return fault
 
 
 def test_what_a_quota_forbids_is_in_the_status_and_made_when_it_is_allowed(cluster, make_job) -> None:
-    tries: list[float] = []
+    tries: list[str] = []
     cluster.fault = forbid("Deployment", "a-rollout", tries)
     cluster.apply(make_job())
 
@@ -394,23 +425,23 @@ def test_why_a_pod_does_not_start_is_in_the_status(
 
 
 def test_a_refusal_that_lasts_is_one_transition_and_tried_again_at_longer_and_longer_intervals(
-    cluster, make_job
+    cluster, make_job, queue
 ) -> None:
-    tries: list[float] = []
+    tries: list[str] = []
     cluster.fault = forbid("Deployment", "a-rollout", tries)
     cluster.apply(make_job())
     seen: list[Any] = []
 
     async def story(scene: Scene) -> None:
-        for num_tries in (1, 2, 3):
+        for num_tries, pause in ((1, 1), (2, 2), (3, 4)):
             await scene.until(lambda n=num_tries: len(tries) >= n)
             await scene.quiet()
             seen.append(cluster.condition("Accepted"))
+            assert len(tries) == num_tries
+            assert await queue.let_pass(scene) == pause
 
     play(Scene(cluster, resync_seconds=1000), story)
     assert seen[0] == seen[1] == seen[2]
-    assert tries[1] - tries[0] > 0.9
-    assert tries[2] - tries[1] > 1.8
 
 
 def test_an_event_that_cannot_be_recorded_stops_nothing(cluster, make_job) -> None:
