@@ -84,7 +84,7 @@ class RunDirectory:
 
     def find_checkpoints(self) -> dict[int, Path]:
         """The committed checkpoints, by ascending iteration."""
-        return _numbered(self.checkpoints, r"iteration-([0-9]{6,})")
+        return _numbered(self.checkpoints, r"iteration-([0-9]{6})")
 
     def read_job(self) -> GVMTrainingJob:
         """The job with the settings that the run used, whichever release recorded it.
@@ -97,14 +97,14 @@ class RunDirectory:
         is_first = any((path / FIRST_RELEASE_RANKS).exists() for path in self.find_checkpoints().values())
         return as_first_release(job) if is_first and job.spec.allocation.discount_per is None else job
 
-    def read_metrics(self) -> Metrics:
-        """The records so far; none if there is no file."""
+    def read_metrics(self, *, needs_newline: bool = False) -> Metrics:
+        """The records so far; none if there is no file. With `needs_newline`, a last line without one is left out."""
         try:
             # The last line may be cut off within a character.
             texts = self.metrics.read_text(encoding="utf-8-sig", errors="replace").split("\n")
         except FileNotFoundError:
             texts = []
-        found = [(text, read_record(text)) for text in texts if text.strip()]
+        found = [(text, read_record(text)) for text in (texts[:-1] if needs_newline else texts) if text.strip()]
         lines = [(text, record) for text, record in found if record is not None]
         return Metrics(lines=lines, num_unreadable=len(found) - len(lines))
 

@@ -2,12 +2,9 @@
 
 A checkpoint is written under a temporary name, flushed to disk and renamed, so a directory with a final name was
 complete once. Checksums show whether it still is. A damaged one is renamed and never used.
-
-Layout: checkpoints/iteration-000010/{state/, model/, loop.json, SHA256SUMS}, the last in the format of sha256sum, plus
-replay.safetensors and predictor.safetensors if the job uses them. checkpoints/final is a plain Hugging Face folder.
+docs/run-directory.md describes its files.
 """
 
-import re
 import shutil
 from collections.abc import Callable
 from pathlib import Path
@@ -17,17 +14,17 @@ from pydantic import BaseModel, Field, ValidationError, field_serializer
 
 from gvm_api.base import Contract
 from gvm_api.iteration import IterationRecord
+from gvm_api.run_directory import RunDirectory, flush
 from gvm_api.wire import Snapshot
 from gvm_trainer.checksums import damage, write_sums
 from gvm_trainer.gathered import Gathered
-from gvm_trainer.storage import flush, folder_bytes, writing
+from gvm_trainer.storage import folder_bytes, writing
 from gvm_trainer.termination import InvalidInputError
 
 FORMAT = 1
 """Version of a checkpoint's files, kept in loop.json. Raise it with every change to them, and let the functions that
 load them accept the older ones too."""
 
-_NAME = re.compile(r"iteration-(\d{6})")
 _LOOP, _DAMAGED = "loop.json", ".damaged"
 
 
@@ -67,19 +64,38 @@ class Checkpoints:
     """The checkpoints of one run directory, on the leader."""
 
     def __init__(self, run_dir: Path, *, keep_last: int, keep_best: bool) -> None:
-        self.root = run_dir / "checkpoints"
+        self._run = RunDirectory(run_dir)
+        self.root = self._run.checkpoints
         self.keep_last, self.keep_best = keep_last, keep_best
 
     def latest(self) -> Path | None:
         """The newest checkpoint. Call `set_damaged_aside` first to make sure that it is complete."""
         found = self._iterations()
-        return self._path(found[-1]) if found else None
+        return self._run.checkpoint(found[-1]) if found else None
 
     @property
     def next_iteration(self) -> int:
         """The next iteration to run; 0 is the evaluation before training."""
         found = self._iterations()
         return found[-1] + 1 if found else 0
+
+    def check(self) -> None:
+        """Check that there is a checkpoint to resume from, unless there are none at all. Changes nothing.
+
+        Raises:
+            InvalidInputError: all of them are damaged, or the newest intact one cannot be loaded.
+        """
+        faults = []
+        for path in reversed(self._run.find_checkpoints().values()):
+            if (fault := damage(path)) is None:
+                self.load(path)
+                return
+            faults.append(f"checkpoint {path.name} is damaged ({fault})")
+        if faults:
+            raise InvalidInputError(
+                f"{self.root.absolute()}: {'; '.join(faults)}, and there is no intact one to resume from; restore one "
+                "from a copy, or start a new run with --new"
+            )
 
     def set_damaged_aside(self) -> str:
         """Rename damaged checkpoints, so that `latest` is complete. Returns a message about them, if there are any.
@@ -92,7 +108,7 @@ class Checkpoints:
         _sweep(self.root)
         faults: list[str] = []
         for iteration in reversed(self._iterations()):
-            path = self._path(iteration)
+            path = self._run.checkpoint(iteration)
             fault = damage(path)
             if fault is None:
                 return f"{'; '.join(faults)}; the run continues from {path.name}" if faults else ""
@@ -144,17 +160,12 @@ class Checkpoints:
 
         latest = self.latest()
         needed_bytes = None if latest is None else folder_bytes(latest)
-        final = _commit(self._path(state.iteration), write_all, needed_bytes=needed_bytes)
+        final = _commit(self._run.checkpoint(state.iteration), write_all, needed_bytes=needed_bytes)
         self.prune(state.best_iteration)
         return final
 
     def _iterations(self) -> list[int]:
-        if not self.root.is_dir():
-            return []
-        return sorted(int(m[1]) for entry in self.root.iterdir() if (m := _NAME.fullmatch(entry.name)))
-
-    def _path(self, iteration: int) -> Path:
-        return self.root / f"iteration-{iteration:06}"
+        return list(self._run.find_checkpoints())
 
     def prune(self, best: int | None) -> None:
         """Delete all but the newest checkpoints and that of the best iteration, as the job says."""
@@ -162,12 +173,12 @@ class Checkpoints:
         kept = set(found[-self.keep_last :]) | ({best} if self.keep_best else set())
         for iteration in found:
             if iteration not in kept:
-                _delete(self._path(iteration))
+                _delete(self._run.checkpoint(iteration))
 
 
 def write_final(run_dir: Path, write: Callable[[Path], None]) -> Path:
     """Write checkpoints/final, the trained model."""
-    return _commit(run_dir / "checkpoints" / "final", write)
+    return _commit(RunDirectory(run_dir).final_model, write)
 
 
 def _format(text: str) -> int:

@@ -13,6 +13,7 @@ from pathlib import Path
 
 from safetensors import SafetensorError
 
+from gvm_api.run_directory import replace_file
 from gvm_trainer.termination import StorageError
 
 FEWER_CHECKPOINTS = "keep fewer checkpoints (spec.storage.keepLast)"
@@ -56,23 +57,8 @@ def replace_text(path: Path, text: str) -> None:
     Raises:
         StorageError: it cannot be written. The old text is kept.
     """
-    temporary = path.with_name(f".{path.name}.writing")
     with writing(path):
-        try:
-            temporary.write_text(text)
-            flush(temporary)
-            temporary.replace(path)
-        finally:
-            temporary.unlink(missing_ok=True)
-
-
-def flush(path: Path) -> None:
-    """Flush the content of a file, or the entries of a directory, to disk."""
-    descriptor = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
+        replace_file(path, text)
 
 
 def folder_bytes(folder: Path) -> int:

@@ -1,77 +1,96 @@
-"""The run directory as the learner writes it: metrics.jsonl, plans/, samples/.
+"""The run directory as the learner writes it: job.yaml, metrics.jsonl, plans/, samples/.
 
-Each line of metrics.jsonl is one iteration, and `gvm_api.iteration` documents its keys. null means not measured, or not
-finite. Writing an iteration again replaces its earlier records, so a resumed run leaves no duplicates.
-
-Keys of plans/NNNNNN.json, lists with one entry per prompt of the iteration:
-    prompt_ids, pilot_sizes, sample_sizes, accept_rates (posterior means of p_i), grad_norms (G_i), first_judged and
-    first_accepted (samples of the first round with a verdict, and the accepted ones; null under two_stage)
-and numbers of the whole iteration:
-    iteration, policy, predicted_variance, predicted_error and their …_uniform twins (as in metrics.jsonl), price (null
-    under two_stage).
-Under schedule sequential sample_sizes are what was drawn, pilot_sizes 0.
-
-job.yaml is the job file with which the run was last started.
-
-samples/NNNNNN.parquet has one row per sample: the columns of `Completion`, `Sample` and `Prompt`, and the plan's
-estimates for its prompt: accept_rate (p), grad_norm (G) and sample_size (n_i over both stages). reward is null if
-outcome is timeout or error. latest_samples.json has some of the newest iteration's rows, without token IDs.
+docs/run-directory.md describes the formats. Writing an iteration again replaces its earlier records, so a resumed run
+leaves no duplicates.
 """
 
 import json
+import logging
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from gvm_api.iteration import IterationRecord, read_record, with_nulls
+from gvm_api import yaml_format
+from gvm_api.iteration import IterationRecord, with_nulls
+from gvm_api.load import InvalidJobError, load_job
+from gvm_api.recorded import is_of_first_release, resuming
+from gvm_api.run_directory import RunDirectory
+from gvm_api.spec import GVMTrainingJob
 from gvm_trainer.gathered import PlanFigures
 from gvm_trainer.records.sample_rows import preview_rows, sample_rows, write_parquet
 from gvm_trainer.samples import Group
 from gvm_trainer.storage import replace_text, writing
+
+logger = logging.getLogger(__name__)
+
+
+def job_to_run(job_file: Path, run_dir: Path) -> GVMTrainingJob:
+    """The job in a file. If it continues a run of an earlier release, it has the settings that this run recorded."""
+    return _resumed_job(job_file, RunDirectory(run_dir)) or _load(job_file)
+
+
+def _load(job_file: Path) -> GVMTrainingJob:
+    # It was accepted when the run started. The operator may be newer than a learner with an image of its own.
+    return load_job(job_file, is_recorded=True, skips_unknown=True)
+
+
+def _resumed_job(job_file: Path, run: RunDirectory) -> GVMTrainingJob | None:
+    """None if the run directory adds nothing to the job file."""
+    if not run.find_checkpoints():
+        return None
+    try:
+        started = run.read_job()
+    except InvalidJobError as error:
+        logger.warning("the run continues with the job as it is now, because its record is unreadable: %s", error)
+        return None
+    return resuming(_load(job_file), started, is_written_out=True) if is_of_first_release(started) else None
 
 
 class Records:
     """Writes the records of a run. Only the leader has one."""
 
     def __init__(self, run_dir: Path, *, saves_samples: bool) -> None:
-        self.metrics = run_dir / "metrics.jsonl"
-        self.plans, self.samples = run_dir / "plans", run_dir / "samples"
-        self.latest = run_dir / "latest_samples.json"
+        self._run = RunDirectory(run_dir)
+        self.metrics, self.plans, self.samples = self._run.metrics, self._run.plans, self._run.samples
+        self.latest = self._run.latest_samples
         self.saves_samples = saves_samples
         with writing(run_dir):
             self.plans.mkdir(parents=True, exist_ok=True)
             self.samples.mkdir(parents=True, exist_ok=True)
 
     def keep_job(self, job_file: Path) -> None:
-        """Write the job file into the run directory, unless it already exists."""
-        own = self.metrics.with_name("job.yaml")
-        if not own.exists() or not own.samefile(job_file):
+        """Record the job as it runs, see `job_to_run`. A resumed run does so once its checkpoint has been loaded."""
+        own, resumed = self._run.job, _resumed_job(job_file, self._run)
+        if resumed is not None:
+            replace_text(own, yaml_format.dump(resumed.model_dump(mode="json", exclude_none=True)))
+        elif not own.exists() or not own.samefile(job_file):
             replace_text(own, job_file.read_text(encoding="utf-8"))
 
     def elapsed_seconds(self) -> float:
         """Duration of the run at its newest record, which may be removed when the run resumes."""
-        return max((record.elapsed_seconds or 0.0 for _, record in _whole_lines(self.metrics)), default=0.0)
+        return max((record.elapsed_seconds or 0.0 for record in self._run.read_metrics().records), default=0.0)
 
     def resume(self, *, after_iteration: int) -> None:
         """Remove the records of iterations that will be repeated, and a line that a crash left incomplete."""
         if self.metrics.exists():
-            kept = [line for line, record in _whole_lines(self.metrics) if record.iteration <= after_iteration]
+            lines = self._run.read_metrics(needs_newline=True).lines
+            kept = [line for line, record in lines if record.iteration <= after_iteration]
             replace_text(self.metrics, "".join(f"{line}\n" for line in kept))
 
     def remove_samples(self, *, after_iteration: int) -> None:
         """Remove the samples of iterations that will be repeated, so that nobody takes them for the run's own."""
-        for path in self.samples.glob("*.parquet"):
-            if path.stem.isdecimal() and int(path.stem) > after_iteration:
+        for iteration, path in self._run.find_samples().items():
+            if iteration > after_iteration:
                 with writing(path):
                     path.unlink(missing_ok=True)
 
     def newest(self, num_iterations: int) -> list[IterationRecord]:
         """The records of the newest iterations, in their order."""
-        return [record for _, record in _whole_lines(self.metrics)[-num_iterations:]]
+        return self._run.read_metrics().records[-num_iterations:]
 
     def num_iterations(self) -> int:
         """Number of iterations on record, including 0, the evaluation before training."""
-        return len({record.iteration for _, record in _whole_lines(self.metrics)})
+        return len({record.iteration for record in self._run.read_metrics().records})
 
     def write_metrics(self, record: IterationRecord) -> None:
         """Append an iteration's record."""
@@ -97,24 +116,17 @@ class Records:
             "first_judged": None if opened is None else [sum(s.is_judged for s in own) for own in opened],
             "first_accepted": None if opened is None else [sum(s.is_accepted for s in own) for own in opened],
         }
-        replace_text(self.plans / f"{iteration:06}.json", _strict_json(content))
+        replace_text(self._run.plan_file(iteration), _strict_json(content))
 
     def write_samples(self, iteration: int, groups: Sequence[Group]) -> None:
         """Write all samples of an iteration as Parquet, one per row, and some of them as JSON."""
         if not self.saves_samples:
             return
         rows = sample_rows(iteration, groups)
-        path = self.samples / f"{iteration:06}.parquet"
+        path = self._run.sample_file(iteration)
         with writing(path):
             write_parquet(path, rows)
         replace_text(self.latest, _strict_json({"iteration": iteration, "samples": preview_rows(rows)}))
-
-
-def _whole_lines(path: Path) -> list[tuple[str, IterationRecord]]:
-    """All complete lines, as text and parsed."""
-    # The last line may be cut off within a character.
-    texts = path.read_text(encoding="utf-8", errors="replace").split("\n")[:-1] if path.exists() else []
-    return [(text, record) for text in texts if (record := read_record(text)) is not None]
 
 
 def _strict_json(value: Any) -> str:
