@@ -102,6 +102,14 @@ spec:
                     description: 'Jinja chat template to use instead of the tokenizer''s
                       own. Unset: the tokenizer''s template.'
                     maxLength: 65536
+                  chatTemplateKwargs:
+                    type: object
+                    description: 'Variables for the chat template, e.g. {enable_thinking:
+                      false} for Qwen3. A column chat_template_kwargs overrides them
+                      for its row.'
+                    maxProperties: 32
+                    default: {}
+                    x-kubernetes-preserve-unknown-fields: true
                   lora:
                     type: object
                     description: 'Train a low-rank adapter (LoRA) instead of all weights;
@@ -255,6 +263,7 @@ spec:
                 description: How responses are judged.
                 default:
                   type: math
+                  skipSpecialTokens: true
                   acceptThreshold: 1.0
                   timeoutSeconds: 5.0
                   workers: 2
@@ -285,6 +294,19 @@ spec:
                       Called as function(completion, answer), it returns a number
                       or a bool.
                     maxLength: 253
+                  skipSpecialTokens:
+                    type: boolean
+                    description: Remove the tokenizer's special tokens from a response
+                      before it is judged. Set it to false if your answer tag is one
+                      of them. The tags around thoughts, such as `<think>`, always
+                      stay, and the token that ends a response never does.
+                    default: true
+                  includeThinking:
+                    type: boolean
+                    description: 'Whether the reward sees a response''s thoughts (`<think>...</think>`).
+                      If not, it gets what follows them, and nothing if they never
+                      end. Unset: only the type python sees them, and a `pattern`
+                      that contains one of the tags.'
                   acceptThreshold:
                     type: number
                     description: 'Responses with at least this reward count as accepted.
@@ -688,6 +710,14 @@ spec:
                     minimum: 0
                     exclusiveMinimum: true
                     default: 0.98
+                  discountPer:
+                    type: string
+                    description: 'What `discount` is applied for. iteration: every
+                      iteration since a prompt was last sampled. visit: once whenever
+                      it is sampled again, and `memory` does not apply. Unset: iteration.'
+                    enum:
+                    - iteration
+                    - visit
                   memory:
                     type: number
                     description: Upper limit on the total weight of a prompt's earlier
@@ -753,8 +783,9 @@ spec:
                     - reference
                     default: none
                 x-kubernetes-validations:
-                - rule: 'has(self.tokensPerPrompt) || double(self.maxSamples) >= (has(self.samplesPerPrompt)
-                    ? self.samplesPerPrompt : self.policy == ''gvm'' ? 0.5 : 8.0)'
+                - rule: 'has(self.tokensPerPrompt) || self.parity == ''reference''
+                    || double(self.maxSamples) >= (has(self.samplesPerPrompt) ? self.samplesPerPrompt
+                    : self.policy == ''gvm'' ? 0.5 : 8.0)'
                   message: samplesPerPrompt exceeds maxSamples; raise maxSamples
                 - rule: '!(self.policy in [''gvm_paper'', ''uniform'', ''cures'',
                     ''bernoulli'', ''knapsack'']) || !has(self.tokensPerPrompt)'
@@ -764,8 +795,6 @@ spec:
                     || self.samplesPerPrompt == double(int(self.samplesPerPrompt))'
                   message: 'samplesPerPrompt is not a whole number, which this policy
                     needs; round it, or set policy: gvm'
-                - rule: self.parity != 'reference' || self.policy == 'gvm_paper'
-                  message: 'parity reference needs policy gvm_paper; set policy: gvm_paper'
                 - rule: self.policy in ['gvm_paper', 'uniform'] || self.schedule ==
                     'sequential'
                   message: 'policy does not support schedule two_stage; set schedule:
@@ -1566,7 +1595,7 @@ spec:
                   deepspeed:
                     type: object
                     description: Additional DeepSpeed configuration, merged over the
-                      generated one. It must not contain an optimizer or a scheduler;
+                      generated one. An optimizer or a scheduler in it is ignored;
                       use learningRate, learningRateSchedule, warmupSteps, weightDecay
                       and adamBetas instead.
                     default: {}
@@ -2069,9 +2098,9 @@ spec:
                     type: array
                     description: Access modes of the claim. With ReadWriteOnce alone,
                       allocator and learner run on the same node. Set it for an existing
-                      claim too.
+                      claim too. ReadWriteOncePod is read as ReadWriteOnce.
                     minItems: 1
-                    maxItems: 2
+                    maxItems: 3
                     default:
                     - ReadWriteMany
                     items:
@@ -2079,6 +2108,7 @@ spec:
                       enum:
                       - ReadWriteOnce
                       - ReadWriteMany
+                      - ReadWriteOncePod
                     x-kubernetes-list-type: atomic
                   claimRetentionPolicy:
                     type: string
@@ -2147,14 +2177,12 @@ spec:
                     description: 'Seconds after which a job that is still running
                       fails. Unset: no limit.'
                     minimum: 1
-                    maximum: 1000000000
                   startupDeadlineSeconds:
                     type: integer
                     description: Seconds the job may spend without training (waiting
                       for a node, pulling images, loading the model) before it fails.
                       Time in a Kueue queue does not count.
                     minimum: 1
-                    maximum: 1000000000
                     default: 1800
                   ttlSecondsAfterFinished:
                     type: integer
@@ -2162,7 +2190,6 @@ spec:
                       along with its created claim unless claimRetentionPolicy is
                       Retain. Unset: it is kept.'
                     minimum: 0
-                    maximum: 1000000000
                   cleanupPolicy:
                     type: string
                     description: 'What to delete when the job ends. Running: everything
@@ -2173,6 +2200,10 @@ spec:
                     - All
                     - None
                     default: Running
+                  suspend:
+                    type: boolean
+                    description: 'Deprecated: write spec.suspend. The job is suspended
+                      while either is true.'
               suspend:
                 type: boolean
                 description: Set to true to stop the job and free all its pods. Set
@@ -2189,6 +2220,19 @@ spec:
             - model
             - dataset
             x-kubernetes-validations:
+            - rule: self.allocation.parity != 'reference' || self.allocation.policy
+                == 'gvm_paper' || (self.allocation.policy == 'gvm' && self.algorithm.name
+                in ['raft', 'raftpp', 'grpo'] && (!has(self.allocation.samplesPerPrompt)
+                || self.allocation.samplesPerPrompt == double(int(self.allocation.samplesPerPrompt)))
+                && !has(self.model.lora) && self.algorithm.maskTruncated == false
+                && self.algorithm.replay.maxAge == 32 && self.algorithm.importanceCap
+                == 2.0 && self.algorithm.maxStaleness == 0 && self.allocation.schedule
+                == 'sequential' && !has(self.allocation.tokensPerPrompt) && self.allocation.groupSize
+                == 8 && self.allocation.exploration == 0.1 && !has(self.allocation.discountPer)
+                && self.allocation.memory == 2.0 && self.allocation.prior.source ==
+                'predicted')
+              message: 'allocation.parity reference needs policy gvm_paper; set policy:
+                gvm_paper'
             - rule: self.algorithm.name in ['raft', 'raftpp'] || !(self.allocation.policy
                 in ['gvm_paper', 'uniform']) || !has(self.allocation.samplesPerPrompt)
                 || self.allocation.samplesPerPrompt != 1.0
@@ -2216,7 +2260,16 @@ spec:
                 set learner.resources.limits {nvidia.com/gpu: 1} or weightSync.backend:
                 http'
             - rule: self.allocation.policy != 'gvm' || self.algorithm.name in ['raft',
-                'raftpp'] || self.allocation.maxSamples >= 4
+                'raftpp'] || self.allocation.maxSamples >= 4 || (self.allocation.policy
+                == 'gvm' && self.algorithm.name in ['raft', 'raftpp', 'grpo'] && (!has(self.allocation.samplesPerPrompt)
+                || self.allocation.samplesPerPrompt == double(int(self.allocation.samplesPerPrompt)))
+                && !has(self.model.lora) && self.algorithm.maskTruncated == false
+                && self.algorithm.replay.maxAge == 32 && self.algorithm.importanceCap
+                == 2.0 && self.algorithm.maxStaleness == 0 && self.allocation.schedule
+                == 'sequential' && !has(self.allocation.tokensPerPrompt) && self.allocation.groupSize
+                == 8 && self.allocation.exploration == 0.1 && !has(self.allocation.discountPer)
+                && self.allocation.memory == 2.0 && self.allocation.prior.source ==
+                'predicted')
               message: 'allocation.maxSamples is too low: this algorithm starts with
                 4 samples per prompt; raise it to 4 or more'
             - rule: '!(self.allocation.policy in [''first_accept'']) || self.algorithm.name
@@ -2231,7 +2284,16 @@ spec:
                 set allocation.policy: gvm, or algorithm.name: grpo'
             - rule: self.allocation.policy in ['uniform', 'dapo_filter', 'greso',
                 'cures', 'bernoulli', 'knapsack', 'gvm_paper'] || self.algorithm.weights
-                != 'token_mean'
+                != 'token_mean' || (self.allocation.policy == 'gvm' && self.algorithm.name
+                in ['raft', 'raftpp', 'grpo'] && (!has(self.allocation.samplesPerPrompt)
+                || self.allocation.samplesPerPrompt == double(int(self.allocation.samplesPerPrompt)))
+                && !has(self.model.lora) && self.algorithm.maskTruncated == false
+                && self.algorithm.replay.maxAge == 32 && self.algorithm.importanceCap
+                == 2.0 && self.algorithm.maxStaleness == 0 && self.allocation.schedule
+                == 'sequential' && !has(self.allocation.tokensPerPrompt) && self.allocation.groupSize
+                == 8 && self.allocation.exploration == 0.1 && !has(self.allocation.discountPer)
+                && self.allocation.memory == 2.0 && self.allocation.prior.source ==
+                'predicted')
               message: 'algorithm.weights token_mean is biased under this policy,
                 whose sample sizes depend on the results; set weights: prompt_mean,
                 or allocation.policy: uniform'
@@ -2274,7 +2336,8 @@ spec:
               message: 'allocation.pilotReuse fixed does not work with algorithm.weights
                 token_mean; set weights: prompt_mean or pilotReuse: discard'
             - rule: self.allocation.pilotReuse != 'fixed' || self.algorithm.name in
-                ['raft', 'raftpp'] || self.allocation.minSamples >= 2
+                ['raft', 'raftpp'] || self.allocation.minSamples >= 2 || self.allocation.policy
+                != 'gvm_paper' || self.allocation.parity == 'reference'
               message: 'allocation.minSamples is too low for pilotReuse fixed, because
                 this algorithm compares the samples of each stage; set minSamples:
                 2'
@@ -2381,14 +2444,19 @@ spec:
                   samplesPerSecond:
                     type: number
                     description: Sampling speed in the last iteration.
+                  varianceRatio:
+                    type: number
+                    description: Measured variance of the gradient divided by that
+                      of equal sample sizes, each summed over the last 10 iterations.
+                      Skipping prompts can lower it even if they are chosen at random,
+                      so judge a job by its accuracy.
                   realisedVarianceReduction:
                     type: number
-                    description: Measured reduction of the gradient's variance compared
-                      with equal sample sizes for all prompts, over the last 10 iterations.
-                      0.2 means 20 % less variance; below 0, the allocation did worse
-                      than equal sample sizes. If responses vary a lot, skipping prompts
-                      raises it even if they are chosen at random, so judge a job
-                      by its accuracy.
+                    description: "1 \u2212 varianceRatio."
+                  varianceReduction:
+                    type: number
+                    description: "With schedule two_stage: 1 \u2212 the variance that\
+                      \ the last plan predicted, divided by that of equal sample sizes."
               roles:
                 type: array
                 description: 'Pods by role: rollout, allocator and learner.'
@@ -2443,6 +2511,90 @@ spec:
               message:
                 type: string
                 description: What the job is doing or waiting for, in one line.
+              iteration:
+                type: integer
+                description: The same as progress.iteration.
+              maxIterations:
+                type: integer
+                description: The same as progress.maxIterations.
+              step:
+                type: integer
+                description: The same as progress.step.
+              accuracy:
+                type: number
+                description: The same as progress.accuracy.
+              acceptRate:
+                type: number
+                description: The same as progress.acceptRate.
+              samplesPerSecond:
+                type: number
+                description: The same as progress.samplesPerSecond.
+              varianceReduction:
+                type: number
+                description: The same as progress.varianceReduction.
+              rollout:
+                type: object
+                description: The entry rollout of roles.
+                properties:
+                  name:
+                    type: string
+                    description: rollout, allocator or learner.
+                  desired:
+                    type: integer
+                    description: Number of pods that should be running. 0 if the job
+                      is suspended or finished, unless cleanupPolicy keeps its servers.
+                  ready:
+                    type: integer
+                    description: Number of pods that are running and pass their readiness
+                      probes.
+                  failed:
+                    type: integer
+                    description: Number of pods that ended with an error.
+                  summary:
+                    type: string
+                    description: ready/desired, for kubectl's table.
+              allocator:
+                type: object
+                description: The entry allocator of roles.
+                properties:
+                  name:
+                    type: string
+                    description: rollout, allocator or learner.
+                  desired:
+                    type: integer
+                    description: Number of pods that should be running. 0 if the job
+                      is suspended or finished, unless cleanupPolicy keeps its servers.
+                  ready:
+                    type: integer
+                    description: Number of pods that are running and pass their readiness
+                      probes.
+                  failed:
+                    type: integer
+                    description: Number of pods that ended with an error.
+                  summary:
+                    type: string
+                    description: ready/desired, for kubectl's table.
+              learner:
+                type: object
+                description: The entry learner of roles.
+                properties:
+                  name:
+                    type: string
+                    description: rollout, allocator or learner.
+                  desired:
+                    type: integer
+                    description: Number of pods that should be running. 0 if the job
+                      is suspended or finished, unless cleanupPolicy keeps its servers.
+                  ready:
+                    type: integer
+                    description: Number of pods that are running and pass their readiness
+                      probes.
+                  failed:
+                    type: integer
+                    description: Number of pods that ended with an error.
+                  summary:
+                    type: string
+                    description: ready/desired, for kubectl's table.
         x-kubernetes-validations:
         - rule: size(self.metadata.name) <= 36 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
           message: metadata.name is not valid; use at most 36 lower-case letters,

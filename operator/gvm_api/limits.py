@@ -72,6 +72,29 @@ def is_too_deep(value: Any) -> bool:
     return True
 
 
+def excess(job: dict[str, Any]) -> str | None:
+    """The field at which a parsed job goes beyond a limit, with the limit and the fix. None if it does not."""
+    num_values = 0
+    pending: list[tuple[Any, tuple[str, ...], int]] = [(job, (), 1)]
+    while pending:
+        value, field, depth = pending.pop()
+        if not isinstance(value, list | dict):
+            continue
+        num_values += len(value) * (2 if isinstance(value, dict) else 1)
+        if depth > MAX_DEPTH or num_values > MAX_JOB_VALUES:
+            return f"{'.'.join(field)}: {TOO_DEEP if depth > MAX_DEPTH else too_many(MAX_JOB_VALUES)}"
+        if isinstance(value, list):
+            pending += [(inner, field, depth + 1) for inner in value]
+        else:
+            pending += [(inner, (*field, str(key))[:4], depth + 1) for key, inner in value.items()]
+    return None
+
+
+def too_many(limit: int) -> str:
+    """The message for a job with more keys and values than that."""
+    return f"the job has more than {limit} keys and values; move large data into a file of its own"
+
+
 def _lines_before_too_deep(text: str) -> int:
     """A JSON string has no line break, so the depth can be counted line by line."""
     depth = 0

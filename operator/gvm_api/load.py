@@ -1,5 +1,6 @@
 """Reads a job file into a GVMTrainingJob, and describes problems in one line each: field, value and fix."""
 
+import codecs
 import copy
 import difflib
 import json
@@ -10,14 +11,14 @@ from typing import Any
 
 from pydantic import BaseModel, ValidationError
 
-from gvm_api import yaml_format
+from gvm_api import earlier_releases, limits, recorded, yaml_format
 from gvm_api.base import IS_RECORDED
 from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob
+from gvm_api.unused_fields import unused_fields
 
-_MAX_BYTES = 2**20  # etcd stores no object larger than 1.5 MiB
 _MAX_VALUE, _MAX_LINE = 80, 400
-MOVED = {"spec.runPolicy.suspend": "spec.suspend"}
-"""Fields of earlier releases and their current places."""
+_NOT_A_SECTION = ("model_type", "dict_type", "tuple_type")
+"""Types of pydantic's errors for a value that is not an object or a list."""
 
 
 class InvalidJobError(ValueError):
@@ -33,26 +34,14 @@ def load_job(path: Path, *, is_recorded: bool = False, skips_unknown: bool = Fal
 
     Args:
         path: the file.
-        is_recorded: whether a run stored it, perhaps under an earlier release. Fields that have moved are then found,
-            and rules about several fields, which may be newer, do not apply.
+        is_recorded: whether a run stored it, perhaps under an earlier release. It then has that release's meaning, and
+            rules about several fields, which may be newer, do not apply.
         skips_unknown: whether to ignore fields that only a later release knows.
 
     Raises:
         InvalidJobError: the file cannot be read or parsed, or it is not a valid GVMTrainingJob.
     """
-    fix = "give the path of a job file"
-    try:
-        with path.open("rb") as file:
-            content = file.read(_MAX_BYTES + 1)
-    except OSError as error:
-        raise InvalidJobError([f"{path}: cannot be read ({error}); {fix}"]) from error
-    if len(content) > _MAX_BYTES:
-        raise InvalidJobError([f"{path}: is larger than {_MAX_BYTES} bytes; {fix}"])
-    try:
-        text = content.decode()
-    except UnicodeDecodeError as error:
-        line = 1 + content.count(b"\n", 0, error.start)
-        raise InvalidJobError([f"{path}: line {line} is not UTF-8 text; {fix}, encoded in UTF-8"]) from error
+    text = _text(path)
     return parse_job(text, source=str(path), is_recorded=is_recorded, skips_unknown=skips_unknown)
 
 
@@ -62,71 +51,103 @@ def parse_job(text: str, *, source: str, is_recorded: bool = False, skips_unknow
     Raises:
         InvalidJobError: as for `load_job`.
     """
+    manifest = _manifest(text, source=source, is_recorded=is_recorded)
+    if not is_recorded:
+        return validate_job(manifest)
     try:
-        documents = yaml_format.load_all(text)
+        return validate_job(recorded.upgraded_job(manifest), is_recorded=True, skips_unknown=skips_unknown)
+    except InvalidJobError as error:  # whoever reads a run did not name its job file
+        raise InvalidJobError([f"{source}: {problem}" for problem in error.problems]) from error
+
+
+def load_with_warnings(path: Path) -> tuple[GVMTrainingJob, list[str]]:
+    """The job in a file that a user wrote, and its `job_warnings`.
+
+    Raises:
+        InvalidJobError: as for `load_job`.
+    """
+    manifest = _manifest(_text(path), source=str(path), is_recorded=False)
+    job = validate_job(manifest)
+    return job, job_warnings(job, manifest)
+
+
+def _text(path: Path) -> str:
+    fix = "give the path of a job file"
+    try:
+        with path.open("rb") as file:
+            content = file.read(limits.MAX_JOB_BYTES + 1)
+    except OSError as error:
+        raise InvalidJobError([f"{path}: cannot be read ({error}); {fix}"]) from error
+    if len(content) > limits.MAX_JOB_BYTES:
+        line = 1 + content.count(b"\n", 0, limits.MAX_JOB_BYTES)
+        raise InvalidJobError([f"{path}: is larger than {limits.MAX_JOB_BYTES} bytes at line {line}; {fix}"])
+    try:  # Windows PowerShell writes UTF-16, and kubectl reads it
+        return content.decode("utf-16" if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8")
+    except UnicodeDecodeError as error:
+        line = 1 + content.count(b"\n", 0, error.start)
+        raise InvalidJobError([f"{path}: line {line} is not UTF-8 text; {fix}, encoded in UTF-8"]) from error
+
+
+def _manifest(text: str, *, source: str, is_recorded: bool) -> dict[str, Any]:
+    try:  # a run records the defaults too
+        documents = yaml_format.load_all(text, max_values=limits.MAX_JOB_VALUES * (2 if is_recorded else 1))
     except ValueError as error:
         raise InvalidJobError([one_line(f"{source}: {error}")]) from error
-    if len(documents) != 1:
-        fault = f"contains {len(documents)} documents"
-    elif not isinstance(documents[0], dict):
-        fault = f"contains a {type(documents[0]).__name__}"
-    elif not is_recorded:
-        return validate_job(documents[0])
-    else:
-        try:
-            return validate_job(_moved(documents[0]), is_recorded=True, skips_unknown=skips_unknown)
-        except InvalidJobError as error:  # whoever reads a run did not name its job file
-            raise InvalidJobError([f"{source}: {problem}" for problem in error.problems]) from error
-    raise InvalidJobError([f"{source}: {fault}; write exactly one object of kind {KIND}, apiVersion {API_VERSION}"])
-
-
-def _moved(manifest: dict[str, Any]) -> dict[str, Any]:
-    """The manifest with all moved fields in their current places."""
-    manifest = copy.deepcopy(manifest)
-    for old, new in MOVED.items():
-        *way, name = old.split(".")
-        place = _at(manifest, way)
-        if place is not None and name in place:
-            *new_way, new_name = new.split(".")
-            target = _at(manifest, new_way)
-            assert target is not None, f"{new} lies in a part that {old} has, too"
-            target[new_name] = place.pop(name)
-    return manifest
-
-
-def _at(manifest: Any, way: Sequence[str]) -> dict[str, Any] | None:
-    for part in way:
-        manifest = manifest.get(part) if isinstance(manifest, dict) else None
-    return manifest if isinstance(manifest, dict) else None
+    if len(documents) == 1 and isinstance(documents[0], dict):
+        return documents[0]
+    fault = f"a {type(documents[0]).__name__}" if len(documents) == 1 else f"{len(documents)} documents"
+    raise InvalidJobError(
+        [f"{source}: contains {fault}; write exactly one object of kind {KIND}, apiVersion {API_VERSION}"]
+    )
 
 
 def validate_job(manifest: dict[str, Any], *, is_recorded: bool = False, skips_unknown: bool = False) -> GVMTrainingJob:
     """Validate a manifest that is already parsed. As strict as the API server: "8" is not an integer.
 
     Args:
-        manifest: the job as a dictionary.
+        manifest: the job as a dictionary, in the spelling of any release.
         is_recorded: whether it was accepted before, so that rules about several fields do not apply.
         skips_unknown: whether to ignore fields that only a later release knows.
 
     Raises:
         InvalidJobError: it is not a valid GVMTrainingJob.
     """
-    try:
-        text = json.dumps(manifest)
-    except (ValueError, RecursionError) as error:
-        raise InvalidJobError(
-            [f"the job cannot be written as JSON ({error}); remove values that contain themselves"]
-        ) from error
+    if not is_recorded and (excess := limits.excess(manifest)):
+        raise InvalidJobError([one_line(excess)])
+    manifest, _ = earlier_releases.translated(manifest)
     try:
         return GVMTrainingJob.model_validate_json(
-            text, strict=True, by_alias=True, by_name=False, context={IS_RECORDED: is_recorded}
+            json.dumps(manifest), strict=True, by_alias=True, by_name=False, context={IS_RECORDED: is_recorded}
         )
     except ValidationError as error:
         faults = error.errors(include_url=False)
-        unknown = [fault["loc"] for fault in faults if fault["type"] == "extra_forbidden"]
-        if skips_unknown and unknown:
-            return validate_job(_without(manifest, unknown), is_recorded=is_recorded, skips_unknown=True)
+        skipped = [
+            fault["loc"]
+            for fault in faults
+            if (skips_unknown and fault["type"] == "extra_forbidden") or _is_empty_section(fault)
+        ]
+        if skipped:
+            return validate_job(_without(manifest, skipped), is_recorded=is_recorded, skips_unknown=skips_unknown)
         raise InvalidJobError(list(_describe(manifest, [dict(fault) for fault in faults]))) from error
+
+
+def _is_empty_section(fault: Mapping[str, Any]) -> bool:
+    """A section whose lines are all commented out is null in YAML. As for the API server, it counts as unset."""
+    return fault["type"] in _NOT_A_SECTION and fault["input"] is None and _is_optional(fault["loc"])
+
+
+def _is_optional(location: Sequence[str | int]) -> bool:
+    fields = _model_at(GVMTrainingJob, location[:-1]).model_fields.values()
+    return any(field.alias == location[-1] and not field.is_required() for field in fields)
+
+
+def job_warnings(job: GVMTrainingJob, manifest: dict[str, Any], *, written: dict[str, Any] | None = None) -> list[str]:
+    """One line for each old spelling in the manifest of a valid job, and for its fields that have no effect.
+
+    `written` is the spec that its author wrote, if the manifest is a stored one with all defaults.
+    """
+    _, of_spelling = earlier_releases.translated(manifest)
+    return [*of_spelling, *unused_fields(job.spec, written or manifest["spec"])]
 
 
 def _without(manifest: dict[str, Any], places: Sequence[Sequence[str | int]]) -> dict[str, Any]:
@@ -171,9 +192,7 @@ def describe_problem(model: type[BaseModel], error: Mapping[str, Any]) -> str:
     location: tuple[str | int, ...] = error["loc"]
     path = "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in location).lstrip(".")
     kind, value = error["type"], _shown(error.get("input"))
-    if kind == "extra_forbidden" and path in MOVED:
-        text = f"{path}: has moved; write {MOVED[path]}"
-    elif kind == "extra_forbidden":
+    if kind == "extra_forbidden":
         text = f"{path}: unknown field (value {value}); {_suggestion(model, location)}"
     elif kind == "missing":
         text = f"{path}: is missing; add {location[-1]}"

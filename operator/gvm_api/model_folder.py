@@ -1,8 +1,14 @@
-"""Tells whether a path in a job is a directory or a hub ID, and whether the directory exists. Standard library only."""
+"""Tells a model's directory from a hub ID, and checks what can be checked without loading the model."""
 
 import re
+from collections.abc import Mapping
 from pathlib import Path
+from typing import Any
 
+from gvm_api.spec import JobSpec
+
+_SHARD = re.compile(r'"([^"/]+\.safetensors)"')
+_POSITIONS = ("max_position_embeddings", "n_positions")
 _HUB_ID = re.compile(r"(\w[\w.-]*/)?\w[\w.-]*", re.ASCII)
 
 
@@ -30,3 +36,54 @@ def check_folder(path: str) -> None:
 def is_hub_id(path: str) -> bool:
     """Whether a path looks like a hub ID and is not a directory."""
     return _HUB_ID.fullmatch(path) is not None and not Path(path).is_dir()
+
+
+def check_model_files(folder: str) -> None:
+    """Check that a model's directory has weights, all of their shards, and a tokenizer.
+
+    Raises:
+        ValueError: one of them is missing, or is only the pointer that git writes without git-lfs.
+    """
+    files = {file.name: file for file in Path(folder).iterdir() if file.is_file()}
+    weights = [file for file in files.values() if file.suffix in (".safetensors", ".bin")]
+    fix = "give the folder to which save_pretrained wrote both the model and its tokenizer"
+    if not weights:
+        raise ValueError(f"spec.model.path: {folder!r} has no weights (*.safetensors or *.bin); {fix}")
+    if not any(word in name for name in files for word in ("token", "vocab", "spiece", "tekken")):
+        raise ValueError(f"spec.model.path: {folder!r} has no tokenizer (such as tokenizer.json); {fix}")
+    if index := files.get("model.safetensors.index.json"):
+        missing = sorted(set(_SHARD.findall(index.read_text(errors="replace"))) - files.keys())
+        if missing and "model.safetensors" not in files:
+            raise ValueError(f"spec.model.path: {folder!r} lacks {missing[0]}; download or copy the model again")
+    if all(_is_pointer(file) for file in weights):
+        raise ValueError(f"spec.model.path: {weights[0]} is a Git LFS pointer, not the weights; run git lfs pull")
+
+
+def _is_pointer(file: Path) -> bool:
+    return file.stat().st_size < 1024 and file.read_bytes().startswith(b"version https://git-lfs")
+
+
+def check_positions(spec: JobSpec, configuration: Mapping[str, Any]) -> None:
+    """Check that the longest sequence fits the model, whose config.json is given. vLLM only says so in its own log.
+
+    Raises:
+        ValueError: it does not fit.
+    """
+    text = configuration.get("text_config")
+    text = text if isinstance(text, dict) else configuration
+    name = next((name for name in _POSITIONS if isinstance(text.get(name), int)), None)
+    # These may raise the limit, and vLLM knows by how much.
+    scaling = (text.get("rope_parameters"), text.get("rope_scaling"))
+    is_extended = "factor" in str(scaling) or "model_max_length" in configuration
+    is_overridden = spec.rollout.engine_args.keys() & {"max-model-len", "hf-overrides"}
+    if name is None or is_extended or is_overridden or not 0 < text[name] < spec.longest_sequence:
+        return
+    longest_response = spec.longest_sequence - spec.dataset.max_prompt_tokens
+    sets = [data.max_response_tokens for data in spec.evaluation.datasets]
+    is_own = longest_response == spec.rollout.max_response_tokens
+    section = "rollout" if is_own else f"evaluation.datasets[{sets.index(longest_response)}]"
+    raise ValueError(
+        f"spec.{section}.maxResponseTokens: with dataset.maxPromptTokens {spec.dataset.max_prompt_tokens}, sequences "
+        f"can have {spec.longest_sequence} tokens, but {spec.model.path!r} supports only {text[name]} "
+        f"({name} in its config.json); lower one of them"
+    )

@@ -3,8 +3,10 @@ machine."""
 
 from typing import Annotated, Any, Literal
 
-from pydantic import Field
+from pydantic import Field, computed_field, model_validator
+from pydantic.alias_generators import to_camel
 
+from gvm_api import names
 from gvm_api.base import Contract
 
 Phase = Literal["Pending", "Starting", "Running", "Suspended", "Succeeded", "Failed"]
@@ -82,10 +84,15 @@ class JobProgress(Contract):
     samples_per_second: float | None = None
     """Sampling speed in the last iteration."""
 
+    variance_ratio: float | None = None
+    """Measured variance of the gradient divided by that of equal sample sizes, each summed over the last 10 iterations.
+    Skipping prompts can lower it even if they are chosen at random, so judge a job by its accuracy."""
+
     realised_variance_reduction: float | None = None
-    """Measured reduction of the gradient's variance compared with equal sample sizes for all prompts, over the last 10
-    iterations. 0.2 means 20 % less variance; below 0, the allocation did worse than equal sample sizes. If responses
-    vary a lot, skipping prompts raises it even if they are chosen at random, so judge a job by its accuracy."""
+    """1 − varianceRatio."""
+
+    variance_reduction: float | None = None
+    """With schedule two_stage: 1 − the variance that the last plan predicted, divided by that of equal sample sizes."""
 
     def updated(self, **figures: Any) -> "JobProgress":
         """A copy with these values changed and the summary updated.
@@ -95,7 +102,29 @@ class JobProgress(Contract):
         rounded = {name: round(value, 4) if isinstance(value, float) else value for name, value in figures.items()}
         changed = self.model_copy(update=rounded)
         summary = f"{changed.iteration}/{changed.max_iterations}" if changed.max_iterations else ""
-        return changed.model_copy(update={"summary": summary})
+        reduction = changed.realised_variance_reduction
+        ratio = None if reduction is None else round(1 - reduction, 4)
+        return changed.model_copy(update={"summary": summary, "variance_ratio": ratio})
+
+
+_FLAT_FIGURES = (
+    "iteration", "max_iterations", "step", "accuracy", "accept_rate", "samples_per_second", "variance_reduction",
+)  # fmt: skip
+"""Fields of `progress` that release 0.1.0 had at the top of the status, next to one field for each role."""
+
+
+def _copy_of_figure(name: str) -> Any:
+    return computed_field(
+        lambda status: getattr(status.progress, name),
+        return_type=JobProgress.model_fields[name].annotation,
+        description=f"The same as progress.{to_camel(name)}.",
+    )
+
+
+def _copy_of_role(name: str) -> Any:
+    return computed_field(
+        lambda status: status.role(name), return_type=RoleStatus, description=f"The entry {name} of roles."
+    )
 
 
 class JobStatus(Contract):
@@ -137,6 +166,33 @@ class JobStatus(Contract):
 
     message: str = ""
     """What the job is doing or waiting for, in one line."""
+
+    iteration = _copy_of_figure("iteration")
+    max_iterations = _copy_of_figure("max_iterations")
+    step = _copy_of_figure("step")
+    accuracy = _copy_of_figure("accuracy")
+    accept_rate = _copy_of_figure("accept_rate")
+    samples_per_second = _copy_of_figure("samples_per_second")
+    variance_reduction = _copy_of_figure("variance_reduction")
+    rollout = _copy_of_role(names.ROLLOUT)
+    allocator = _copy_of_role(names.ALLOCATOR)
+    learner = _copy_of_role(names.LEARNER)
+
+    @model_validator(mode="before")
+    @classmethod
+    def _without_copies(cls, written: Any) -> Any:
+        """The copies are only read from a status of release 0.1.0, which has nothing else."""
+        if not isinstance(written, dict):
+            return written
+        status = dict(written)
+        figures = {name: status.pop(name) for name in map(to_camel, _FLAT_FIGURES) if name in status}
+        roles = {name: status.pop(name) for name in names.ROLES if name in status}
+        if figures and "progress" not in status:
+            most = figures.get("maxIterations")
+            status["progress"] = {**figures, "summary": f"{figures.get('iteration', 0)}/{most}" if most else ""}
+        if roles and "roles" not in status:
+            status["roles"] = [{"name": name, **role} for name, role in roles.items() if isinstance(role, dict)]
+        return status
 
     def role(self, name: str) -> RoleStatus:
         """Pods of one role; all counts are 0 if nothing has been reported yet."""

@@ -6,11 +6,9 @@ from typing import Annotated
 import typer
 
 from gvm_api import yaml_format
-from gvm_api.load import InvalidJobError, load_job
-from gvm_api.model_folder import check_folder
-from gvm_api.spec import GVMTrainingJob
-from gvm_cli.job_argument import JobFile, load_here
-from gvm_cli.job_inputs import check_reward
+from gvm_api.load import InvalidJobError, load_with_warnings
+from gvm_cli.job_argument import JobFile, read_here
+from gvm_cli.job_checks import check_job, warn
 from gvm_operator.children import manifests
 from gvm_operator.children.site import cluster_site
 from gvm_operator.children.workload import workload
@@ -22,48 +20,14 @@ def validate(file: JobFile) -> None:
     """Check a job file.
 
     Prints OK, or one line per problem with the field, its value and how to fix it.
-    Data sets and reward function are checked too if they are on this machine.
+    Model, data sets and reward function are checked too if they are on this machine.
+    Old spellings, and fields that have no effect in this job, get a warning.
 
-    Example: gvm validate examples/arithmetic.yaml
+    Example: gvm validate arithmetic.yaml
     """
-    job = load_here(file)
-    missing = [*_check_model(job), *_check_data(job), *_check_function(job)]
+    job, warnings = read_here(file)
+    warn([*warnings, *check_job(job, runs_here=False)])
     typer.echo(f"{file}: OK ({job.metadata.name})")
-    for field in missing:
-        typer.echo(f"gvm: {field} was not checked, because it is not on this machine", err=True)
-
-
-def _check_model(job: GVMTrainingJob) -> list[str]:
-    try:
-        check_folder(job.spec.model.path)
-    except ValueError:
-        return [f"spec.model.path {job.spec.model.path!r}"]
-    return []
-
-
-def _check_function(job: GVMTrainingJob) -> list[str]:
-    """Check the reward function. Returns it if its module is not here."""
-    try:
-        check_reward(job)
-    except ValueError as error:
-        if "(ModuleNotFoundError: " not in str(error):
-            raise InvalidJobError([str(error)]) from error
-        return [f"spec.reward.function {job.spec.reward.function!r}"]
-    return []
-
-
-def _check_data(job: GVMTrainingJob) -> list[str]:
-    """Check data sets that are here. Returns the others, which may exist where the job will run."""
-    try:
-        from gvm_trainer.prompts.file_checks import check_files
-        from gvm_trainer.prompts.rows import by_field, is_missing
-
-        check_files(job.spec)
-    except ModuleNotFoundError:
-        return []  # installed without the learner, which reads the data
-    except ValueError as error:
-        raise InvalidJobError([str(error)]) from error
-    return [f"{field}.path {data.path!r}" for field, data in by_field(job.spec).items() if is_missing(data)]
 
 
 def render(
@@ -78,9 +42,10 @@ def render(
     from GVM_OPERATOR_* variables. Owner references are omitted, and the token in
     the Secret is a placeholder, because only the cluster knows them.
 
-    Example: gvm render examples/arithmetic.yaml
+    Example: gvm render arithmetic.yaml
     """
-    job = load_job(file)
+    job, warnings = load_with_warnings(file)
+    warn(warnings)
     try:
         settings = read_settings()
     except ValueError as error:

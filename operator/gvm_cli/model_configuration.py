@@ -1,10 +1,10 @@
 """Reads a model's config.json from its folder, or downloads this single file from the hub."""
 
-import json
 import logging
 from pathlib import Path
 from typing import Any
 
+from gvm_api.limits import parse_json
 from gvm_api.model_folder import check_folder, is_hub_id
 from gvm_api.spec import ModelSpec
 
@@ -19,9 +19,28 @@ def read_configuration(model: ModelSpec) -> dict[str, Any]:
         ValueError: it is not available; the message names the alternative.
     """
     check_folder(model.path)
-    file = _fetched(model) if is_hub_id(model.path) else Path(model.path) / _FILE
+    return _read(_fetched(model) if is_hub_id(model.path) else Path(model.path) / _FILE)
+
+
+def configuration_here(model: ModelSpec) -> dict[str, Any] | None:
+    """The same without downloading: None for a hub model that is not in this machine's cache.
+
+    Raises:
+        ValueError: the file cannot be read.
+    """
+    if not is_hub_id(model.path):
+        return read_configuration(model)
     try:
-        found = json.loads(file.read_text(encoding="utf-8"))
+        from huggingface_hub import try_to_load_from_cache
+    except ImportError:
+        return None
+    cached = try_to_load_from_cache(model.path, _FILE, revision=model.revision)
+    return _read(Path(cached)) if isinstance(cached, str) else None
+
+
+def _read(file: Path) -> dict[str, Any]:
+    try:
+        found = parse_json(file.read_text(encoding="utf-8"))
     except (OSError, ValueError) as error:
         raise ValueError(f"spec.model.path: {file} cannot be read ({error}); give the folder of a model") from error
     if not isinstance(found, dict):

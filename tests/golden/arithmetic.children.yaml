@@ -21,6 +21,7 @@ data:
         path: examples/arithmetic/policy
         dtype: float32
         trustRemoteCode: false
+        chatTemplateKwargs: {}
       dataset:
         path: examples/arithmetic/train.jsonl
         split: train
@@ -34,6 +35,7 @@ data:
       reward:
         type: exact
         pattern: '#(\d+)$'
+        skipSpecialTokens: true
         acceptThreshold: 1.0
         timeoutSeconds: 5.0
         workers: 2

@@ -10,6 +10,8 @@ spec:
     trustRemoteCode: false
     revision: v1.0
     chatTemplate: '{{ messages }}'
+    chatTemplateKwargs:
+      enable_thinking: false
     lora:
       rank: 16
       alpha: 32
@@ -37,6 +39,8 @@ spec:
     timeoutSeconds: 5.0
     workers: 16
     workerMemoryGib: 2
+    skipSpecialTokens: false
+    includeThinking: true
     pattern: \\boxed\{{answer}\}
   algorithm:
     name: raftpp
@@ -74,6 +78,7 @@ spec:
       accepted: 1.0
       rejected: 1.0
     discount: 0.98
+    discountPer: iteration
     memory: 2.0
     gradNorm:
       parameters: embeddings

@@ -22,6 +22,7 @@ data:
         revision: 12345e6a
         dtype: auto
         trustRemoteCode: true
+        chatTemplateKwargs: {}
       dataset:
         path: RLHFlow/numia_prompt
         split: train
@@ -35,6 +36,7 @@ data:
         shuffle: true
       reward:
         type: math
+        skipSpecialTokens: true
         acceptThreshold: 1.0
         timeoutSeconds: 5.0
         workers: 2

@@ -135,7 +135,8 @@ BAD: list[tuple[Changes, str, str]] = [
         "algorithm.maxStaleness above 0 draws samples while",
     ),
     ({"spec/allocation": PAPER | {"minSamples": 65}}, "spec.allocation", "maxSamples is less than minSamples"),
-    ({"spec/allocation": {"parity": "reference", "policy": "uniform"}}, "spec.allocation", "set policy: gvm_paper"),
+    ({"spec/allocation": {"parity": "reference", "policy": "uniform"}}, "spec", "set policy: gvm_paper"),
+    ({"spec/allocation/parity": "reference", "spec/model/lora": {}}, "spec", "set policy: gvm_paper"),
     ({"spec/allocation": PAPER | {"parity": "reference", "pilotSamples": 0}}, "spec.allocation", "needs a pilot"),
     ({"spec/allocation": PAPER | {"pilotSamples": 8}}, "spec.allocation", "pilotSamples and minSamples exceed"),
     (
@@ -201,7 +202,7 @@ BAD: list[tuple[Changes, str, str]] = [
         "tokensPerPrompt",
     ),
     (
-        {"spec/allocation/policy": "gvm", "spec/algorithm/weights": "token_mean"},
+        {"spec/allocation/samplesPerPrompt": 0.5, "spec/algorithm/weights": "token_mean"},
         "spec",
         "algorithm.weights token_mean is biased",
     ),
@@ -298,7 +299,43 @@ BAD: list[tuple[Changes, str, str]] = [
         )
     ),
 ]
+OF_0_1: list[tuple[Changes, Changes]] = [
+    ({"spec/runPolicy/suspend": True}, {"spec/suspend": True}),
+    ({"spec/runPolicy/suspend": False}, {}),
+    ({"spec/runPolicy/suspend": False, "spec/suspend": True}, {"spec/suspend": True}),
+    ({"spec/allocation/parity": "reference"}, {"spec/allocation": PAPER | {"parity": "reference"}}),
+    ({"spec/algorithm/weights": "token_mean"}, {"spec/allocation": PAPER, "spec/algorithm/weights": "token_mean"}),
+    (
+        {"spec/algorithm/name": "grpo", "spec/allocation/pilotReuse": "fixed"},
+        {"spec/algorithm/name": "grpo", "spec/allocation": PAPER | {"pilotReuse": "fixed", "minSamples": 2}},
+    ),
+    (
+        {"spec/algorithm/name": "grpo", "spec/allocation": {"pilotReuse": "fixed", "samplesPerPrompt": 5}},
+        {"spec/algorithm/name": "grpo", "spec/allocation": PAPER | {"samplesPerPrompt": 5}},
+    ),
+    (
+        {"spec/algorithm/name": "grpo", "spec/allocation": {"samplesPerPrompt": 3, "pilotSamples": 0, "maxSamples": 3}},
+        {
+            "spec/algorithm/name": "grpo",
+            "spec/allocation": PAPER | {"samplesPerPrompt": 3, "pilotSamples": 0, "maxSamples": 3},
+        },
+    ),
+    ({"spec/storage/accessModes": ["ReadWriteOncePod"]}, {"spec/storage/accessModes": ["ReadWriteOnce"]}),
+    (
+        {"spec/storage/accessModes": ["ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod"]},
+        {"spec/storage/accessModes": ["ReadWriteMany", "ReadWriteOnce"]},
+    ),
+    ({"spec/learner/deepspeed": {"optimizer": {"type": "Adam"}, "a": 1}}, {"spec/learner/deepspeed": {"a": 1}}),
+    ({"spec/learner/deepspeed": {"scheduler": {"type": "WarmupLR"}}}, {}),
+    ({"spec/rollout/engineArgs": {"enable-lora": True}}, {}),
+    *(
+        ({f"spec/runPolicy/{name}": 10**12}, {f"spec/runPolicy/{name}": 10**9})
+        for name in ("activeDeadlineSeconds", "startupDeadlineSeconds", "ttlSecondsAfterFinished")
+    ),
+]
+"""What only release 0.1.0 accepted, and the same in today's spelling."""
 GOOD_CHANGES: list[Changes] = [
+    *(old for old, _ in OF_0_1),
     {"metadata/name": "a"},
     {"metadata/name": "a-7-b"},
     {"spec/learner/microBatchTokens": 4096},
@@ -352,6 +389,8 @@ GOOD_CHANGES: list[Changes] = [
     },
     {"spec/learner": {"processesPerNode": 2, "resources": {"claims": [{"name": "a"}, {"name": "b"}]}}},
     COLOCATED,
+    {"spec/allocation": PAPER | {"parity": "reference", "maxSamples": 4}},
+    {"spec/algorithm/name": "grpo", "spec/allocation": {"policy": "uniform", "pilotReuse": "fixed"}},
     {"spec/model/lora": {}},
     {"spec/model/lora": SERVED | {"rank": 512}, "spec/model/dtype": "float32"},
     {**ON_GPUS, "spec/model/lora": SERVED, "spec/allocation/gradNorm/parameters": "adapter"},

@@ -106,6 +106,10 @@ class AllocationSpec(SpecPart):
     discount: Fraction = 0.98
     """Each iteration multiplies the weight of earlier results by this factor. Lower it if the model changes quickly."""
 
+    discount_per: Literal["iteration", "visit"] | None = Field(default=None, exclude_if=lambda value: value is None)
+    """What `discount` is applied for. iteration: every iteration since a prompt was last sampled. visit: once whenever
+    it is sampled again, and `memory` does not apply. Unset: iteration."""
+
     memory: Annotated[float, Field(gt=0)] = 2.0
     """Upper limit on the total weight of a prompt's earlier results, in samples, so that a few new results can outweigh
     them."""
@@ -122,9 +126,20 @@ class AllocationSpec(SpecPart):
     """reference: reproduce the plans of the paper's code exactly (no prior, no minimum, its rounding). For comparisons
     only."""
 
+    @property
+    def measures_grad_norms(self) -> bool:
+        """Whether exact gradient norms are computed, either for the plan or to report its variance."""
+        return self.schedule == "two_stage" and (self.measure_variance or self.policy != "uniform")
+
+    @property
+    def sketches_gradients(self) -> bool:
+        """Whether updates sketch the gradients of samples, which shows how much they vary."""
+        return self.schedule == "sequential" and self.measure_variance
+
     @rule
     def _is_possible(self) -> None:
-        if self.tokens_per_prompt is None and self.samples_per_prompt > self.max_samples:
+        is_capped = self.tokens_per_prompt is None and self.parity != "reference"
+        if is_capped and self.samples_per_prompt > self.max_samples:
             raise ValueError(
                 f"samplesPerPrompt {self.samples_per_prompt:g} exceeds maxSamples {self.max_samples}; raise maxSamples"
             )

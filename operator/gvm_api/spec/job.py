@@ -86,7 +86,8 @@ class JobSpec(SpecPart):
             )
         if gpus["learner"] not in (0, self.learner.processes_per_node):
             raise ValueError(
-                f"learner.processesPerNode {self.learner.processes_per_node} does not match the {gpus['learner']} GPUs "
+                f"learner.processesPerNode {self.learner.processes_per_node} does not match the "
+                f"{gpus['learner']} GPU{'s' * (gpus['learner'] != 1)} "
                 f"in learner.resources; run one process per GPU: set processesPerNode: {gpus['learner']}"
             )
         if self.learner.offload == "all" and self.learner.zero_stage != 3:
@@ -129,7 +130,7 @@ class JobSpec(SpecPart):
                 "allocation.pilotReuse fixed does not work with algorithm.weights token_mean; "
                 "set weights: prompt_mean or pilotReuse: discard"
             )
-        if self.allocation.pilot_reuse == "fixed" and is_contrast and self.allocation.min_samples < 2:
+        if self.pilot_reuse == "fixed" and is_contrast and self.allocation.min_samples < 2:
             raise ValueError(
                 f"allocation.minSamples {self.allocation.min_samples} is too low for pilotReuse fixed, because "
                 f"{self.algorithm.name} compares the samples of each stage; set minSamples: 2"

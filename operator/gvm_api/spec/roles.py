@@ -289,11 +289,6 @@ class RolloutSpec(PodSpec):
         return args
 
     @rule
-    def _leaves_lora_to_the_model(self) -> None:
-        if "enable-lora" in self.engine_args:
-            raise ValueError("engineArgs.enable-lora is set by the operator; remove it, and use model.lora.serving")
-
-    @rule
     def _splits_over_its_gpus(self) -> None:
         num_gpus, split = self.resources.num_gpus, self._split()
         if num_gpus and math.prod(split.values()) > num_gpus:
@@ -377,8 +372,8 @@ class LearnerSpec(PodSpec):
     zeroStage 3."""
 
     deepspeed: KubernetesObject = Field(default={})
-    """Additional DeepSpeed configuration, merged over the generated one. It must not contain an optimizer or a
-    scheduler; use learningRate, learningRateSchedule, warmupSteps, weightDecay and adamBetas instead."""
+    """Additional DeepSpeed configuration, merged over the generated one. An optimizer or a scheduler in it is
+    ignored; use learningRate, learningRateSchedule, warmupSteps, weightDecay and adamBetas instead."""
 
     shared_memory: Quantity = "8Gi"
     """Size of /dev/shm, which NCCL and data loaders use."""
@@ -390,14 +385,6 @@ class LearnerSpec(PodSpec):
     report_to: Annotated[tuple[Literal["tensorboard", "wandb"], ...], Field(max_length=2)] = ()
     """Where else to send each iteration's metrics. tensorboard: event files in the run directory. wandb: Weights &
     Biases; pass WANDB_API_KEY through envFrom."""
-
-    @rule
-    def _leaves_the_optimiser(self) -> None:
-        if unused := self.deepspeed.keys() & {"optimizer", "scheduler"}:
-            raise ValueError(
-                f"deepspeed.{min(unused)} would have no effect; remove it, and set learningRate, learningRateSchedule, "
-                "warmupSteps, weightDecay or adamBetas instead"
-            )
 
     @field_validator("report_to")
     @classmethod

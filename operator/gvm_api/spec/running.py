@@ -48,7 +48,7 @@ class StorageSpec(SpecPart):
         default=("ReadWriteMany",), min_length=1, max_length=2
     )
     """Access modes of the claim. With ReadWriteOnce alone, allocator and learner run on the same node. Set it for an
-    existing claim too."""
+    existing claim too. ReadWriteOncePod is read as ReadWriteOnce."""
 
     claim_retention_policy: Literal["Delete", "Retain"] = "Delete"
     """What happens to the created claim when the job is deleted. Delete: it is deleted, with all checkpoints. Retain:
@@ -82,8 +82,9 @@ class StorageSpec(SpecPart):
             )
 
 
-Seconds = Annotated[int, Field(ge=1, le=10**9)]
-"""At most 30 years, because Kubernetes and dates have limits too."""
+MAX_SECONDS = 10**9
+"""About 30 years, because Kubernetes and dates have limits too."""
+Seconds = Annotated[int, Field(ge=1, le=MAX_SECONDS)]
 
 
 class RunPolicySpec(SpecPart):
@@ -100,7 +101,7 @@ class RunPolicySpec(SpecPart):
     """Seconds the job may spend without training (waiting for a node, pulling images, loading the model) before it
     fails. Time in a Kueue queue does not count."""
 
-    ttl_seconds_after_finished: Annotated[int, Field(ge=0, le=10**9)] | None = None
+    ttl_seconds_after_finished: Annotated[int, Field(ge=0, le=MAX_SECONDS)] | None = None
     """Seconds from the end of the job until it is deleted, along with its created claim unless claimRetentionPolicy is
     Retain. Unset: it is kept."""
 

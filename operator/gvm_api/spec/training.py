@@ -65,6 +65,10 @@ class ModelSpec(SpecPart):
     chat_template: Template | None = None
     """Jinja chat template to use instead of the tokenizer's own. Unset: the tokenizer's template."""
 
+    chat_template_kwargs: dict[str, str | int | float | bool] = Field(default={}, max_length=32)
+    """Variables for the chat template, e.g. {enable_thinking: false} for Qwen3. A column chat_template_kwargs overrides
+    them for its row."""
+
     lora: LoraSpec | None = None
     """Train a low-rank adapter (LoRA) instead of all weights; `{}` uses the defaults below. It needs less memory, and
     servers download megabytes instead of gigabytes at each weight sync. Use about ten times the learning rate. Unset:

@@ -7,6 +7,7 @@ timeout, is counted, and is retried a few times if that is safe.
 import json
 import logging
 import os
+import sys
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -54,6 +55,8 @@ CHILD_KINDS = (
 """Kinds that the operator reads, in addition to Workloads if it supports Kueue. Secrets are not included."""
 
 _ACCOUNT_NAMESPACE = Path("/var/run/secrets/kubernetes.io/serviceaccount/namespace")
+_DEEPEST_OBJECT = 10_000
+"""Levels of nesting that the API server accepts in fields without a schema."""
 _CONNECT_SECONDS, _READ_SECONDS = 5.0, 30.0
 _PAGE = 500
 _RETRIES = urllib3.Retry(
@@ -141,6 +144,8 @@ def _service_account(configuration: client.Configuration, *, missing: str) -> st
 
 
 def _client(configuration: client.Configuration) -> client.ApiClient:
+    # One deeply nested job must not make a whole listing or watch unreadable. Validation then refuses that job.
+    sys.setrecursionlimit(max(sys.getrecursionlimit(), 3 * _DEEPEST_OBJECT))
     if not configuration.verify_ssl:  # there would be a warning for every request
         urllib3.disable_warnings(urllib3.exceptions.InsecureRequestWarning)
     return client.ApiClient(configuration)

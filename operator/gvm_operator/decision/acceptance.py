@@ -9,16 +9,19 @@ than the rules.
 from dataclasses import dataclass
 from functools import lru_cache
 
-from gvm_api import names
-from gvm_api.load import InvalidJobError, one_line, parse_job, validate_job
+from gvm_api import limits, names, recorded
+from gvm_api.load import InvalidJobError, job_warnings, one_line, parse_job, validate_job
 from gvm_api.spec import OPERATOR, GVMTrainingJob
 from gvm_operator.children.site import JOB_FILE_NAME
 from gvm_operator.decision.observed import Manifest, Observed
 
+VALID = "the spec is valid"
+"""The message of a job that is accepted. Its warnings follow, if there are any."""
 INVALID_SPEC = "InvalidSpec"
 IMMUTABLE_FIELD = "ImmutableField"
 OPERATOR_NAMESPACE = "OperatorNamespace"
 
+_LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 _NO_SHARED_GPUS = (
     "spec.rollout.colocate: Kubernetes gives a GPU to one container, so servers and learner cannot share it; "
     "remove the field, or use gvm run on one node"
@@ -32,7 +35,7 @@ class Acceptance:
     job: GVMTrainingJob | None
     """None if nothing can run."""
     reason: str = "Accepted"
-    message: str = "the spec is valid"
+    message: str = VALID
 
 
 def is_managed(job: Manifest) -> bool:
@@ -43,18 +46,20 @@ def is_managed(job: Manifest) -> bool:
 def accept(observed: Observed) -> Acceptance:
     """Check the job's spec against the models, and against the one with which it was started."""
     started = _started_job(observed)
+    metadata = {key: value for key, value in observed.job["metadata"].items() if key != "managedFields"}
+    manifest = {key: value for key, value in observed.job.items() if key != "status"} | {"metadata": metadata}
     try:
-        wanted = validate_job({key: value for key, value in observed.job.items() if key != "status"})
+        wanted = validate_job(manifest)
     except InvalidJobError as error:
         if started is not None:  # the user must still be able to stop it
-            spec = started.spec.model_copy(update={"suspend": observed.job["spec"].get("suspend") is True})
+            spec = started.spec.model_copy(update={"suspend": _is_suspended(manifest["spec"])})
             started = started.model_copy(update={"spec": spec})
         return Acceptance(job=started, reason=INVALID_SPEC, message=one_line("; ".join(error.problems), 1000))
     if wanted.spec.rollout.colocate:
         return Acceptance(job=started, reason=INVALID_SPEC, message=_NO_SHARED_GPUS)
     if started is None:
-        return Acceptance(job=wanted)
-    wanted = wanted.sized_like(started)
+        return _accepted(wanted, manifest)
+    wanted = recorded.resuming(wanted, started)
     effective = _with_mutable_fields(started, wanted)
     changed = _differences(effective, wanted)
     if changed:
@@ -63,7 +68,25 @@ def accept(observed: Observed) -> Acceptance:
             "name"
         )
         return Acceptance(job=effective, reason=IMMUTABLE_FIELD, message=message)
-    return Acceptance(job=effective)
+    return _accepted(effective, manifest)
+
+
+def _is_suspended(spec: Manifest) -> bool:
+    return any(isinstance(part, dict) and part.get("suspend") is True for part in (spec, spec.get("runPolicy")))
+
+
+def _accepted(job: GVMTrainingJob, manifest: Manifest) -> Acceptance:
+    warnings = job_warnings(job, manifest, written=_last_applied(manifest))
+    return Acceptance(job=job, message=one_line(f"{VALID}, but {'. '.join(warnings)}", 1000) if warnings else VALID)
+
+
+def _last_applied(manifest: Manifest) -> Manifest | None:
+    """The spec as `kubectl apply` sent it. Only it shows the fields that were set to their defaults."""
+    try:
+        spec = limits.parse_json(manifest["metadata"]["annotations"][_LAST_APPLIED])["spec"]
+    except (LookupError, TypeError, ValueError):
+        return None  # created in another way
+    return spec if isinstance(spec, dict) else None
 
 
 def closed_to_jobs(namespace: str) -> Acceptance:
@@ -77,7 +100,12 @@ def closed_to_jobs(namespace: str) -> Acceptance:
 
 def _started_job(observed: Observed) -> GVMTrainingJob | None:
     config = observed.child("ConfigMap", names.config(observed.job["metadata"]["name"]))
-    text = ((config or {}).get("data") or {}).get(JOB_FILE_NAME)
+    return job_in(config) if config is not None else None
+
+
+def job_in(config: Manifest) -> GVMTrainingJob | None:
+    """The job in a ConfigMap, with the meaning of the release that wrote it. None if it cannot be read."""
+    text = (config.get("data") or {}).get(JOB_FILE_NAME)
     return _parsed(text) if text is not None else None
 
 

@@ -8,6 +8,7 @@ from typing import Any, Literal
 
 from gvm_api.status import Condition, JobStatus
 from gvm_operator.decision import conditions
+from gvm_operator.decision.acceptance import VALID
 from gvm_operator.decision.observed import Manifest, stamp
 
 COMPONENT = "gvm-operator"
@@ -33,6 +34,8 @@ def transitions(before: JobStatus, after: JobStatus) -> Iterator[Event]:
         old = conditions.find(before.conditions, condition.type)
         if old is None or (old.status, old.reason) != (condition.status, condition.reason):
             yield from _of_condition(condition)
+        if _has_warnings(condition) and (old is None or old.message != condition.message):
+            yield Event(type="Warning", reason="SpecWarning", message=condition.message)
     if after.restarts > before.restarts:
         yield Event(
             type="Normal",
@@ -41,13 +44,17 @@ def transitions(before: JobStatus, after: JobStatus) -> Iterator[Event]:
         )
 
 
+def _has_warnings(condition: Condition) -> bool:
+    return condition.type == conditions.ACCEPTED and condition.message.startswith(f"{VALID}, ")
+
+
 def _of_condition(condition: Condition) -> Iterator[Event]:
     kind, message = condition.type, condition.message
     if condition.status == "True":
         if kind == conditions.FAILED:
             yield Event(type="Warning", reason=condition.reason, message=message)
         else:
-            yield Event(type="Normal", reason=kind, message=message or kind)
+            yield Event(type="Normal", reason=kind, message=VALID if _has_warnings(condition) else message or kind)
     elif condition.reason == "Resumed":
         yield Event(type="Normal", reason="Resumed", message=message)
     elif condition.reason not in _ON_THE_WAY:

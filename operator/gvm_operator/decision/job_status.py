@@ -9,7 +9,8 @@ from gvm_api import names
 from gvm_api.load import one_line
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import TERMINAL, JobProgress, JobStatus, Phase, RoleStatus
-from gvm_api.summary import percent
+from gvm_api.summary import UNCHANGED, percent
+from gvm_api.summary import counted as amount
 from gvm_api.wire import Progress
 from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL
 from gvm_operator.children.pods import is_for_one_node
@@ -47,6 +48,7 @@ _FIGURES = (
     "accept_rate",
     "samples_per_second",
     "realised_variance_reduction",
+    "variance_reduction",
 )
 
 
@@ -138,9 +140,12 @@ def ended(observed: Observed, reason: str, message: str) -> JobStatus:
 
 def result(observed: Observed) -> str:
     """The result of a finished run in one line."""
-    said = _progress(observed.status, observed.word_of(_attempt(observed)))
+    word = observed.word_of(_attempt(observed))
+    said = _progress(observed.status, word)
+    if word is not None and word.phase == "Succeeded" and said.iteration and not said.step:
+        return word.message if word.message.startswith(UNCHANGED) else UNCHANGED
     accuracy = "" if said.accuracy is None else f", accuracy {said.accuracy:.3f}"
-    return f"{said.iteration} iterations{accuracy}"
+    return f"{amount(said.iteration, 'iteration')}{accuracy}"
 
 
 def counted(observed: Observed, *, keeps_servers: bool = False) -> JobStatus:
@@ -344,6 +349,6 @@ def _progress(status: JobStatus, said: Progress | None, max_iterations: int | No
     """The learner's metrics. A restarted learner has none at first, so the previous ones are kept until it does."""
     figures: dict[str, Any] = {} if max_iterations is None else {"max_iterations": max_iterations}
     if said is not None and said.phase != "Starting":
-        found = {name: getattr(said, name) for name in _FIGURES}
+        found = said.model_dump(include=set(_FIGURES), by_alias=False)
         figures |= {name: value for name, value in found.items() if value is not None and math.isfinite(value)}
     return status.progress.updated(**figures)

@@ -21,7 +21,7 @@ from gvm_operator.children.pods import is_for_one_node
 from gvm_operator.children.site import JOB_FILE_NAME, Images, cluster_site
 from gvm_operator.children.workload import KUEUE_WORKLOAD
 from gvm_operator.decision import conditions, job_status, queueing
-from gvm_operator.decision.acceptance import Acceptance, accept, closed_to_jobs
+from gvm_operator.decision.acceptance import Acceptance, accept, closed_to_jobs, job_in
 from gvm_operator.decision.actions import Action, Create, Delete, DeleteJob, Patch
 from gvm_operator.decision.gang import Gang, gang, stop
 from gvm_operator.decision.observed import Manifest, Observed, is_active, is_finished, role_of, time_of
@@ -220,8 +220,10 @@ def _change(child: Manifest, wanted: Manifest) -> Manifest:
     if child["kind"] == "Deployment" and child["spec"].get("replicas") != wanted["spec"]["replicas"]:
         return {"spec": {"replicas": wanted["spec"]["replicas"]}}
     if child["kind"] == "ConfigMap":
+        # A file of an earlier release stays while it means the same, because that release's pods still read it.
         file = wanted["data"][JOB_FILE_NAME]
-        return {"data": {JOB_FILE_NAME: file}} if (child.get("data") or {}).get(JOB_FILE_NAME) != file else {}
+        is_same = (child.get("data") or {}).get(JOB_FILE_NAME) == file or job_in(child) == job_in(wanted)
+        return {} if is_same else {"data": {JOB_FILE_NAME: file}}
     return {}
 
 

@@ -3,7 +3,8 @@
 Owns names, printed columns and everything around the schema. The validation rules are in `rules`.
 """
 
-from gvm_api import yaml_format
+from gvm_api import names, yaml_format
+from gvm_api.earlier_releases import DEADLINES
 from gvm_api.spec import API_VERSION, KIND, JobSpec
 from gvm_api.status import JobStatus
 from gvm_operator.definition.rules import rules
@@ -67,16 +68,33 @@ def definition() -> Schema:
 
 def schema() -> Schema:
     """The structural schema of a job, rules included."""
-    status = structural(JobStatus.model_json_schema())
+    status = structural(JobStatus.model_json_schema(mode="serialization"))
     job: Schema = {
         "type": "object",
         "description": "One training run: vLLM servers, an allocator and a torchrun learner.",
         "required": ["spec"],
         "properties": {"spec": structural(JobSpec.model_json_schema()), "status": without_defaults(status)},
     }
+    _admit_earlier_releases(job)
     for path, found in rules().items():
         at(job, path)["x-kubernetes-validations"] = [rule._asdict() for rule in found]
     return job
+
+
+def _admit_earlier_releases(job: Schema) -> None:
+    """Widen the schema by what `gvm_api.earlier_releases` translates, and by the status that 0.1.0 stored."""
+    policy = at(job, "spec.runPolicy")["properties"]
+    policy["suspend"] = {
+        "type": "boolean",
+        "description": "Deprecated: write spec.suspend. The job is suspended while either is true.",
+    }
+    for name in DEADLINES:
+        del policy[name]["maximum"]
+    modes = at(job, "spec.storage.accessModes")
+    modes["maxItems"] = 3
+    modes["items"]["enum"] = [*modes["items"]["enum"], "ReadWriteOncePod"]
+    for path in ("status", *(f"status.{role}" for role in names.ROLES)):
+        del at(job, path)["required"]
 
 
 def at(schema: Schema, path: str) -> Schema:

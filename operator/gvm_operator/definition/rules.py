@@ -5,7 +5,11 @@ CEL and exist only there: regular expressions, vLLM's options, the keys of a pod
 Kubernetes 1.25 supports.
 """
 
+from collections.abc import Iterator, Mapping
+from typing import Any
+
 from gvm_api import names
+from gvm_api.earlier_releases import ALGORITHMS_OF_0_1, LATER_FIELDS
 from gvm_api.spec.policies import BUILT_IN, only_for, those_that, usual_size
 from gvm_api.spec.roles import GPUS, OUR_VARIABLES, OUR_VOLUMES
 from gvm_api.spec.training import SERVED_RANKS
@@ -53,7 +57,33 @@ def _in(policies: tuple[str, ...]) -> str:
 _EVEN = _in(those_that("gives_all_alike"))
 _SERVES_ADAPTER = "(has(self.model.lora) && self.model.lora.serving == 'adapter')"
 
+
+def _are_defaults(place: str, defaults: Mapping[str, Any]) -> Iterator[str]:
+    for name, default in defaults.items():
+        if isinstance(default, dict):
+            yield from _are_defaults(f"{place}.{name}", default)
+        elif default is None:
+            yield f"!has({place}.{name})"
+        else:
+            yield f"{place}.{name} == {str(default).lower() if isinstance(default, bool) else repr(default)}"
+
+
+_IS_GVM_OF_0_1 = " && ".join(
+    (
+        "self.allocation.policy == 'gvm'",
+        f"self.algorithm.name {_in(ALGORITHMS_OF_0_1)}",
+        "(!has(self.allocation.samplesPerPrompt) "
+        "|| self.allocation.samplesPerPrompt == double(int(self.allocation.samplesPerPrompt)))",
+        *_are_defaults("self", LATER_FIELDS),
+    )
+)
+"""Whether the operator reads policy gvm as gvm_paper if nothing else fits, as `gvm_api.earlier_releases` says."""
+
 _SPEC = (
+    Rule(
+        f"self.allocation.parity != 'reference' || self.allocation.policy == 'gvm_paper' || ({_IS_GVM_OF_0_1})",
+        "allocation.parity reference needs policy gvm_paper; set policy: gvm_paper",
+    ),
     Rule(
         f"{_IS_RAFT} || !(self.allocation.policy {_EVEN}) || !has(self.allocation.samplesPerPrompt) "
         "|| self.allocation.samplesPerPrompt != 1.0",
@@ -75,7 +105,7 @@ _SPEC = (
         for role in ("rollout", "learner")
     ),
     Rule(
-        f"self.allocation.policy != 'gvm' || {_IS_RAFT} || self.allocation.maxSamples >= 4",
+        f"self.allocation.policy != 'gvm' || {_IS_RAFT} || self.allocation.maxSamples >= 4 || ({_IS_GVM_OF_0_1})",
         "allocation.maxSamples is too low: this algorithm starts with 4 samples per prompt; raise it to 4 or more",
     ),
     *(
@@ -91,7 +121,7 @@ _SPEC = (
     ),
     Rule(
         f"self.allocation.policy {_in((*those_that('is_settled'), 'gvm_paper'))} "
-        "|| self.algorithm.weights != 'token_mean'",
+        f"|| self.algorithm.weights != 'token_mean' || ({_IS_GVM_OF_0_1})",
         "algorithm.weights token_mean is biased under this policy, whose sample sizes depend on the results; "
         "set weights: prompt_mean, or allocation.policy: uniform",
     ),
@@ -123,7 +153,8 @@ _SPEC = (
         "set weights: prompt_mean or pilotReuse: discard",
     ),
     Rule(
-        f"self.allocation.pilotReuse != 'fixed' || {_IS_RAFT} || self.allocation.minSamples >= 2",
+        f"self.allocation.pilotReuse != 'fixed' || {_IS_RAFT} || self.allocation.minSamples >= 2 "
+        "|| self.allocation.policy != 'gvm_paper' || self.allocation.parity == 'reference'",
         "allocation.minSamples is too low for pilotReuse fixed, because this algorithm compares the samples of each "
         "stage; set minSamples: 2",
     ),
@@ -220,7 +251,7 @@ _SIZE = (
 
 _ALLOCATION = (
     Rule(
-        f"has(self.tokensPerPrompt) || double(self.maxSamples) >= {_SIZE}",
+        f"has(self.tokensPerPrompt) || self.parity == 'reference' || double(self.maxSamples) >= {_SIZE}",
         "samplesPerPrompt exceeds maxSamples; raise maxSamples",
     ),
     Rule(
@@ -231,10 +262,6 @@ _ALLOCATION = (
         f"!(self.policy {_EVEN}) || !has(self.samplesPerPrompt) "
         "|| self.samplesPerPrompt == double(int(self.samplesPerPrompt))",
         "samplesPerPrompt is not a whole number, which this policy needs; round it, or set policy: gvm",
-    ),
-    Rule(
-        "self.parity != 'reference' || self.policy == 'gvm_paper'",
-        "parity reference needs policy gvm_paper; set policy: gvm_paper",
     ),
     Rule(
         f"self.policy {_in(those_that('is_two_stage'))} || self.schedule == 'sequential'",

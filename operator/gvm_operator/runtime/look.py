@@ -57,7 +57,8 @@ def carry_out(
 
 def _write_status(cluster: Cluster, observed: Observed, status: JobStatus, saw: Saw) -> None:
     job = observed.job
-    if status == observed.status and job.get("status"):
+    has_both_forms = {"progress", "iteration"} <= (job.get("status") or {}).keys()  # earlier releases wrote only one
+    if status == observed.status and has_both_forms:
         return
     try:
         written = cluster.patch_status(job, status_patch(status))

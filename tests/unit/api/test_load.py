@@ -28,9 +28,9 @@ BAD_FILES: list[tuple[str, bytes, str]] = [
     ("a list", b"- a\n- b\n", f"contains a list; {WRITE_ONE}"),
     ("a text", b"hello\n", f"contains a str; {WRITE_ONE}"),
     ("binary", bytes(range(256)), "line 2 is not UTF-8 text"),
-    ("utf-16", JOB.encode("utf-16"), "line 1 is not UTF-8 text"),
+    ("latin-1", f"{JOB}# Größe".encode("latin-1"), "line 7 is not UTF-8 text"),
     ("a null character", b"a: \x00", "is not valid YAML (unacceptable character #x0000"),
-    ("a tab", b"metadata:\n\tname: x\n", "line 2: found character '\\t' that cannot start any token"),
+    ("a tab", b"metadata:\n\tname: x\n", "line 2: is indented with a tab; use spaces"),
     ("an open bracket", b"a: [1,\n", "line 2: expected the node content"),
     ("a key twice", HEAD.encode() + b"spec: {}\nspec: {}\n", "line 5: key 'spec' is given twice; remove one"),
     ("a nested key twice", b"spec:\n  model:\n    path: a\n    path: b\n", "line 4: key 'path' is given twice"),
@@ -41,8 +41,8 @@ BAD_FILES: list[tuple[str, bytes, str]] = [
     ("a set", b"a: !!set {b}\n", "line 1: could not determine a constructor"),
     ("a tag on what does not fit", b"a: !!int x\n", "is not valid YAML (invalid literal for int()"),
     ("an absurd number", b"a: " + b"9" * 5000, "is not valid YAML (Exceeds the limit"),
-    ("nested too deeply", b"[" * 5_000, "is nested too deeply; write a job file"),
-    ("enormous", b"a: " + b"x" * 2**20, "is larger than 1048576 bytes; give the path of a job file"),
+    ("nested too deeply", b"[" * 5_000, "line 1: lists and objects are nested more than 64 levels deep"),
+    ("enormous", b"a: " + b"x" * 2**20, "is larger than 1048576 bytes at line 1; give the path of a job file"),
 ]
 
 
@@ -96,7 +96,7 @@ def test_json_a_byte_order_mark_anchors_and_merge_keys_are_read() -> None:
 
 
 def test_an_object_within_itself_is_refused() -> None:
-    with pytest.raises(InvalidJobError, match="cannot be written as JSON"):
+    with pytest.raises(InvalidJobError, match=r"line 5: \*self is used inside itself"):
         parse_job(HEAD + "spec: &self\n  model: *self\n", source="x")
 
 
@@ -135,28 +135,13 @@ def with_suspend_as_it_was(**spec: Any) -> str:
     return json.dumps({**head, "spec": {**base, "runPolicy": run_policy, **spec}})
 
 
-def test_a_field_that_has_moved_is_refused_with_its_new_place(tmp_path: Path) -> None:
-    (tmp_path / "job.yaml").write_text(with_suspend_as_it_was())
-    with pytest.raises(InvalidJobError) as raised:
-        load_job(tmp_path / "job.yaml")
-    assert raised.value.problems == ["spec.runPolicy.suspend: has moved; write spec.suspend"]
-
-
 def test_what_a_run_of_an_earlier_release_recorded_is_still_read(tmp_path: Path) -> None:
     (tmp_path / "job.yaml").write_text(with_suspend_as_it_was())
     spec = load_job(tmp_path / "job.yaml", is_recorded=True).spec
     assert (spec.suspend, spec.run_policy.backoff_limit) == (True, 5)
-    (tmp_path / "job.yaml").write_text(with_suspend_as_it_was(runPolicy=None))
+    (tmp_path / "job.yaml").write_text(with_suspend_as_it_was(runPolicy=7))
     with pytest.raises(InvalidJobError, match=r"spec\.runPolicy"):
         load_job(tmp_path / "job.yaml", is_recorded=True)
-
-
-@pytest.mark.parametrize("section", ["optimizer", "scheduler"])
-def test_deepspeed_settings_without_effect_are_refused_unless_the_run_has_begun(tmp_path: Path, section: str) -> None:
-    (tmp_path / "job.yaml").write_text(f"{JOB}  learner:\n    deepspeed:\n      {section}: {{type: Any}}\n")
-    assert section in load_job(tmp_path / "job.yaml", is_recorded=True).spec.learner.deepspeed
-    with pytest.raises(InvalidJobError, match=f"deepspeed.{section}: would have no effect; remove it"):
-        load_job(tmp_path / "job.yaml")
 
 
 def test_rules_about_several_fields_do_not_apply_to_a_recorded_job(tmp_path: Path) -> None:

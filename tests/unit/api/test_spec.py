@@ -335,7 +335,7 @@ BAD_VALUES: list[tuple[str, Any, str, tuple[str, ...]]] = [
         "spec.storage.volume",
         ("emptyDir belongs to a single pod", "use a claim"),
     ),
-    ("spec/runPolicy/activeDeadlineSeconds", 10**12, "spec.runPolicy.activeDeadlineSeconds", ("1000000000000",)),
+    ("spec/runPolicy/activeDeadlineSeconds", -7, "spec.runPolicy.activeDeadlineSeconds", ("-7",)),
     ("spec/storage/volume", {"emptyDir": {}, "nfs": {}}, "spec.storage.volume", ("at most 1 item",)),
     ("spec/storage/volume", {"hostPath": "/x"}, "spec.storage.volume.hostPath", ("'/x'", "object|dictionary")),
     (
@@ -445,7 +445,9 @@ def test_no_message_names_a_python_class() -> None:
     lines = [line for where, value, _, _ in BAD_VALUES for line in problems_of(job_with((where, value)))]
     for level in ("spec", "spec/model", "spec/learner/resources", "spec/allocation/prior", "spec/evaluation/datasets"):
         for value in (None, 7, "x", [], [[]], {"x": 1}):
-            lines += problems_of(job_with((level, value))) if level != "spec/evaluation/datasets" or value else []
+            is_unset = value is None and level not in ("spec", "spec/model")
+            is_valid = is_unset or (level == "spec/evaluation/datasets" and value == [])
+            lines += [] if is_valid else problems_of(job_with((level, value)))
     for line in lines:
         assert not any(re.search(rf"\b{name}\b", line) for name in classes), line
 

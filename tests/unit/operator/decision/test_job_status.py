@@ -16,6 +16,7 @@ import pytest
 
 from gvm_api.load import validate_job
 from gvm_api.status import JobProgress, JobStatus, RoleStatus
+from gvm_api.summary import UNCHANGED
 from gvm_api.wire import Progress, Waiting
 from gvm_operator.decision import conditions, events, job_status
 from gvm_operator.decision.acceptance import Acceptance
@@ -461,11 +462,17 @@ def test_the_end_has_a_time_a_condition_and_the_last_figures(make_job, team) -> 
 
 
 def test_what_came_of_a_run_is_told_in_a_line(make_job) -> None:
-    last = Progress(phase="Succeeded", iteration=20, accuracy=0.9)
+    last = Progress(phase="Succeeded", iteration=20, step=80, accuracy=0.9)
     before = JobStatus(progress=JobProgress(iteration=19, accuracy=0.25))
     assert job_status.result(seen(make_job(), before, progress=last)) == "20 iterations, accuracy 0.900"
     assert job_status.result(seen(make_job(), before)) == "19 iterations, accuracy 0.250"
     assert job_status.result(seen(make_job(), JobStatus(progress=JobProgress(iteration=7)))) == "7 iterations"
+
+
+@pytest.mark.parametrize("message", ["", f"{UNCHANGED}: no response was accepted"])
+def test_a_run_without_an_update_says_that_the_model_is_unchanged(make_job, message: str) -> None:
+    last = Progress(phase="Succeeded", iteration=20, accuracy=0.9, message=message)
+    assert job_status.result(seen(make_job(), progress=last)) == (message or UNCHANGED)
 
 
 def test_the_status_of_a_finished_job_counts_the_pods_that_are_left(make_job, make_pod) -> None:

@@ -1,0 +1,177 @@
+"""Finds the fields that a job sets, but that have no effect together with its other fields.
+
+Fields that only a cluster uses, such as nodeSelector, do not count, because the same file runs there.
+"""
+
+import re
+from collections.abc import Iterator
+from typing import Any, NamedTuple
+
+from pydantic import BaseModel
+
+from gvm_api.spec import BUILT_IN, JobSpec
+
+_OF_TWO_STAGES = "pilotSamples revisitPilotSamples pilotReuse minSamples alpha beta gradNorm"
+_ALWAYS_WRITTEN = {"alpha", "beta", "discount", "gradNorm", "maxSamples", "measureVariance", "parity", "prior"}
+"""If an allocation has all of these, its defaults were written out by the API server or by a run."""
+
+
+class _Unused(NamedTuple):
+    section: str
+    names: str
+    why: str
+    fix: str = ""
+    """Empty: remove the fields."""
+
+
+def unused_fields(spec: JobSpec, written: dict[str, Any]) -> list[str]:
+    """One warning for each group of fields that have no effect for the same reason.
+
+    Args:
+        spec: the job's spec.
+        written: the same as the user wrote it. If all defaults are written out, only other values count as set.
+    """
+    has_defaults = isinstance(written.get("allocation"), dict) and written["allocation"].keys() >= _ALWAYS_WRITTEN
+    unreported = set(_set_paths(spec, written, has_defaults=has_defaults))
+    warnings = []
+    for group in (*_allocation(spec), *_algorithm(spec), *_model(spec), *_roles(spec), *_storage(spec)):
+        paths = [path for name in group.names.split() if (path := f"{group.section}.{name}") in unreported]
+        unreported -= {each for each in unreported for path in paths if f"{each}.".startswith(f"{path}.")}
+        if paths:
+            fields = ", ".join(re.sub(r"\.(\d+)", r"[\1]", f"spec.{path}") for path in paths)
+            verb, them = ("has", "it") if len(paths) == 1 else ("have", "them")
+            warnings.append(f"{fields}: {verb} no effect {group.why}; {group.fix or f'remove {them}'}")
+    return warnings
+
+
+def _set_paths(value: Any, written: Any, *, has_defaults: bool) -> Iterator[str]:
+    """Paths of the fields in a part of the spec that the user chose, and of the objects that contain one."""
+    if isinstance(value, tuple) and isinstance(written, list):
+        for index, (item, given) in enumerate(zip(value, written, strict=False)):
+            yield from (f"{index}.{path}" for path in _set_paths(item, given, has_defaults=has_defaults))
+    if not isinstance(value, BaseModel) or not isinstance(written, dict):
+        return
+    for name, field in type(value).model_fields.items():
+        part, given = getattr(value, name), written.get(str(field.alias))
+        if given is None:
+            continue
+        inner = [f"{field.alias}.{path}" for path in _set_paths(part, given, has_defaults=has_defaults)]
+        is_default = part == field.get_default(call_default_factory=True, validated_data=dict(value))
+        if inner or not (isinstance(part, BaseModel) or (has_defaults and is_default)):
+            yield from (str(field.alias), *inner)
+
+
+def _allocation(spec: JobSpec) -> Iterator[_Unused]:
+    allocation = spec.allocation
+    policy, facts = allocation.policy, BUILT_IN.get(allocation.policy)
+
+    def unused(names: str, why: str) -> _Unused:
+        return _Unused("allocation", names, why)
+
+    if allocation.tokens_per_prompt is not None:
+        yield unused("samplesPerPrompt", "next to tokensPerPrompt, which sets the budget")
+    if allocation.discount_per == "visit":
+        yield unused("memory", "with discountPer visit")
+    if facts is None:
+        return  # a policy of the user's own can read every field
+    if policy == "gvm":
+        yield _Unused(
+            "allocation",
+            _OF_TWO_STAGES,
+            "with policy gvm. This job seems to be written for two stages, as in release 0.1.0, but gvm now samples "
+            f"sequentially ({_budget(spec)})",
+            "for two stages write policy: gvm_paper and schedule: two_stage",
+        )
+    else:
+        yield unused("exploration", f"with policy {policy}, only with gvm")
+    if not facts.has_group:
+        yield unused("groupSize", f"with policy {policy}, which samples no groups")
+    if policy == "gvm_paper":
+        yield from (unused(names, why) for names, why in _paper(spec))
+    else:
+        used = {"pilotSamples": policy == "pilot_commit", "gradNorm": allocation.measures_grad_norms}
+        names = " ".join(name for name in _OF_TWO_STAGES.split() if not used.get(name))
+        yield unused(names, f"with policy {policy}, only with gvm_paper")
+    if not facts.uses_rates and policy != "gvm_paper":
+        yield unused("maxSamples" if _is_never_capped(spec) else "", f"with policy {policy}, whose sizes are fixed")
+        if policy != "greso" or allocation.tokens_per_prompt is None:
+            yield unused(
+                "prior discount discountPer memory", f"on the sizes of policy {policy}, which uses no acceptance rates"
+            )
+
+
+def _is_never_capped(spec: JobSpec) -> bool:
+    """Whether maxSamples is not needed, not even to allow a size above its default."""
+    allocation = spec.allocation
+    size = allocation.samples_per_prompt if allocation.policy == "uniform" else allocation.group_size
+    return bool(size <= type(allocation).model_fields["max_samples"].default)
+
+
+def _budget(spec: JobSpec) -> str:
+    tokens = spec.allocation.tokens_per_prompt
+    return f"tokensPerPrompt {tokens:g}" if tokens else f"samplesPerPrompt {spec.allocation.samples_per_prompt:g}"
+
+
+def _paper(spec: JobSpec) -> Iterator[tuple[str, str]]:
+    allocation = spec.allocation
+    if allocation.parity == "reference":
+        yield (
+            "revisitPilotSamples minSamples maxSamples prior discount discountPer memory gradNorm.source "
+            "gradNorm.smoothing" + ("" if allocation.pilot_reuse == "discard" else " pilotReuse"),
+            "with parity reference, which plans from this iteration's pilot alone, as the paper's code does",
+        )
+    if allocation.pilot_samples == allocation.revisit_pilot_samples == 0:
+        yield "pilotReuse", "without pilot samples"
+    if allocation.alpha == 0:
+        yield "beta", "with alpha 0"
+    if allocation.prior.source == "predicted":
+        yield "prior.source", "with schedule two_stage, which predicts no acceptance rates"
+
+
+def _algorithm(spec: JobSpec) -> Iterator[_Unused]:
+    algorithm = spec.algorithm
+    if algorithm.name == "raft":
+        yield _Unused("algorithm", "clipLow clipHigh dualClip", "with raft, which does not clip", "use name: raftpp")
+    if algorithm.name == "raftpp":
+        yield _Unused("algorithm", "dualClip", "with raftpp, which has no negative advantages")
+    if not spec.replays:
+        yield _Unused("algorithm", "replay.maxAge", "without replay", "set replay.responsesPerIteration above 0")
+    if not spec.evaluation.datasets:
+        why = ("without an evaluation set", "add one to evaluation.datasets")
+        yield _Unused("evaluation", "everyIterations", *why)
+        yield _Unused("storage", "keepBest" if spec.storage.keep_best else "", *why)
+    for index, data in enumerate(spec.evaluation.datasets):
+        if data.temperature == 0:
+            yield _Unused(f"evaluation.datasets.{index}", "topP", "at temperature 0", "set a temperature above 0")
+
+
+def _model(spec: JobSpec) -> Iterator[_Unused]:
+    if spec.model.path.startswith(("/", ".", "~")) or spec.model.path.count("/") > 1:
+        yield _Unused("model", "revision", "for a directory, only for a hub ID")
+    if not spec.dataset.use_chat_template:
+        yield _Unused("model", "chatTemplate chatTemplateKwargs", "on training with dataset.useChatTemplate false")
+    sets = {f"evaluation.datasets.{index}": data for index, data in enumerate(spec.evaluation.datasets)}
+    for section, data in {"dataset": spec.dataset, **sets}.items():
+        if data.path.lower().removesuffix(".gz").endswith((".jsonl", ".json", ".parquet", ".csv", ".tsv")):
+            yield _Unused(section, "config", "for a single file")
+
+
+def _roles(spec: JobSpec) -> Iterator[_Unused]:
+    if "gradient_clipping" in spec.learner.deepspeed:
+        yield _Unused("learner", "maxGradNorm", "next to deepspeed.gradient_clipping", "remove one of them")
+    zero = spec.learner.deepspeed.get("zero_optimization")
+    is_bfloat16 = spec.model.dtype == "bfloat16" or (spec.model.dtype == "auto" and spec.learner.resources.num_gpus)
+    if isinstance(zero, dict) and zero.get("stage", spec.learner.zero_stage) != spec.learner.zero_stage:
+        yield _Unused("learner", "zeroStage", "next to deepspeed.zero_optimization.stage", "remove that")
+    elif is_bfloat16 and spec.learner.zero_stage < 2:
+        yield _Unused("learner", "zeroStage", "below 2 in bfloat16, where stage 2 is used", "write zeroStage: 2")
+    if spec.learner.warmup_steps >= spec.algorithm.max_iterations * spec.algorithm.updates_per_iteration:
+        yield _Unused("learner", "learningRateSchedule", "because the run ends during the warm-up", "lower warmupSteps")
+
+
+def _storage(spec: JobSpec) -> Iterator[_Unused]:
+    of_new_claim = "size storageClassName claimRetentionPolicy"
+    if spec.storage.volume:
+        yield _Unused("storage", f"{of_new_claim} accessModes", "next to volume, which needs no claim")
+    if spec.storage.existing_claim is not None:
+        yield _Unused("storage", of_new_claim, "next to existingClaim, which is used as it is")

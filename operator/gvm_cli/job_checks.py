@@ -1,0 +1,81 @@
+"""What `gvm validate` and `gvm run` check beyond the job file itself: its model, data and reward function."""
+
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+import typer
+
+from gvm_api.load import InvalidJobError
+from gvm_api.model_folder import check_folder, check_model_files, check_positions, is_hub_id
+from gvm_api.spec import GVMTrainingJob
+from gvm_cli.job_inputs import check_reward
+from gvm_cli.model_configuration import configuration_here
+from gvm_cli.terminal import printable
+
+
+def check_job(job: GVMTrainingJob, *, runs_here: bool) -> list[str]:
+    """Check everything that the job names and this machine has, and return the warnings about it.
+
+    Args:
+        job: a valid job.
+        runs_here: whether it is about to run on this machine. Otherwise what is missing here only gets a warning,
+            because it may exist where the job will run.
+
+    Raises:
+        InvalidJobError: the job cannot start.
+    """
+    warnings, problems = [], []
+    for check in (_model, _data, _function):
+        try:
+            warnings += list(check(job, runs_here=runs_here))
+        except ValueError as error:
+            problems.append(str(error))
+    if problems:
+        raise InvalidJobError(problems)
+    return warnings
+
+
+def warn(warnings: Iterable[str]) -> None:
+    """Print each warning once, to standard error."""
+    for warning in dict.fromkeys(warnings):
+        typer.echo(f"gvm: warning: {printable(warning)}", err=True)
+
+
+def _not_here(field: str, value: str | None) -> str:
+    return f"{field} {value!r} was not checked, because it is not on this machine"
+
+
+def _model(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
+    model = job.spec.model
+    if not runs_here and not is_hub_id(model.path) and not Path(model.path).exists():
+        yield _not_here("spec.model.path", model.path)
+        return
+    check_folder(model.path)
+    if (configuration := configuration_here(model)) is not None:
+        check_positions(job.spec, configuration)
+    if not is_hub_id(model.path):
+        check_model_files(model.path)
+
+
+def _data(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
+    try:  # imported here, so that the help of commands does not have to wait for pyarrow
+        from gvm_trainer.prompts.file_checks import check_files
+        from gvm_trainer.prompts.rows import by_field, check_path, is_missing
+
+        for field, data in by_field(job.spec).items():
+            if runs_here:
+                check_path(data, field=field)
+            elif is_missing(data):
+                yield _not_here(f"{field}.path", data.path)
+        yield from check_files(job.spec) or ()
+    except ModuleNotFoundError as error:
+        yield f"the data sets were not checked, because the package {error.name} is not installed; run gvm setup"
+
+
+def _function(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
+    try:
+        check_reward(job)
+    except ValueError as error:
+        if runs_here or "(ModuleNotFoundError: " not in str(error):
+            raise
+        yield _not_here("spec.reward.function", job.spec.reward.function)
