@@ -2,10 +2,11 @@
 
 The tests bring namespace, operator and kubelet. Their pods never reach a node (none has the label that they select), so
 that the tests can say in the kubelet's place what becomes of them; Deployments, Jobs, scheduling and garbage collection
-are the cluster's own.
+are the cluster's own. It must be Kubernetes 1.25 or later; `drop_rules` stands for an older one.
 """
 
 import contextlib
+import json
 import os
 import signal
 import subprocess
@@ -29,7 +30,10 @@ from gvm_operator.children.tokens import token
 from gvm_operator.clients.cluster import Cluster, ClusterError, connect
 
 ROOT = Path(__file__).parents[2]
+DEFINITION = ROOT / "crds/gvmtrainingjobs.yaml"
 KEY = b"a key of the tests, of some length"
+HTTP = httpx.Client(timeout=5, limits=httpx.Limits(max_keepalive_connections=0))
+"""One for all requests, because each new client loads all certificates."""
 Manifest = dict[str, Any]
 
 
@@ -49,17 +53,18 @@ def kubectl(*arguments: str, stdin: str | None = None) -> str:
 
 
 PATIENCE = 120.0
-"""Seconds to wait for anything. A cluster's garbage collector pauses for up to a minute when kinds come or go."""
+"""Seconds to wait for anything. A cluster's garbage collector learns of a new kind only after half a minute."""
 
 
 def eventually(check: Callable[[], Any], *, what: str = "") -> Any:
     """The first true answer of `check`; an AssertionError with the last one when there is none in time."""
-    end, answer = time.monotonic() + PATIENCE, None
+    end, answer, pause = time.monotonic() + PATIENCE, None, 0.05
     while time.monotonic() < end:
         answer = check()
         if answer:
             return answer
-        time.sleep(0.1)
+        time.sleep(pause)
+        pause = min(1.3 * pause, 0.5)  # asking takes processor time from those whom we wait for
     raise AssertionError(f"not within {PATIENCE:g} s: {what or check} (last answer: {answer!r})")
 
 
@@ -94,10 +99,10 @@ class Bench:
     def apply(self, *names: str, spec: Manifest | None = None, labels: dict[str, str] | None = None) -> None:
         """Create jobs of two servers; `spec` is laid over, section by section."""
         documents = yaml.safe_dump_all([job(name, spec, labels) for name in names])
-        self.kubectl("apply", "--validate=false", "-f", "-", stdin=documents)
+        self.kubectl("apply", "-f", "-", stdin=documents)
 
     def is_refused(self, name: str, spec: Manifest, *, naming: str) -> bool:
-        """Apply a job that a cluster with CEL rules refuses by a message with `naming`; else it is there."""
+        """Apply a job. Whether the API server refused it, with `naming` in its message."""
         try:
             self.apply(name, spec=spec)
         except AssertionError as error:
@@ -300,7 +305,7 @@ class OperatorProcess:
         assert self.process is not None
         assert self.process.poll() is None, self.log.read_text()
         with contextlib.suppress(httpx.HTTPError):
-            return httpx.get(f"http://127.0.0.1:{self.health_port}/healthz", timeout=5).status_code == 200
+            return HTTP.get(f"http://127.0.0.1:{self.health_port}/healthz").status_code == 200
         return False
 
     def kill(self) -> None:
@@ -318,7 +323,7 @@ class OperatorProcess:
                 self.process.kill()
 
     def metrics(self) -> dict[str, float]:
-        text = httpx.get(f"http://127.0.0.1:{self.metrics_port}/metrics", timeout=5).text
+        text = HTTP.get(f"http://127.0.0.1:{self.metrics_port}/metrics").text
         lines = (line.rpartition(" ") for line in text.splitlines() if not line.startswith("#"))
         return {name: float(value) for name, _, value in lines}
 
@@ -346,7 +351,7 @@ class Allocator:
 
         def is_up() -> bool:
             with contextlib.suppress(httpx.HTTPError):
-                return httpx.get(f"http://127.0.0.1:{self.port}/readyz", timeout=2).status_code == 200
+                return HTTP.get(f"http://127.0.0.1:{self.port}/readyz").status_code == 200
             return False
 
         eventually(is_up, what="the allocator answers")
@@ -358,7 +363,7 @@ class Allocator:
 
     def _put(self, name: str, path: str, body: Manifest) -> None:
         url = f"http://127.0.0.1:{self.port}/v1/jobs/{name}{path}"
-        answer = httpx.put(url, json=body, headers={"Authorization": f"Bearer {self._token}"}, timeout=5)
+        answer = HTTP.put(url, json=body, headers={"Authorization": f"Bearer {self._token}"})
         assert answer.status_code == 200, answer.text
 
     def stop(self) -> None:
@@ -387,8 +392,7 @@ def _kubernetes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
 @pytest.fixture(scope="session")
 def crd(_kubernetes: None) -> None:
     """The CustomResourceDefinition of this tree."""
-    # An old API server does not know every keyword of a schema's validation; it validates what it admits itself.
-    kubectl("apply", "--validate=false", "-f", str(ROOT / "crds/gvmtrainingjobs.yaml"))
+    kubectl("apply", "-f", str(DEFINITION))
     # Not `kubectl wait`, which takes a definition that has no status yet for an error.
     eventually(lambda: "Established=True" in _conditions_of_the_crd())
 
@@ -396,6 +400,34 @@ def crd(_kubernetes: None) -> None:
 def _conditions_of_the_crd() -> str:
     template = "{range .status.conditions[*]}{.type}={.status} {end}"
     return kubectl("get", "crd", "gvmtrainingjobs.gvm.rlhflow.dev", "-o", f"jsonpath={template}")
+
+
+def _without_rules(node: Any) -> Any:
+    if isinstance(node, dict):
+        return {key: _without_rules(value) for key, value in node.items() if key != "x-kubernetes-validations"}
+    return [_without_rules(each) for each in node] if isinstance(node, list) else node
+
+
+def _has_rules() -> bool:
+    """Whether the API server refuses a job by a validation rule. It takes up a changed definition after a moment."""
+    document = json.dumps(job("probe", {"rollout": {"temperature": 0.7}}))
+    command = ["kubectl", "--request-timeout=20s", "create", "-n", "default", "--dry-run=server", "-f", "-"]
+    done = subprocess.run(command, input=document, text=True, capture_output=True, timeout=150)
+    assert done.returncode == 0 or "set temperature: 1" in done.stderr, done.stderr
+    return done.returncode != 0
+
+
+@pytest.fixture
+def drop_rules(crd: None) -> Iterator[Callable[[], None]]:
+    """Call it to make the API server admit what one before Kubernetes 1.25 does, which knows no validation rules."""
+
+    def drop() -> None:
+        kubectl("apply", "-f", "-", stdin=json.dumps(_without_rules(yaml.safe_load(DEFINITION.read_text()))))
+        eventually(lambda: not _has_rules(), what="the rules are gone")
+
+    yield drop
+    kubectl("apply", "-f", str(DEFINITION))
+    eventually(_has_rules, what="the rules are back")
 
 
 @pytest.fixture

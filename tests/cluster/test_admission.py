@@ -1,6 +1,6 @@
 """What a real API server admits and refuses: every wrong value of every field, and every validation rule.
 
-The unit tests ask an imitation the same. Skips where the API server does not know validation rules (CEL).
+The unit tests ask an imitation the same.
 """
 
 import json
@@ -24,22 +24,13 @@ pytestmark = pytest.mark.filterwarnings("ignore::urllib3.exceptions.InsecureRequ
 
 
 @pytest.fixture(scope="module")
-def namespace(crd: None) -> str:
-    """Where jobs are created without being stored."""
-    version = client.VersionApi(connect()).get_code()
-    if (int(version.major), int(version.minor.rstrip("+"))) < (1, 25):
-        pytest.skip(f"Kubernetes {version.git_version} knows no validation rules")
-    return "default"
-
-
-@pytest.fixture(scope="module")
-def create(namespace: str) -> Refuse:
+def create(crd: None) -> Refuse:
     """Create a job without storing it; returns why it was refused, or an empty string."""
     api = client.CustomObjectsApi(connect())
 
     def create(job: dict[str, Any]) -> str:
         options = {"dry_run": "All", "field_validation": "Strict"}
-        return refusal(lambda: api.create_namespaced_custom_object(GROUP, VERSION, namespace, PLURAL, job, **options))
+        return refusal(lambda: api.create_namespaced_custom_object(GROUP, VERSION, "default", PLURAL, job, **options))
 
     return create
 
@@ -79,7 +70,7 @@ def test_every_rule_refuses_what_it_is_for(create: Refuse) -> None:
     assert silent == {}
 
 
-def test_a_running_job_changes_only_where_it_may(bench: Any, namespace: str) -> None:
+def test_a_running_job_changes_only_where_it_may(bench: Any) -> None:
     api = client.CustomObjectsApi(connect())
     place = (GROUP, VERSION, bench.namespace, PLURAL)
     api.create_namespaced_custom_object(*place, RUNNING)

@@ -70,11 +70,9 @@ def test_the_children_are_those_that_gvm_render_prints(bench, operator, wait) ->
 
 
 def assert_within(wanted: Any, found: Any, path: str) -> None:
-    """All that is wanted is there; the API server adds defaults, and an old one drops what it does not know."""
+    """All that is wanted is there; the API server adds defaults."""
     if isinstance(wanted, dict):
         for key, value in wanted.items():
-            if key == "completionMode" and key not in found:
-                continue  # before Kubernetes 1.21
             assert key in found or not value, f"{path}.{key}"
             assert_within(value, found.get(key, value), f"{path}.{key}")
     elif isinstance(wanted, list):
@@ -85,11 +83,12 @@ def assert_within(wanted: Any, found: Any, path: str) -> None:
         assert str(wanted) == str(found), path
 
 
-def test_an_invalid_job_says_so_and_makes_nothing_until_it_is_mended(bench, operator, wait) -> None:
+def test_an_invalid_job_says_so_and_makes_nothing_until_it_is_mended(bench, operator, wait, drop_rules) -> None:
     allocation = {"policy": "gvm_paper", "schedule": "two_stage", "samplesPerPrompt": 2, "pilotSamples": 4}
     spec = {"allocation": allocation}
-    if bench.is_refused("a", spec, naming="samplesPerPrompt"):  # from Kubernetes 1.25 on
-        return
+    assert bench.is_refused("a", spec, naming="samplesPerPrompt")
+    drop_rules()
+    bench.apply("a", spec=spec)
     accepted = bench.until_condition("a", "Accepted", status="False")
     assert accepted["reason"] == "InvalidSpec"
     assert "spec.allocation" in accepted["message"]
@@ -338,13 +337,14 @@ def test_servers_are_scaled_while_the_job_runs_and_nothing_restarts(bench, opera
     )
 
 
-def test_what_is_fixed_stays_as_it_was_and_the_change_is_named(bench, operator, wait) -> None:
+def test_what_is_fixed_stays_as_it_was_and_the_change_is_named(bench, operator, drop_rules) -> None:
     bench.apply("a")
     bench.run_all("a")
     bench.until_phase("a", "Running")
     changed = {"learner": {"learningRate": 0.5}}
-    if bench.is_refused("a", changed, naming="learner"):  # from Kubernetes 1.25 on
-        return
+    assert bench.is_refused("a", changed, naming="learner")
+    drop_rules()
+    bench.apply("a", spec=changed)
     condition = bench.until_condition("a", "Accepted", status="False")
     assert condition["reason"] == "ImmutableField"
     assert "spec.learner.learningRate" in condition["message"]

@@ -54,13 +54,13 @@ def test_a_status_that_the_api_server_refuses_is_written_when_it_is_accepted_aga
         return sum(n for series, n in found.items() if "GVMTrainingJob/status" in series and 'code="422"' in series)
 
     try:
-        bench.kubectl("apply", "--validate=false", "-f", "-", stdin=json.dumps(broken))
+        bench.kubectl("apply", "-f", "-", stdin=json.dumps(broken))
         time.sleep(2)  # until the API server serves the new schema
         bench.apply("a")
         wait(lambda: refused() >= 2, what="two refusals: it is tried again")
         wait(lambda: bench.has_all_objects("a"), what="the children are made all the same")
     finally:
-        bench.kubectl("apply", "--validate=false", "-f", "-", stdin=json.dumps(crd))
+        bench.kubectl("apply", "-f", "-", stdin=json.dumps(crd))
     bench.until_phase("a", "Pending")
     assert operator.is_healthy()
 

@@ -47,7 +47,7 @@ def flavor(bench: Any, wait: Callable[..., Any]) -> Iterator[str]:
     """A flavour of nodes with the label of this test's namespace."""
     for kind, plural in PLURALS.items():
         if not bench.kubectl("get", "crd", f"{plural}.{GROUP}", "--ignore-not-found", "-o", "name"):
-            bench.kubectl("create", "--validate=false", "-f", "-", stdin=json.dumps(stand_in(kind)))
+            bench.kubectl("create", "-f", "-", stdin=json.dumps(stand_in(kind)))
     served = ("get", "--raw", f"/apis/{GROUP}/v1beta2")
     wait(lambda: all(plural in bench.kubectl(*served) for plural in PLURALS.values()), what="Kueue's kinds are served")
     toleration = {"key": "gpu", "operator": "Exists", "effect": "NoSchedule"}

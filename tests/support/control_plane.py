@@ -15,6 +15,8 @@ from gvm_cli.run.ports import free_ports
 PROGRAMS = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler")
 START_SECONDS = 120.0
 TOKEN = "tests"
+UNHINDERED = {"secure-port": 0, "leader-elect": "false", "kube-api-qps": 500, "kube-api-burst": 500}
+"""At their default of 20 requests a second, controllers would still be removing one test's objects in the next."""
 
 
 @contextlib.contextmanager
@@ -49,7 +51,7 @@ def control_plane(folder: Path) -> Iterator[Path]:
         "kubeconfig": kubeconfig,
         "use-service-account-credentials": "true",
         "service-account-private-key-file": key,
-        "secure-port": 0,
+        **UNHINDERED,
     }
     with (
         running(folder, "etcd", storage),
@@ -58,7 +60,7 @@ def control_plane(folder: Path) -> Iterator[Path]:
         wait_until_ready(port, process, folder / "kube-apiserver.log")
         with (
             running(folder, "kube-controller-manager", controllers),
-            running(folder, "kube-scheduler", {"kubeconfig": kubeconfig, "secure-port": 0}),
+            running(folder, "kube-scheduler", {"kubeconfig": kubeconfig, **UNHINDERED}),
         ):
             yield kubeconfig
 
