@@ -13,8 +13,8 @@ class DataSpec(SpecPart):
     """A data set with one prompt per row."""
 
     path: Location
-    """A .jsonl, .json, .parquet, .csv or .tsv file, a directory with one such file per split, or the hub ID of a
-    Hugging Face data set."""
+    """A .jsonl, .json, .parquet, .csv or .tsv file, also compressed (.gz), a directory of such files or one that
+    `datasets` saved, or the hub ID of a Hugging Face data set."""
 
     config: Name | None = None
     """Configuration of a hub data set, the `name` argument of `load_dataset`. Unset: the default configuration."""
@@ -27,7 +27,7 @@ class DataSpec(SpecPart):
 
     answer_field: Name = "answer"
     """Column with the correct answer, which is passed to the reward. `a.b` is the entry b of the objects in column a,
-    such as reward_model.ground_truth."""
+    such as reward_model.ground_truth. Rows with an empty answer are left out."""
 
     id_field: Name | None = None
     """Column with a unique ID for each row. Set it if rows may be added or reordered between runs. Unset: rows are
@@ -46,7 +46,8 @@ class DatasetSpec(DataSpec):
 
     prompt_template: Template = "{prompt}"
     """Template of the user message, or of the last message if a row contains several. `{prompt}` is replaced by the
-    question, `{column}` by the value of any other column."""
+    question, `{column}` by the value of any other column. A list of texts gets one line each, which `{column:A}` labels
+    with letters, and `{column:0}` and `{column:1}` with numbers."""
 
     use_chat_template: bool = True
     """Apply the chat template, if there is one. Set to false for base models that have one but expect plain text."""
@@ -76,6 +77,11 @@ class EvaluationDataset(DataSpec):
 
     name: str = Field(min_length=1, max_length=40, pattern=r"^[a-z0-9]([a-z0-9_-]*[a-z0-9])?$")
     """Name of the set in metrics and reports."""
+
+    hold_out: Positive | None = None
+    """Number of rows to evaluate on, spread over the data set and the same in every run. No row with one of their
+    questions is trained on, so `path` may be that of the training set. Unset: all rows, and training uses all of its
+    own."""
 
     samples: Positive = 1
     """Responses per prompt, by default 1; accuracy is the mean over them (avg@k). Needs a temperature above 0 if more

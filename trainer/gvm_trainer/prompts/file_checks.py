@@ -2,29 +2,36 @@
 
 from pathlib import Path
 
-from gvm_api.spec import JobSpec
-from gvm_trainer.prompts.rows import by_field, check_number, read_rows
-from gvm_trainer.prompts.template import fill_template, find_placeholders
+from gvm_api.spec import DataSpec, JobSpec
+from gvm_trainer.prompts.problems import Problems, check_number, read_problems
+from gvm_trainer.prompts.rows import by_field, open_rows
 
 
-def check_files(spec: JobSpec) -> None:
-    """Check format, columns, IDs, questions, answers, prompt template and number of rows.
+def check_files(spec: JobSpec) -> list[str]:
+    """Check format, columns, IDs, questions, answers, prompt template and number of rows. Returns warnings.
 
     Hub IDs are left to the learner, because downloading them can take minutes.
 
     Raises:
         ValueError: the first problem, with field, value and fix.
     """
-    placeholders: frozenset[str] = frozenset()
-    for field, data in by_field(spec).items():
-        if not Path(data.path).expanduser().exists():
-            continue
-        rows = read_rows(data, field=field)
-        rows.require_columns(data, field=field)
-        rows.ids(data.id_field, field=f"{field}.idField")
-        if data is spec.dataset:
-            placeholders = find_placeholders(spec.dataset, rows)
-            check_number(spec, len(rows.rows))
-        fill_template(spec.dataset.prompt_template, rows, data.prompt_field, placeholders)
-        for number in rows.numbers:
-            rows.text(number, data.answer_field)
+    if not _is_here(spec.dataset):
+        return [remark for field, data in by_field(spec).items() if _is_here(data) for remark in _alone(data, field)]
+    problems = read_problems(spec, is_wanted=_is_here)
+    num_prompts, *_ = [sum(1 for _ in each) for each in (problems.training, *problems.evaluation.values())]
+    check_number(spec, problems.training, num_prompts)
+    return problems.remarks()
+
+
+def _is_here(data: DataSpec) -> bool:
+    return Path(data.path).expanduser().exists()
+
+
+def _alone(data: DataSpec, field: str) -> list[str]:
+    """Check an evaluation set without the template, whose placeholders depend on the training set's columns."""
+    rows = open_rows(data, field=field)
+    rows.require_columns(data, field=field)
+    problems = Problems(rows=rows, data=data, field_name=field, template="{prompt}", placeholders=())
+    for _ in problems:
+        pass
+    return [*rows.remarks_on_files(field=field), *problems.remarks()]

@@ -37,7 +37,7 @@ class PromptOrder:
         self._epoch = 0
         self._position = 0
         self._postponed: list[int] = []
-        self._order: list[int] = []
+        self._order = np.arange(0)
         self._begin(epoch=0, postponed=[])
 
     @property
@@ -56,13 +56,13 @@ class PromptOrder:
                 f"spec.algorithm.promptsPerIteration: cannot draw {num} different prompts from a data set with "
                 f"{self._num_prompts}; set it to {self._num_prompts} or less"
             )
-        drawn = self._order[self._position : self._position + num]
+        drawn: list[int] = self._order[self._position : self._position + num].tolist()
         self._position += len(drawn)
         num_missing = num - len(drawn)
         if num_missing:
             self._begin(epoch=self._epoch + 1, postponed=drawn)
             self._position = num_missing
-            drawn = drawn + self._order[:num_missing]
+            drawn = drawn + self._order[:num_missing].tolist()
         return drawn
 
     def state(self) -> OrderState:
@@ -88,11 +88,11 @@ class PromptOrder:
         if self._shuffle:
             # PCG64 rejects negative seeds, which the spec allows.
             generator = np.random.Generator(np.random.PCG64((self._seed % 2**64, epoch)))
-            indices = generator.permutation(self._num_prompts).tolist()
+            indices = generator.permutation(self._num_prompts)
         else:
-            indices = list(range(self._num_prompts))
-        last = set(postponed)
+            indices = np.arange(self._num_prompts)
+        is_last = np.isin(indices, postponed)
         self._epoch = epoch
         self._postponed = list(postponed)
-        self._order = [i for i in indices if i not in last] + [i for i in indices if i in last]
+        self._order = np.concatenate([indices[~is_last], indices[is_last]])
         self._position = 0

@@ -1,21 +1,32 @@
-"""The prompts of a run: rows are read, checked and rendered, and those that are too long are dropped and counted."""
+"""The prompts of a run. All rows are checked at the start, but a prompt is only tokenised when it is drawn."""
 
 import hashlib
+import itertools
 import json
 import logging
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+import re
+from array import array
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import overload
 
+import numpy as np
 from transformers import PreTrainedTokenizerBase
 
-from gvm_api.spec import DataSpec, JobSpec
+from gvm_api.spec import JobSpec
+from gvm_trainer.prompt import Prompt
+from gvm_trainer.prompts.cells import plain
+from gvm_trainer.prompts.files.formats import format_of
+from gvm_trainer.prompts.lengths import Lengths
+from gvm_trainer.prompts.problems import Problem, Problems, check_number, read_problems
 from gvm_trainer.prompts.rendering import PromptRenderer
-from gvm_trainer.prompts.rows import Rows, check_number, read_rows
-from gvm_trainer.prompts.special_text import SpecialText
-from gvm_trainer.prompts.template import find_placeholders
-from gvm_trainer.samples import Prompt
 
 logger = logging.getLogger(__name__)
+
+_BATCH = 256
+_MAX_REMEMBERED_TOKENS = 2**21
+"""About 100 MB of prompts, which is all of a small data set."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -26,20 +37,36 @@ class PromptSet:
         PromptSet(prompts=(Prompt(id="1", text="12+9=", token_ids=(1, 5, 6), answer="21"),), num_dropped=0)
     """
 
-    prompts: tuple[Prompt, ...]
+    prompts: Sequence[Prompt]
     num_dropped: int
+    answers: str = ""
+    """Checksum of IDs and answers. Empty: it is calculated from `prompts`."""
     questions: str = ""
     """Checksum of the questions as they are in the rows, because a chat template may add today's date."""
+    fingerprints: Sequence[int] = ()
+    """One number for each prompt, which is the same for the same problem within this process."""
+    is_typed: bool = False
+    """Whether the rows come from a folder, the hub or Parquet, in which release 0.2.0 misread some answers."""
     markup: str = ""
     """A special token that rows contain as text, if there is one."""
+    warnings: Sequence[str] = ()
 
     @property
     def checksum(self) -> str:
-        """Depends on IDs, answers, questions and their order. Earlier releases recorded only the part before them."""
-        found = hashlib.sha256()
-        for prompt in self.prompts:
-            found.update(json.dumps([prompt.id, prompt.answer]).encode())
-        return found.hexdigest() + self.questions
+        """Depends on IDs, answers, questions and their order. Checkpoints record it, so it must never change."""
+        return (self.answers or hashlib.sha256(_ids_and_answers(self.prompts)).hexdigest()) + self.questions
+
+    def continues(self, checksum: str, *, is_earlier_release: bool = False) -> bool:
+        """Whether a run that recorded `checksum` had these prompts. Old checkpoints have only its start, or nothing.
+
+        A run of an earlier release also continues if only answers differ that it may have misread.
+        """
+        if self.checksum.startswith(checksum):
+            return True
+        is_corrected = is_earlier_release and self.is_typed and checksum.endswith(self.questions)
+        if is_corrected:
+            logger.warning("the run continues with the same questions, but some answers are now read differently")
+        return is_corrected
 
 
 def load_prompts(spec: JobSpec, tokenizer: PreTrainedTokenizerBase) -> tuple[PromptSet, dict[str, PromptSet]]:
@@ -51,23 +78,20 @@ def load_prompts(spec: JobSpec, tokenizer: PreTrainedTokenizerBase) -> tuple[Pro
         ValueError: a data set cannot be read or rendered, or is smaller than an iteration. The message names the spec's
             field and the fix.
     """
-    rows = read_rows(spec.dataset, field="spec.dataset")
-    renderer = PromptRenderer(
-        dataset=spec.dataset,
-        chat_template=spec.model.chat_template,
-        tokenizer=tokenizer,
-        placeholders=find_placeholders(spec.dataset, rows),
-        special=SpecialText(tokenizer),
-    )
+    problems = read_problems(spec)
+    renderer = PromptRenderer(spec, tokenizer, problems.training.placeholders)
     if spec.dataset.use_chat_template and not renderer.has_chat_template:
         logger.info("%s has no chat template, so prompts are plain text", spec.model.path)
-    training = _prompt_set(rows, spec.dataset, renderer, field="spec.dataset")
-    check_number(spec, len(training.prompts), num_dropped=training.num_dropped)
-    evaluation = {}
-    for index, data in enumerate(spec.evaluation.datasets):
-        field = f"spec.evaluation.datasets[{index}]"
-        evaluation[data.name] = _prompt_set(read_rows(data, field=field), data, renderer, field=field)
-    return training, evaluation
+    limit = spec.dataset.max_prompt_tokens
+    training = _prompt_set(problems.training, renderer, limit=limit, source="")
+    check_number(spec, problems.training, len(training.prompts), num_dropped=training.num_dropped)
+    evaluation = {
+        name: _prompt_set(each, renderer, limit=limit, source=name) for name, each in problems.evaluation.items()
+    }
+    warnings = (*problems.remarks(), *renderer.remarks(next(iter(problems.training)).variables))
+    for warning in warnings:
+        logger.warning(warning)
+    return replace(training, warnings=warnings), evaluation
 
 
 def check_tokens(sets: Iterable[PromptSet], tokenizer: PreTrainedTokenizerBase, *, num_vocab: int) -> None:
@@ -76,20 +100,29 @@ def check_tokens(sets: Iterable[PromptSet], tokenizer: PreTrainedTokenizerBase, 
     Raises:
         ValueError: it does not, because tokens were only added to the tokenizer.
     """
-    largest = max(max(prompt.token_ids) for prompts in sets for prompt in prompts.prompts)
-    if largest >= num_vocab:
-        raise ValueError(
-            f"spec.model.path: prompts contain the token {tokenizer.convert_ids_to_tokens(largest)!r} with the ID "
-            f"{largest}, but the model only knows {num_vocab} tokens; call "
-            "model.resize_token_embeddings(len(tokenizer)) and save it, or use a chat template without this token"
-        )
+    unknown = [token_id for token_id in tokenizer.get_vocab().values() if token_id >= num_vocab]
+    if not unknown:
+        return
+    texts = [str(tokenizer.decode([token_id])).strip(" \ufffd") for token_id in unknown]
+    pattern = re.compile("|".join(map(re.escape, texts)), re.IGNORECASE)
+    for prompts in (each.prompts for each in sets):
+        for prompt in prompts.that_may_contain(pattern) if isinstance(prompts, _LazyPrompts) else prompts:
+            if (largest := max(prompt.token_ids)) >= num_vocab:
+                raise ValueError(
+                    f"spec.model.path: prompts contain the token {tokenizer.convert_ids_to_tokens(largest)!r} with the "
+                    f"ID {largest}, but the model only knows {num_vocab} tokens; call "
+                    "model.resize_token_embeddings(len(tokenizer)) and save it, or use a chat template without this "
+                    "token"
+                )
 
 
 def remarks(training: PromptSet, held_out: Mapping[str, PromptSet]) -> list[str]:
     """What the user should know about the data, although the run can use it."""
-    found = []
+    found = list(training.warnings)
     for name, prompts in {"the training set": training, **held_out}.items():
-        if prompts.num_dropped:
+        if prompts.num_dropped == 1:
+            found.append(f"1 prompt of {name} exceeds dataset.maxPromptTokens and is left out")
+        elif prompts.num_dropped:
             found.append(f"{prompts.num_dropped} prompts of {name} exceed dataset.maxPromptTokens and are left out")
         if prompts.markup:
             found.append(
@@ -103,33 +136,110 @@ def remarks(training: PromptSet, held_out: Mapping[str, PromptSet]) -> list[str]
 
 
 def overlap(train: PromptSet, evaluation: PromptSet) -> int:
-    """Number of evaluation prompts that have the same token IDs as a training prompt."""
-    seen = {prompt.token_ids for prompt in train.prompts}
-    return sum(prompt.token_ids in seen for prompt in evaluation.prompts)
+    """Number of evaluation prompts that are also training prompts."""
+    return int(np.isin(evaluation.fingerprints, train.fingerprints).sum())
 
 
-def _prompt_set(rows: Rows, data: DataSpec, renderer: PromptRenderer, *, field: str) -> PromptSet:
-    rows.require_columns(data, field=field)
-    ids = rows.ids(data.id_field, field=f"{field}.idField")
-    answers = [rows.text(number, data.answer_field) for number in rows.numbers]
-    texts, token_ids = renderer.render(rows, prompt_field=data.prompt_field)
-    longest = renderer.dataset.max_prompt_tokens
-    kept = [number for number, tokens in zip(rows.numbers, token_ids, strict=True) if len(tokens) <= longest]
-    prompts = tuple(
-        Prompt(id=ids[at - 1], text=texts[at - 1], token_ids=tuple(token_ids[at - 1]), answer=answers[at - 1])
-        for at in kept
-    )
-    if not prompts:
-        raise ValueError(
-            f"spec.dataset.maxPromptTokens: {longest} is less than the shortest prompt of {rows.source}; "
-            f"raise it to {min(map(len, token_ids))} or more"
+class _LazyPrompts(Sequence[Prompt]):
+    """The prompts of the rows with these numbers, rendered when they are asked for."""
+
+    def __init__(self, problems: Problems, numbers: Sequence[int], renderer: PromptRenderer, *, source: str) -> None:
+        self._problems, self._numbers, self._renderer, self._source = problems, numbers, renderer, source
+        self._remembered: dict[int, Prompt] = {}
+        self._num_tokens = 0
+
+    def __len__(self) -> int:
+        return len(self._numbers)
+
+    @overload
+    def __getitem__(self, index: int) -> Prompt: ...
+    @overload
+    def __getitem__(self, index: slice) -> tuple[Prompt, ...]: ...
+    def __getitem__(self, index: int | slice) -> Prompt | tuple[Prompt, ...]:
+        if isinstance(index, slice):
+            return tuple(map(self._prompt, self._numbers[index]))
+        return self._prompt(self._numbers[index])
+
+    def that_may_contain(self, pattern: re.Pattern[str]) -> Iterator[Prompt]:
+        """The first prompt for each sequence of roles, for the templates' tokens, and those whose rows match."""
+        seen = set()
+        for problem in map(self._problem, self._numbers):
+            roles = () if isinstance(problem.question, str) else tuple(each["role"] for each in problem.question)
+            if roles not in seen or any(map(pattern.search, problem.texts)):
+                seen.add(roles)
+                yield self._prompt(problem.number)
+
+    def _problem(self, number: int) -> Problem:
+        problem = self._problems.at(number)
+        assert problem is not None, "rows without an answer were left out"
+        return problem
+
+    def _prompt(self, number: int) -> Prompt:
+        if number in self._remembered:
+            return self._remembered[number]
+        problem = self._problem(number)
+        text = self._renderer.text(problem)
+        prompt = Prompt(
+            id=problem.id,
+            text=self._renderer.special.unmarked(text),
+            token_ids=tuple(self._renderer.token_ids([text])[0]),
+            answer=problem.answer,
+            row=plain(self._problems.rows.rows[number - 1]),
+            source=self._source,
         )
-    questions = json.dumps(
-        [renderer.question(rows, number, prompt_field=data.prompt_field) for number in kept], ensure_ascii=False
-    )
+        if self._num_tokens < _MAX_REMEMBERED_TOKENS:
+            self._remembered[number] = prompt
+            self._num_tokens += len(prompt.token_ids) + len(repr(prompt.row)) // 32 + 16
+        return prompt
+
+
+def _prompt_set(problems: Problems, renderer: PromptRenderer, *, limit: int, source: str) -> PromptSet:
+    # A BOS that is left out still counts, so that runs which began with two of them keep their set of prompts.
+    lengths = Lengths(renderer, limit - renderer.num_repeated)
+    numbers, fingerprints = array("q"), array("q")
+    answers, questions = hashlib.sha256(), hashlib.sha256(b"[")
+    num_dropped, markup = 0, ""
+    for batch in _checked_batches(problems, renderer):
+        kept = list(itertools.compress(batch, lengths.fit(batch)))
+        num_dropped += len(batch) - len(kept)
+        # In parts, the JSON of a list with one entry for each prompt.
+        listed = json.dumps([[each.question, *each.values] for each in kept], ensure_ascii=False)[1:-1]
+        questions.update(f", {listed}".encode() if numbers and kept else listed.encode())
+        answers.update(_ids_and_answers(kept))
+        markup = markup or renderer.special.first_in(listed)
+        numbers.extend(each.number for each in kept)
+        fingerprints.extend(hash(each.texts) for each in kept)
+    questions.update(b"]")
+    if num_dropped and not numbers:
+        raise ValueError(
+            f"spec.dataset.maxPromptTokens: {limit} is less than the shortest prompt of {problems.rows.source}; "
+            f"raise it to {lengths.shortest + renderer.num_repeated} or more"
+        )
     return PromptSet(
-        prompts=prompts,
-        num_dropped=len(ids) - len(prompts),
-        questions=hashlib.sha256(questions.encode()).hexdigest(),
-        markup=renderer.special.first_in(questions),
+        prompts=_LazyPrompts(problems, numbers, renderer, source=source),
+        num_dropped=num_dropped,
+        answers=answers.hexdigest(),
+        questions=questions.hexdigest(),
+        fingerprints=fingerprints,
+        is_typed=format_of(Path(problems.data.path)) in (None, ".parquet"),
+        markup=markup,
     )
+
+
+def _checked_batches(problems: Problems, renderer: PromptRenderer) -> Iterator[list[Problem]]:
+    remaining, is_first = iter(problems), True
+    while batch := list(itertools.islice(remaining, _BATCH)):
+        chat = None if renderer.is_chat else next((each for each in batch if not isinstance(each.question, str)), None)
+        if chat is not None:
+            raise ValueError(
+                f"{problems.rows.where(chat.number)} contains chat messages, which need a chat template; "
+                "set spec.model.chatTemplate, or remove spec.dataset.useChatTemplate: false"
+            )
+        if is_first:
+            renderer.check_chat_template(batch[0])
+            is_first = False
+        yield batch
+
+
+def _ids_and_answers(prompts: Iterable[Prompt | Problem]) -> bytes:
+    return "".join([json.dumps([prompt.id, prompt.answer]) for prompt in prompts]).encode()

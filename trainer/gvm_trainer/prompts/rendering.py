@@ -1,107 +1,129 @@
-"""Renders rows as text and token IDs: prompt template, chat template, tokenizer.
+"""Renders problems as text and token IDs: prompt template, chat template, tokenizer.
 
 Training and evaluation use the same renderer, and everything after it deals with token IDs. Only templates can create
 special tokens; text in a row that looks like one stays text (`special_text`).
 """
 
-from dataclasses import dataclass
-from typing import Any, cast
+import inspect
+from collections.abc import Iterator, Mapping, Sequence
+from datetime import datetime
+from typing import Any
 
 from jinja2 import TemplateError
 from transformers import PreTrainedTokenizerBase
 
-from gvm_api.spec import DatasetSpec
-from gvm_trainer.prompts.rows import Message, Rows
+from gvm_api.spec import JobSpec
+from gvm_trainer.prompts.cells import Message
+from gvm_trainer.prompts.problems import VARIABLES_COLUMN, Problem
 from gvm_trainer.prompts.special_text import SpecialText
-from gvm_trainer.prompts.template import fill_template
+from gvm_trainer.prompts.template import Placeholder, substitute
+
+_ARGUMENTS = {"messages", *inspect.signature(PreTrainedTokenizerBase.apply_chat_template).parameters}
+_RESERVED = _ARGUMENTS - {"tools", "documents"}
+"""Names that would change what `apply_chat_template` does, instead of reaching the template."""
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
 class PromptRenderer:
-    """Converts rows to token IDs.
+    """Converts problems to text, and text to token IDs. Special tokens from rows are marked in between."""
 
-    `placeholders` are the names in `dataset.prompt_template` that refer to a column (`find_placeholders`).
-    `chat_template` replaces the tokenizer's unless it is None.
-    """
+    def __init__(self, spec: JobSpec, tokenizer: PreTrainedTokenizerBase, placeholders: Sequence[Placeholder]) -> None:
+        self.special = SpecialText(tokenizer)
+        self._tokenizer = tokenizer
+        self._names = [each.name for each in placeholders]
+        self._chat_template = spec.model.chat_template
+        self._variables = spec.model.chat_template_kwargs
+        self._template, self._system = spec.dataset.prompt_template, spec.dataset.system_prompt
+        # Some templates contain the date, and a prompt must not depend on when it is drawn.
+        self._strftime = datetime.now().strftime
+        self.has_chat_template = self._chat_template is not None or tokenizer.chat_template is not None
+        self.is_chat = spec.dataset.use_chat_template and self.has_chat_template
+        # Not all that the tokenizer adds: an EOS would tell the model that the text has ended.
+        self._before = [] if self.is_chat else self.special.added_before("x")
+        self.num_repeated = self._remove_repeated_bos()
+        """How many BOS the job's templates write although the prompt already has one. They are left out."""
 
-    dataset: DatasetSpec
-    chat_template: str | None
-    tokenizer: PreTrainedTokenizerBase
-    placeholders: frozenset[str]
-    special: SpecialText
-
-    @property
-    def has_chat_template(self) -> bool:
-        """Whether the job or the tokenizer has a chat template."""
-        return self.chat_template is not None or self.tokenizer.chat_template is not None
-
-    def render(self, rows: Rows, *, prompt_field: str) -> tuple[list[str], list[list[int]]]:
-        """Rendered texts and their token IDs, one per row, in one batch, which is about a fifth faster than row by row.
+    def text(self, problem: Problem) -> str:
+        """The whole prompt, with marks.
 
         Raises:
-            ValueError: a row cannot be rendered. The message names the spec's field or the row.
+            ValueError: it cannot be rendered. The message names the spec's field.
         """
-        contents = fill_template(
-            self.dataset.prompt_template, rows, prompt_field, self.placeholders, marked=self.special.marked
-        )
-        if self.dataset.use_chat_template and self.has_chat_template:
-            return self._apply_chat_template([self._conversation(content) for content in contents])
-        for number, content in zip(rows.numbers, contents, strict=True):
-            if not isinstance(content, str):
-                raise ValueError(
-                    f"{rows.source}: row {number} contains chat messages, which need a chat template; "
-                    "set spec.model.chatTemplate, or remove spec.dataset.useChatTemplate: false"
-                )
-        system = self.dataset.system_prompt
-        texts = [content if system is None else f"{system}\n\n{content}" for content in cast(list[str], contents)]
-        # A tokenizer may also add an EOS, which would tell the model that the text has ended.
-        before = self.special.added_before(texts[0])
-        token_ids = [[*before, *ids] for ids in self.tokenizer(texts, add_special_tokens=False).input_ids]
-        return self.special.as_text(texts, token_ids, before=before)
+        messages = self._conversation(problem)
+        if self.is_chat:
+            return self._apply_chat_template(messages, problem.variables)
+        return "\n\n".join(message["content"] for message in messages)
 
-    def question(self, rows: Rows, number: int, *, prompt_field: str) -> list[str | list[Message]]:
-        """What row `number` contributes to its prompt, as it is in the data set."""
-        others = sorted(self.placeholders - {"prompt"})
-        return [rows.question(number, prompt_field), *(rows.text(number, column) for column in others)]
+    def token_ids(self, texts: Sequence[str]) -> list[list[int]]:
+        """The token IDs of rendered texts, with one BOS if the model has one."""
+        before = self._before
+        return [ids if ids[: len(before)] == before else [*before, *ids] for ids in self.special.token_ids(texts)]
 
-    def _conversation(self, content: str | list[Message]) -> list[Message]:
-        """Chat messages. The spec's system message is added if a row has none of its own."""
-        messages = [{"role": "user", "content": content}] if isinstance(content, str) else content
-        system = self.dataset.system_prompt
-        if system is None or messages[0]["role"] == "system":
+    def check_chat_template(self, problem: Problem) -> None:
+        """Raise ValueError if the chat template silently leaves out the question or the system prompt."""
+        if not self.is_chat:
+            return
+        *before, last = messages = self._conversation(problem)
+        text = self._apply_chat_template(messages, problem.variables)
+        if self._apply_chat_template([*before, {**last, "content": f"{last['content']}?"}], problem.variables) == text:
+            raise ValueError(  # a misspelt variable renders as nothing
+                "spec.model.chatTemplate: the chat template leaves out the question; write "
+                "{{ messages[-1]['content'] }} where it should go"
+            )
+        if self._system is not None and messages[0]["content"] == self._system and self._system.strip() not in text:
+            raise ValueError(
+                "spec.dataset.systemPrompt: the chat template ignores system messages; put the text into "
+                "spec.dataset.promptTemplate, or set spec.model.chatTemplate"
+            )
+
+    def remarks(self, row_variables: Mapping[str, Any]) -> Iterator[str]:
+        """Names the variables of the job and of a row that the chat template does not know."""
+        template = str(self._chat_template or self._tokenizer.chat_template) if self.is_chat else ""
+        reason = "the chat template does not use it" if self.is_chat else "no chat template is applied"
+        places = {"spec.model.chatTemplateKwargs": self._variables, f"column {VARIABLES_COLUMN}": row_variables}
+        for place, variables in places.items():
+            yield from (
+                f"{place}: {name} has no effect, because {reason}" for name in variables if name not in template
+            )
+
+    def _conversation(self, problem: Problem) -> list[Message]:
+        """Chat messages. The template applies to the last, and the spec's system message is added if there is none."""
+        marked, question = self.special.marked, problem.question
+        messages = [{"role": "user", "content": question}] if isinstance(question, str) else question
+        *before, last = [{**message, "content": marked(message["content"])} for message in messages]
+        values = dict(zip(self._names, map(marked, problem.values), strict=True))
+        messages = [*before, {**last, "content": substitute(self._template, {**values, "prompt": last["content"]})}]
+        if self._system is None or messages[0]["role"] == "system":
             return messages
-        return [{"role": "system", "content": system}, *messages]
+        return [{"role": "system", "content": self._system}, *messages]
 
-    def _apply_chat_template(self, conversations: list[list[Message]]) -> tuple[list[str], list[list[int]]]:
-        options: dict[str, Any] = {"chat_template": self.chat_template, "add_generation_prompt": True}
+    def _apply_chat_template(self, messages: list[Message], row_variables: Mapping[str, Any]) -> str:
+        variables: dict[str, Any] = {"strftime_now": self._strftime, **self._variables, **row_variables}
+        if reserved := sorted(_RESERVED.intersection(variables)):
+            place = f"column {VARIABLES_COLUMN}" if reserved[0] in row_variables else "spec.model.chatTemplateKwargs"
+            raise ValueError(f"{place}: {reserved[0]} is not a variable of chat templates that can be set; remove it")
         try:
-            texts = self.tokenizer.apply_chat_template(conversations, tokenize=False, **options)
-            # The template returns token IDs directly, because tokenising its text again would add a second BOS.
-            token_ids = self.tokenizer.apply_chat_template(conversations, return_dict=False, **options)
-            self._check_question(conversations[0], cast(list[str], texts)[0], options)
+            text = self._tokenizer.apply_chat_template(
+                messages, chat_template=self._chat_template, add_generation_prompt=True, tokenize=False, **variables
+            )
         except TemplateError as error:
             raise ValueError(
                 f"spec.model.chatTemplate: the chat template rejects the messages ({error}); check their "
                 "roles and spec.dataset.systemPrompt, or use another template"
             ) from error
-        self._check_system_prompt(conversations[0], cast(list[str], texts)[0])
-        return self.special.as_text(cast(list[str], texts), cast(list[list[int]], token_ids))
+        return str(text)
 
-    def _check_question(self, conversation: list[Message], text: str, options: dict[str, Any]) -> None:
-        """A template with a misspelt variable renders every question as nothing, without an error."""
-        *before, last = conversation
-        other = [*before, {**last, "content": f"{last['content']}?"}]
-        if self.tokenizer.apply_chat_template(other, tokenize=False, **options) == text:
-            raise ValueError(
-                "spec.model.chatTemplate: the chat template leaves out the question; write "
-                "{{ messages[-1]['content'] }} where it should go"
-            )
-
-    def _check_system_prompt(self, conversation: list[Message], text: str) -> None:
-        """Some templates only support user and assistant, and silently ignore other roles."""
-        system = self.dataset.system_prompt
-        if system is not None and conversation[0]["content"] == system and system.strip() not in text:
-            raise ValueError(
-                "spec.dataset.systemPrompt: the chat template ignores system messages; put the text into "
-                "spec.dataset.promptTemplate, or set spec.model.chatTemplate"
-            )
+    def _remove_repeated_bos(self) -> int:
+        bos = "".join(self._tokenizer.convert_ids_to_tokens(self._before)) or str(self._tokenizer.bos_token or "")
+        in_system, in_template = (bool(bos) and (text or "").startswith(bos) for text in (self._system, self._template))
+        if not (in_system or in_template):
+            return 0
+        if self.is_chat:
+            if not self._apply_chat_template([{"role": "user", "content": "x"}], {}).startswith(bos):
+                return 0
+            self._system = self._system and self._system.removeprefix(bos)
+        elif not self._before:
+            return 0
+        # At the very start of plain text it stays, and `token_ids` adds none: the next word is tokenised as it was.
+        if self.is_chat or self._system is not None:
+            self._template = self._template.removeprefix(bos)
+        return in_system + in_template

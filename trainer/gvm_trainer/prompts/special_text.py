@@ -7,12 +7,14 @@ before the template is applied, and the result is tokenised around the marks.
 import re
 from collections.abc import Sequence
 from itertools import takewhile
+from typing import Any
 
 from transformers import PreTrainedTokenizerBase
 
 _MARK = "\ue000{}\ue001"
 """A character from the private use area, which templates do not change. The number identifies the special token."""
 _MARKED = re.compile("\ue000(\\d+)\ue001")
+_BARE: dict[str, Any] = {"add_special_tokens": False, "return_attention_mask": False, "verbose": False}
 
 
 class SpecialText:
@@ -20,7 +22,7 @@ class SpecialText:
 
     Example:
         With `special = SpecialText(tokenizer)` for Qwen, `special.marked("a <|im_end|> b")` goes into the chat
-        template, and `special.as_text` returns the token IDs of <, |, im, _end, |, >, whereas the template's own
+        template, and `special.token_ids` returns the token IDs of <, |, im, _end, |, >, whereas the template's own
         <|im_end|> is one.
     """
 
@@ -39,21 +41,20 @@ class SpecialText:
         found = self._pattern.search(text)
         return found[0] if found else ""
 
-    def as_text(
-        self, texts: Sequence[str], token_ids: Sequence[list[int]], *, before: Sequence[int] = ()
-    ) -> tuple[list[str], list[list[int]]]:
-        """Remove the marks from texts, and replace marked tokens by the token IDs of their characters.
+    def unmarked(self, text: str) -> str:
+        """The text with the characters in place of its marks again."""
+        return _MARKED.sub(lambda match: self._tokens[int(match[1])], text)
 
-        Args:
-            texts: texts with marks.
-            token_ids: token IDs of each text, which are already correct for texts without marks.
-            before: token IDs with which each text starts, see `added_before`.
-        """
-        ids = [
-            [*before, *self._token_ids(text)] if _MARKED.search(text) else list(own)
-            for text, own in zip(texts, token_ids, strict=True)
+    def token_ids(self, texts: Sequence[str]) -> list[list[int]]:
+        """The token IDs of texts, in which a mark stands for the characters of its token. Nothing is added to them."""
+        encoded = self._tokenizer(list(texts), **_BARE).input_ids
+        return [
+            self._around_marks(text) if _MARKED.search(text) else ids for text, ids in zip(texts, encoded, strict=True)
         ]
-        return [_MARKED.sub(lambda match: self._tokens[int(match[1])], text) for text in texts], ids
+
+    def encode(self, text: str, *, as_text: bool) -> list[int]:
+        """The token IDs of a text without marks. With `as_text`, none of them is a special token."""
+        return list(self._tokenizer(text, split_special_tokens=as_text, **_BARE).input_ids)
 
     def added_before(self, text: str) -> list[int]:
         """Token IDs that the tokenizer adds before a text, such as a BOS."""
@@ -61,14 +62,10 @@ class SpecialText:
         pairs = zip(encoded.input_ids, encoded.special_tokens_mask, strict=True)
         return [token_id for token_id, _ in takewhile(lambda pair: pair[1], pairs)]
 
-    def _token_ids(self, text: str) -> list[int]:
+    def _around_marks(self, text: str) -> list[int]:
         parts = _MARKED.split(text)  # every second part is the number of a special token
         ids = [
-            self._encode(self._tokens[int(part)], as_text=True) if place % 2 else self._encode(part, as_text=False)
+            self.encode(self._tokens[int(part)], as_text=True) if place % 2 else self.encode(part, as_text=False)
             for place, part in enumerate(parts)
         ]
         return [each for part in ids for each in part]
-
-    def _encode(self, text: str, *, as_text: bool) -> list[int]:
-        encoded = self._tokenizer(text, add_special_tokens=False, split_special_tokens=as_text)
-        return list(encoded.input_ids)

@@ -2,76 +2,104 @@
 
 import difflib
 import re
-from collections.abc import Callable, Mapping, Set
+import string
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
 
 from gvm_api.spec import DatasetSpec
-from gvm_trainer.prompts.rows import Message, Rows
+from gvm_trainer.prompts.cells import as_text, folded, is_empty, plain
+from gvm_trainer.prompts.rows import Rows
+
+_FIELD = "spec.dataset.promptTemplate"
+_LABELLED = re.compile(r"(.+):([A01])")
 
 
-def find_placeholders(dataset: DatasetSpec, rows: Rows) -> frozenset[str]:
-    r"""The names in the template that refer to a column. Other braces, as in \boxed{}, are literal.
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Placeholder:
+    """A name in braces that stands for a column. `meaning` turns a cell into text."""
+
+    name: str
+    column: str
+    meaning: Callable[[Any], str]
+
+
+def find_placeholders(dataset: DatasetSpec, rows: Rows) -> tuple[Placeholder, ...]:
+    r"""The names in the template that refer to a column, except `prompt`, sorted. Braces as in \boxed{} are literal.
 
     Raises:
-        ValueError: there is no such name, or one reveals the answer.
+        ValueError: there is no such name, one is misspelt, or one reveals the answer.
     """
-    template = dataset.prompt_template
-    found = frozenset(name for name in {"prompt", *rows.columns} if f"{{{name}}}" in template)
-    if not found:
+    template, found = dataset.prompt_template, {}
+    for name in set(re.findall(r"{([^{}]*)}", template)) - {"prompt", ""}:
+        labelled = None if name in rows.columns else _LABELLED.fullmatch(name)
+        column, first_label = labelled.groups() if labelled else (name, None)
+        if column in rows.columns:
+            found[name] = Placeholder(name=name, column=column, meaning=partial(_shown, first_label=first_label))
+    if not found and "{prompt}" not in template:
         raise ValueError(
-            f"spec.dataset.promptTemplate: {template!r} contains no column of {rows.source}; write {{prompt}}, "
+            f"{_FIELD}: {template!r} contains no column of {rows.source}; write {{prompt}}, "
             f"or one of: {', '.join(rows.columns)}"
         )
     possible = [name for name in rows.columns if name != dataset.answer_field]
-    for name in re.findall(r"(?<!\w){(\w+)}", template):  # not \boxed{x}
-        if name not in found and (meant := difflib.get_close_matches(name, possible, n=1, cutoff=0.8)):
+    for name in sorted(set(re.findall(r"(?<!\w){(\w[\w.:]*)}", template)) - {"prompt", *found}):  # not \boxed{x}
+        if (column := name.partition(".")[0]) in rows.columns:
             raise ValueError(
-                f"spec.dataset.promptTemplate: {{{name}}} is not a column of {rows.source}; write {{{meant[0]}}}"
+                f"{_FIELD}: {{{name}}} is an entry of the objects in column {column!r}; copy it to a column of its own"
             )
-    for name, column in re.findall(r"(?<!\w){((\w+)\.[\w.]+)}", template):
-        if column in rows.columns:
+        if (column := name.partition(":")[0]) in rows.columns:
             raise ValueError(
-                f"spec.dataset.promptTemplate: {{{name}}} is an entry of the objects in column {column!r}; copy it to "
-                "a column of its own"
+                f"{_FIELD}: {{{name}}} has unknown labels; write {{{column}:A}}, {{{column}:0}} or {{{column}:1}}"
             )
-    if dataset.answer_field in found - {"prompt"}:
-        raise ValueError(
-            f"spec.dataset.promptTemplate: {template!r} reveals the answer; remove {{{dataset.answer_field}}}"
-        )
-    return found
+        if meant := difflib.get_close_matches(name, possible, n=1, cutoff=0.8):
+            raise ValueError(f"{_FIELD}: {{{name}}} is not a column of {rows.source}; write {{{meant[0]}}}")
+    answer = dataset.answer_field
+    revealing = {answer} if answer in rows.columns else {folded(answer), folded(answer.partition(".")[0])}
+    for each in found.values():
+        if (each.column if answer in rows.columns else folded(each.column)) in revealing:
+            raise ValueError(f"{_FIELD}: {template!r} reveals the answer; remove {{{each.name}}}")
+    return tuple(found[name] for name in sorted(found))
 
 
-def fill_template(
-    template: str, rows: Rows, prompt_field: str, placeholders: Set[str], *, marked: Callable[[str], str] = str
-) -> list[str | list[Message]]:
-    """The user message of each row, or all of its messages, of which the template is applied to the last.
-
-    `marked` is applied to the text from the rows.
-
-    Raises:
-        ValueError: a column is missing, or a row cannot be used. The message names the spec's field or the row.
-    """
-    for name in sorted(placeholders - {"prompt"}):
-        rows.require(
-            name,
-            field="spec.dataset.promptTemplate",
-            hint=". {prompt} stands for the column that promptField names",
-        )
-    columns = {**{name: name for name in placeholders}, "prompt": prompt_field}
-    return [_fill(template, rows, number, columns, marked) for number in rows.numbers]
-
-
-def _fill(
-    template: str, rows: Rows, number: int, columns: Mapping[str, str], marked: Callable[[str], str]
-) -> str | list[Message]:
-    question = rows.question(number, columns["prompt"])
-    values = {name: marked(rows.text(number, column)) for name, column in columns.items() if name != "prompt"}
-    if isinstance(question, str):
-        return substitute(template, {**values, "prompt": marked(rows.text(number, columns["prompt"]))})
-    *before, last = [{**message, "content": marked(message["content"])} for message in question]
-    return [*before, {**last, "content": substitute(template, {**values, "prompt": last["content"]})}]
+def remarks_on_braces(dataset: DatasetSpec, placeholders: Sequence[Placeholder]) -> Iterator[str]:
+    """Braces that reach the model although they probably should not."""
+    for field, text in (("systemPrompt", dataset.system_prompt), ("promptTemplate", dataset.prompt_template)):
+        if doubled := re.search(r"{{[^{}]*}}", text or ""):
+            yield (
+                f"spec.dataset.{field}: {doubled[0]} has doubled braces, which are not an escape as in str.format, so "
+                f"the model sees the extra pair; write {doubled[0][1:-1]}"
+            )
+    names = set(re.findall(r"(?<![\w^}]){([^\W\d]\w\w+)}", dataset.prompt_template))
+    for name in sorted(names - {"prompt", *(each.name for each in placeholders)}):
+        yield f"{_FIELD}: {{{name}}} is not a column of {dataset.path}, so the model sees it as it is written"
 
 
 def substitute(template: str, values: Mapping[str, str]) -> str:
     """Replace each `{name}` of `values` in a single pass. Braces inside a value and all other braces are kept."""
     pattern = "|".join(re.escape(f"{{{name}}}") for name in values)
     return re.sub(pattern, lambda match: values[match[0][1:-1]], template)
+
+
+def _shown(value: Any, *, first_label: str | None) -> str:
+    """A list of texts has a line for each, and so has any list with labels. Other lists are JSON: [2, 5]."""
+    if (
+        isinstance(value, dict)
+        and value.keys() == {"label", "text"}
+        and all(isinstance(v, list) for v in value.values())
+    ):
+        # Choices with labels of their own, as in ARC.
+        return "\n".join(f"{label}. {text}" for label, text in zip(value["label"], value["text"], strict=False))
+    if is_empty(value) or (first_label is None and not isinstance(value, list)):
+        return as_text(value)
+    if not isinstance(value, list):
+        raise ValueError(f"is not a list, so it cannot be labelled; remove :{first_label} from {_FIELD}")
+    if first_label is None and not all(isinstance(item, str) for item in plain(value)):
+        return as_text(value)
+    lines = ["" if is_empty(item) else as_text(item) for item in value]
+    if first_label is None:
+        return "\n".join(lines)
+    if first_label == "A" and len(lines) > len(string.ascii_uppercase):
+        raise ValueError(f"has {len(lines)} items, more than there are letters; write :1 instead of :A in {_FIELD}")
+    labels = string.ascii_uppercase if first_label == "A" else range(int(first_label), len(lines) + 1)
+    return "\n".join(f"{label}. {line}" for label, line in zip(labels, lines, strict=False))

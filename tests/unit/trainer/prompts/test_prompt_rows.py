@@ -179,16 +179,6 @@ def test_a_hub_out_of_reach_is_a_fault_that_names_the_path() -> None:
         ("a.jsonl", '{"answer": 1}\n{"b": 2}\n', "{path}: row 2, column 'answer' is empty"),
         ("a.jsonl", '{"answer": NaN}\n', "{path}: row 1, column 'answer' is empty"),
         ("a.jsonl", '{"answer": null}\n', "{path}: row 1, column 'answer' is empty"),
-        (
-            "a.jsonl",
-            '{"answer": ["1"]}\n',
-            "{path}: row 1, column 'answer' contains ['1'] (list); write it as text",
-        ),
-        (
-            "a.jsonl",
-            '{"answer": true}\n',
-            "{path}: row 1, column 'answer' contains True (bool); write it as text",
-        ),
         ("a.parquet", "no parquet", "spec.dataset.path: '{path}' cannot be read: "),
         ("a.txt", "1", "spec.dataset.path: '{path}' has an unknown format; use one of: .jsonl, .json, .csv"),
     ],

@@ -132,11 +132,11 @@ def test_special_tokens_of_the_template_are_special_where_those_of_the_row_are_n
     tokenizer: PreTrainedTokenizerFast, tmp_path: Path
 ) -> None:
     prompts = render(
-        tokenizer, job(tmp_path, {**ROW, "prompt": "a<s>b"}, useChatTemplate=False, promptTemplate="<s>{prompt}:")
+        tokenizer, job(tmp_path, {**ROW, "prompt": "a<s>b"}, useChatTemplate=False, promptTemplate=":<s>{prompt}:")
     )
-    assert prompts.prompts[0].text == "<s>a<s>b:"
-    assert text(tokenizer, prompts) == "<s><s>a<s>b:"
-    assert [i for i, token in enumerate(prompts.prompts[0].token_ids) if token == 1] == [0, 1]
+    assert prompts.prompts[0].text == ":<s>a<s>b:"
+    assert text(tokenizer, prompts) == "<s>:<s>a<s>b:"
+    assert [i for i, token in enumerate(prompts.prompts[0].token_ids) if token == 1] == [0, 2]
 
 
 def test_the_jobs_chat_template_replaces_the_tokenizers(tokenizer: PreTrainedTokenizerFast, tmp_path: Path) -> None:
@@ -333,7 +333,6 @@ def test_a_faulty_spec_is_told_its_field_and_the_fix(
             {"idField": "id"},
             "spec.dataset.idField: rows 1 and 2 of PATH both have the ID 'a' in column 'id'; make it unique",
         ),
-        ({**ROW, "answer": None}, {}, "PATH: row 2, column 'answer' is empty"),
         ({**ROW, "prompt": " "}, {}, "PATH: row 2, column 'prompt' is empty"),
         (
             {**ROW, "answer": "a \ud83d"},

@@ -1,0 +1,178 @@
+"""What the value of a cell means: as text, as a question, as an answer.
+
+These functions do not know where a cell is. Their errors continue a sentence that starts with its row and column.
+"""
+
+import ast
+import datetime
+import json
+import math
+import re
+import reprlib
+from collections.abc import Mapping
+from contextlib import suppress
+from decimal import Decimal
+from typing import Any, Self
+
+from gvm_api.limits import parse_json
+
+Row = Mapping[str, Any]
+
+Message = dict[str, Any]
+"""A chat message with at least `role` and `content`, which are text."""
+
+_WRITTEN_MESSAGES = re.compile(r"""\s*\[\s*\{\s*["'](?:role|content)["']\s*:.*\}\s*\]\s*""", re.DOTALL)
+
+
+class WrittenInt(str):
+    """A whole number in JSON, as its digits."""
+
+    __slots__ = ()
+
+
+class WrittenFloat(str):
+    """Any other number in JSON, as it is written: 0.50 is not 0.5."""
+
+    __slots__ = ()
+
+    @classmethod
+    def of(cls, number: str) -> Self:
+        """12.0 is 12, because pandas turns whole numbers into floats if one is missing."""
+        return cls(number.removesuffix(".0"))
+
+
+def folded(name: str) -> str:
+    """A column's name without regard to letter case and surrounding space."""
+    return name.strip().casefold()
+
+
+def value_of(row: Row, column: str) -> Any:
+    """A cell, or None. `reward_model.ground_truth` is the entry `ground_truth` of the object in `reward_model`.
+
+    Letter case only matters if it tells two columns apart.
+    """
+    if column in row:
+        return row[column]
+    name, _, entry = column.partition(".")
+    if entry and isinstance(inner := value_of(row, name), dict):
+        return value_of(inner, entry)
+    alike = [value for name, value in row.items() if folded(str(name)) == folded(column)]
+    return alike[0] if len(alike) == 1 else None
+
+
+def is_empty(value: Any) -> bool:
+    """Whether a cell has no value: null, NaN, blank text, or a list or object with nothing else in it."""
+    if isinstance(value, str):
+        return not value or value.isspace()
+    if isinstance(value, list | dict):
+        return all(map(is_empty, value.values() if isinstance(value, dict) else value))
+    return value is None or (isinstance(value, float) and math.isnan(value))
+
+
+def as_text(value: Any) -> str:
+    """A number becomes its shortest digits, and the float 12.0 "12". Lists, objects and booleans become JSON."""
+    if is_empty(value):
+        raise ValueError("is empty; fill it in, or remove the row")
+    if isinstance(value, str):
+        return str(value) if value.isascii() else _whole(value)
+    if isinstance(value, bool | list | dict):
+        try:
+            return _whole(json.dumps(plain(value), ensure_ascii=False))
+        except TypeError as error:
+            raise ValueError(f"contains {reprlib.repr(value)}, which is not JSON; write it as text") from error
+    if isinstance(value, float):
+        return repr(value + 0.0).removesuffix(".0")  # the sum turns -0.0 into 0.0
+    if isinstance(value, int | Decimal | datetime.date | datetime.time):
+        return str(value)
+    raise ValueError(f"contains {reprlib.repr(value)} ({type(value).__name__}); write it as text")
+
+
+def as_answer(value: Any) -> Any:
+    """What the reward gets: a list, an object or a boolean as it is, and anything else as text. None if it is empty."""
+    if is_empty(value):
+        return None
+    text = as_text(value)
+    return plain(value) if isinstance(value, bool | list | dict) else text
+
+
+def plain(value: Any) -> Any:
+    """The value with the types of JSON. A number stays text if a float would change it."""
+    if isinstance(value, dict):
+        return {str(key): plain(item) for key, item in value.items()}
+    if isinstance(value, list):
+        return [plain(item) for item in value]
+    if isinstance(value, WrittenInt | WrittenFloat | Decimal):
+        with suppress(ValueError, ArithmeticError):  # more digits, or a larger exponent, than Python converts
+            number = int(value) if isinstance(value, WrittenInt) else float(value)
+            if Decimal(repr(number)) == Decimal(value):
+                return number
+        return str(value)
+    if isinstance(value, float) and math.isnan(value):
+        return None
+    return str(value) if isinstance(value, datetime.date | datetime.time) else value
+
+
+def as_question(value: Any) -> str | list[Message]:
+    """Text or chat messages. A table contains messages as JSON, or as Python prints them, as pandas does."""
+    if isinstance(value, str) and _WRITTEN_MESSAGES.fullmatch(value):
+        value = _parsed(value, "looks like chat messages, but is not valid JSON")
+    if isinstance(value, dict | bool):
+        raise ValueError(f"contains {reprlib.repr(value)}; write a question as text or as a list of chat messages")
+    return _messages(value) if isinstance(value, list) else as_text(value)
+
+
+def as_variables(value: Any) -> dict[str, Any]:
+    """An object of variables for the chat template, without those that are null. The cell may be empty."""
+    if is_empty(value):
+        return {}
+    value = _parsed(value, "is not valid JSON") if isinstance(value, str) else plain(value)
+    if not isinstance(value, dict):
+        raise ValueError(f'contains {reprlib.repr(value)}; write an object like {{"enable_thinking": false}}')
+    return {name: item for name, item in value.items() if item is not None}
+
+
+def _parsed(text: str, problem: str) -> Any:
+    with suppress(json.JSONDecodeError):
+        return parse_json(text)
+    with suppress(ValueError, SyntaxError, TypeError, RecursionError, MemoryError):  # those of `literal_eval`
+        return ast.literal_eval(text.strip())
+    raise ValueError(f"{problem}; write the column with json.dumps")
+
+
+def _messages(values: list[Any]) -> list[Message]:
+    messages = [_message(value) for value in values]
+    if not messages:
+        raise ValueError("contains no message; fill it in, or remove the row")
+    if not messages[-1]["content"].strip():
+        raise ValueError("ends with an empty message; fill it in, or remove the row")
+    if messages[-1]["role"] == "assistant":
+        raise ValueError("ends with an assistant message, which the model would see; remove that message")
+    return messages
+
+
+def _message(value: Any) -> Message:
+    # Tables add every key to every message, with None for missing values.
+    message = {key: item for key, item in value.items() if item is not None} if isinstance(value, dict) else {}
+    if isinstance(message.get("content"), list):
+        message["content"] = "\n".join(map(_text_of_part, message["content"]))  # as vLLM joins them
+    if not isinstance(message.get("role"), str) or not isinstance(message.get("content"), str):
+        raise ValueError(f"contains {reprlib.repr(value)}; write messages as {{'role': ..., 'content': ...}}")
+    _whole(message["content"])
+    return message
+
+
+def _text_of_part(part: Any) -> str:
+    text = part.get("text") if isinstance(part, dict) else part
+    if not isinstance(text, str):
+        raise ValueError(f"contains the part {reprlib.repr(part)}, but only text is supported; remove it, or the row")
+    return text
+
+
+def _whole(text: str) -> str:
+    """The text itself, unless it was cut within a character, which cannot be written to a file again."""
+    try:
+        text.encode()
+    except UnicodeEncodeError as error:
+        part = text[error.start : error.end].encode("unicode-escape").decode()
+        raise ValueError(f"contains half a character, {part}; remove it, or restore the whole text") from error
+    return text

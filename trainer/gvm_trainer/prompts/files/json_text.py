@@ -1,0 +1,125 @@
+"""Reads JSON Lines, and JSON files with a list of objects. Numbers keep their digits."""
+
+import json
+import re
+import reprlib
+from collections.abc import Iterator
+from typing import IO, Any
+
+from gvm_api.limits import MAX_LINE_LENGTH, TOO_DEEP, is_too_deep, numbered_lines, parse_json
+from gvm_trainer.prompts.cells import Row, WrittenFloat, WrittenInt
+from gvm_trainer.prompts.files.text import Opener, open_text
+
+_DECODER = json.JSONDecoder(parse_int=WrittenInt, parse_float=WrittenFloat.of, parse_constant=lambda _: None)
+_SPANS_LINES = re.compile(r"\s*(\[|\{\s*\n)")
+_SPACE = re.compile(r"\s*")
+_PART = 2**20
+"""Characters that are read at once."""
+
+
+def read_json(opener: Opener) -> Iterator[Row]:
+    """The objects of a file: one per line, in a list, or indented one after the other.
+
+    Raises:
+        ValueError: it contains something else. The message names the line.
+    """
+    with open_text(opener, newline=None) as text:
+        spans_lines = _SPANS_LINES.match(text.read(2**12))
+    with open_text(opener, newline=None) as text:
+        for number, row in enumerate(_Document(text).values() if spans_lines else _lines(text), start=1):
+            if not isinstance(row, dict):
+                shown = reprlib.repr(str(row) if isinstance(row, str) else row)
+                raise ValueError(f'row {number} is {shown}, not an object; write objects like {{"prompt": ...}}')
+            yield row
+
+
+def _lines(text: IO[str]) -> Iterator[Any]:
+    for number, line in numbered_lines(text):
+        line = line.lstrip("\ufeff")  # files that were joined keep their byte-order marks
+        if line and not line.isspace():
+            try:
+                yield parse_json(line, line=number, decoder=_DECODER)
+            except json.JSONDecodeError as error:
+                raise _invalid(number, min(error.pos, len(line.rstrip("\n"))) + 1, error.msg) from error
+
+
+def _invalid(line: int, column: int, reason: str) -> ValueError:
+    return ValueError(f"line {line}, column {column} is not valid JSON: {reason}")
+
+
+class _Document:
+    """JSON whose rows are not lines. Only a part of it is in memory, and the limit for lines applies to each row."""
+
+    def __init__(self, text: IO[str]) -> None:
+        self._text = text
+        self._part = ""
+        self._at = 0
+        self._line, self._column = 1, 1
+        """Where the part starts in the file."""
+
+    def values(self) -> Iterator[Any]:
+        if not self._skip("["):
+            while self._next_character():
+                yield self._value()
+            return
+        if not self._skip("]"):
+            yield self._value()
+            while self._skip(","):
+                yield self._value()
+            if not self._skip("]"):
+                raise _invalid(*self._place(self._at), "Expecting ',' or ']'")
+        if self._next_character():
+            raise _invalid(*self._place(self._at), "Extra data after the list")
+
+    def _value(self) -> Any:
+        self._next_character()
+        while True:
+            try:
+                value, end = _DECODER.raw_decode(self._part, self._at)
+            except RecursionError:
+                break
+            except json.JSONDecodeError as error:
+                # No token of JSON contains a line break, so what follows one cannot mend an error before it.
+                if self._part.find("\n", error.pos) >= 0:
+                    raise _invalid(*self._place(error.pos), error.msg) from error
+                place = self._place(error.pos)
+                if len(self._part) - self._at > MAX_LINE_LENGTH:
+                    raise ValueError(
+                        f"line {self._place(self._at)[0]}: a row is longer than {MAX_LINE_LENGTH // 2**20} MiB, or is "
+                        f"not valid JSON at line {place[0]}, column {place[1]}; shorten or remove it"
+                    ) from error
+                if not self._read_more():
+                    raise _invalid(*place, error.msg) from error
+            else:
+                if is_too_deep(value):
+                    break
+                self._at = end
+                return value
+        raise ValueError(f"line {self._place(self._at)[0]}: {TOO_DEEP}")
+
+    def _skip(self, character: str) -> bool:
+        is_there = self._next_character() == character
+        self._at += is_there
+        return is_there
+
+    def _next_character(self) -> str:
+        """Move to the next character that is not white space. "" at the end of the file."""
+        while True:
+            space = _SPACE.match(self._part, self._at)
+            assert space is not None, "it may be empty"
+            self._at = space.end()
+            if self._at < len(self._part) or not self._read_more():
+                return self._part[self._at : self._at + 1]
+
+    def _read_more(self) -> bool:
+        self._line, self._column = self._place(self._at)
+        rest = self._part[self._at :]
+        more = self._text.read(max(_PART, len(rest)))
+        self._part, self._at = rest + more, 0
+        return bool(more)
+
+    def _place(self, at: int) -> tuple[int, int]:
+        """Line and column in the file of a position in the part."""
+        num_breaks = self._part.count("\n", 0, at)
+        column = at - self._part.rfind("\n", 0, at) if num_breaks else self._column + at
+        return self._line + num_breaks, column

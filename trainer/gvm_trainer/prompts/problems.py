@@ -1,0 +1,205 @@
+"""The rows that a job uses, each checked and reduced to its problem and answer. It needs no tokenizer."""
+
+import hashlib
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any, NamedTuple
+
+from gvm_api.spec import DatasetSpec, DataSpec, EvaluationDataset, JobSpec
+from gvm_trainer.prompts.cells import Message, as_answer, as_variables
+from gvm_trainer.prompts.rows import Rows, open_rows
+from gvm_trainer.prompts.template import Placeholder, find_placeholders, remarks_on_braces
+
+VARIABLES_COLUMN = "chat_template_kwargs"
+
+
+class Problem(NamedTuple):
+    r"""What a row contributes to its prompt.
+
+    Example:
+        Problem(number=3, id="3", question="Which is prime?", values=("A. 4\nB. 7",), answer="B", variables={},
+                texts=("Which is prime?", "A. 4\nB. 7"))
+    """
+
+    number: int
+    id: str
+    question: str | list[Message]
+    values: tuple[str, ...]
+    """One for each placeholder of the template."""
+    answer: Any
+    variables: Mapping[str, Any]
+    """The row's own variables for the chat template."""
+    texts: tuple[str, ...]
+    """Everything from the row that the model reads, as often as it does. Equal texts are the same problem."""
+
+
+@dataclass(kw_only=True)
+class Problems:
+    """The problems of one data set. Iterating checks every row, and counts those that are left out."""
+
+    rows: Rows
+    data: DataSpec
+    field_name: str
+    """The spec's field that contains `data`."""
+    template: str
+    placeholders: Sequence[Placeholder]
+    chosen: Sequence[int] | None = None
+    """Numbers of the rows to use. None: all."""
+    held_out: frozenset[tuple[str, ...]] = frozenset()
+    """Texts of the problems that are kept for evaluation."""
+    num_unanswered: int = field(default=0, init=False)
+    first_unanswered: int = field(default=0, init=False)
+    num_held_out: int = field(default=0, init=False)
+
+    def __post_init__(self) -> None:
+        self._has_variables = VARIABLES_COLUMN in self.rows.columns
+        self._uses_of_question = self.template.count("{prompt}")
+        self._uses_of_values = [
+            at for at, each in enumerate(self.placeholders) for _ in range(self.template.count(f"{{{each.name}}}"))
+        ]
+
+    def __iter__(self) -> Iterator[Problem]:
+        """Raises ValueError for a faulty row, and if most rows have no answer."""
+        self.num_unanswered = self.first_unanswered = self.num_held_out = 0
+        numbers = self.rows.numbers if self.chosen is None else self.chosen
+        for number in numbers:
+            problem = self.at(number)
+            if problem is None:
+                self.num_unanswered += 1
+                self.first_unanswered = self.first_unanswered or number
+            elif problem.texts in self.held_out:
+                self.num_held_out += 1
+            else:
+                yield problem
+        if 2 * self.num_unanswered > len(numbers):
+            raise ValueError(
+                f"{self.field_name}.answerField: {self.rows.where(self.first_unanswered)}, column "
+                f"{self.data.answer_field!r} is empty, as in {self.num_unanswered} of {len(numbers)} rows; choose "
+                "another column, or remove these rows"
+            )
+
+    def at(self, number: int) -> Problem | None:
+        """The problem in a row. None if its answer is empty. Raises ValueError if the row is faulty."""
+        rows, data = self.rows, self.data
+        answer = rows.cell(number, data.answer_field, as_answer)
+        if answer is None:
+            return None
+        question = rows.question(number, data.prompt_field)
+        if isinstance(question, str):
+            texts = (question,) * self._uses_of_question
+        else:
+            *before, last = (message["content"] for message in question)
+            texts = (*before, *[last] * self._uses_of_question)
+        values: tuple[str, ...] = ()
+        if self.placeholders:
+            values = tuple(rows.cell(number, each.column, each.meaning) for each in self.placeholders)
+            texts += tuple(values[at] for at in self._uses_of_values)
+        row_id = str(number) if data.id_field is None else rows.text(number, data.id_field)
+        variables = rows.cell(number, VARIABLES_COLUMN, as_variables) if self._has_variables else {}
+        return Problem(number, row_id, question, values, answer, variables, texts)
+
+    def spread(self, num_rows: int) -> dict[tuple[str, ...], int]:
+        """Row numbers of different problems by their texts: at most one from each of `num_rows` equal stretches.
+
+        Where the search starts within a stretch looks random, because a fixed step could follow a pattern in the rows.
+        """
+        found: dict[tuple[str, ...], int] = {}
+        numbers = self.rows.numbers
+        parts = min(num_rows, len(numbers))
+        for index in range(parts):
+            stretch = numbers[index * len(numbers) // parts : (index + 1) * len(numbers) // parts]
+            start = int.from_bytes(hashlib.sha256(str(index).encode()).digest())
+            for step in range(len(stretch)):
+                problem = self.at(stretch[(start + step) % len(stretch)])
+                if problem is not None and problem.texts not in found:
+                    found[problem.texts] = problem.number
+                    break
+        return found
+
+    def remarks(self) -> Iterator[str]:
+        """What the user should know about the rows, after they have been iterated."""
+        if self.num_unanswered:
+            counted = "1 row is" if self.num_unanswered == 1 else f"{self.num_unanswered} rows are"
+            first = self.rows.where(self.first_unanswered)
+            yield f"{self.field_name}.answerField: {counted} left out because the answer is empty, first {first}"
+        if "enable_thinking" in self.rows.columns:
+            yield (
+                f"{self.field_name}.path: the column enable_thinking has no effect; set spec.model.chatTemplateKwargs, "
+                f'or give the rows a column {VARIABLES_COLUMN} with {{"enable_thinking": false}}'
+            )
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class JobProblems:
+    """The problems of a job: those to train on, and those of each evaluation set by its name."""
+
+    dataset: DatasetSpec
+    training: Problems
+    evaluation: Mapping[str, Problems]
+
+    def remarks(self) -> list[str]:
+        """What the user should know about files, rows and template, after all problems have been iterated."""
+        sets = [self.training, *self.evaluation.values()]
+        known = {file.resolve() for each in sets for file, _ in each.rows.files}
+        found = list(remarks_on_braces(self.dataset, self.training.placeholders))
+        for each in sets:
+            found += [*each.rows.remarks_on_files(field=each.field_name, known=known), *each.remarks()]
+            known |= {file.resolve() for file in each.rows.left_out}
+        return found
+
+
+def read_problems(spec: JobSpec, *, is_wanted: Callable[[DataSpec], bool] = lambda _: True) -> JobProblems:
+    """Read the training set and the evaluation sets that are wanted, and check their columns.
+
+    Raises:
+        ValueError: a data set cannot be read, or lacks a column. The message names the spec's field and the fix.
+    """
+    rows = open_rows(spec.dataset, field="spec.dataset")
+    rows.require_columns(spec.dataset, field="spec.dataset")
+    training = Problems(
+        rows=rows,
+        data=spec.dataset,
+        field_name="spec.dataset",
+        template=spec.dataset.prompt_template,
+        placeholders=find_placeholders(spec.dataset, rows),
+    )
+    evaluation = {}
+    for index, data in enumerate(spec.evaluation.datasets):
+        if not is_wanted(data):
+            continue
+        problems = evaluation_problems(training, data, field_name=f"spec.evaluation.datasets[{index}]")
+        if data.hold_out is not None:
+            chosen = problems.spread(data.hold_out)
+            problems.chosen = sorted(chosen.values()) or None  # without any, iterating says why
+            training.held_out |= frozenset(chosen)
+        evaluation[data.name] = problems
+    return JobProblems(dataset=spec.dataset, training=training, evaluation=evaluation)
+
+
+def evaluation_problems(training: Problems, data: EvaluationDataset, *, field_name: str) -> Problems:
+    """All problems of an evaluation set, for the template of the training set."""
+    is_same = all(getattr(data, name) == getattr(training.data, name) for name in ("path", "config", "split", "limit"))
+    rows = training.rows if is_same else open_rows(data, field=field_name)
+    rows.require_columns(data, field=field_name)
+    for each in training.placeholders:
+        hint = ". {prompt} stands for the column that promptField names"
+        rows.require(each.column, field="spec.dataset.promptTemplate", hint=hint)
+    return replace(training, rows=rows, data=data, field_name=field_name, held_out=frozenset())
+
+
+def check_number(spec: JobSpec, training: Problems, num_prompts: int, *, num_dropped: int = 0) -> None:
+    """Raise ValueError if the training set has fewer prompts than an iteration considers."""
+    wanted = spec.algorithm.prompts_per_iteration
+    if num_prompts >= wanted:
+        return
+    reasons = {
+        "are longer than maxPromptTokens": num_dropped,
+        "have an empty answer": training.num_unanswered,
+        "are held out": training.num_held_out,
+    }
+    others = ", ".join(f"{num} more {reason}" for reason, num in reasons.items() if num)
+    fix = f"set it to {num_prompts} or less" if num_prompts else "lower holdOut in spec.evaluation.datasets"
+    raise ValueError(
+        f"spec.algorithm.promptsPerIteration: {wanted} is more than the {num_prompts} prompts of "
+        f"{spec.dataset.path!r}{f' ({others})' if others else ''}; {fix}"
+    )
