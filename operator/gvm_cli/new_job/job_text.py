@@ -1,0 +1,110 @@
+"""Writes the text of a new job file."""
+
+import bisect
+import json
+import re
+import textwrap
+from collections.abc import Sequence
+from pathlib import Path
+
+from gvm_api import names
+from gvm_cli.new_job.model import longest_sequence, takes_system_prompt
+from gvm_cli.new_job.plan import DataPlan
+
+_INSTRUCTION = r"Please reason step by step, and put your final answer within \boxed{}."
+_CHARACTERS_PER_TOKEN = 2
+"""Low on purpose: prose has about four, but formulas and numbers fewer, and the templates add tokens."""
+
+
+def job_text(model: str, dataset: str, config: str, plan: DataPlan, *, reward: str, gpus: int) -> str:
+    """The job file, with sizes that fit the model, the data and the number of GPUs."""
+    configuration = f"\n    config: {_text(config)}" if config else ""
+    name = re.sub(r"[^a-z0-9]+", "-", Path(model).name.lower()).lstrip("-0123456789")[: names.MAX_JOB_NAME].strip("-")
+    num_nodes = max(1, -(-gpus // 16))  # half of the GPUs are the learner's, up to eight on each node
+    num_learners = max(1, (gpus - gpus // 2) // num_nodes)
+    num_servers = max(1, gpus - num_nodes * num_learners)
+    nodes = f"\n    replicas: {num_nodes}                     # nodes" if num_nodes > 1 else ""
+    shared = "\n    colocate: true                  # server and learner take turns on the GPU" if gpus == 1 else ""
+    longest = longest_sequence(model) or 4096
+    prompt_tokens = min(max(1024 if gpus else 256, _tokens_for_most(plan.lengths)), longest // 2, 4096)
+    response_tokens = min(3072 if gpus else 256, longest - prompt_tokens)
+    num_rows = bisect.bisect(plan.lengths, _CHARACTERS_PER_TOKEN * prompt_tokens) if plan.lengths else 2**20
+    num_prompts = max(1, min(4096 if gpus else 256, num_rows - num_rows // 10))  # more may be too long
+    num_updates = f"\n    updatesPerIteration: {num_prompts}" if num_prompts < 4 else ""
+    template = plan.template
+    system = f"    systemPrompt: {_INSTRUCTION}\n" if reward == "math" and not plan.says_how_to_answer else ""
+    if system and not takes_system_prompt(model, _INSTRUCTION):
+        system, template = "", f"{template} {_INSTRUCTION}"
+    ask = system + ("" if template == "{prompt}" else f"    promptTemplate: {_text(template)}\n")
+    source = f"""path: {_text(dataset)}{configuration}
+    promptField: {_text(plan.question)}
+    answerField: {_text(plan.answer)}"""
+    num_uniform = num_prompts // 2 or 1
+    pattern = (
+        ""
+        if reward == "math"
+        else "\n    # pattern: '#### (.+)'          # finds the answer; unset: all of the response"
+    )
+    servers = f"""
+  rollout:
+    replicas: {num_servers}                     # vLLM servers{shared}
+    maxResponseTokens: {response_tokens}
+    resources:
+      limits: {{nvidia.com/gpu: 1}}
+  learner:{nodes}
+    processesPerNode: {num_learners}             # one per GPU
+    learningRate: 1.0e-6
+    gradientCheckpointing: true     # saves memory, costs time
+    resources:
+      limits: {{nvidia.com/gpu: {num_learners}}}"""
+    on_cpu = f"""
+  rollout:
+    replicas: 1                     # vLLM servers
+    maxResponseTokens: {response_tokens}
+  learner:
+    learningRate: 1.0e-5
+    microBatchTokens: 8192          # lower it to save memory"""
+    return f"""\
+# All other fields have defaults, see docs/job-reference.md or kubectl explain gvmjob.spec
+apiVersion: gvm.rlhflow.dev/v1alpha1
+kind: GVMTrainingJob
+metadata:
+  name: {name or "job"}
+spec:
+  model:
+    path: {_text(model)}{"" if gpus else chr(10) + "    dtype: float32"}
+  dataset:
+    {source}
+{ask}    maxPromptTokens: {prompt_tokens}           # longer prompts are dropped
+  reward:
+    type: {reward}                      # math | exact | regex | python{pattern}
+  algorithm:
+    name: raftpp                    # raft | raftpp | grpo | dr_grpo | rloo | maxrl
+    maxIterations: {90 if gpus else 20}
+    promptsPerIteration: {num_prompts}       # considered per iteration; many get no sample{num_updates}
+  allocation:
+    policy: gvm                     # for comparison: uniform, samplesPerPrompt 1, promptsPerIteration {num_uniform}
+    samplesPerPrompt: 0.5           # on average{servers if gpus else on_cpu}
+{_evaluation(source, plan)}
+  storage:
+    checkpointEveryIterations: 5
+"""
+
+
+def _evaluation(source: str, plan: DataPlan) -> str:
+    header = "  evaluation:                       # accuracy on prompts that are not trained on\n    datasets:\n"
+    if not plan.evaluation:
+        fields = f"promptField: {_text(plan.question)}, answerField: {_text(plan.answer)}"
+        example = f"{header}    - {{name: heldout, path: eval.jsonl, {fields}}}"
+        return textwrap.indent(textwrap.dedent(example), "  # ")
+    own = "".join(f"\n      {name}: {_text(value)}" for name, value in plan.evaluation.items())
+    return f"{header}    - name: heldout\n      {textwrap.indent(source, '  ').lstrip()}{own}"
+
+
+def _tokens_for_most(lengths: Sequence[int]) -> int:
+    """A power of two that should be enough for 95 % of the prompts."""
+    return 1 << (lengths[len(lengths) * 95 // 100] // _CHARACTERS_PER_TOKEN).bit_length() if lengths else 0
+
+
+def _text(value: str | int) -> str:
+    return json.dumps(value, ensure_ascii=False)  # JSON is valid YAML

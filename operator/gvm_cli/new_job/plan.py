@@ -1,0 +1,27 @@
+"""What `gvm init` has found out about a data set, or assumes about one that is not on this machine."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+
+QUESTIONS = ("problem", "prompt", "question", "instruction", "input", "query")
+ANSWERS = (
+    *("answer", "final_answer", "expected_answer", "ground_truth", "answerkey", "answers"),
+    *("target", "label", "solution", "output"),
+)
+"""Usual names of the columns, in lower case. The first that exists is taken."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class DataPlan:
+    """How a job uses its data set."""
+
+    question: str
+    answer: str
+    template: str = "{prompt}"
+    says_how_to_answer: bool = False
+    """Whether the questions already ask for a form of the answer."""
+    evaluation: Mapping[str, str | int] = field(default_factory=dict)
+    """The fields in which the evaluation set differs from the training set. Empty: there is none."""
+    lengths: Sequence[int] = ()
+    """Characters of each training prompt, without the templates, in ascending order. Empty if unknown."""
+    notes: Sequence[str] = ()
