@@ -76,7 +76,8 @@ nav:
   - Architecture: architecture.md
   - Convergence: convergence.md
   - Performance: results.md
-  - What was tried: log.md
+  - Full tables: benchmarks/results/README.md
+  - Killed processes: benchmarks/results/chaos.md
 - Contributing:
   - CONTRIBUTING.md
   - Changelog: CHANGELOG.md

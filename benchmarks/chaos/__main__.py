@@ -1,10 +1,10 @@
-"""Disturbs the processes of runs until there are enough points, and writes the results to docs/reliability.md.
+"""Disturbs the processes of runs until there are enough points, and writes benchmarks/results/chaos.md.
 
     python -m benchmarks.chaos [--points 100] [--seed 0]        # servers that start within a second
     python -m benchmarks.chaos --vllm [--points 10]             # vLLM's own
     python -m benchmarks.chaos --seed 0 --run 7                 # that run again
 
-Results are stored in docs/reliability, so a second call continues where the first one ended. The directory of a run
+Results are stored next to that page, so a second call continues where the first one ended. The directory of a run
 with a fault is kept.
 """
 
@@ -14,7 +14,7 @@ import sys
 from pathlib import Path
 
 from benchmarks.chaos.campaign import Campaign, Record
-from benchmarks.chaos.page import log_file, write_table
+from benchmarks.chaos.page import log_file, replace_record, write_table
 from benchmarks.chaos.warm import fork_python_modules
 
 
@@ -22,7 +22,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--points", type=int, help="total number of points; default 100, with --vllm 10")
     parser.add_argument("--seed", type=int, default=0)
-    parser.add_argument("--run", type=int, help="only repeat this run, and store nothing")
+    parser.add_argument("--run", type=int, help="only repeat this run, and replace its stored result")
     parser.add_argument("--vllm", action="store_true")
     parser.add_argument("--folder", type=Path, help="directory for runs; default runs/chaos or runs/chaos-vllm")
     options = parser.parse_args()
@@ -40,8 +40,11 @@ def main() -> None:
         points_per_run=3 if options.vllm else 8,
     )
     if options.run is not None:
-        tell(campaign.disturb(options.run))
-        return
+        record = campaign.disturb(options.run)
+        tell(record)
+        replace_record(record, campaign.log)
+        write_table(campaign.records(), on_vllm=options.vllm)
+        sys.exit(bool(record["faults"]))
     num_faults = 0
     for record in campaign.go_on(options.points or (10 if options.vllm else 100)):
         tell(record)

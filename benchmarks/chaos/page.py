@@ -1,5 +1,6 @@
-"""The tables of docs/reliability.md."""
+"""The records of the campaigns in benchmarks/results, and their tables."""
 
+import json
 import re
 from collections.abc import Iterable, Sequence
 from pathlib import Path
@@ -9,12 +10,19 @@ from typing import Any
 from benchmarks.chaos.campaign import Record
 from benchmarks.chaos.points import SIGNALS, VICTIMS
 
-PAGE = Path("docs/reliability.md")
+PAGE = Path("benchmarks/results/chaos.md")
 
 
 def log_file(*, on_vllm: bool) -> Path:
     """The records behind a table."""
-    return PAGE.with_suffix("") / f"{_name(on_vllm)}.jsonl"
+    return PAGE.with_name(f"chaos-{_name(on_vllm)}.jsonl")
+
+
+def replace_record(new: Record, log: Path) -> None:
+    """Put a repeated run in the place of the stored one with the same seed and number, if there is one."""
+    stored = [json.loads(line) for line in log.read_text().splitlines()] if log.exists() else []
+    records = [new if (old["seed"], old["run"]) == (new["seed"], new["run"]) else old for old in stored]
+    log.write_text("".join(json.dumps(record) + "\n" for record in records))
 
 
 def write_table(records: Sequence[Record], *, on_vllm: bool) -> None:

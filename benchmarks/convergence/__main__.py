@@ -50,7 +50,7 @@ def measure(name: str, study: Study, options: argparse.Namespace, progress: Prog
     )
     if options.publish:
         publish(name, scores, run_dirs)
-    curves = {trial: read_curve((records | run_dirs)[trial]) for trial in trials}
+    curves = {trial: records[trial].curve if trial in records else read_curve(run_dirs[trial]) for trial in trials}
     for trial in records:  # they were timed on another machine
         curves[trial].seconds.fill(np.nan)
     return scores, by_design(curves)

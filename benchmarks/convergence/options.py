@@ -48,8 +48,8 @@ def new_parser(description: str | None) -> argparse.ArgumentParser:
 
     add, names = parser.add_argument_group("the studies of docs/convergence.md").add_argument, [*load_studies(), "all"]
     add("--study", nargs="+", choices=names, metavar="NAME", help=", ".join(names))
-    add("--reuse", action="store_true", help="use the records in docs/convergence, and run only what they lack")
-    add("--publish", action="store_true", help="write the records of new runs to docs/convergence")
+    add("--reuse", action="store_true", help="use the records in benchmarks/results, and run only what they lack")
+    add("--publish", action="store_true", help="write the records of new runs to benchmarks/results")
 
     add = parser.add_argument_group("any job file, instead of a study", argument_default=argparse.SUPPRESS).add_argument
     add("--job", type=Path, help="default: {job}".format(**_JOB_DEFAULTS))

@@ -1,6 +1,6 @@
-"""Writes the tables and pictures of docs/convergence.md from the records: python -m benchmarks.convergence.page
+"""Writes the tables and pictures of the studies from their records: python -m benchmarks.convergence.page
 
-In the page, a table stands between `<!-- KIND: STUDY … -->` and `<!-- end -->`.
+In a page, a table stands between `<!-- KIND: STUDY … -->` and `<!-- end -->`.
 """
 
 import re
@@ -9,10 +9,11 @@ from functools import cache
 from benchmarks.convergence import tables
 from benchmarks.convergence.plots import draw
 from benchmarks.convergence.published import RECORDS, published_run, published_scores
-from benchmarks.convergence.results import Cost, Results, by_design, read_curve, shared_tokens
+from benchmarks.convergence.results import Cost, Results, by_design, shared_tokens
 from benchmarks.convergence.studies import load_studies
 
-PAGE = RECORDS.with_suffix(".md")
+ROOT = RECORDS.parents[1]
+README, SUMMARY, FULL_TABLES = PAGES = ROOT / "README.md", ROOT / "docs/convergence.md", RECORDS / "README.md"
 _TABLE = re.compile(r"(<!-- (\w+): ([\w -]+) -->).*?(<!-- end -->)", re.DOTALL)
 _PICTURES: dict[str, list[Cost]] = {
     "arithmetic": ["tokens"],
@@ -32,6 +33,8 @@ _LABELS = {
     "uniform-4": "uniform, 128 prompts × 4 samples",
     "uniform-8": "uniform, 64 prompts × 8 samples",
 }
+_TIMED = {"arithmetic": "wall-time", "countdown": "wall-time-countdown", "sorting": "wall-time-sorting"}
+"""The study that times a task."""
 
 
 @cache
@@ -46,10 +49,10 @@ def published_results(name: str) -> Results:
         record = published_run(name, study, trial)
         if record is None:
             raise ValueError(
-                f"{RECORDS / name} has no record with the job of {trial}; run python -m benchmarks.convergence "
+                f"{RECORDS / name}.jsonl has no record with the job of {trial}; run python -m benchmarks.convergence "
                 f"--study {name} --publish"
             )
-        curves[trial] = read_curve(record)
+        curves[trial] = record.curve
     return by_design(curves)
 
 
@@ -69,29 +72,54 @@ def _table(kind: str, name: str) -> str:
         case "summary":
             head = ["task", "saving over the best width", "saving over width 4", "best other design", "lead over it"]
             return tables.table(head, [_summary(each) for each in name.split()])
-    raise ValueError(f"{PAGE} asks for a table of kind {kind!r}; use tokens, times, tuning or summary")
+        case "headline":
+            rows = ["tokens, against the best width", "tokens, with the same replay", "time, against the best width"]
+            columns = [rows, *(_headline(each) for each in name.split())]
+            return tables.table(["saving in", *name.split()], list(zip(*columns, strict=True)))
+    raise ValueError(f"a page asks for a table of kind {kind!r}; use tokens, times, tuning, summary or headline")
+
+
+def _best_width(results: Results) -> str:
+    """The design without replay, among those with 1, 2, 4 and 8 samples per prompt, that gets furthest."""
+    widths = [design for design in results if re.fullmatch(r"uniform-\d", design)]
+    return max(widths, key=lambda design: results[design].mean.accuracy.max())
 
 
 def _summary(name: str) -> list[str]:
     others = dict(published_results(name))
     tokens, gvm = shared_tokens(others), others.pop("gvm")
-    width = max((1, 2, 4, 8), key=lambda width: others[f"uniform-{width}"].mean.accuracy.max())
+    best = _best_width(others)
     rival = max(others, key=lambda design: others[design].accuracy_at(tokens).mean())
     return [
         name,
-        f"{tables.saving(gvm.saving_over(others[f'uniform-{width}']))}, width {width}",
+        f"{tables.saving(gvm.saving_over(others[best]))}, width {best.removeprefix('uniform-')}",
         tables.saving(gvm.saving_over(others["uniform-4"])),
         rival,
         tables.lead(gvm.lead_over(others[rival], tokens)),
     ]
 
 
+def _headline(name: str) -> list[str]:
+    results, timed = published_results(name), published_results(_TIMED[name])
+    ratios = [
+        results["gvm"].saving_over(results[_best_width(results)]),
+        results["gvm"].saving_over(results["uniform-replay"]),
+        timed["gvm"].saving_over(timed[_best_width(timed)], "seconds"),
+    ]
+    return [tables.saving(ratio) if ratio.estimate else "none" for ratio in ratios]
+
+
 def main() -> None:
-    """Update the page and its pictures."""
-    PAGE.write_text(with_tables(PAGE.read_text()))
+    """Update the pages and their pictures."""
+    for page in PAGES:
+        page.write_text(with_tables(page.read_text()))
     for name, costs in _PICTURES.items():
         shown = {_LABELS[design]: result for design, result in published_results(name).items() if design in _LABELS}
-        draw(shown, costs, PAGE.parent / f"images/convergence-{name}.png")
+        draw(shown, costs, RECORDS / f"{name}.png")
+    results = published_results("arithmetic")
+    best = _best_width(results)
+    three = {"gvm": "gvm", "uniform-replay": _LABELS["uniform-replay"], best: "uniform, best width, no replay"}
+    draw({label: results[design] for design, label in three.items()}, ["tokens"], ROOT / "docs/images/saving.png")
 
 
 if __name__ == "__main__":

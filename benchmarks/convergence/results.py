@@ -4,7 +4,7 @@ import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Literal, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 import numpy as np
 from benchmarks.convergence.studies import Trial
@@ -30,8 +30,18 @@ class Curve(NamedTuple):
 
 def read_curve(run_dir: Path) -> Curve:
     """The curve of a run's first evaluation set."""
+    return curve_of(read_metrics(run_dir))
+
+
+def read_metrics(run_dir: Path) -> list[dict[str, Any]]:
+    """The lines of a finished run's metrics.jsonl."""
+    return [json.loads(line) for line in (run_dir / "metrics.jsonl").read_text().splitlines()]
+
+
+def curve_of(metrics: Sequence[Mapping[str, Any]]) -> Curve:
+    """The curve of the first evaluation set in these lines of metrics.jsonl."""
     seconds, points = 0.0, []
-    for line in map(json.loads, (run_dir / "metrics.jsonl").read_text().splitlines()):
+    for line in metrics:
         if line["iteration"]:
             stages = line.get("seconds")
             seconds += stages["total"] - stages["evaluate"] - stages["checkpoint"] if stages else np.nan

@@ -193,7 +193,9 @@ def test_a_call_tunes_and_runs_once_and_does_not_mistake_its_runs_for_others(
     for score in (0.5, 0.6):
         published.publish("mine", {"tiny": {3e-4: score}}, {Trial("tiny", 0, 3e-4): run_dir})
     assert published.published_scores("mine") == {"tiny": {3e-4: 0.6}}
-    np.testing.assert_array_equal(read_curve(tmp_path / "records/mine/tiny-0"), read_curve(run_dir))
+    recorded, measured = published.published_runs("mine")["tiny-0"].curve, read_curve(run_dir)
+    np.testing.assert_allclose(recorded.seconds, measured.seconds, rtol=1e-3)  # records round their times
+    np.testing.assert_array_equal(recorded._replace(seconds=measured.seconds), measured)
 
 
 def test_a_failed_run_names_its_log(tmp_path: Path) -> None:

@@ -1,25 +1,24 @@
-"""docs/convergence.md shows what is in the records next to it."""
+"""The pages show what is in the records of benchmarks/results, and `gvm compare` reads these records."""
 
 import json
 import re
 import shlex
 import shutil
-import subprocess
-import sys
+from contextlib import chdir
 from pathlib import Path
 
 import numpy as np
 import pytest
+from benchmarks.convergence import published, unpack
 from benchmarks.convergence.options import chosen_studies, new_parser
-from benchmarks.convergence.page import PAGE, with_tables
-from benchmarks.convergence.published import RECORDS
+from benchmarks.convergence.page import FULL_TABLES, PAGES, SUMMARY, with_tables
 from benchmarks.convergence.results import read_curve
-from benchmarks.convergence.studies import load_studies
-from benchmarks.kept_runs import keep
+from benchmarks.convergence.studies import Trial, load_studies
+from typer.testing import CliRunner
 
-TEXT = PAGE.read_text()
-LOG = PAGE.with_name("log.md").read_text()
-RUN = RECORDS / "arithmetic/gvm-70"
+from gvm_cli.main import app
+
+TEXT = SUMMARY.read_text()
 
 
 @pytest.fixture(autouse=True)
@@ -34,16 +33,33 @@ def calls_of(command: str) -> list[list[str]]:
     return [shlex.split(arguments, comments=True) for arguments in found]
 
 
+@pytest.fixture(scope="module")
+def unpacked(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The folder of the arithmetic study's runs, below one in which the page's command has unpacked them."""
+    folder = tmp_path_factory.mktemp("unpacked")
+    with chdir(folder):
+        for arguments in calls_of("python -m benchmarks.convergence.unpack"):
+            unpack.main(arguments)
+    return folder / "runs/results/arithmetic"
+
+
 def compare(arguments: list[str], folder: Path) -> str:
-    command = [sys.executable, "-m", "gvm_cli.main", "compare", *arguments, "-o", str(folder / "page.html")]
-    done = subprocess.run(command, capture_output=True, text=True, check=False, env={"COLUMNS": "300"}, timeout=300)
-    assert done.returncode == 0, done.stderr
+    done = CliRunner().invoke(app, ["compare", *arguments, "-o", str(folder / "page.html")], env={"COLUMNS": "300"})
+    assert done.exit_code == 0, done.output
     return done.stdout
 
 
-def test_every_study_has_a_table_that_is_up_to_date() -> None:
-    assert set(re.findall(r"<!-- tokens: (\S+) -->", TEXT)) == set(load_studies())
-    assert with_tables(TEXT) == TEXT, "run python -m benchmarks.convergence.page"
+def test_every_study_has_a_table_and_every_record_belongs_to_a_study() -> None:
+    studies = load_studies()
+    assert set(re.findall(r"<!-- tokens: (\S+) -->", FULL_TABLES.read_text())) == set(studies)
+    for name, study in studies.items():
+        assert set(published.published_runs(name)) == {f"{each}-{n}" for each in study.designs for n in study.seeds}
+
+
+@pytest.mark.parametrize("page", PAGES, ids=["readme", "summary", "full"])
+def test_the_tables_are_up_to_date(page: Path) -> None:
+    assert "<!-- end -->" in page.read_text()
+    assert with_tables(page.read_text()) == page.read_text(), "run python -m benchmarks.convergence.page"
 
 
 def test_a_figure_that_was_changed_by_hand_is_restored() -> None:
@@ -57,50 +73,52 @@ def test_the_benchmark_accepts_the_commands_on_the_page() -> None:
         assert chosen_studies(new_parser(None).parse_args(arguments))
 
 
-@pytest.mark.parametrize("arguments", calls_of("gvm compare"))
-def test_gvm_compare_draws_the_records_as_the_page_says(tmp_path: Path, arguments: list[str]) -> None:
-    assert "times fewer tokens" in compare(arguments, tmp_path)
+@pytest.mark.parametrize(("arguments", "ratio"), [*zip(calls_of("gvm compare"), ["1.59", "3.74"], strict=True)])
+def test_gvm_compare_draws_the_records_as_the_page_says(
+    unpacked: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, arguments: list[str], ratio: str
+) -> None:
+    monkeypatch.chdir(unpacked.parents[2])
+    said = compare(arguments, tmp_path)
+    assert re.search(rf"gvm reaches uniform's best mean accuracy .* with {ratio} times fewer tokens", said)
     assert (tmp_path / "page.png").exists()
     assert (tmp_path / "page_by_time.png").exists()
 
 
-@pytest.mark.parametrize(("baseline", "ratio"), [("128x4", "1.98"), ("512x1", "1.34")])
-def test_the_ratios_in_the_log_are_those_of_the_runs(tmp_path: Path, baseline: str, ratio: str) -> None:
-    labels = {"gvm": "gvm", "uniform-1": "512x1", "uniform-1-replay": "512x1-replay", "uniform-4": "128x4"}
-    runs = [f"{label}={RUN.parent}/{name}-{seed}" for name, label in labels.items() for seed in range(3)]
-    said = compare([*runs, "--baseline", baseline, "--token-tolerance", "0.4"], tmp_path)
-    assert f"gvm reaches {baseline}'s best mean accuracy" in said
-    assert f"with {ratio} times fewer tokens" in said
-    assert f"**{ratio}**" in LOG
-
-
-@pytest.mark.parametrize(
-    ("name", "row"),
-    [("gvm", "| gvm, 1,024"), ("uniform-1", "| uniform 512 × 1 | 3"), ("uniform-4", "| uniform 128 × 4 | 3")],
-)
-def test_the_last_accuracies_in_the_log_are_those_of_the_runs(name: str, row: str) -> None:
-    curves = [read_curve(RUN.with_name(f"{name}-{seed}")) for seed in range(3)]
-    tokens, accuracy = np.mean([(curve.tokens[-1], curve.accuracy[-1]) for curve in curves], axis=0)
-    line = next(each for each in LOG.splitlines() if each.startswith(row))
-    shown = re.findall(r"(\d+)k \W*\.(\d{3})", line)[-1]
+@pytest.mark.parametrize("design", ["gvm", "uniform-1", "uniform-4"])
+def test_the_last_accuracies_in_the_table_are_those_of_the_unpacked_runs(unpacked: Path, design: str) -> None:
+    ends = [json.loads(path.read_text().splitlines()[-1]) for path in unpacked.glob(f"{design}-7?/metrics.jsonl")]
+    tokens, accuracy = np.mean([(end["tokens_total"], end["eval"]["heldout"]["accuracy"]) for end in ends], axis=0)
+    table = FULL_TABLES.read_text().partition("<!-- tokens: arithmetic -->")[2]
+    line = next(each for each in table.splitlines() if each.startswith(f"| {design} "))
+    shown = re.findall(r"(\d+)k \.(\d{3})", line)[-1]
     assert (float(shown[0]), float(shown[1])) == pytest.approx((tokens / 1e3, accuracy * 1e3), abs=0.51)
 
 
 @pytest.mark.parametrize("elapsed", [None, 1e9])
-def test_runs_without_a_time_in_common_are_still_compared(tmp_path: Path, elapsed: float | None) -> None:
-    metrics = shutil.copytree(RUN, tmp_path / "run") / "metrics.jsonl"
+def test_runs_without_a_time_in_common_are_still_compared(
+    unpacked: Path, tmp_path: Path, elapsed: float | None
+) -> None:
+    metrics = shutil.copytree(unpacked / "gvm-70", tmp_path / "run") / "metrics.jsonl"
     lines = [json.loads(line) | {"elapsed_seconds": elapsed} for line in metrics.read_text().splitlines()]
     metrics.write_text("".join(json.dumps(line) + "\n" for line in lines))
-    compare([f"a={RUN}", f"b={metrics.parent}"], tmp_path)
+    compare([f"a={unpacked / 'gvm-70'}", f"b={metrics.parent}"], tmp_path)
     assert not (tmp_path / "page_by_time.png").exists()
 
 
-def test_a_run_that_has_not_ended_is_not_kept(tmp_path: Path) -> None:
+def test_publishing_adds_and_replaces_runs_but_only_those_that_have_succeeded(
+    unpacked: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    before = published.published_runs("arithmetic")
+    monkeypatch.setattr(published, "RECORDS", tmp_path)
+    # These jobs have different fields, so that one is stored by removing fields from the other.
+    trials = {Trial(design, 70, 2e-4): unpacked / f"{design}-70" for design in ("uniform-1", "gvm")}
+    published.publish("mine", {}, dict.fromkeys(trials, unpacked / "uniform-1-70"))
+    published.publish("mine", {}, {Trial("gvm", 70, 2e-4): unpacked / "gvm-70"})
+    assert published.published_runs("mine") == {name: before[name] for name in ("uniform-1-70", "gvm-70")}
+    np.testing.assert_array_equal(before["gvm-70"].curve, read_curve(unpacked / "gvm-70"))
+
     (tmp_path / "run").mkdir()
     (tmp_path / "run/status.json").write_text('{"phase": "Running"}')
-    with pytest.raises(ValueError, match="is Running; keep runs that have succeeded"):
-        keep(tmp_path / "run", tmp_path / "kept")
-    kept = keep(RUN, tmp_path / "kept")
-    assert (kept / "metrics.jsonl").read_text() == (RUN / "metrics.jsonl").read_text()
-    with pytest.raises(ValueError, match="exists; remove it, or give another folder"):
-        keep(RUN, tmp_path / "kept")
+    with pytest.raises(ValueError, match="is Running; publish runs that have succeeded"):
+        published.publish("mine", {}, {Trial("gvm", 71, 2e-4): tmp_path / "run"})
+    assert len(published.published_runs("mine")) == 2

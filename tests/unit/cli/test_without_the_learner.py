@@ -1,4 +1,4 @@
-"""`gvm` as `pip install gvm-operator` brings it: without torch, vLLM and the learner's other packages."""
+"""`gvm` as the wheel alone brings it: without torch, vLLM and the learner's other packages."""
 
 import os
 import subprocess
@@ -6,6 +6,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from benchmarks.convergence.published import published_runs
 
 ROOT = Path(__file__).parents[3]
 ARITHMETIC = "examples/arithmetic.yaml"
@@ -60,7 +61,7 @@ def test_a_job_file_is_made_without_them_too(tmp_path: Path) -> None:
 
 
 def test_runs_are_compared_without_them_too(tmp_path: Path) -> None:
-    wide, narrow = (f"docs/convergence/arithmetic/uniform-{width}-0" for width in (1, 4))
+    wide, narrow = (published_runs("arithmetic")[f"uniform-{width}-70"].unpack(tmp_path) for width in (1, 4))
     done = gvm("compare", f"wide={wide}", f"narrow={narrow}", "-o", tmp_path / "compare.html")
     assert done.returncode == 0, done.stderr[-2000:]
 
