@@ -72,4 +72,4 @@ def test_the_others_say_what_to_install(tmp_path: Path, arguments: list[object])
     assert done.returncode in (1, 2)
     said = done.stderr.splitlines()[-1]
     assert said.startswith("gvm: ")
-    assert "pip install 'gvm-operator[trainer,vllm]'" in said
+    assert "run gvm setup" in said
