@@ -1,9 +1,11 @@
 """What every test may use: golden files, a Prometheus, Hypothesis without time limits; what is said at the end."""
 
 import contextlib
+import functools
 import gc
 import json
 import os
+import ssl
 import subprocess
 import time
 from collections.abc import Callable, Iterator
@@ -45,6 +47,20 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_collection_finish() -> None:
     """Modules and tests stay until the end, so the garbage collector need not look at them again."""
     gc.freeze()
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _certificates_read_once() -> Iterator[None]:
+    """Every new httpx client reads all trusted certificates, which takes longer than most tests."""
+    create = ssl.create_default_context
+    of_file = functools.cache(create)
+
+    def create_or_reuse(*purpose: Any, **sources: Any) -> ssl.SSLContext:
+        return of_file(**sources) if not purpose and sources.keys() == {"cafile"} else create(*purpose, **sources)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(ssl, "create_default_context", create_or_reuse)
+        yield
 
 
 class _ByFile(LoadScopeScheduling):  # type: ignore[misc]  # ships no types
@@ -103,7 +119,6 @@ class PrometheusServer:
             f"--web.listen-address=127.0.0.1:{port}",
         ]
         self._process: subprocess.Popen[bytes] | None = None
-        self._http = httpx.Client(base_url=self.url, timeout=30)
 
     def start(self) -> None:
         with (self.folder / "prometheus.log").open("wb") as log:
@@ -115,20 +130,19 @@ class PrometheusServer:
             time.sleep(0.1)
 
     def stop(self) -> None:
-        self._http.close()
         if self._process is not None:
             self._process.terminate()
             self._process.wait(timeout=30)
 
     def ask(self, path: str, **parameters: Any) -> Any:
         """`data` of an answer of the API, such as of `query_range`."""
-        answer = self._http.get(f"/api/v1/{path}", params=parameters)
+        answer = httpx.get(f"{self.url}/api/v1/{path}", params=parameters, timeout=30)
         assert answer.status_code == 200, f"{parameters}: {answer.text}"
         return answer.json()["data"]
 
     def _is_ready(self) -> bool:
         with contextlib.suppress(httpx.HTTPError):
-            return self._http.get("/-/ready", timeout=2).status_code == 200
+            return httpx.get(f"{self.url}/-/ready", timeout=2).status_code == 200
         return False
 
 

@@ -1,4 +1,4 @@
-"""An API server as far as admission goes, for tests: one that knows CEL, which an old one does not.
+"""An API server as far as admission goes, for tests that have no cluster.
 
 It fills in the schema's defaults, holds a job against the schema (unknown fields refused, as `kubectl apply` has it)
 and against its rules, each in the order and with the typing of a real one.
@@ -55,6 +55,8 @@ class ApiServer:
         self._root = {**self.schema, "properties": {**self.schema["properties"], **implied}}
         self._validator = Draft4Validator(_strict(self._root))
         self._programs: dict[str, celpy.Runner] = {}
+        self._refusals: dict[str, list[Refusal]] = {}
+        """By place and value: CEL is slow in Python, and the tests' jobs differ in only a field or two."""
 
     def admit(self, job: Mapping[str, Any], old: Mapping[str, Any] | None = None) -> list[Refusal]:
         """Every reason to refuse a job that is created, or that is to replace an old one."""
@@ -86,13 +88,21 @@ class ApiServer:
     def broken_rules(self, new: Any, schema: Schema, path: str, old: Any = None) -> Iterator[Refusal]:
         """What the rules at a path and below say against a value, and against its change from an old one."""
         for place, value, node in _values(new, schema, path):
-            # Only the whole job has an old self here: no rule below asks for one.
-            old_self = {"oldSelf": _cel(old, schema)} if old is not None and place == "" else {}
-            for each in node.get("x-kubernetes-validations", ()):
-                if "oldSelf" in each["rule"] and not old_self:
-                    continue  # a rule on changes, where nothing is changed
-                if not self._holds(each["rule"], {"self": _cel(value, node), **old_self}):
-                    yield Refusal(place, each["message"], each["rule"])
+            if "x-kubernetes-validations" in node:
+                # Only the whole job has an old self here: no rule below asks for one.
+                before = old if place == "" else None
+                key = repr((place, value, before))
+                if key not in self._refusals:
+                    self._refusals[key] = list(self._broken_at(place, node, value, before))
+                yield from self._refusals[key]
+
+    def _broken_at(self, place: str, node: Schema, value: Any, old: Any) -> Iterator[Refusal]:
+        activation = {"self": _cel(value, node)} | ({} if old is None else {"oldSelf": _cel(old, node)})
+        for each in node["x-kubernetes-validations"]:
+            if "oldSelf" in each["rule"] and old is None:
+                continue  # a rule on changes, where nothing is changed
+            if not self._holds(each["rule"], activation):
+                yield Refusal(place, each["message"], each["rule"])
 
     def _holds(self, rule: str, activation: dict[str, Any]) -> bool:
         if rule not in self._programs:

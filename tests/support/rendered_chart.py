@@ -1,5 +1,7 @@
 """Renders the Helm chart with given values, and finds objects in the result."""
 
+import copy
+import functools
 from pathlib import Path
 from typing import Any
 
@@ -108,8 +110,14 @@ def texts(values: dict[str, Any], name: str = "gvm-operator", namespace: str = "
 
 def objects(values: dict[str, Any] | None = None, **release: str) -> list[dict[str, Any]]:
     rendered = texts(values or {}, **release)
-    documents = (yaml_format.load_all(text) for file, text in rendered.items() if file.endswith(".yaml"))
-    return [document for each in documents for document in each if document]
+    documents = (_documents(text) for file, text in rendered.items() if file.endswith(".yaml"))
+    return copy.deepcopy([document for each in documents for document in each if document])
+
+
+@functools.cache
+def _documents(text: str) -> list[Any]:
+    """Most files are the same whatever the values, and reading the definition takes a third of a second."""
+    return list(yaml_format.load_all(text))
 
 
 def of_kind(kind: str, found: list[dict[str, Any]]) -> list[dict[str, Any]]:
