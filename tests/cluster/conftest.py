@@ -8,13 +8,13 @@ are the cluster's own. It must be Kubernetes 1.25 or later; `drop_rules` stands 
 import contextlib
 import json
 import os
-import signal
 import subprocess
 import sys
 import time
 import uuid
 from collections.abc import Callable, Iterator
 from datetime import UTC, datetime
+from multiprocessing.process import BaseProcess
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +22,7 @@ import httpx
 import pytest
 import yaml
 from control_plane import control_plane
+from forked import Start, preloaded
 from kubernetes import client, config
 from needed import HAS_CLUSTER, NO_CLUSTER
 
@@ -32,8 +33,6 @@ from gvm_operator.clients.cluster import Cluster, ClusterError, connect
 ROOT = Path(__file__).parents[2]
 DEFINITION = ROOT / "crds/gvmtrainingjobs.yaml"
 KEY = b"a key of the tests, of some length"
-HTTP = httpx.Client(timeout=5, limits=httpx.Limits(max_keepalive_connections=0))
-"""One for all requests, because each new client loads all certificates."""
 Manifest = dict[str, Any]
 
 
@@ -264,10 +263,11 @@ def job(name: str, spec: Manifest | None = None, labels: dict[str, str] | None =
 
 
 class OperatorProcess:
-    """`python -m gvm_operator` over one namespace, as its image runs it."""
+    """`python -m gvm_operator` over one namespace."""
 
     def __init__(
         self,
+        fork: Start,
         namespace: str,
         folder: Path,
         *,
@@ -275,6 +275,7 @@ class OperatorProcess:
         own_namespace: str = "",
         kueue: bool = False,
     ) -> None:
+        self._fork = fork
         self.metrics_port, self.health_port = free_ports(2)
         key = folder / "key"
         key.write_bytes(KEY)
@@ -291,39 +292,36 @@ class OperatorProcess:
             "HEALTH_PORT": str(self.health_port),
         }
         self._environment = {**os.environ, **{f"GVM_OPERATOR_{name}": value for name, value in settings.items()}}
-        self.process: subprocess.Popen[bytes] | None = None
+        self.process: BaseProcess | None = None
 
     def start(self) -> "OperatorProcess":
-        with self.log.open("ab") as log:
-            self.process = subprocess.Popen(
-                [sys.executable, "-m", "gvm_operator"], env=self._environment, stdout=log, stderr=log
-            )
+        self.process = self._fork(self._environment, self.log)
         eventually(self.is_healthy, what=f"the operator is healthy; see {self.log}")
         return self
 
     def is_healthy(self) -> bool:
         assert self.process is not None
-        assert self.process.poll() is None, self.log.read_text()
+        assert self.process.is_alive(), self.log.read_text()
         with contextlib.suppress(httpx.HTTPError):
-            return HTTP.get(f"http://127.0.0.1:{self.health_port}/healthz").status_code == 200
+            return httpx.get(f"http://127.0.0.1:{self.health_port}/healthz", timeout=5).status_code == 200
         return False
 
     def kill(self) -> None:
         """SIGKILL: no time to put anything in order."""
         if self.process is not None:
-            self.process.send_signal(signal.SIGKILL)
-            self.process.wait()
+            self.process.kill()
+            self.process.join()
 
     def stop(self) -> None:
         if self.process is not None:
             self.process.terminate()
-            try:
-                self.process.wait(timeout=30)
-            finally:
-                self.process.kill()
+            self.process.join(timeout=30)
+            has_ended = not self.process.is_alive()
+            self.kill()
+            assert has_ended, f"the operator does not end on SIGTERM; see {self.log}"
 
     def metrics(self) -> dict[str, float]:
-        text = HTTP.get(f"http://127.0.0.1:{self.metrics_port}/metrics").text
+        text = httpx.get(f"http://127.0.0.1:{self.metrics_port}/metrics", timeout=5).text
         lines = (line.rpartition(" ") for line in text.splitlines() if not line.startswith("#"))
         return {name: float(value) for name, _, value in lines}
 
@@ -351,7 +349,7 @@ class Allocator:
 
         def is_up() -> bool:
             with contextlib.suppress(httpx.HTTPError):
-                return HTTP.get(f"http://127.0.0.1:{self.port}/readyz").status_code == 200
+                return httpx.get(f"http://127.0.0.1:{self.port}/readyz", timeout=2).status_code == 200
             return False
 
         eventually(is_up, what="the allocator answers")
@@ -363,7 +361,7 @@ class Allocator:
 
     def _put(self, name: str, path: str, body: Manifest) -> None:
         url = f"http://127.0.0.1:{self.port}/v1/jobs/{name}{path}"
-        answer = HTTP.put(url, json=body, headers={"Authorization": f"Bearer {self._token}"})
+        answer = httpx.put(url, json=body, headers={"Authorization": f"Bearer {self._token}"}, timeout=5)
         assert answer.status_code == 200, answer.text
 
     def stop(self) -> None:
@@ -446,10 +444,19 @@ def allocator(bench: Bench, tmp_path: Path) -> Iterator[Allocator]:
     found.stop()
 
 
+@pytest.fixture(scope="session")
+def fork(_kubernetes: None) -> Iterator[Start]:
+    """Starts an operator. KUBECONFIG must be set by now, because the client reads it when it is imported."""
+    with preloaded("gvm_operator") as start:
+        yield start
+
+
 @pytest.fixture
-def operator(bench: Bench, allocator: Allocator, tmp_path: Path) -> Iterator[OperatorProcess]:
+def operator(fork: Start, bench: Bench, allocator: Allocator, tmp_path: Path) -> Iterator[OperatorProcess]:
     """An operator over the namespace."""
-    process = OperatorProcess(bench.namespace, tmp_path, allocator_url=f"http://127.0.0.1:{allocator.port}").start()
+    process = OperatorProcess(
+        fork, bench.namespace, tmp_path, allocator_url=f"http://127.0.0.1:{allocator.port}"
+    ).start()
     yield process
     process.stop()
     log = process.log.read_text()
@@ -457,25 +464,27 @@ def operator(bench: Bench, allocator: Allocator, tmp_path: Path) -> Iterator[Ope
 
 
 @pytest.fixture
-def operator_within(bench: Bench, tmp_path: Path) -> Iterator[OperatorProcess]:
+def operator_within(fork: Start, bench: Bench, tmp_path: Path) -> Iterator[OperatorProcess]:
     """An operator that lives in the namespace that it serves."""
-    process = OperatorProcess(bench.namespace, tmp_path, own_namespace=bench.namespace).start()
+    process = OperatorProcess(fork, bench.namespace, tmp_path, own_namespace=bench.namespace).start()
     yield process
     process.stop()
 
 
 @pytest.fixture
-def operator_with_kueue(bench: Bench, allocator: Allocator, tmp_path: Path) -> Iterator[OperatorProcess]:
+def operator_with_kueue(fork: Start, bench: Bench, allocator: Allocator, tmp_path: Path) -> Iterator[OperatorProcess]:
     """An operator that leaves it to Kueue when a job may run."""
     url = f"http://127.0.0.1:{allocator.port}"
-    process = OperatorProcess(bench.namespace, tmp_path, allocator_url=url, kueue=True).start()
+    process = OperatorProcess(fork, bench.namespace, tmp_path, allocator_url=url, kueue=True).start()
     yield process
     process.stop()
 
 
 @pytest.fixture
-def second_operator(bench: Bench, allocator: Allocator, tmp_path: Path) -> Iterator[OperatorProcess]:
+def second_operator(fork: Start, bench: Bench, allocator: Allocator, tmp_path: Path) -> Iterator[OperatorProcess]:
     """Another one, over the same namespace."""
-    process = OperatorProcess(bench.namespace, tmp_path, allocator_url=f"http://127.0.0.1:{allocator.port}").start()
+    process = OperatorProcess(
+        fork, bench.namespace, tmp_path, allocator_url=f"http://127.0.0.1:{allocator.port}"
+    ).start()
     yield process
     process.stop()
