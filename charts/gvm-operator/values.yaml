@@ -43,8 +43,8 @@ images:
     tag: ""
     digest: ""
 
-# Namespaces whose jobs the operator runs. Either list them here or set rbac.clusterWide. They must exist. The release's
-# own namespace is rejected unless settings.serveOwnNamespace is set.
+# Namespaces whose jobs the operator runs. They must exist. Empty: the release's own, unless rbac.clusterWide is set.
+# Prefer another: in the release's own, jobs that could reach the operator's account or token key are rejected.
 watchNamespaces: []
 
 rbac:
@@ -74,8 +74,8 @@ tokenKey:
 settings:
   # Address of a job's allocator.
   allocatorUrl: http://{name}-allocator.{namespace}.svc:8000
-  # Also run jobs in the operator's own namespace. Their pods can then use its service account and mount the token key,
-  # so do this only if everybody who may create jobs there administers the operator anyway.
+  # Run every job in the operator's own namespace, even one that uses its service account or mounts the token key. Do
+  # this only if everybody who may create jobs there administers the operator anyway.
   serveOwnNamespace: false
   # Let jobs with the label kueue.x-k8s.io/queue-name wait until Kueue (0.15 or later) admits them.
   kueue: false

@@ -10,6 +10,7 @@ from prometheus_client import start_http_server
 from gvm_operator.children.tokens import read_key
 from gvm_operator.clients import cluster
 from gvm_operator.clients.progress import ProgressReader
+from gvm_operator.decision.own_namespace import Credentials
 from gvm_operator.decision.reconcile import Operator
 from gvm_operator.runtime import handlers
 from gvm_operator.runtime.controller import Controller
@@ -41,7 +42,10 @@ def main() -> None:
         operator=Operator(
             images=settings.images,
             neighbours=settings.neighbours,
-            closed_namespace=settings.closed_namespace,
+            guarded_namespace=settings.guarded_namespace,
+            credentials=Credentials(
+                service_account=settings.service_account, token_key_secret=settings.token_key_secret
+            ),
             serves_queues=settings.kueue,
         ),
         token_key=key,

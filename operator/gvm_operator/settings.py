@@ -26,7 +26,13 @@ class Settings(Contract):
     """The operator's own namespace, from which the jobs' NetworkPolicies let it in. Empty outside a cluster."""
 
     serve_own_namespace: bool = False
-    """Also run jobs in the operator's own namespace, where they can use its service account and token key."""
+    """Also run those jobs in the operator's own namespace that could use its service account and token key."""
+
+    service_account: str = ""
+    """The operator's service account. Empty: no job runs in its namespace, unless the setting above allows all."""
+
+    token_key_secret: str = ""
+    """The Secret with the token key. Empty: as for the service account."""
 
     rollout_image: str = Images().rollout
     """Default image of vLLM servers."""
@@ -102,8 +108,8 @@ class Settings(Contract):
         return Neighbours(operator=self.namespace, monitoring=self.monitoring_namespace)
 
     @property
-    def closed_namespace(self) -> str:
-        """Namespace in which no job runs. Empty if jobs may run everywhere."""
+    def guarded_namespace(self) -> str:
+        """Namespace in which jobs must not reach the operator's account or key. Empty if every job may run there."""
         return "" if self.serve_own_namespace else self.namespace
 
     @property

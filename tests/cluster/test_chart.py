@@ -146,7 +146,7 @@ def test_the_operator_may_do_its_work_and_never_read_secrets(
 ) -> None:
     own, other = namespaces
     where: Values = {
-        "own": {"watchNamespaces": [own], "settings": {"serveOwnNamespace": True}},
+        "own": {},
         "given": {"watchNamespaces": [other]},
         "all": {"rbac": {"clusterWide": True}},
     }[watched]

@@ -1,7 +1,6 @@
 """The CustomResourceDefinition on a real API server: admitted, defaulted, refused, listed.
 
-Uses the cluster that KUBECONFIG names, in a namespace of its own; skips without one. What takes an API server that
-knows validation rules (Kubernetes 1.25 and later) skips on an older one; there test_crd_rules.py evaluates them.
+Uses the cluster that KUBECONFIG names, in a namespace of its own; skips without one.
 """
 
 import json
@@ -88,7 +87,6 @@ def test_every_example_is_admitted(namespace: str, path: Path) -> None:
 
 def test_a_null_is_a_field_left_out(namespace: str) -> None:
     job = example(model__revision=None, reward__workers=None, rollout__image=None)
-    # An old API server has kubectl check nulls, and takes them itself.
     applied = kubectl(
         "apply", "-n", namespace, "--dry-run=server", "--validate=false", "-o", "json", "-f", "-", stdin=job
     )
@@ -132,17 +130,9 @@ def test_a_null_is_a_field_left_out(namespace: str) -> None:
 def test_a_wrong_value_is_refused_and_the_field_is_named(namespace: str, path: str, value: object, names: str) -> None:
     applied = kubectl("apply", "-n", namespace, "--validate=false", "-f", "-", stdin=example(**{path: value}))
     assert applied.returncode != 0
-    assert names in re.sub(r"\[[0-9]+\]", "", applied.stderr), "an old API server does not say which entry it is"
+    assert names in re.sub(r"\[[0-9]+\]", "", applied.stderr)
 
 
-@pytest.fixture(scope="module")
-def _knows_rules() -> None:
-    version = json.loads(kubectl("version", "-o", "json").stdout)["serverVersion"]
-    if (int(version["major"]), int(version["minor"].rstrip("+"))) < (1, 25):
-        pytest.skip(f"Kubernetes {version['gitVersion']} knows no validation rules")
-
-
-@pytest.mark.usefixtures("_knows_rules")
 @pytest.mark.parametrize(
     ("path", "value", "says"),
     [
@@ -158,7 +148,6 @@ def test_a_rule_refuses_and_says_what_to_do(namespace: str, path: str, value: ob
     assert says in applied.stderr
 
 
-@pytest.mark.usefixtures("_knows_rules")
 def test_what_was_started_cannot_be_changed(namespace: str) -> None:
     job = yaml.safe_load(example())
     job["metadata"]["name"] = "started"

@@ -54,19 +54,21 @@ app.kubernetes.io/component: operator
 {{- if .Values.rbac.clusterWide -}}
 {{- if .Values.watchNamespaces }}{{ fail "watchNamespaces and rbac.clusterWide cannot be combined; remove one of them" }}{{ end -}}
 {{- else -}}
-{{- if not .Values.watchNamespaces }}{{ fail "set watchNamespaces to the namespaces with your jobs, or rbac.clusterWide: true for all namespaces" }}{{ end -}}
-{{- if and (has .Release.Namespace .Values.watchNamespaces) (not .Values.settings.serveOwnNamespace) }}
-{{- fail (printf "watchNamespaces contains %s, the operator's own namespace, where a job's pods could use its service account and token key; install the operator into another namespace, or set settings.serveOwnNamespace: true (docs/security.md)" .Release.Namespace) }}
+{{- join "," (.Values.watchNamespaces | default (list .Release.Namespace)) -}}
 {{- end -}}
-{{- join "," .Values.watchNamespaces -}}
 {{- end -}}
+
+{{/* Not empty if jobs in the operator's own namespace run, but only those that cannot reach its account or key. */}}
+{{- define "gvm-operator.guardsOwnNamespace" -}}
+{{- $watched := include "gvm-operator.watchNamespaces" . | splitList "," -}}
+{{- if and (or .Values.rbac.clusterWide (has .Release.Namespace $watched)) (not .Values.settings.serveOwnNamespace) }}true{{ end -}}
 {{- end -}}
 
 {{/* Fails if another release's operator serves one of the namespaces. Nothing is found when rendering without a cluster. */}}
 {{- define "gvm-operator.refuseSecond" -}}
 {{- $api := "rbac.authorization.k8s.io/v1" -}}
 {{- $bindings := list -}}
-{{- range .Values.watchNamespaces | default (list "") -}}
+{{- range include "gvm-operator.watchNamespaces" . | splitList "," -}}
 {{- $bindings = concat $bindings ((lookup $api "RoleBinding" . "").items | default list) -}}
 {{- end -}}
 {{- if or .Values.rbac.clusterWide .Values.rbac.aggregate -}}{{/* Others may not list what belongs to the whole cluster. */}}

@@ -62,6 +62,12 @@ spec:
           value: {{ .Values.images.pullPolicy | quote }}
         - name: GVM_OPERATOR_TOKEN_KEY_FILE
           value: /var/run/gvm-operator/token-key
+        {{- if include "gvm-operator.guardsOwnNamespace" . }}
+        - name: GVM_OPERATOR_SERVICE_ACCOUNT
+          value: {{ include "gvm-operator.serviceAccountName" . | quote }}
+        - name: GVM_OPERATOR_TOKEN_KEY_SECRET
+          value: {{ include "gvm-operator.tokenSecretName" . | quote }}
+        {{- end }}
         {{- range $name, $value := .Values.settings }}
         - name: GVM_OPERATOR_{{ snakecase $name | upper }}
           value: {{ $value | toString | quote }}

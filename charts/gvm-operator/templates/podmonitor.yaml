@@ -35,7 +35,7 @@ spec:
     any: true
     {{- else }}
     matchNames:
-      {{- toYaml $.Values.watchNamespaces | nindent 4 }}
+      {{- include "gvm-operator.watchNamespaces" $ | splitList "," | toYaml | nindent 4 }}
     {{- end }}
   selector:
     matchLabels:

@@ -77,7 +77,7 @@ roleRef:
 subjects:
 {{ include "gvm-operator.subjects" . }}
 {{- else }}
-{{- range $namespace := .Values.watchNamespaces }}
+{{- range $namespace := include "gvm-operator.watchNamespaces" . | splitList "," }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role

@@ -89,15 +89,6 @@ def _last_applied(manifest: Manifest) -> Manifest | None:
     return spec if isinstance(spec, dict) else None
 
 
-def closed_to_jobs(namespace: str) -> Acceptance:
-    """Rejects jobs in the operator's own namespace, including running ones, because nothing shows who started them."""
-    message = (
-        f"namespace {namespace} belongs to the operator, and a job's pods there could use its service account and "
-        "token key; create the job in another namespace"
-    )
-    return Acceptance(job=None, reason=OPERATOR_NAMESPACE, message=message)
-
-
 def _started_job(observed: Observed) -> GVMTrainingJob | None:
     config = observed.child("ConfigMap", names.config(observed.job["metadata"]["name"]))
     return job_in(config) if config is not None else None

@@ -21,10 +21,11 @@ from gvm_operator.children.pods import is_for_one_node
 from gvm_operator.children.site import JOB_FILE_NAME, Images, cluster_site
 from gvm_operator.children.workload import KUEUE_WORKLOAD
 from gvm_operator.decision import conditions, job_status, queueing
-from gvm_operator.decision.acceptance import Acceptance, accept, closed_to_jobs, job_in
+from gvm_operator.decision.acceptance import OPERATOR_NAMESPACE, Acceptance, accept, job_in
 from gvm_operator.decision.actions import Action, Create, Delete, DeleteJob, Patch
 from gvm_operator.decision.gang import Gang, gang, stop
 from gvm_operator.decision.observed import Manifest, Observed, is_active, is_finished, role_of, time_of
+from gvm_operator.decision.own_namespace import Credentials, objection
 
 _FINAL_PROGRESS = timedelta(seconds=30)
 """How long a finished run waits for the learner's last report."""
@@ -41,9 +42,9 @@ class Operator:
     images: Images
     neighbours: Neighbours | None
     """Who may connect to the jobs' pods. If None, no NetworkPolicies are created."""
-    closed_namespace: str = ""
-    """Namespace in which no job runs: the operator's own, whose service account and token key a job's pods could
-    use."""
+    guarded_namespace: str = ""
+    """The operator's own namespace, in which only jobs run that cannot reach its `credentials`."""
+    credentials: Credentials = field(default_factory=Credentials)
     serves_queues: bool = False
     """Whether jobs that name a queue wait until Kueue admits them."""
 
@@ -73,8 +74,11 @@ def desired(observed: Observed, *, operator: Operator, token: str) -> Decision:
         return _suspend(observed, acceptance, then=_deletions(observed.of_kind(KUEUE_WORKLOAD)))
     if observed.status.phase in TERMINAL:
         return _after_the_end(observed, acceptance.job)
-    if metadata["namespace"] == operator.closed_namespace:
-        return _refuse(observed, closed_to_jobs(operator.closed_namespace))
+    if metadata["namespace"] == operator.guarded_namespace:  # running jobs too: nothing shows who started them
+        if acceptance.job is None:
+            return _refuse(observed, acceptance)
+        if message := objection(acceptance.job, operator.credentials):
+            return _refuse(observed, Acceptance(job=None, reason=OPERATOR_NAMESPACE, message=message))
     problem = queueing.problem(observed, serves_queues=operator.serves_queues)
     if problem is not None:
         # A running job continues, because stopping it would lose more than its place in a queue.

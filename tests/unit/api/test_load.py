@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import yaml
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -160,3 +161,53 @@ def test_a_learner_ignores_fields_of_a_later_operator(tmp_path: Path) -> None:
     assert load_job(tmp_path / "job.yaml", is_recorded=True, skips_unknown=True).spec.storage.keep_last == 7
     with pytest.raises(InvalidJobError, match=r"spec\.storage\.compress: unknown field"):
         load_job(tmp_path / "job.yaml", is_recorded=True)
+
+
+def aliases(first: str, levels: int, *, merged: bool = False) -> str:
+    lines = [f"      a0: &a0 {first}\n"]
+    for level in range(1, levels):
+        repeated = "[" + ", ".join([f"*a{level - 1}"] * 9) + "]"
+        lines.append(f"      a{level}: &a{level} " + (f"{{<<: {repeated}}}\n" if merged else f"{repeated}\n"))
+    return f"{JOB}  learner:\n    deepspeed:\n" + "".join(lines)
+
+
+DEEPER_BY_ALIASES = JOB + "".join(f"a{n}: &a{n} {'[' * 30}{f'*a{n - 1}' if n else ''}{']' * 30}\n" for n in range(9))
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        (aliases("[x, x, x]", 30), r"line 13: with the alias \*a3, the job has more than 20000 keys and values"),
+        (aliases("{x: 1}", 30, merged=True), r"line 13: with the alias \*a3"),
+        (aliases("x" * 10**5, 3), r"line 11: with the alias \*a1, .* or 1048576 characters"),
+        (DEEPER_BY_ALIASES, "line 9: lists and objects are nested more than 64 levels deep"),
+        (JOB + "".join(f"{' ' * n}a:\n" for n in range(999)), "line 71: lists and objects are nested"),
+        (JOB + "a: [" + "1, " * 10**5, "line 7: the job has more than 20000 keys and values"),
+    ],
+    ids=["aliases", "merge keys", "a long text", "deep by aliases", "deep", "wide"],
+)
+def test_yaml_beyond_a_limit_is_refused_with_its_line(text: str, message: str) -> None:
+    with pytest.raises(InvalidJobError, match=f"^x: {message}"):
+        parse_job(text, source="x")
+
+
+def test_the_deepest_and_the_largest_job_can_be_read_from_its_record() -> None:
+    options = {"deep": json.loads("[" * 60 + "]" * 60), "wide": [0] * 19_900}
+    job = parse_job(with_suspend_as_it_was(learner={"deepspeed": options}), source="x")
+    assert parse_job(job.model_dump_json(), source="x", is_recorded=True).spec == job.spec
+
+
+SAVED = {
+    "UTF-16, as PowerShell writes it": JOB.encode("utf-16"),
+    "Windows line ends": JOB.replace("\n", "\r\n").encode("utf-8-sig"),
+    "tabs after values and on empty lines": JOB.replace("\n", "\t\n\t\n").replace("kind: ", "kind:\t").encode(),
+    "a tab before a comment": JOB.replace("\n", "\t# why\n").encode(),
+    "JSON with tabs": json.dumps(yaml.safe_load(JOB), indent="\t").encode(),
+    "sections that are commented out": f"{JOB}  reward:\n#   type: exact\n  evaluation:\n    datasets:\n".encode(),
+}
+
+
+@pytest.mark.parametrize("content", SAVED.values(), ids=SAVED)
+def test_a_file_as_people_save_it_is_the_same_job(tmp_path: Path, content: bytes) -> None:
+    (tmp_path / "job.yaml").write_bytes(content)
+    assert load_job(tmp_path / "job.yaml") == parse_job(JOB, source="x")

@@ -78,10 +78,10 @@ def test_what_jobs_pods_get_is_put_together() -> None:
 
 
 def test_no_job_is_run_in_the_operator_s_own_namespace_unless_that_is_asked_for() -> None:
-    assert read_settings({"GVM_OPERATOR_NAMESPACE": "gvm-system"}).closed_namespace == "gvm-system"
-    assert read_settings({}).closed_namespace == "", "outside of a cluster it has none"
+    assert read_settings({"GVM_OPERATOR_NAMESPACE": "gvm-system"}).guarded_namespace == "gvm-system"
+    assert read_settings({}).guarded_namespace == "", "outside of a cluster it has none"
     asked = {"GVM_OPERATOR_NAMESPACE": "gvm-system", "GVM_OPERATOR_SERVE_OWN_NAMESPACE": "true"}
-    assert read_settings(asked).closed_namespace == ""
+    assert read_settings(asked).guarded_namespace == ""
 
 
 @pytest.mark.parametrize(

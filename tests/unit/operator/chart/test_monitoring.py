@@ -17,6 +17,7 @@ def test_monitoring_makes_nothing_unless_asked() -> None:
 @pytest.mark.parametrize(
     ("values", "selector"),
     [
+        ({"watchNamespaces": []}, {"matchNames": ["gvm-system"]}),
         ({"watchNamespaces": ["red", "blue"]}, {"matchNames": ["red", "blue"]}),
         ({"rbac": {"clusterWide": True}}, {"any": True}),
     ],

@@ -26,12 +26,20 @@ def test_every_setting_can_be_changed_by_a_value() -> None:
     values = {**EVERYTHING, "settings": {**EVERYTHING["settings"], "allocatorUrl": "http://{name}.{namespace}:1"}}
     changed, default = settings(values), settings({})
     unchanged = {name for name in Settings.model_fields if getattr(changed, name) == getattr(default, name)}
-    assert unchanged == {"namespace", "token_key_file"}
+    assert unchanged == {"namespace", "token_key_file", "service_account", "token_key_secret"}
     assert changed.image_pull_secrets == ("registry", "mirror")
     assert changed.watch_namespaces == ("red", "blue")
     assert changed.network_policies is False
     assert (changed.resync_seconds, changed.progress_seconds, changed.workers) == (30.0, 2.5, 16)
     assert environment(objects(values))["HTTPS_PROXY"] == "http://proxy.example:3128"
+
+
+@pytest.mark.parametrize(
+    "where", [{"watchNamespaces": []}, {"watchNamespaces": ["red", "gvm-system"]}, {"rbac": {"clusterWide": True}}]
+)
+def test_an_operator_that_serves_its_own_namespace_knows_what_to_guard(where: dict[str, Any]) -> None:
+    found = settings({**where, "serviceAccount": {"name": "robot"}, "tokenKey": {"existingSecret": "key"}})
+    assert (found.service_account, found.token_key_secret, found.serve_own_namespace) == ("robot", "key", False)
 
 
 def test_the_operator_learns_its_namespace_from_its_pod() -> None:

@@ -51,6 +51,8 @@ def test_the_only_place_that_can_be_written_is_the_temporary_folder() -> None:
     ("values", "namespaces"),
     [
         ({"watchNamespaces": ["red", "blue"]}, ["red", "blue"]),
+        ({"watchNamespaces": []}, ["gvm-system"]),
+        ({"watchNamespaces": ["red", "gvm-system"]}, ["red", "gvm-system"]),
         ({"watchNamespaces": ["gvm-system"], "settings": {"serveOwnNamespace": True}}, ["gvm-system"]),
     ],
 )

@@ -40,13 +40,6 @@ from rendered_chart import CHART, KEY, ROOT, objects, refusal, the
         ({"monitoring": {"prometheusRule": {"thresholds": {"klNat": 1}}}}, "klNat"),
         ({"podLabels": {"number": 1}}, "/podLabels/number"),
         ({"rbac": {"clusterWide": True}, "watchNamespaces": ["red"]}, "watchNamespaces and rbac.clusterWide"),
-        ({"watchNamespaces": []}, "set watchNamespaces to the namespaces with your jobs, or rbac"),
-        (
-            {"watchNamespaces": ["red", "gvm-system"]},
-            "watchNamespaces contains gvm-system, the operator's own namespace, where a job's pods could use its "
-            "service account and token key; install the operator into another namespace, or set "
-            "settings.serveOwnNamespace",
-        ),
         (
             {"tokenKey": {"existingSecret": "mine", "value": KEY}},
             "tokenKey.existingSecret and tokenKey.value",

@@ -399,7 +399,7 @@ def test_a_job_whose_namespace_is_closed_leaves_the_queue(cluster, operator, mak
     queue()
     kueue.admit()
     run(cluster, operator)
-    make_operator(cluster, serves_queues=True, closed_namespace="default").run(5)
+    make_operator(cluster, serves_queues=True, guarded_namespace="default").run(5)
     assert cluster.names("Workload", "Deployment", "Job", "Pod") == []
     assert cluster.condition("LearnerRunning")["status"] == "False"
     assert cluster.role("learner")["ready"] == 0

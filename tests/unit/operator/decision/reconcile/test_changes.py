@@ -95,7 +95,7 @@ def test_an_invalid_job_is_refused_with_its_field_and_starts_when_it_is_mended(c
 
 
 def test_a_job_in_the_operator_s_own_namespace_is_refused_and_makes_nothing(cluster, make_operator, make_job) -> None:
-    operator = make_operator(cluster, closed_namespace="default")
+    operator = make_operator(cluster, guarded_namespace="default")
     cluster.apply(make_job())
     assert operator.refresh().look().actions == ()
     accepted = cluster.condition("Accepted")
@@ -105,7 +105,7 @@ def test_a_job_in_the_operator_s_own_namespace_is_refused_and_makes_nothing(clus
         "key; create the job in another namespace"
     )
     assert cluster.status()["message"] == accepted["message"]
-    elsewhere = make_operator(cluster, closed_namespace="gvm-system").refresh().look()
+    elsewhere = make_operator(cluster, guarded_namespace="gvm-system").refresh().look()
     assert len(elsewhere.actions) == 12
 
 
@@ -114,7 +114,7 @@ def test_a_job_that_is_over_is_still_cleaned_up_where_no_other_may_be_made(
 ) -> None:
     start(cluster, operator, make_job)
     cluster.set_status(cluster.job(), {**cluster.status(), "phase": "Succeeded"})
-    make_operator(cluster, closed_namespace="default").run(3)
+    make_operator(cluster, guarded_namespace="default").run(3)
     assert cluster.status()["phase"] == "Succeeded"
     assert cluster.names("Deployment") == []
 
@@ -171,6 +171,6 @@ def test_the_pods_of_a_running_job_are_stopped_when_its_namespace_is_closed(
     cluster, operator, make_operator, make_job
 ) -> None:
     start(cluster, operator, make_job)
-    make_operator(cluster, closed_namespace="default").run(4)
+    make_operator(cluster, guarded_namespace="default").run(4)
     assert cluster.condition("Accepted")["reason"] == "OperatorNamespace"
     assert cluster.active_pods() == []
