@@ -17,7 +17,9 @@ The GVM operator 0.3.0 is installed and runs the GVMTrainingJobs of all namespac
      kubectl describe gvmjob -n NAMESPACE NAME
      kubectl logs -n gvm-system deployment/gvm-operator
 
-Jobs in gvm-system, the operator's own namespace, are rejected, because they could use its service account and token key.
+Warning: gvm-system is the operator's own namespace. To protect its service account and token key,
+jobs there are rejected if they name a service account, the operator's or Helm's Secrets, or access to the node.
+Better, give jobs a namespace of their own: --set 'watchNamespaces={NAMESPACE}'.
 
 images.registry is empty, so the nodes must be able to pull gvm-operator:0.3.0 and the other images by these names.
 
@@ -157,6 +159,10 @@ spec:
           value: ""
         - name: GVM_OPERATOR_TOKEN_KEY_FILE
           value: /var/run/gvm-operator/token-key
+        - name: GVM_OPERATOR_SERVICE_ACCOUNT
+          value: "gvm-operator"
+        - name: GVM_OPERATOR_TOKEN_KEY_SECRET
+          value: "gvm-operator-token-key"
         - name: GVM_OPERATOR_ALLOCATOR_URL
           value: "http://{name}-allocator.{namespace}.svc:8000"
         - name: GVM_OPERATOR_HEALTH_PORT

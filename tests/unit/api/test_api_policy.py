@@ -1,10 +1,14 @@
-"""docs/api-policy.md: the golden job file has every field, and later releases read from it what it says."""
+"""docs/api-policy.md: its Python names exist, and the golden job file has every field and is read as it is written."""
 
+import importlib
+import importlib.util
+import inspect
+import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from gvm_api import yaml_format
+from gvm_api import env, yaml_format
 from gvm_api.load import load_job
 from gvm_operator.definition.crd import schema
 
@@ -40,3 +44,25 @@ def test_a_job_of_an_earlier_release_says_what_it_said() -> None:
     assert len(known) > 120
     assert {path: at(read, path) for path in known} == {path: at(written["spec"], path) for path in known}
     assert written["spec"].keys() <= read.keys()
+
+
+POLICY = (Path(__file__).parents[3] / "docs/api-policy.md").read_text()
+
+
+def test_every_public_python_name_can_be_imported() -> None:
+    rows = [re.findall(r"`([\w.]+)`", line) for line in POLICY.splitlines() if line.startswith("| `")]
+    assert sum(len(names) for _, *names in rows) >= 26
+    for module, *names in rows:
+        for name in names:
+            owner, _, member = name.partition(".")
+            found = getattr(importlib.import_module(module), owner)
+            declared = {field for base in getattr(found, "__mro__", ()) for field in inspect.get_annotations(base)}
+            assert not member or member in declared or hasattr(found, member), name
+
+
+def test_the_public_programs_and_their_variables_exist() -> None:
+    programs, variables = re.findall(r"`python -m ([\w.]+)`", POLICY), re.findall(r"`(GVM_\w+)`", POLICY)
+    assert (len(programs), len(variables)) == (3, 4)
+    for program in programs:
+        assert importlib.util.find_spec(program if "." in program else f"{program}.__main__"), program
+    assert set(variables) <= {value for value in vars(env).values() if isinstance(value, str)}

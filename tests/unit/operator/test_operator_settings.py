@@ -38,6 +38,8 @@ GIVEN: dict[str, tuple[str, Any]] = {
     "TOKEN_KEY_FILE": ("/run/key", Path("/run/key")),
     "ALLOCATOR_URL": ("http://127.0.0.1:8001/{namespace}/{name}", "http://127.0.0.1:8001/{namespace}/{name}"),
     "SERVE_OWN_NAMESPACE": ("true", True),
+    "SERVICE_ACCOUNT": ("robot", "robot"),
+    "TOKEN_KEY_SECRET": ("key", "key"),
     "KUEUE": ("true", True),
     "NETWORK_POLICIES": ("false", False),
     "MONITORING_NAMESPACE": ("monitoring", "monitoring"),
@@ -77,7 +79,7 @@ def test_what_jobs_pods_get_is_put_together() -> None:
     assert with_policies.neighbours == Neighbours(operator="gvm-system", monitoring="monitoring")
 
 
-def test_no_job_is_run_in_the_operator_s_own_namespace_unless_that_is_asked_for() -> None:
+def test_the_operator_s_own_namespace_is_guarded_unless_every_job_may_run_there() -> None:
     assert read_settings({"GVM_OPERATOR_NAMESPACE": "gvm-system"}).guarded_namespace == "gvm-system"
     assert read_settings({}).guarded_namespace == "", "outside of a cluster it has none"
     asked = {"GVM_OPERATOR_NAMESPACE": "gvm-system", "GVM_OPERATOR_SERVE_OWN_NAMESPACE": "true"}

@@ -9,7 +9,9 @@ from gvm_operator.settings import PREFIX, Settings
 
 
 def test_the_operator_is_given_every_setting_and_no_other() -> None:
-    assert environment(objects()).keys() == {PREFIX + name.upper() for name in Settings.model_fields}
+    assert environment(objects({"watchNamespaces": []})).keys() == {
+        PREFIX + name.upper() for name in Settings.model_fields
+    }
 
 
 def test_by_default_the_chart_s_settings_are_the_operator_s_own() -> None:
