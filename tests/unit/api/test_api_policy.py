@@ -8,9 +8,10 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from tools.crd.definition import schema
+
 from gvm_api import env, yaml_format
 from gvm_api.load import load_job
-from gvm_operator.definition.crd import schema
 
 GOLDEN = Path(__file__).parents[2] / "golden" / "job.v1alpha1.yaml"
 ELSEWHERE = {"reward.function", "storage.volume", "runPolicy.suspend"}

@@ -5,12 +5,13 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from tools.crd.definition import definition
+from tools.crd.structural import structural
+
 from gvm_api import yaml_format
 from gvm_api.spec import JobSpec
-from gvm_operator.definition.crd import definition
-from gvm_operator.definition.structural import structural
 
-ROOT = Path(__file__).parents[4]
+ROOT = Path(__file__).parents[3]
 FILE = ROOT / "crds/gvmtrainingjobs.yaml"
 
 

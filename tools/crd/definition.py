@@ -1,14 +1,14 @@
-"""Generates the CustomResourceDefinition: `python -m gvm_operator.definition.crd`.
+"""The CustomResourceDefinition.
 
 Owns names, printed columns and everything around the schema. The validation rules are in `rules`.
 """
 
-from gvm_api import names, yaml_format
+from gvm_api import names
 from gvm_api.earlier_releases import DEADLINES
 from gvm_api.spec import API_VERSION, KIND, JobSpec
 from gvm_api.status import JobStatus
-from gvm_operator.definition.rules import rules
-from gvm_operator.definition.structural import Schema, structural, without_defaults
+from tools.crd.rules import rules
+from tools.crd.structural import Schema, structural, without_defaults
 
 GROUP, _, VERSION = API_VERSION.partition("/")
 PLURAL = "gvmtrainingjobs"
@@ -104,7 +104,3 @@ def at(schema: Schema, path: str) -> Schema:
         if name.endswith("[]"):
             schema = schema["items"]
     return schema
-
-
-if __name__ == "__main__":
-    print(yaml_format.dump(definition()), end="")

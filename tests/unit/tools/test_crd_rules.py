@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 import yaml
 from job_cases import BAD, FROZEN, FROZEN_FIELDS, GOOD, GOOD_CHANGES, MUTABLE_VALUES, RUNNING, Changes, job_with
+from tools.crd.immutability import MUTABLE, MUTABLE_WHOLE
+from tools.crd.rules import rules
 
 from gvm_api.load import InvalidJobError, validate_job
-from gvm_operator.definition.immutability import MUTABLE, MUTABLE_WHOLE
-from gvm_operator.definition.rules import rules
 
 
 @pytest.mark.parametrize("path", GOOD, ids=[path.name for path in GOOD])

@@ -13,8 +13,8 @@ from gvm_api.earlier_releases import ALGORITHMS_OF_0_1, LATER_FIELDS
 from gvm_api.spec.policies import BUILT_IN, only_for, those_that, usual_size
 from gvm_api.spec.roles import GPUS, OUR_VARIABLES, OUR_VOLUMES
 from gvm_api.spec.training import SERVED_RANKS
-from gvm_operator.definition import immutability
-from gvm_operator.definition.immutability import Rule
+from tools.crd import immutability
+from tools.crd.immutability import Rule
 
 _IS_GPU = f"(k.endsWith('.com/gpu') || k.startsWith('nvidia.com/mig-') || k in {list(GPUS)})"
 _IS_WHOLE = "string({}[k]).matches('^[0-9]+$')"

@@ -1,4 +1,4 @@
-"""Generates docs/job-reference.md, the page with every field: `python -m gvm_operator.definition.reference`.
+"""Generates docs/job-reference.md, the page with every field: `python -m tools.job_reference`.
 
 Owns the layout only. The descriptions are the docstrings of the models.
 """
@@ -10,10 +10,10 @@ from typing import NamedTuple
 
 from gvm_api import names
 from gvm_api.spec import API_VERSION, KIND, PodSpec
-from gvm_operator.definition.crd import schema
-from gvm_operator.definition.immutability import mutable_paths
-from gvm_operator.definition.rules import rules
-from gvm_operator.definition.structural import Schema
+from tools.crd.definition import schema
+from tools.crd.immutability import mutable_paths
+from tools.crd.rules import rules
+from tools.crd.structural import Schema
 
 _HEAD = f"""\
 # Job reference

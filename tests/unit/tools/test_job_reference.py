@@ -4,9 +4,9 @@ import re
 from pathlib import Path
 from typing import Any
 
-from gvm_operator.definition.reference import text
+from tools.job_reference import text
 
-FILE = Path(__file__).parents[4] / "docs/job-reference.md"
+FILE = Path(__file__).parents[3] / "docs/job-reference.md"
 ROLES = ("rollout", "learner", "allocator")
 
 

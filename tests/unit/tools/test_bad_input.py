@@ -14,7 +14,7 @@ from bad_values import wrong_documents
 from gvm_api.load import InvalidJobError, validate_job
 
 # Has every field.
-JOB = yaml.safe_load((Path(__file__).parents[3] / "golden/job.v1alpha1.yaml").read_text())
+JOB = yaml.safe_load((Path(__file__).parents[2] / "golden/job.v1alpha1.yaml").read_text())
 
 
 def test_a_wrong_value_anywhere_is_one_line_that_names_its_field_and_admitted_nowhere(api_server: Any) -> None:

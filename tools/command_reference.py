@@ -1,4 +1,4 @@
-"""Writes docs/commands.md: `python -m gvm_cli.reference`."""
+"""Writes docs/commands.md: `python -m tools.command_reference`."""
 
 import html
 

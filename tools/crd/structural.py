@@ -6,7 +6,7 @@ Fields that may be None become optional: the API server drops a null if the sche
 
 from typing import Any
 
-from gvm_operator.definition import fragments
+from tools.crd import fragments
 
 Schema = dict[str, Any]
 

@@ -1,1 +1,0 @@
-"""The CustomResourceDefinition and its documentation, generated from the models."""
