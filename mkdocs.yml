@@ -45,6 +45,7 @@ nav:
   - Coming from TRL or verl: tutorials/from-trl.md
   - The allocator in another trainer: tutorials/other-trainer.md
 - Examples:
+  - examples/README.md
   - Arithmetic: examples/arithmetic/README.md
   - Sorting: examples/sorting/README.md
   - Countdown: examples/countdown/README.md
@@ -68,7 +69,7 @@ nav:
   - Commands: commands.md
   - Metrics: metrics.md
   - Run directory: run-directory.md
-  - API changes: api-policy.md
+  - Compatibility: api-policy.md
 - Background:
   - How samples are allocated: algorithm.md
   - Allocation policies: policies.md
