@@ -4,6 +4,7 @@
 """
 
 import re
+import subprocess
 from pathlib import Path
 from typing import Any
 
@@ -11,11 +12,11 @@ import pytest
 import yaml
 from typer.testing import CliRunner
 
-from gvm_api.load import validate_job
+from gvm_api.load import load_job, validate_job
 from gvm_cli.main import app
 
 ROOT = Path(__file__).parents[3]
-PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
+PAGES = [ROOT / "README.md", ROOT / "CHANGELOG.md", *sorted((ROOT / "docs").rglob("*.md"))]
 MINIMAL: dict[str, Any] = {
     "apiVersion": "gvm.rlhflow.dev/v1alpha1",
     "kind": "GVMTrainingJob",
@@ -49,6 +50,17 @@ def test_the_readme_shows_a_part_of_the_arithmetic_example() -> None:
     (block,) = re.findall(r"```yaml\n(.*?)```", (ROOT / "README.md").read_text(), flags=re.DOTALL)
     example = yaml.safe_load((ROOT / "examples/arithmetic.yaml").read_text())
     assert merged(example, yaml.safe_load(block)) == example
+
+
+def test_the_laptop_tutorial_compares_jobs_with_the_same_samples_and_replay(tmp_path: Path) -> None:
+    page = (ROOT / "docs/tutorials/laptop.md").read_text()
+    (command,) = re.findall(r"^    (sed .*?) > uniform.yaml", page, re.MULTILINE | re.DOTALL)
+    (tmp_path / "uniform.yaml").write_bytes(subprocess.check_output(["sh", "-c", command], cwd=ROOT, timeout=60))
+    specs = [load_job(path).spec for path in (ROOT / "examples/arithmetic.yaml", tmp_path / "uniform.yaml")]
+    assert [spec.allocation.policy for spec in specs] == ["gvm", "uniform"]
+    for spec in specs:
+        assert spec.allocation.samples_per_prompt * spec.algorithm.prompts_per_iteration == 128
+        assert spec.num_replayed(num_samples=128) == 256
 
 
 def test_the_page_about_architecture_names_every_package_and_its_folders() -> None:
