@@ -1,0 +1,27 @@
+"""benchmarks/results/chaos.md shows what is in the records next to it."""
+
+import json
+from pathlib import Path
+
+import pytest
+from benchmarks.chaos.page import PAGE, log_file, replace_record, tables
+
+ROOT = Path(__file__).parents[3]
+
+
+def records_in(log: Path) -> list[dict]:
+    return [json.loads(line) for line in log.read_text().splitlines()]
+
+
+@pytest.mark.parametrize("on_vllm", [False, True])
+def test_the_tables_are_up_to_date(on_vllm):
+    assert tables(records_in(ROOT / log_file(on_vllm=on_vllm))) in (ROOT / PAGE).read_text()
+
+
+def test_a_repeated_run_replaces_only_its_own_record(tmp_path):
+    stored = [{"seed": seed, "run": run, "faults": ["left a file"]} for seed, run in [(0, 6), (0, 7), (1, 6)]]
+    log = tmp_path / "log.jsonl"
+    log.write_text("".join(json.dumps(record) + "\n" for record in stored))
+    replace_record({"seed": 0, "run": 6, "faults": []}, log)
+    replace_record({"seed": 5, "run": 5, "faults": []}, log)
+    assert records_in(log) == [{"seed": 0, "run": 6, "faults": []}, *stored[1:]]
