@@ -28,8 +28,7 @@ from transformers import AutoModelForCausalLM
 from gvm_api.spec import LoraSpec
 from gvm_trainer.engine.adapter import adapter_parameters, add_adapter, weights
 from gvm_trainer.rollouts import samples_api
-from gvm_trainer.rollouts.generate_api import SampleRequest, SamplingParams
-from gvm_trainer.samples import Prompt
+from gvm_trainer.rollouts.messages import Completion, SampleRequest, SamplingParams
 from gvm_trainer.weight_sync import HttpWeightSync
 
 WAYS = ("merged", "adapter")
@@ -48,15 +47,12 @@ def random_adapter(path: str, rank: int) -> LoadedWeights:
 
 async def tokens_per_second(url: str) -> float:
     """The speed of one batch of samples."""
-    prompts = [
-        Prompt(id=str(i), text="", token_ids=tuple(range(10 + i, 18 + i)), answer="") for i in range(NUM_SAMPLES)
-    ]
-    requests = [SampleRequest(prompt=prompt, stage="main", index=0, seed=i) for i, prompt in enumerate(prompts)]
+    requests = [SampleRequest(token_ids=tuple(range(10 + i, 18 + i)), seed=i) for i in range(NUM_SAMPLES)]
     begun, num_tokens = time.perf_counter(), 0
     async with httpx.AsyncClient(trust_env=False) as http:
         params = SamplingParams(max_tokens=NUM_TOKENS)
         async for row in samples_api.stream(http, url, requests, params, silence_seconds=600):
-            assert isinstance(row, samples_api.Drawn), row
+            assert isinstance(row, Completion), row
             num_tokens += len(row.token_ids)
     return num_tokens / (time.perf_counter() - begun)
 

@@ -28,7 +28,6 @@ from gvm_cli.capacity.model_shape import model_shape
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.gradients import NormParameters
-from gvm_trainer.engine.scoring_batch import TokenSequence
 from gvm_trainer.samples import TrainingSample
 
 NUM_SEQUENCES, PROMPT_TOKENS = 2, 16
@@ -142,11 +141,7 @@ def measure(job_file: Path, out: Path) -> None:
         samples = [sample(number, length=length) for number in range(2 * NUM_SEQUENCES * gang.size)]
         engine.update(samples)
         if spec.allocation.schedule == "two_stage":
-            sequences = [
-                TokenSequence(prompt_token_ids=s.prompt_token_ids, response_token_ids=s.response_token_ids)
-                for s in samples
-            ]
-            engine.score(sequences, np.ones((len(samples), 4)), with_norms=True)
+            engine.score(samples, np.ones((len(samples), 4)), with_norms=True)
 
     peak = peak_on_gpu(train) if gang.device.type == "cuda" else peak_on_cpu(train)
     if gang.is_leader:
@@ -159,10 +154,10 @@ def sample(number: int, *, length: int) -> TrainingSample:
     return TrainingSample(
         key=(str(number), "main", 0),
         prompt_token_ids=tuple(range(3, 3 + PROMPT_TOKENS)),
-        response_token_ids=tuple(range(100 + number, 100 + number + length)),
-        old_logprobs=(-12.0,) * length,
-        rollout_logprobs=(-12.0,) * length,
-        advantage=1.0,
+        response_token_ids=np.arange(100 + number, 100 + number + length, dtype=np.int32),
+        old_logprobs=np.full(length, -12.0, np.float32),
+        rollout_logprobs=np.full(length, -12.0, np.float32),
+        advantages=np.ones(length),
         weight=0.01,
     )
 

@@ -30,10 +30,10 @@ from benchmarks.overlap import read
 from transformers import AutoTokenizer
 
 from gvm_api.load import load_job
-from gvm_trainer import m_step
+from gvm_trainer import update
+from gvm_trainer.allocation.gradient_reports import GradientReporter
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.sketches import SketchSum
-from gvm_trainer.gradient_book import GradientBook
 
 
 class Clock:
@@ -68,13 +68,13 @@ class Clock:
 
 
 PARTS = (
-    ("iteration", m_step.MStep, "run"),
+    ("iteration", update.Updater, "run"),
     ("updates", Engine, "update"),
     ("sketches", SketchSum, "add"),
     ("sketches", SketchSum, "sketches"),
-    ("meter", m_step, "keyed"),
-    ("meter", m_step, "agreement"),
-    ("meter", GradientBook, "report"),
+    ("meter", update, "keyed"),
+    ("meter", update, "agreement"),
+    ("meter", GradientReporter, "report"),
 )
 
 

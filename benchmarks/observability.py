@@ -24,10 +24,10 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 
 import httpx
+import numpy as np
 import pyarrow.parquet as pq
 import uvicorn
 import yaml
-from transformers import AutoTokenizer
 
 from gvm_allocator.app import create_app
 from gvm_allocator.service.store import Store
@@ -37,15 +37,14 @@ from gvm_api.load import load_job
 from gvm_cli.records.run_directory import read_metrics
 from gvm_cli.run.ports import free_ports
 from gvm_metrics.registry import Registry
-from gvm_trainer.allocation import AllocatorClient, planned
-from gvm_trainer.estimator.variance import Variances
-from gvm_trainer.gathered import PlanFigures
+from gvm_trainer.allocation.client import AllocatorClient
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.run_directory import Records
 from gvm_trainer.records.trackers import open_trackers
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.samples import Completion, Group, Prompt, Sample
+from gvm_trainer.samples import Group, PlanFigures, Prompt, Rollout, Variances
+from gvm_trainer.schedules.two_stage.schedule import planned
 
 SCRAPE_SECONDS, POLL_SECONDS, PROGRESS_SECONDS = 15.0, 2.0, 1.0
 TOKEN = "benchmark"
@@ -74,23 +73,26 @@ def counted(costs: Costs, what: str) -> Iterator[None]:
 def read_iteration(run_dir: Path, iteration: int) -> tuple[list[Group], PlanFigures]:
     """An iteration's samples and plan, as in the loop."""
     plan = json.loads((run_dir / f"plans/{iteration:06}.json").read_text())
-    samples: dict[str, list[Sample]] = {prompt_id: [] for prompt_id in plan["prompt_ids"]}
+    samples: dict[str, list[Rollout]] = {prompt_id: [] for prompt_id in plan["prompt_ids"]}
     prompts: dict[str, Prompt] = {i: Prompt(id=i, text="", token_ids=(1,), answer="") for i in plan["prompt_ids"]}
     for row in pq.read_table(run_dir / f"samples/{iteration:06}.parquet").to_pylist():
         prompts[row["prompt_id"]] = Prompt(
             id=row["prompt_id"], text=row["prompt"], token_ids=(1,), answer=row["answer"]
         )
-        completion = Completion(
+        rollout = Rollout(
             prompt_id=row["prompt_id"],
             stage=row["stage"],
             index=row["index"],
-            token_ids=tuple(row["token_ids"]),
-            logprobs=(0.0,) * len(row["token_ids"]),
+            token_ids=np.array(row["token_ids"], np.int32),
+            logprobs=np.zeros(row["num_tokens"], np.float32),
+            loss_mask=np.ones(row["num_tokens"], np.bool_),
+            reward=row["reward"],
+            outcome=row["outcome"],
             text=row["completion"],
             finish_reason=row["finish_reason"],
             policy_version=row["policy_version"],
         )
-        samples[row["prompt_id"]].append(Sample(completion=completion, reward=row["reward"], outcome=row["outcome"]))
+        samples[row["prompt_id"]].append(rollout)
     made = wire.Plan(
         policy=plan["policy"],
         prompt_ids=tuple(plan["prompt_ids"]),
@@ -103,8 +105,8 @@ def read_iteration(run_dir: Path, iteration: int) -> tuple[list[Group], PlanFigu
         num_at_floor=0,
         num_at_cap=0,
     )
-    groups = [Group(prompt=prompt, samples=tuple(samples[prompt.id])) for prompt in prompts.values()]
-    return planned(groups, made), PlanFigures.of_plan(made, Variances(plan=1.0, uniform=1.0))
+    groups = [Group(prompt=prompt, rollouts=tuple(samples[prompt.id])) for prompt in prompts.values()]
+    return planned(groups, made), PlanFigures(policy=made.policy, predicted_variance=Variances(plan=1.0, uniform=1.0))
 
 
 def learner_side(run_dir: Path, folder: Path, lines: list[IterationRecord], costs: Costs) -> Registry:
@@ -130,7 +132,6 @@ def learner_side(run_dir: Path, folder: Path, lines: list[IterationRecord], cost
             concurrency=1,
             timeout_seconds=1.0,
             retries=0,
-            tokenizer=AutoTokenizer.from_pretrained(job.spec.model.path),
         ),
         records=records,
         metrics=measures,
@@ -140,7 +141,7 @@ def learner_side(run_dir: Path, folder: Path, lines: list[IterationRecord], cost
         lengths: list[int] = []
         if line.iteration:
             groups, figures = read_iteration(run_dir, line.iteration)
-            lengths = [len(s.completion.token_ids) for group in groups for s in group.samples]
+            lengths = [len(s.token_ids) for group in groups for s in group.rollouts]
             records.write_plan(line.iteration, figures, groups)
             with counted(costs, "samples"):
                 records.write_samples(line.iteration, groups)

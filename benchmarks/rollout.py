@@ -23,20 +23,24 @@ import httpx
 from benchmarks.devices import add_device
 from benchmarks.figures import spread, tell
 from benchmarks.servers import rollout_server
-from transformers import AutoTokenizer, PreTrainedTokenizerBase
+from transformers import AutoTokenizer
 
 from gvm_allocator.allocation.posterior import Posterior
 from gvm_allocator.allocation.sequential.pricing import make_rules
 from gvm_api import wire
 from gvm_api.load import load_job
 from gvm_api.spec import GVMTrainingJob
-from gvm_trainer import allocation, budgets
-from gvm_trainer.e_step import fixed_rules
+from gvm_trainer import budgets
+from gvm_trainer.environments.single_turn import SingleTurn
 from gvm_trainer.prompts.prompt_set import load_prompts
 from gvm_trainer.rewards import Verifier
+from gvm_trainer.rewards.pool import PoolReward
+from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.rollouts.sampling import sample_by_rules
 from gvm_trainer.samples import Group, Prompt
+from gvm_trainer.schedules.base import outcomes
+from gvm_trainer.schedules.sampling import sample_by_rules
+from gvm_trainer.schedules.two_stage.schedule import fixed_rules
 
 PROMPTS_PER_CALL = 64
 SEEN = 2
@@ -49,8 +53,7 @@ class Learner:
 
     job: GVMTrainingJob
     url: str
-    tokenizer: PreTrainedTokenizerBase
-    verifier: Verifier
+    environment: SingleTurn
     posterior: Posterior = field(default_factory=Posterior)
 
     def client(self) -> RolloutClient:
@@ -62,15 +65,14 @@ class Learner:
             concurrency=rollout.concurrency,
             timeout_seconds=300,
             retries=2,
-            tokenizer=self.tokenizer,
         )
 
-    async def look(self, groups: Sequence[Group]) -> None:
+    async def visit(self, groups: Sequence[Group]) -> None:
         """Draw some samples of each prompt, and report them to the allocator."""
         async with self.client() as client:
             seen = await sample_by_rules(
                 client,
-                self.verifier,
+                self.environment,
                 groups,
                 fixed_rules([SEEN] * len(groups)),
                 stage="main",
@@ -78,7 +80,7 @@ class Learner:
                 on_progress=lambda _: None,
             )
         request = wire.ObserveRequest(
-            iteration=0, key="main", stage="main", policy_version=0, outcomes=allocation.outcomes(seen, "main")
+            iteration=0, key="main", stage="main", policy_version=0, outcomes=outcomes(seen, "main")
         )
         self.posterior.observe(request, self.job.spec.allocation)
 
@@ -89,7 +91,7 @@ class Learner:
             for stage in ("pilot", "main"):
                 drawn = await sample_by_rules(
                     client,
-                    self.verifier,
+                    self.environment,
                     drawn,
                     fixed_rules([4] * len(groups)),
                     stage=stage,
@@ -105,7 +107,7 @@ class Learner:
             begun = time.perf_counter()
             drawn = await sample_by_rules(
                 client,
-                self.verifier,
+                self.environment,
                 groups,
                 [rules.rule(at) for at in range(len(groups))],
                 expected_sizes=rules.expected_sizes,
@@ -169,10 +171,10 @@ class Found:
         """Measure both once, one after the other."""
         draw = learner.rounds if by_rounds else learner.two_stages
         seconds, drawn = asyncio.run(draw(groups, repeat))
-        lengths = [[len(s.completion.token_ids) for s in group.samples] for group in drawn]
+        lengths = [[len(s.token_ids) for s in group.rollouts] for group in drawn]
         # All prompts of a call have the same seed, so the copies of a prompt go into different calls.
-        most = max(len(group.samples) for group in drawn)
-        copies = [[group.prompt for group in drawn if len(group.samples) > copy] for copy in range(most)]
+        most = max(len(group.rollouts) for group in drawn)
+        copies = [[group.prompt for group in drawn if len(group.rollouts) > copy] for copy in range(most)]
         calls = [each[at : at + PROMPTS_PER_CALL] for each in copies for at in range(0, len(each), PROMPTS_PER_CALL)]
         self.ours.append(sum(map(sum, lengths)) / seconds)
         self.num_samples.append(sum(map(len, calls)))
@@ -199,8 +201,9 @@ def main() -> None:
         rollout_server(job, Path(scratch) / "server.log", options.device) as url,
         Verifier(job.spec.reward) as verifier,
     ):
-        learner = Learner(job=job, url=url, tokenizer=tokenizer, verifier=verifier)
-        asyncio.run(learner.look(groups))  # warms up server and verifier
+        environment = SingleTurn(ResponseText(tokenizer, job.spec.reward), PoolReward(verifier))
+        learner = Learner(job=job, url=url, environment=environment)
+        asyncio.run(learner.visit(groups))  # warms up server and verifier
         Found().measure(learner, groups, 0, by_rounds=by_rounds)  # and the peer's endpoint
         found = Found()
         for repeat in range(1, options.repeats + 1):

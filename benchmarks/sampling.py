@@ -24,11 +24,12 @@ from benchmarks.servers import rollout_server
 from transformers import AutoTokenizer, PreTrainedTokenizerBase
 
 from gvm_api.load import load_job
+from gvm_api.spec import RewardSpec
 from gvm_trainer.prompts.prompt_set import load_prompts
+from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rollouts import samples_api
-from gvm_trainer.rollouts.generate_api import SampleRequest, SamplingParams
-from gvm_trainer.rollouts.samples_api import Drawn
-from gvm_trainer.samples import Completion, Prompt
+from gvm_trainer.rollouts.messages import Completion, SampleRequest, SamplingParams
+from gvm_trainer.samples import Prompt
 
 SHAPES = ((512, 1), (128, 4))
 PROMPTS_PER_CALL = 64
@@ -45,18 +46,19 @@ async def ours(
 ) -> float:
     """Tokens per second, including the conversion to text."""
     begun = time.perf_counter()
-    requests = [
-        SampleRequest(prompt=prompt, stage="main", index=k, seed=seed + width * i + k)
+    requests = {
+        SampleRequest(token_ids=prompt.token_ids, seed=seed + width * i + k): prompt
         for i, prompt in enumerate(prompts)
         for k in range(width)
-    ]
-    completions: list[Completion] = []
+    }
+    text, lengths = ResponseText(tokenizer, RewardSpec()), []
     params = SamplingParams(max_tokens=max_tokens)
-    async for row in samples_api.stream(http, url, requests, params, silence_seconds=300):
-        assert isinstance(row, Drawn), row
-        completions.append(row.completion(samples_api.decode(tokenizer, row)))
-    assert len(completions) == len(requests)
-    return sum(len(c.token_ids) for c in completions) / (time.perf_counter() - begun)
+    async for row in samples_api.stream(http, url, list(requests), params, silence_seconds=300):
+        assert isinstance(row, Completion), row
+        text.decode(requests[row.request], row.token_ids.tolist(), is_cut_off=row.finish_reason != "stop")
+        lengths.append(len(row.token_ids))
+    assert len(lengths) == len(requests)
+    return sum(lengths) / (time.perf_counter() - begun)
 
 
 async def peer(

@@ -7,19 +7,11 @@ import json
 from collections.abc import Sequence
 from itertools import pairwise
 from pathlib import Path
-from typing import NamedTuple
 
 import numpy as np
+from benchmarks.sampler_app import Response
 from numpy.typing import NDArray
 from safetensors.numpy import load_file
-
-
-class Response(NamedTuple):
-    """Token IDs including the end token, and log π of each at temperature 1, in nats."""
-
-    token_ids: list[int]
-    logprobs: list[float]
-    is_finished: bool
 
 
 class Engine:

@@ -9,7 +9,7 @@ real servers' code (`gvm_vllm.shards`). Each sample takes a moment, so that ther
 import asyncio
 import os
 import sys
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
 from multiprocessing import Pipe, Process
@@ -18,14 +18,14 @@ from pathlib import Path
 from typing import Any
 
 import uvicorn
+from benchmarks import sampler_app
 from benchmarks.chaos.engine import Engine
-from starlette.applications import Starlette
 from starlette.requests import Request
-from starlette.responses import JSONResponse, PlainTextResponse, Response, StreamingResponse
+from starlette.responses import JSONResponse, PlainTextResponse, Response
 from starlette.routing import Route
 
 from gvm_api import env
-from gvm_vllm.samples_wire import Call, EndLine, SampleLine, pack_logprobs, read_call, write_line
+from gvm_vllm.samples_wire import Call
 from gvm_vllm.shards import HttpSource, Shard, Spool
 
 _SECONDS_PER_SAMPLE = 0.02
@@ -65,10 +65,8 @@ def _serve_engine(folder: Path, pipe: Connection, other_end: Connection) -> None
         pipe.send(getattr(engine, method)(*args, **options))
 
 
-class Server:
-    """The routes, and the version of the weights."""
-
-    max_model_len = 2**20
+class Server(sampler_app.SamplerApp):
+    """The routes of weight syncs, and the version of the weights."""
 
     def __init__(self, engine: EngineProcess) -> None:
         self._engine = engine
@@ -79,8 +77,6 @@ class Server:
         self._is_open.set()
         self._num_answering = 0
         post = {
-            "/gvm/v1/samples": self._samples,
-            "/inference/v1/generate": self._score,
             "/pause": self._pause,
             "/resume": self._resume,
             "/init_weight_transfer_engine": self._init,
@@ -90,14 +86,15 @@ class Server:
             "/update_weight_version": self._relabel,
         }
         routes = [Route(path, answer, methods=["POST"]) for path, answer in post.items()]
-        self.app = Starlette(routes=[*routes, Route("/health", _ok), Route("/weight_info", self._info)])
+        super().__init__(max_model_len=2**20, vocab_size=2**20, routes=[*routes, Route("/weight_info", self._info)])
 
-    def get_vocab_size(self) -> int:
-        """See `gvm_vllm.samples_wire.ModelLimits`."""
-        return 2**20
+    @property
+    def version(self) -> str:
+        """See `SamplerApp.version`."""
+        return self._version
 
     @asynccontextmanager
-    async def _answering(self) -> AsyncIterator[None]:
+    async def answering(self) -> AsyncIterator[None]:
         """Requests wait while the server is paused, and pausing waits for current requests."""
         await self._is_open.wait()
         self._num_answering += 1
@@ -106,28 +103,16 @@ class Server:
         finally:
             self._num_answering -= 1
 
-    async def _samples(self, request: Request) -> Response:
-        call = read_call(await request.body(), self)
-        return StreamingResponse(self._lines(call), media_type="application/x-ndjson")
+    async def responses(self, call: Call) -> AsyncIterator[sampler_app.Response]:
+        """See `SamplerApp.responses`."""
+        options = {"max_tokens": call.max_tokens, "temperature": call.temperature}
+        for prompt, seed in call.rows:
+            yield await self._engine.call("draw", call.prompts[prompt], seed, **options)
+            await asyncio.sleep(_SECONDS_PER_SAMPLE)
 
-    async def _lines(self, call: Call) -> AsyncIterator[bytes]:
-        async with self._answering():
-            for number, (prompt, seed) in enumerate(call.rows):
-                options = {"max_tokens": call.max_tokens, "temperature": call.temperature}
-                one = await self._engine.call("draw", call.prompts[prompt], seed, **options)
-                reason = "stop" if one.is_finished else "length"
-                logprobs = pack_logprobs(one.logprobs)
-                yield write_line(SampleLine(number, one.token_ids, logprobs, reason, [self._version]))
-                await asyncio.sleep(_SECONDS_PER_SAMPLE)
-            yield write_line(EndLine(len(call.rows)))
-
-    async def _score(self, request: Request) -> Response:
-        token_ids = (await request.json())["token_ids"]
-        async with self._answering():
-            scores = await self._engine.call("score", token_ids)
-            logprobs = [{str(token): {"logprob": score}} for token, score in zip(token_ids[1:], scores, strict=True)]
-            choice = {"weight_versions": [{"version": self._version}]}
-            return JSONResponse({"choices": [choice], "prompt_logprobs": [None, *logprobs]})
+    async def logprobs(self, token_ids: Sequence[int]) -> list[float]:
+        """See `SamplerApp.logprobs`."""
+        return list(await self._engine.call("score", token_ids))
 
     async def _pause(self, _: Request) -> Response:
         self._is_open.clear()
@@ -168,10 +153,6 @@ class Server:
 
     async def _info(self, _: Request) -> Response:
         return JSONResponse({"weight_version": self._version})
-
-
-async def _ok(_: Request) -> Response:
-    return PlainTextResponse("")
 
 
 def main() -> None:

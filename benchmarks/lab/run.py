@@ -1,6 +1,6 @@
 """One run of a job file in this process: the learner, connected to the allocator's routes and a sampler.
 
-The loop, the E-step, estimates, rules, estimators, losses, DeepSpeed, records, checkpoints and the run directory are
+The loop, the schedule, estimates, rules, estimators, losses, DeepSpeed, records, checkpoints and the run directory are
 the real ones. Only vLLM, torchrun and the network between them are replaced.
 """
 
@@ -24,7 +24,7 @@ from gvm_api import env
 from gvm_api.load import load_job
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_cli.run.ports import free_ports
-from gvm_trainer.allocation import AllocatorClient
+from gvm_trainer.allocation.client import AllocatorClient
 from gvm_trainer.engine.collective import open_collective
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.gang import Gang
@@ -122,7 +122,7 @@ async def _in_this_process(
     stack: AsyncExitStack,
     job: GVMTrainingJob,
     settings: env.LearnerEnv,
-    tokenizer: PreTrainedTokenizerBase,
+    _: PreTrainedTokenizerBase,
 ) -> Peers:
     """The sampler in place of the servers, and the allocator's routes without a port."""
     spec = job.spec
@@ -138,7 +138,6 @@ async def _in_this_process(
             concurrency=100_000,  # waiting samples are drawn together
             timeout_seconds=spec.rollout.request_timeout_seconds,
             retries=0,
-            tokenizer=tokenizer,
             transport=httpx.ASGITransport(SamplerServer(sampler, worker).app),
         )
     )

@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 import torch
+from benchmarks.sampler_app import Response
 from torch import Tensor
 from transformers import AutoModelForCausalLM
 
@@ -17,14 +18,6 @@ class Row(NamedTuple):
 
     prompt: Sequence[int]
     seed: int
-
-
-class Response(NamedTuple):
-    """Token IDs including the end token, and log π of each at temperature 1, in nats."""
-
-    token_ids: list[int]
-    logprobs: list[float]
-    is_finished: bool
 
 
 class Sampler:

@@ -4,34 +4,20 @@ All waiting rows are drawn in one batch. Rows that arrive meanwhile wait for the
 """
 
 import asyncio
+from collections.abc import AsyncIterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
 from functools import partial
 
-from benchmarks.lab.sampler import Response as Drawn
 from benchmarks.lab.sampler import Row, Sampler
-from starlette.applications import Starlette
-from starlette.requests import Request
-from starlette.responses import JSONResponse, PlainTextResponse, Response
-from starlette.routing import Route
+from benchmarks.sampler_app import Response, SamplerApp
 
-from gvm_trainer.rollouts import generate_api, samples_api
-from gvm_vllm.samples_wire import Call, EndLine, SampleLine, pack_logprobs, read_call, write_line
+from gvm_vllm.samples_wire import Call
 
 MOST_ROWS = 512
 """Number of rows in a batch."""
 
 
-@dataclass(slots=True)
-class _Limits:
-    max_model_len: int
-    vocab_size: int
-
-    def get_vocab_size(self) -> int:
-        return self.vocab_size
-
-
-class SamplerServer:
+class SamplerServer(SamplerApp):
     """Serves one sampler.
 
     Args:
@@ -41,47 +27,31 @@ class SamplerServer:
 
     def __init__(self, sampler: Sampler, worker: ThreadPoolExecutor) -> None:
         config = sampler.model.config
-        self._limits = _Limits(config.max_position_embeddings, config.vocab_size)
+        super().__init__(max_model_len=config.max_position_embeddings, vocab_size=config.vocab_size)
         self._sampler, self._worker = sampler, worker
-        self._waiting: list[tuple[Row, Call, asyncio.Future[Drawn]]] = []
+        self._waiting: list[tuple[Row, Call, asyncio.Future[Response]]] = []
         self._drawing: asyncio.Task[None] | None = None
-        self.app = Starlette(
-            routes=[
-                Route("/health", _health),
-                Route(samples_api.PATH, self._samples, methods=["POST"]),
-                Route(generate_api.PATH, self._score, methods=["POST"]),
-            ]
-        )
 
-    async def _samples(self, request: Request) -> Response:
-        call = read_call(await request.body(), self._limits)
+    @property
+    def version(self) -> str:
+        """See `SamplerApp.version`."""
+        return str(self._sampler.version)
+
+    async def responses(self, call: Call) -> AsyncIterator[Response]:
+        """See `SamplerApp.responses`."""
         if call.top_p != 1.0:
             raise ValueError(f"rollout.topP is {call.top_p:g}: the lab draws from the whole distribution; set it to 1")
-        drawn = await asyncio.gather(*(self._draw(Row(call.prompts[at], seed), call) for at, seed in call.rows))
-        lines = [
-            SampleLine(
-                number,
-                one.token_ids,
-                pack_logprobs(one.logprobs),
-                "stop" if one.is_finished else "length",
-                [str(self._sampler.version)],
-            )
-            for number, one in enumerate(drawn)
-        ]
-        answer = b"".join(write_line(line) for line in lines) + write_line(EndLine(len(lines)))
-        return Response(answer, media_type="application/x-ndjson")
+        for response in await asyncio.gather(
+            *(self._draw(Row(call.prompts[at], seed), call) for at, seed in call.rows)
+        ):
+            yield response
 
-    async def _score(self, request: Request) -> Response:
-        body = await request.json()
-        token_ids = body["token_ids"]
-        loop = asyncio.get_running_loop()
-        scores = await loop.run_in_executor(self._worker, self._sampler.score, token_ids)
-        logprobs = [{str(token): {"logprob": score}} for token, score in zip(token_ids[1:], scores, strict=True)]
-        version = {"version": str(self._sampler.version)}
-        return JSONResponse({"choices": [{"weight_versions": [version]}], "prompt_logprobs": [None, *logprobs]})
+    async def logprobs(self, token_ids: Sequence[int]) -> list[float]:
+        """See `SamplerApp.logprobs`."""
+        return await asyncio.get_running_loop().run_in_executor(self._worker, self._sampler.score, token_ids)
 
-    async def _draw(self, row: Row, call: Call) -> Drawn:
-        answer: asyncio.Future[Drawn] = asyncio.get_running_loop().create_future()
+    async def _draw(self, row: Row, call: Call) -> Response:
+        answer: asyncio.Future[Response] = asyncio.get_running_loop().create_future()
         self._waiting.append((row, call, answer))
         if self._drawing is None or self._drawing.done():
             self._drawing = asyncio.create_task(self._draw_all())
@@ -108,7 +78,3 @@ class SamplerServer:
 
 def _params(call: Call) -> tuple[int, float]:
     return call.max_tokens, call.temperature
-
-
-async def _health(_: Request) -> Response:
-    return PlainTextResponse("")

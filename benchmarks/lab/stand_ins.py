@@ -5,6 +5,7 @@ runs with the same final number therefore had exactly the same samples, results,
 """
 
 import hashlib
+import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from types import SimpleNamespace
@@ -14,7 +15,8 @@ import numpy as np
 import torch
 import yaml
 from benchmarks.lab.run import run_around
-from benchmarks.lab.sampler import Response, Row, Sampler
+from benchmarks.lab.sampler import Row, Sampler
+from benchmarks.sampler_app import Response
 from transformers import AutoTokenizer, PreTrainedTokenizerBase
 
 from gvm_api.load import load_job
@@ -70,7 +72,7 @@ class Learner:
         """See `Gang.call`."""
         return getattr(target, method)(*args)
 
-    def summon(self, method: str, *args: Any) -> None:
+    def broadcast_call(self, method: str, *args: Any) -> None:
         """Does nothing, because there are no other ranks."""
 
     def update(self, samples: Sequence[TrainingSample], position: int) -> UpdateStats:
@@ -78,7 +80,8 @@ class Learner:
         self._is_amid_updates = True
         self._update()
         self._is_amid_updates = (position + 1) % UPDATES != 0
-        text = f"{self.policy} {samples}".encode()
+        with np.printoptions(threshold=sys.maxsize, floatmode="unique"):
+            text = f"{self.policy} {samples}".encode()
         self.policy = int.from_bytes(hashlib.blake2b(text, digest_size=8).digest())
         self.num_updates += 1
         return UpdateStats(
@@ -93,7 +96,7 @@ class Learner:
     def score(self, sequences: Sequence[Any], *_: Any) -> tuple[list[SequenceScore], list[float]]:
         """See `Engine.score`."""
         lengths = [len(sequence.response_token_ids) for sequence in sequences]
-        return [SequenceScore(logprobs=(LOGPROB,) * length, grad_norm=None) for length in lengths], []
+        return [SequenceScore(logprobs=np.full(length, LOGPROB, np.float32), grad_norm=None) for length in lengths], []
 
     def prompt_features(self, prompts: Sequence[tuple[int, ...]]) -> np.ndarray:
         """See `Engine.prompt_features`."""

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+import numpy as np
 from benchmarks.lab.run import one_rank
 from benchmarks.lab.sampler import Row, Sampler
 from benchmarks.versus_trl.job import WIDTH, reward_of
@@ -86,14 +87,15 @@ def mini_batches(samples: Sequence[dict[str, Any]], spec: JobSpec) -> list[list[
     found = []
     for number, sample in enumerate(samples):
         group = samples[number // WIDTH * WIDTH :][:WIDTH]
+        advantage = sample["reward"] - statistics.fmean(each["reward"] for each in group)
         found.append(
             TrainingSample(
                 key=(str(number), "main", 0),
                 prompt_token_ids=tuple(sample["prompt_ids"]),
-                response_token_ids=tuple(sample["completion_ids"]),
-                old_logprobs=tuple(sample["logprobs"]),
-                rollout_logprobs=tuple(sample["logprobs"]),
-                advantage=sample["reward"] - statistics.fmean(each["reward"] for each in group),
+                response_token_ids=np.array(sample["completion_ids"], np.int32),
+                old_logprobs=np.array(sample["logprobs"], np.float32),
+                rollout_logprobs=np.array(sample["logprobs"], np.float32),
+                advantages=np.full(len(sample["logprobs"]), advantage),
                 weight=weight,
             )
         )

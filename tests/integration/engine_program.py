@@ -16,12 +16,12 @@ from typing import Any
 import numpy as np
 import torch
 import torch.distributed as dist
+from drawn_samples import training_sample
 
 from gvm_api.spec import JobSpec
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.gang import Gang
-from gvm_trainer.engine.scoring_batch import TokenSequence
-from gvm_trainer.samples import TrainingSample
+from gvm_trainer.samples import TokenSequence, TrainingSample
 
 MINI_BATCHES = [slice(0, 7), slice(7, 14), slice(14, 21), slice(0, 1)]
 """The second's gradient is far above the bound of its norm; of the last, a second rank has no sample."""
@@ -109,12 +109,13 @@ def samples() -> list[TrainingSample]:
 
 def sample(number: int, generator: random.Random) -> TrainingSample:
     length, servers = generator.randrange(3, 30), random.Random(number)
-    return TrainingSample(
+    return training_sample(
         key=(str(number), "main", 0),
         prompt_token_ids=tuple(generator.randrange(3, 15) for _ in range(5)),
         response_token_ids=tuple(generator.randrange(3, 15) for _ in range(length)),
         old_logprobs=tuple(-2.0 - generator.random() for _ in range(length)),
         rollout_logprobs=tuple(-2.5 + servers.gauss(0.0, 0.4) for _ in range(length)),
+        loss_mask=np.arange(length) % 4 != 1 if number % 3 == 2 else None,
         advantage=generator.choice([-1.0, 1.0]),
         weight=0.001 * (20.0 if 7 <= number < 14 else 1.0) * generator.random(),
     )
@@ -127,9 +128,7 @@ def poisoned(value: float) -> list[TrainingSample]:
 
 
 def sequences() -> list[TokenSequence]:
-    return [
-        TokenSequence(prompt_token_ids=s.prompt_token_ids, response_token_ids=s.response_token_ids) for s in samples()
-    ]
+    return list(samples())
 
 
 def coefficients() -> np.ndarray:
@@ -141,11 +140,11 @@ def case(engine: Engine) -> dict[str, Any]:
     result: dict[str, Any] = {"trained": weights_of(engine, trained_only=True)}
     result["buffers"] = {name: buffer.clone() for name, buffer in engine.policy.model.named_buffers()}
     result["scores"], result["sums"] = engine.score(sequences(), coefficients(), True)
-    result["logprobs"] = [score.logprobs for score in engine.score(sequences(), None, False)[0]]
+    result["logprobs"] = [score.logprobs.tolist() for score in engine.score(sequences(), None, False)[0]]
     result["updates"] = [asdict(engine.update(samples()[part])) for part in MINI_BATCHES[:2]]
     result["poisoned"] = [engine.update(poisoned(value)) for value in (math.nan, math.inf)]
     result["updates"] += [asdict(engine.update(samples()[part])) for part in MINI_BATCHES[2:]]
-    result["logprobs_after"] = [score.logprobs for score in engine.score(sequences(), None, False)[0]]
+    result["logprobs_after"] = [score.logprobs.tolist() for score in engine.score(sequences(), None, False)[0]]
     result["one"] = engine.score(sequences()[:1], coefficients()[:1], True)
     result["none"] = engine.score([], None, True)
     result["features"] = engine.prompt_features([s.prompt_token_ids[: 1 + i % 5] for i, s in enumerate(samples())])

@@ -141,13 +141,14 @@ class PlainTraining:
         logprobs = token_logprobs(self.model, sample)
         with torch.no_grad():
             reference = token_logprobs(self.reference, sample)
-        ratio, advantage = (logprobs - torch.tensor(sample.old_logprobs)).exp(), sample.advantage
+        ratio, advantage = (logprobs - torch.tensor(sample.old_logprobs)).exp(), float(sample.advantages[0])
         surrogate = torch.minimum(ratio * advantage, ratio.clamp(0.8, 1.2) * advantage)
         if advantage < 0:
             surrogate = surrogate.clamp(min=3.0 * advantage)
         divergence = (reference - logprobs).exp() - 1 - (reference - logprobs)
         weight = (torch.tensor(sample.old_logprobs) - torch.tensor(sample.rollout_logprobs)).exp().clamp(max=2.0)
-        return sample.weight * (-weight * surrogate + 20.0 * divergence).sum(), divergence.detach()
+        terms = -weight * surrogate + 20.0 * divergence
+        return sample.weight * terms[sample.is_scored].sum(), divergence[sample.is_scored].detach()
 
 
 def load(path: Path) -> PreTrainedModel:
@@ -160,10 +161,10 @@ def head(model: PreTrainedModel) -> Tensor:
 
 
 def token_logprobs(model: nn.Module, sample: TrainingSample) -> Tensor:
-    ids = torch.tensor([[*sample.prompt_token_ids, *sample.response_token_ids]])
+    ids = torch.tensor([[*sample.prompt_token_ids, *sample.response_token_ids.tolist()]])
     start = len(sample.prompt_token_ids)
     logits = model(input_ids=ids).logits[0, start - 1 : -1]
-    return cast(Tensor, logits.log_softmax(-1).gather(-1, ids[0, start:, None])[:, 0])
+    return cast(Tensor, logits.log_softmax(-1).gather(-1, ids[0, start:, None])[:, 0] * torch.tensor(sample.is_scored))
 
 
 @pytest.fixture(scope="module")
@@ -230,7 +231,7 @@ def test_scores_and_signed_sums_equal_autograds(run: tuple[Path, Results], case:
         assert score.grad_norm == pytest.approx(float(gradient.norm()), rel=1e-4)
         sums += torch.tensor(row)[:, None, None].float() * head_gradient(model, sample)
     assert results["sums"] == pytest.approx(sums.square().sum((1, 2)).tolist(), rel=1e-4)
-    assert results["logprobs"] == [pytest.approx(score.logprobs, abs=2e-5) for score in results["scores"]]
+    assert results["logprobs"] == [pytest.approx(score.logprobs.tolist(), abs=2e-5) for score in results["scores"]]
 
 
 @pytest.mark.parametrize("case", ADAPTER_NORMS)
@@ -251,13 +252,13 @@ def test_norms_and_signed_sums_over_an_adapter_equal_autograds(run: tuple[Path, 
 
 def head_gradient(model: PreTrainedModel, sample: TrainingSample) -> Tensor:
     """∇ Σ_t log π over the head alone, as if it were not tied to the embeddings."""
-    ids = torch.tensor([[*sample.prompt_token_ids, *sample.response_token_ids]])
+    ids = torch.tensor([[*sample.prompt_token_ids, *sample.response_token_ids.tolist()]])
     start = len(sample.prompt_token_ids)
     with torch.no_grad():
         hidden = model.base_model(input_ids=ids).last_hidden_state[0, start - 1 : -1]
     own_head = head(model).detach().clone().requires_grad_()
     logprobs = (hidden @ own_head.T).log_softmax(-1).gather(-1, ids[0, start:, None])
-    (gradient,) = torch.autograd.grad(logprobs.sum(), own_head)
+    (gradient,) = torch.autograd.grad(logprobs[sample.is_scored].sum(), own_head)
     return gradient
 
 
@@ -416,5 +417,5 @@ def test_results_are_of_this_seed(run: tuple[Path, Results]) -> None:
     """Guards the cases above against a program whose samples are all alike."""
     samples = run[1]["samples"]
     assert len({tuple(asdict(s).items()) for s in samples}) == len(samples) == 21
-    assert {s.advantage for s in samples} == {-1.0, 1.0}
+    assert {s.advantages[0] for s in samples} == {-1.0, 1.0}
     assert np.abs(run[1]["coefficients"]).min() > 0

@@ -8,6 +8,7 @@ the company; a client that goes away; the version of each row.
 
 import asyncio
 import base64
+import functools
 import json
 import os
 import signal
@@ -28,14 +29,15 @@ from listed_weights import ListedWeights
 from tokenizers import Tokenizer, decoders, models, pre_tokenizers
 from transformers import AutoTokenizer, PreTrainedTokenizerFast, Qwen2Config, Qwen2ForCausalLM
 
-from gvm_api.spec import LoraSpec
+from gvm_api.spec import LoraSpec, RewardSpec
 from gvm_cli.run.ports import free_ports
 from gvm_operator.children.containers import ADAPTER_MIDDLEWARE, MIDDLEWARE
 from gvm_trainer.engine.adapter import add_adapter, weights
+from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rollouts import samples_api
 from gvm_trainer.rollouts.client import RolloutClient, RolloutError, SampleRequest, SamplingParams
-from gvm_trainer.rollouts.samples_api import Drawn, NotDrawn
-from gvm_trainer.samples import Completion, Prompt
+from gvm_trainer.rollouts.messages import Completion, NotDrawn
+from gvm_trainer.samples import Prompt
 from gvm_trainer.weight_sync import (
     FilesystemWeightSync,
     HttpWeightSync,
@@ -171,9 +173,9 @@ def score(model: Qwen2ForCausalLM, tokens: Sequence[int]) -> list[float]:
     return [float(logprob) for logprob in chosen]
 
 
-def open_client(urls: Sequence[str], path: Path, **settings: Any) -> RolloutClient:
+def open_client(urls: Sequence[str], **settings: Any) -> RolloutClient:
     defaults: dict[str, Any] = {"max_tokens": 48, "concurrency": 64, "timeout_seconds": 60, "retries": 1}
-    return RolloutClient(urls, tokenizer=AutoTokenizer.from_pretrained(path), **(defaults | settings))
+    return RolloutClient(urls, **(defaults | settings))
 
 
 async def collect(
@@ -185,21 +187,35 @@ async def collect(
 
 def draw(servers: Servers, url: str, count: int, *, params: SamplingParams | None = None) -> list[Completion]:
     async def run() -> list[Completion]:
-        async with open_client([url], servers.path) as client:
+        async with open_client(
+            [url],
+        ) as client:
             return await collect(client, sample_requests(count), params)
 
     return asyncio.run(run())
 
 
 def sample_requests(count: int) -> list[SampleRequest]:
-    return [SampleRequest(prompt=PROMPT, stage="main", index=i, seed=500 + i) for i in range(count)]
+    return [SampleRequest(token_ids=PROMPT.token_ids, seed=500 + i) for i in range(count)]
+
+
+@functools.cache
+def decoder(path: Path) -> ResponseText:
+    return ResponseText(AutoTokenizer.from_pretrained(path), RewardSpec())
+
+
+def text_of(servers: Servers, completion: Completion) -> str:
+    prompt = Prompt(id="", text="", token_ids=completion.request.token_ids, answer="")
+    return decoder(servers.path).decode(prompt, completion.token_ids, is_cut_off=completion.finish_reason != "stop")
 
 
 def compare(servers: Servers, url: str, model: Qwen2ForCausalLM) -> ParityResult:
-    sequences = [(*PROMPT.token_ids, *completion.token_ids) for completion in draw(servers, url, 4)]
+    sequences = [(*PROMPT.token_ids, *completion.token_ids.tolist()) for completion in draw(servers, url, 4)]
 
     async def run() -> ParityResult:
-        async with open_client([url], servers.path) as client:
+        async with open_client(
+            [url],
+        ) as client:
             return await parity(client, sequences, [score(model, tokens) for tokens in sequences])
 
     return asyncio.run(run())
@@ -234,10 +250,10 @@ def test_token_ids_come_back_with_eos_its_logprob_and_the_version(servers: Serve
     completions = draw(servers, servers.http, 64)
 
     stopped = [c for c in completions if c.finish_reason == "stop"]
-    assert [c.index for c in completions] == list(range(64))
+    assert [c.request for c in completions] == sample_requests(64)
     assert 5 < len(stopped) < 64
     assert all(c.token_ids[-1] == EOS and EOS not in c.token_ids[:-1] for c in stopped)
-    assert all("<eos>" not in c.text for c in completions)
+    assert all("<eos>" not in text_of(servers, c) for c in completions)
     assert all(len(c.token_ids) == 48 and EOS not in c.token_ids for c in completions if c not in stopped)
     assert {c.policy_version for c in completions} <= {0, 1, 2, 3}
 
@@ -248,22 +264,22 @@ def test_logprobs_of_samples_are_those_of_transformers(servers: Servers) -> None
     push(sync, model, 1)
 
     for completion in draw(servers, servers.filesystem, 8):
-        expected = score(model, (*PROMPT.token_ids, *completion.token_ids))[len(PROMPT.token_ids) - 1 :]
+        expected = score(model, (*PROMPT.token_ids, *completion.token_ids.tolist()))[len(PROMPT.token_ids) - 1 :]
         assert completion.logprobs == pytest.approx(expected, abs=1e-4)
 
 
 def test_samples_drawn_together_and_alone_are_the_same(servers: Servers) -> None:
     together = draw(servers, servers.http, 8)
-    alone = [draw_rows(servers.http, [request])["0", request.index] for request in sample_requests(8)]
+    alone = [draw_rows(servers.http, [request])[request] for request in sample_requests(8)]
 
-    assert [c.token_ids for c in together] == [row.token_ids for row in alone]
-    assert len({c.token_ids for c in together}) == 8
+    assert [c.token_ids.tolist() for c in together] == [row.token_ids.tolist() for row in alone]
+    assert len({tuple(c.token_ids) for c in together}) == 8
 
 
 def test_greedy_samples_take_the_likeliest_token(servers: Servers) -> None:
     first, second = draw(servers, servers.http, 2, params=SamplingParams(max_tokens=8, temperature=0.0))
 
-    assert first.token_ids == second.token_ids
+    assert first.token_ids.tolist() == second.token_ids.tolist()
     assert len(first.token_ids) <= 8
 
 
@@ -284,7 +300,7 @@ def test_a_sync_puts_the_learners_weights_in_place_under_their_version(
     assert compare(servers, url, older).max_abs > 0.05
     assert {c.policy_version for c in before} == {2}
     assert {c.policy_version for c in after} == {3}
-    assert [c.logprobs for c in before] != [c.logprobs for c in after]
+    assert [c.logprobs.tolist() for c in before] != [c.logprobs.tolist() for c in after]
     sync.close()
 
 
@@ -407,9 +423,7 @@ def test_a_server_that_lost_the_weights_gets_them_again_before_it_is_sampled(ser
 
     async def forget_and_draw() -> set[int]:
         await call(servers.http, lambda control: control.set_version("default"))
-        async with open_client(
-            [servers.http], servers.path, max_tokens=8, concurrency=8, retries=0, on_stale=sync.restore
-        ) as client:
+        async with open_client([servers.http], max_tokens=8, concurrency=8, retries=0, on_stale=sync.restore) as client:
             client.expected_version = 11
             return {completion.policy_version for completion in await collect(client, sample_requests(4))}
 
@@ -418,16 +432,16 @@ def test_a_server_that_lost_the_weights_gets_them_again_before_it_is_sampled(ser
 
 
 ROWS = [
-    SampleRequest(prompt=prompt, stage="main", index=i, seed=500 + i)
+    SampleRequest(token_ids=prompt.token_ids, seed=500 + i)
     for prompt in (PROMPT, Prompt(id="1", text="1+1=", token_ids=(4, 13, 4, 17), answer="2"))
     for i in range(48)
 ]
 
 
-def ask_rows(url: str, rows: Sequence[SampleRequest], *, ends: Sequence[int] = ()) -> list[Drawn | NotDrawn]:
+def ask_rows(url: str, rows: Sequence[SampleRequest], *, ends: Sequence[int] = ()) -> list[Completion | NotDrawn]:
     """What one call makes of the rows, as they finish."""
 
-    async def collect() -> list[Drawn | NotDrawn]:
+    async def collect() -> list[Completion | NotDrawn]:
         async with httpx.AsyncClient() as http:
             params = SamplingParams(max_tokens=48)
             answers = samples_api.stream(http, url, rows, params, stop_token_ids=ends, silence_seconds=60)
@@ -436,35 +450,35 @@ def ask_rows(url: str, rows: Sequence[SampleRequest], *, ends: Sequence[int] = (
     return asyncio.run(collect())
 
 
-def draw_rows(url: str, rows: Sequence[SampleRequest]) -> dict[tuple[str, int], Drawn]:
-    """The rows of one call by prompt and index; all must be drawn."""
+def draw_rows(url: str, rows: Sequence[SampleRequest]) -> dict[SampleRequest, Completion]:
+    """The rows of one call by request; all must be drawn."""
     answers = ask_rows(url, rows)
-    drawn = [answer for answer in answers if isinstance(answer, Drawn)]
+    drawn = [answer for answer in answers if isinstance(answer, Completion)]
     assert len(drawn) == len(answers) == len(rows)
-    return {(row.request.prompt.id, row.request.index): row for row in drawn}
+    return {row.request: row for row in drawn}
 
 
 def test_many_rows_in_one_call_are_the_samples_of_vllm_s_own_endpoint(servers: Servers) -> None:
     rows = draw_rows(servers.http, ROWS)
 
-    tokenizer = AutoTokenizer.from_pretrained(servers.path)
     for request in ROWS[::12]:
-        body = {"model": "policy", "prompt": list(request.prompt.token_ids), "seed": request.seed, "max_tokens": 48}
+        body = {"model": "policy", "prompt": list(request.token_ids), "seed": request.seed, "max_tokens": 48}
         body |= {"logprobs": 0, "return_token_ids": True}
         answer = httpx.post(f"{servers.http}/v1/completions", json=body, timeout=60)
         (choice,) = answer.raise_for_status().json()["choices"]
-        row = rows[request.prompt.id, request.index]
-        assert row.token_ids == tuple(choice["token_ids"])
+        row = rows[request]
+        assert row.token_ids.tolist() == choice["token_ids"]
         assert row.logprobs == pytest.approx(choice["logprobs"]["token_logprobs"], abs=1e-5)
-        assert samples_api.decode(tokenizer, row) == choice["text"]
+        assert text_of(servers, row) == choice["text"]
 
 
 def test_a_response_also_ends_at_the_tokens_that_the_call_names(servers: Servers) -> None:
     (whole,) = draw_rows(servers.http, ROWS[:1]).values()
-    end = whole.token_ids[len(whole.token_ids) // 2]
+    token_ids = whole.token_ids.tolist()
+    end = token_ids[len(token_ids) // 2]
     (stopped,) = ask_rows(servers.http, ROWS[:1], ends=(end,))
-    assert isinstance(stopped, Drawn)
-    assert stopped.token_ids == whole.token_ids[: whole.token_ids.index(end) + 1]
+    assert isinstance(stopped, Completion)
+    assert stopped.token_ids.tolist() == token_ids[: token_ids.index(end) + 1]
     assert stopped.finish_reason == "stop"
 
 
@@ -474,8 +488,8 @@ def test_a_row_depends_neither_on_its_company_nor_on_the_order(servers: Servers)
     halves = draw_rows(servers.http, ROWS[::2]) | draw_rows(servers.http, ROWS[1::2])
 
     for other in (reversed_, halves):
-        assert {key: row.token_ids for key, row in other.items()} == {k: r.token_ids for k, r in together.items()}
-    assert len({row.token_ids for row in together.values()}) > 80, "a few short ones may be alike"
+        assert all(other[request].token_ids.tolist() == together[request].token_ids.tolist() for request in ROWS)
+    assert len({tuple(row.token_ids) for row in together.values()}) > 80, "a few short ones may be alike"
 
 
 def test_rows_that_nobody_waits_for_are_not_drawn(servers: Servers) -> None:
@@ -508,7 +522,7 @@ def test_each_row_bears_the_version_of_the_weights_that_drew_it(servers: Servers
 
     assert {row.policy_version for row in older.values()} == {12}
     assert {row.policy_version for row in newer.values()} == {13}
-    assert [row.logprobs for row in older.values()] != [row.logprobs for row in newer.values()]
+    assert [row.logprobs.tolist() for row in older.values()] != [row.logprobs.tolist() for row in newer.values()]
     asyncio.run(call(servers.http, lambda control: control.set_version("undefined")))
     (refused,) = ask_rows(servers.http, ROWS[:1])
     assert isinstance(refused, NotDrawn)
@@ -560,8 +574,8 @@ def test_vllm_s_lora_support_samples_with_the_adapter_of_each_version(
     assert compare(servers, url, newer).max_abs < 1e-4
     assert compare(servers, url, older).max_abs > 0.05
     for completion in draw(servers, url, 4):
-        expected = score(newer, (*PROMPT.token_ids, *completion.token_ids))[len(PROMPT.token_ids) - 1 :]
-        assert (completion.policy_version, completion.logprobs) == (2, pytest.approx(expected, abs=1e-4))
+        expected = score(newer, (*PROMPT.token_ids, *completion.token_ids.tolist()))[len(PROMPT.token_ids) - 1 :]
+        assert (completion.policy_version, completion.logprobs.tolist()) == (2, pytest.approx(expected, abs=1e-4))
 
 
 @pytest.mark.parametrize(

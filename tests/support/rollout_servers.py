@@ -9,23 +9,17 @@ from typing import Any
 
 import httpx
 import numpy as np
-from seed_tokenizer import seed_tokenizer
 
 from gvm_trainer.rollouts.client import RolloutClient, SampleRequest, SamplingParams
-from gvm_trainer.samples import Completion, Prompt
+from gvm_trainer.rollouts.messages import Completion
 
 A, B = "http://a:8000", "http://b:8000"
 
 Handler = Callable[[dict[str, Any]], Awaitable[httpx.Response]]
 
 
-def prompt(name: str, length: int = 2) -> Prompt:
-    return Prompt(id=name, text="", token_ids=tuple(range(length)), answer="")
-
-
-def requests_for(name: str, count: int, *, seed: int = 0, length: int = 2) -> list[SampleRequest]:
-    own = prompt(name, length)
-    return [SampleRequest(prompt=own, stage="main", index=i, seed=seed + i) for i in range(count)]
+def requests_for(name: str, count: int, *, seed: int = 0) -> list[SampleRequest]:
+    return [SampleRequest(token_ids=tuple(name.encode()), seed=seed + i) for i in range(count)]
 
 
 def sample_lines(body: dict[str, Any], *versions: str) -> list[bytes]:
@@ -153,7 +147,6 @@ def open_client(servers: Servers, urls: Sequence[str] = (A, B), **settings: Any)
         "timeout_seconds": 5.0,
         "retries": 2,
         "cool_down_seconds": 0.01,
-        "tokenizer": seed_tokenizer(),
         "transport": servers,
     }
     return RolloutClient(urls, **(defaults | settings))
@@ -179,8 +172,8 @@ def sample(
 
 
 def assert_each_once(completions: Sequence[Completion], requests: Sequence[SampleRequest]) -> None:
-    drawn = Counter((c.prompt_id, c.stage, c.index, c.token_ids) for c in completions)
-    asked = Counter((r.prompt.id, r.stage, r.index, (r.seed, 1)) for r in requests)
+    drawn = Counter((c.request, tuple(c.token_ids)) for c in completions)
+    asked = Counter((r, (r.seed, 1)) for r in requests)
     assert drawn == asked
 
 

@@ -17,11 +17,11 @@ from gvm_api.iteration import IterationRecord
 from gvm_api.run_directory import RunDirectory, flush
 from gvm_api.wire import Snapshot
 from gvm_trainer.checksums import damage, write_sums
-from gvm_trainer.gathered import Gathered
+from gvm_trainer.saved_batch import SavedBatch
 from gvm_trainer.storage import folder_bytes, writing
 from gvm_trainer.termination import InvalidInputError
 
-FORMAT = 1
+FORMAT = 2
 """Version of a checkpoint's files, kept in loop.json. Raise it with every change to them, and let the functions that
 load them accept the older ones too."""
 
@@ -46,8 +46,8 @@ class LoopState(Contract):
     metrics_line: IterationRecord
     """The iteration's record, because a crash can happen between writing the checkpoint and metrics.jsonl."""
     allocator: Snapshot
-    ahead: Gathered | None = None
-    """The next iteration's samples if they are already drawn and counted."""
+    ahead: SavedBatch | None = None
+    """The next iteration's rollouts if they are already drawn and counted."""
 
     @field_serializer("metrics_line")
     def _as_in_the_file(self, record: IterationRecord) -> dict[str, Any]:

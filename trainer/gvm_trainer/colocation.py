@@ -12,7 +12,7 @@ from gvm_trainer.weight_sync.staged import Reachable
 
 T = TypeVar("T")
 
-_LOOK_SECONDS = 1.0
+_POLL_SECONDS = 1.0
 
 
 class Turns:
@@ -71,7 +71,7 @@ async def put_to_sleep(urls: Sequence[str], *, startup_seconds: float, timeout_s
             async with asyncio.timeout(startup_seconds):
                 for url in urls:
                     while not await ServerControl(http, url, timeout_seconds=timeout_seconds).is_up():
-                        await asyncio.sleep(_LOOK_SECONDS)
+                        await asyncio.sleep(_POLL_SECONDS)
         except TimeoutError as error:
             raise RolloutError(f"rollout server {url}: not up after {startup_seconds:g} s") from error
     await _tell(urls, ServerControl.sleep, timeout_seconds)

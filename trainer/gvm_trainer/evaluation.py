@@ -1,68 +1,77 @@
-"""Held-out accuracy, greedy or as a mean over k samples, with the servers and the reward that training uses."""
+"""Held-out accuracy, greedy or as a mean over k samples, with the servers and the environment that training uses."""
 
 import math
 import statistics
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 
 from gvm_api.iteration import EvaluationScore
-from gvm_api.spec import EvaluationDataset
+from gvm_api.spec import EvaluationDataset, JobSpec
 from gvm_api.stopping import StoppingRule
+from gvm_trainer.environments.base import Environment
 from gvm_trainer.prompts.prompt_set import PromptSet
-from gvm_trainer.rewards import Verifier
-from gvm_trainer.rewards.verdicts import unjudged_message
+from gvm_trainer.records.reporter import Reporter
+from gvm_trainer.rewards.watch import unjudged_message
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.rollouts.generate_api import SamplingParams
-from gvm_trainer.rollouts.sampling import sample_by_rules
+from gvm_trainer.rollouts.messages import SamplingParams
 from gvm_trainer.samples import Group
+from gvm_trainer.schedules.sampling import sample_by_rules
 
 
-async def evaluate(
-    client: RolloutClient,
-    verifier: Verifier,
-    datasets: Sequence[tuple[EvaluationDataset, PromptSet]],
-    *,
-    max_response_tokens: int,
-    seed: int,
-    on_progress: Callable[[float], None],
-) -> dict[str, EvaluationScore]:
-    """Evaluate the current policy on every set; `on_progress` gets the completed fraction of all of them."""
-    scores: dict[str, EvaluationScore] = {}
-    for number, (dataset, prompts) in enumerate(datasets):
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Evaluator:
+    """Evaluates the policy that the servers have."""
 
-        def report(fraction: float, done: int = number) -> None:
-            on_progress((done + fraction) / len(datasets))
+    spec: JobSpec
+    client: RolloutClient
+    environment: Environment
+    reporter: Reporter
+    held_out: Mapping[str, PromptSet]
 
-        groups = await sample_by_rules(
-            client,
-            verifier,
-            [Group(prompt=prompt) for prompt in prompts.prompts],
-            [StoppingRule(looks=(dataset.samples,))] * len(prompts.prompts),
+    async def run(self) -> dict[str, EvaluationScore]:
+        """The scores of all held-out sets, by name."""
+        datasets = self.spec.evaluation.datasets
+        scores: dict[str, EvaluationScore] = {}
+
+        def report(fraction: float) -> None:
+            self.reporter.fraction("evaluate", (len(scores) + fraction) / len(datasets))
+
+        with self.reporter.timed("evaluate"):
+            for dataset in datasets:
+                scores[dataset.name] = score(await self._sample(dataset, report), samples=dataset.samples)
+        return scores
+
+    async def _sample(self, dataset: EvaluationDataset, on_progress: Callable[[float], None]) -> list[Group]:
+        groups = [Group(prompt=prompt) for prompt in self.held_out[dataset.name].prompts]
+        return await sample_by_rules(
+            self.client,
+            self.environment,
+            groups,
+            [StoppingRule(looks=(dataset.samples,))] * len(groups),
             stage="main",
-            seed=seed,
-            on_progress=report,
+            seed=self.spec.algorithm.seed,
+            on_progress=on_progress,
             sampling=SamplingParams(
-                max_tokens=dataset.max_response_tokens or max_response_tokens,
+                max_tokens=dataset.max_response_tokens or self.spec.rollout.max_response_tokens,
                 temperature=dataset.temperature,
                 top_p=dataset.top_p,
             ),
         )
-        scores[dataset.name] = score(groups, samples=dataset.samples)
-    return scores
 
 
 def score(groups: Sequence[Group], *, samples: int) -> EvaluationScore:
     """Results of judged groups with k samples each."""
-    flat = [sample for group in groups for sample in group.samples]
-    num_tokens = sum(len(s.completion.token_ids) for s in flat)
-    accuracies = [group.num_accepted / len(group.samples) for group in groups]
+    flat = [rollout for group in groups for rollout in group.rollouts]
+    num_tokens = sum(r.num_generated for r in flat)
+    accuracies = [group.num_accepted / len(group.rollouts) for group in groups]
     return EvaluationScore(
-        accuracy=sum(s.is_accepted for s in flat) / len(flat),
+        accuracy=sum(r.is_accepted for r in flat) / len(flat),
         standard_error=statistics.stdev(accuracies) / math.sqrt(len(groups)) if len(groups) > 1 else None,
         num_prompts=len(groups),
         samples=samples,
-        num_unjudged=sum(not s.is_judged for s in flat),
-        num_timeouts=sum(s.outcome == "timeout" for s in flat),
-        num_errors=sum(s.outcome == "error" for s in flat),
+        num_unjudged=sum(not r.is_judged for r in flat),
+        num_timeouts=sum(r.outcome == "timeout" for r in flat),
+        num_errors=sum(r.outcome == "error" for r in flat),
         unjudged_message=unjudged_message(flat),
         response_tokens_mean=num_tokens / len(flat),
         tokens_prompt=sum(len(group.prompt.token_ids) for group in groups),

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 
 logger = logging.getLogger(__name__)
 
-_LOOK_SECONDS = 0.25
+_POLL_SECONDS = 0.25
 
 
 async def wait_for(trouble: Callable[[], Awaitable[str]], timeout_seconds: float) -> None:
@@ -22,6 +22,6 @@ async def wait_for(trouble: Callable[[], Awaitable[str]], timeout_seconds: float
                 if found != cause:
                     cause = found
                     logger.info("waiting for %s", cause)
-                await asyncio.sleep(_LOOK_SECONDS)
+                await asyncio.sleep(_POLL_SECONDS)
     except TimeoutError as error:
         raise TimeoutError(f"not ready after {timeout_seconds:g} s: {cause}") from error

@@ -1,171 +1,254 @@
-"""Prompts, samples and groups, as they travel through the loop: token IDs in, token IDs out.
+"""What an iteration is made of: rollouts, their groups, and the sequences that the learner trains on.
 
-Every sample is identified by (iteration, prompt, stage, index), so that repeated requests are recognised and nothing
-counts twice.
+Tokens and log-probabilities are arrays from the server's answer to the optimiser. A rollout is identified by
+(iteration, prompt, stage, index), so that repeated requests are recognised and nothing counts twice.
 """
 
 import math
-from collections.abc import Callable
 from dataclasses import dataclass, replace
-from typing import Literal, Self
+from typing import Literal, NamedTuple, Self
+
+import numpy as np
+from numpy.typing import NDArray
 
 from gvm_api.stopping import StoppingRule
+from gvm_api.wire import PriorSource
 from gvm_trainer.prompt import Prompt as Prompt
+
+TokenIds = NDArray[np.int32]
+Logprobs = NDArray[np.float32]
+"""log π(token | tokens before it) at temperature 1, in nats."""
+Mask = NDArray[np.bool_]
 
 Stage = Literal["pilot", "main"]
 Outcome = Literal["accepted", "rejected", "timeout", "error"]
-SampleKey = tuple[str, Stage, int]
-"""Identifies a sample within an iteration: prompt ID, stage and index."""
-TrainingKey = SampleKey | tuple[str, Literal["replay"], int]
-"""Like SampleKey, with "replay" as the stage for a stored response from an earlier iteration."""
+FinishReason = Literal["stop", "length"]
+RolloutKey = tuple[str, Stage, int]
+"""Identifies a rollout within an iteration: prompt ID, stage and index."""
+TrainingKey = RolloutKey | tuple[str, Literal["replay"], int]
+"""Like RolloutKey, with "replay" as the stage for a stored response from an earlier iteration."""
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Completion:
-    """One sampled response, exactly as the server drew it.
-
-    `token_ids` are those of the response, including the end-of-sequence token if there is one. `logprobs[t]` is log
-    π(token t | prefix) at temperature 1 under `policy_version`, in nats.
-    """
-
-    prompt_id: str
-    stage: Stage
-    index: int
-    token_ids: tuple[int, ...]
-    logprobs: tuple[float, ...]
-    text: str
-    finish_reason: Literal["stop", "length"]
-    policy_version: int
-
-    @property
-    def key(self) -> SampleKey:
-        """Identifies the response within an iteration."""
-        return (self.prompt_id, self.stage, self.index)
-
-    def __post_init__(self) -> None:
-        assert len(self.token_ids) == len(self.logprobs), "one logprob per token"
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class SequenceScore:
+class SequenceScore(NamedTuple):
     """How the learner's policy scores a response."""
 
-    logprobs: tuple[float, ...]
-    """log π of each response token, in nats."""
+    logprobs: Logprobs
+    """[T], 0 outside the loss mask."""
     grad_norm: float | None
     """‖∇ Σ_t log π‖ over the monitored parameters; None if only log-probabilities were needed."""
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Sample:
-    """A response and how it was judged.
+@dataclass(frozen=True, kw_only=True, slots=True, eq=False)
+class Rollout:
+    """Everything that followed a prompt in one attempt, and how it was judged.
 
-    With the outcome "timeout" or "error" there is no reward. Such a sample is not a failure of the model: it is not
+    With the outcome "timeout" or "error" there is no reward. Such a rollout is not a failure of the model: it is not
     used for training or for the acceptance rate, and is counted separately.
+
+    Example: the policy wrote the tokens 7 and 8, the environment added 3, and the policy ended with 2:
+        token_ids 7 8 3 2, logprobs −0.1 −0.4 0 −0.2, loss_mask 1 1 0 1
     """
 
-    completion: Completion
-    reward: float | None
-    outcome: Outcome
-    score: SequenceScore | None = None
-    """None until the learner has scored the sample, or if no score is needed."""
+    prompt_id: str
+    stage: Stage = "main"
+    index: int = 0
+    token_ids: TokenIds
+    """[T], exactly as they were sampled, including the end-of-sequence token if there is one."""
+    logprobs: Logprobs
+    """[T], as the server computed them under `policy_version`; 0 outside the loss mask."""
+    loss_mask: Mask
+    """[T]: which tokens the policy sampled. The others are only its context, and carry no loss."""
+    text: str
+    """What the reward reads."""
+    finish_reason: FinishReason
+    policy_version: int
+    reward: float | None = None
+    outcome: Outcome | None = None
+    """None until the reward has been asked."""
     message: str = ""
-    """Why the sample could not be judged, in one line."""
+    """Why the rollout could not be judged, in one line."""
+    score: SequenceScore | None = None
+    """None until the learner has scored the rollout, or if no score is needed."""
+
+    def __post_init__(self) -> None:
+        assert len(self.token_ids) == len(self.logprobs) == len(self.loss_mask), "one entry per token"
+
+    @property
+    def key(self) -> RolloutKey:
+        """Identifies the rollout within an iteration."""
+        return (self.prompt_id, self.stage, self.index)
+
+    @property
+    def num_generated(self) -> int:
+        """Number of tokens that the policy sampled."""
+        return int(np.count_nonzero(self.loss_mask))
 
     @property
     def is_accepted(self) -> bool:
-        """Whether the reward accepted the response."""
+        """Whether the reward accepted the rollout."""
         return self.outcome == "accepted"
 
     @property
     def is_judged(self) -> bool:
-        """Whether the reward could judge the response."""
+        """Whether the reward could judge the rollout."""
         return self.reward is not None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Group:
-    """A prompt of the iteration with its samples and everything known about it, from sampling to the records.
-
-    Sampling adds samples, planning adds the prompt's estimates and its number of samples, and scoring adds a score to
-    each sample. Gradients, metrics and records are computed from it.
+    """A prompt of the iteration with its rollouts, and what the allocation expected of it.
 
     Example:
-        group = Group(prompt=prompt)                                            # drawn for this iteration
-        group = group.with_samples(pilot)                                       # 4 samples, 1 accepted
-        group = replace(group, accept_rate=0.3, grad_norm=2.1, planned_size=6)  # the allocator's plan
-        group = group.with_samples(main)                                        # 10 samples, 4 accepted
-        group.num_judged, group.num_accepted, group.size("pilot")               # 10, 4, 4
+        group = Group(prompt=prompt, accept_rate=0.3, rule=rule)  # planned
+        group = group.with_rollouts(drawn)                        # 10 rollouts, 4 accepted
+        group.num_judged, group.num_accepted                      # 10, 4
     """
 
     prompt: Prompt
-    samples: tuple[Sample, ...] = ()
+    rollouts: tuple[Rollout, ...] = ()
     """Ordered by stage and index, independent of the order in which they arrived."""
     accept_rate: float = math.nan
-    """The estimated acceptance rate p̂ when the samples were planned; NaN before that."""
+    """The estimated acceptance rate p̂ when the rollouts were planned; NaN before that."""
     grad_norm: float = math.nan
-    """The estimated gradient norm G when the samples were planned; NaN before that."""
+    """The estimated gradient norm G when the rollouts were planned; NaN before that."""
     predicted_rate: float | None = None
     """p as predicted from the policy's hidden state of the prompt, without its own results; None if unused."""
     planned_size: int = 0
-    """Number of second-stage samples in the plan."""
+    """Number of rollouts of the main stage."""
     rule: StoppingRule | None = None
-    """The stopping rule; None if the number of samples was fixed beforehand."""
+    """The stopping rule; None if the number of rollouts was fixed beforehand."""
     needs_both_verdicts: bool = False
     """Whether the prompt is left out of the update if all its results are alike."""
 
     @property
     def num_judged(self) -> int:
-        """Number of judged samples, n in the estimators."""
-        return sum(sample.is_judged for sample in self.samples)
+        """Number of judged rollouts, n in the estimators."""
+        return sum(rollout.is_judged for rollout in self.rollouts)
 
     @property
     def num_accepted(self) -> int:
-        """Number of accepted samples, k in the estimators."""
-        return sum(sample.is_accepted for sample in self.samples)
+        """Number of accepted rollouts, k in the estimators."""
+        return sum(rollout.is_accepted for rollout in self.rollouts)
 
     @property
-    def opening(self) -> tuple[Sample, ...]:
-        """The samples of the first round, which were drawn before any result could stop sampling.
+    def first_round(self) -> tuple[Rollout, ...]:
+        """The rollouts that were drawn before any result could stop sampling.
 
-        Their accepted share estimates p without bias. The share over all samples does not: if a success ends the
-        sampling, prompts that fail get more samples, and among prompts with equal estimates these are the harder ones.
+        Their accepted share estimates p without bias. The share over all rollouts does not: if a success ends the
+        sampling, prompts that fail get more of them, and among prompts with equal estimates these are the harder ones.
         """
-        return self.samples if self.rule is None else self.samples[: self.rule.first_round]
+        return self.rollouts if self.rule is None else self.rollouts[: self.rule.first_round]
 
-    def of_stage(self, stage: Stage) -> tuple[Sample, ...]:
-        """The samples of one stage."""
-        return tuple(sample for sample in self.samples if sample.completion.stage == stage)
+    def of_stage(self, stage: Stage) -> tuple[Rollout, ...]:
+        """The rollouts of one stage."""
+        return tuple(rollout for rollout in self.rollouts if rollout.stage == stage)
 
     def size(self, stage: Stage) -> int:
-        """Number of samples of one stage, judged or not."""
+        """Number of rollouts of one stage, judged or not."""
         return len(self.of_stage(stage))
 
-    def with_samples(self, more: tuple[Sample, ...]) -> Self:
-        """The group with additional samples."""
-        return replace(self, samples=self.samples + more)
-
-    def with_each(self, change: Callable[[Sample], Sample]) -> Self:
-        """The group with a function applied to every sample."""
-        return replace(self, samples=tuple(change(sample) for sample in self.samples))
+    def with_rollouts(self, more: tuple[Rollout, ...]) -> Self:
+        """The group with additional rollouts."""
+        return replace(self, rollouts=self.rollouts + more)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class TrainingSample:
-    """A response to train on. The loss multiplies each of its tokens by `weight` and `advantage`.
+class Variances:
+    """Variance under one plan and under the uniform plan of the same cost, in squared units of the gradient."""
 
-    Example: one of two accepted samples of a prompt, with 4 prompts and T0 = 100:
-        TrainingSample(key=("17", "main", 0), prompt_token_ids=(1, 5), response_token_ids=(7, 2),
-                       old_logprobs=(-0.1, -0.2), rollout_logprobs=(-0.1, -0.2), advantage=1.0,
-                       weight=1 / (4 * 2 * 100))
-    """
+    plan: float
+    uniform: float
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class PlanFigures:
+    """What the allocation says of an iteration as a whole. Each schedule sets the figures that it has."""
+
+    policy: str
+    predicted_variance: Variances | None = None
+    """Variance of the gradient."""
+    predicted_error: Variances | None = None
+    """Expected squared error of the gradient, in units of a prompt's ‖δ‖²."""
+    num_at_floor: int = 0
+    """Prompts that get minSamples."""
+    num_at_cap: int = 0
+    """Prompts that get maxSamples, or may get that many."""
+    price: float | None = None
+    """Benefit per unit of cost below which no sample is drawn."""
+    gradient_noise: float | None = None
+    """r = σ²/‖δ‖² as used for the price; None if no gradients have been compared yet."""
+    num_explored: int = 0
+    """Randomly chosen prompts that are not worth the price."""
+    prior: PriorSource | None = None
+    """Source of the initial estimates."""
+    prior_strength: float | None = None
+    """Number of samples that the prior is worth."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SampledBatch:
+    """All prompts of an iteration with their judged rollouts."""
+
+    iteration: int
+    """The iteration that trains on them."""
+    policy_version: int
+    """Version of the policy that drew them."""
+    groups: list[Group]
+    """One group per prompt, in the order in which the prompts were drawn."""
+    plan: PlanFigures
+    sampling_seconds: float
+    realised: Variances | None = None
+    """Variance of the gradient, if the schedule measures it before training."""
+
+    @property
+    def rollouts(self) -> list[Rollout]:
+        """The rollouts of all prompts."""
+        return [rollout for group in self.groups for rollout in group.rollouts]
+
+    @property
+    def staleness(self) -> int:
+        """How many policy versions the learner is ahead of these rollouts when it starts to train on them."""
+        return self.iteration - 1 - self.policy_version
+
+
+@dataclass(frozen=True, kw_only=True, slots=True, eq=False)
+class TokenSequence:
+    """A prompt and the T tokens after it, as the engine reads them."""
+
+    prompt_token_ids: tuple[int, ...]
+    response_token_ids: TokenIds
+    loss_mask: Mask | None = None
+    """[T]: the tokens to score; None is all of them."""
+
+    @property
+    def is_scored(self) -> Mask:
+        """[T]: the loss mask."""
+        return np.ones(len(self.response_token_ids), bool) if self.loss_mask is None else self.loss_mask
+
+
+@dataclass(frozen=True, kw_only=True, slots=True, eq=False)
+class TrainingSample(TokenSequence):
+    """A rollout to train on. The loss of a token in the mask is multiplied by its advantage and by `weight`."""
 
     key: TrainingKey
-    prompt_token_ids: tuple[int, ...]
-    response_token_ids: tuple[int, ...]
-    old_logprobs: tuple[float, ...]
-    """log π_old of each response token in nats, the denominator of the importance ratio."""
-    rollout_logprobs: tuple[float, ...]
-    """log π of each response token in nats, as computed by the server that sampled it."""
-    advantage: float
+    old_logprobs: Logprobs
+    """[T] log π_old, the denominator of the importance ratio."""
+    rollout_logprobs: Logprobs
+    """[T] log π as computed by the server that sampled the rollout."""
+    advantages: NDArray[np.float64]
+    """[T]"""
     weight: float
+
+    @classmethod
+    def of(cls, prompt: Prompt, rollout: Rollout, *, advantage: float, weight: float) -> Self:
+        """A rollout with one advantage for all its tokens, and the server's policy as π_old."""
+        return cls(
+            key=rollout.key,
+            prompt_token_ids=prompt.token_ids,
+            response_token_ids=rollout.token_ids,
+            loss_mask=rollout.loss_mask,
+            old_logprobs=rollout.logprobs,
+            rollout_logprobs=rollout.logprobs,
+            advantages=np.broadcast_to(advantage, len(rollout.token_ids)),
+            weight=weight,
+        )

@@ -70,16 +70,16 @@ def _may_pass(error: BaseException) -> bool:
 
 
 @contextmanager
-def last_word() -> Iterator[None]:
+def termination_message() -> Iterator[None]:
     """Write the error that ends the block to the termination log, and raise it again."""
     try:
         yield
     except Exception as error:
-        _write(_words(error), is_final=isinstance(error, InvalidInputError | StorageError))
+        _write(_message(error), is_final=isinstance(error, InvalidInputError | StorageError))
         raise
 
 
-def _words(error: Exception) -> str:
+def _message(error: Exception) -> str:
     text = " ".join(str(error).split())
     if isinstance(error, InvalidInputError):
         return f"{env.INVALID_INPUT}{text}"
@@ -88,11 +88,11 @@ def _words(error: Exception) -> str:
     return f"{type(error).__name__}: {text}" if text else type(error).__name__
 
 
-def _write(words: str, *, is_final: bool) -> None:
+def _write(message: str, *, is_final: bool) -> None:
     path = Path(os.environ.get(env.TERMINATION_LOG) or os.devnull)
     try:
         # The rank that fails first knows the reason. The others only notice that it is gone.
         if is_final or not (path.is_file() and path.stat().st_size):
-            path.write_text(words[:_LONGEST])
+            path.write_text(message[:_LONGEST])
     except OSError as error:
         logger.warning("%s cannot be written: %s", path, error)

@@ -15,28 +15,33 @@ import torch
 from transformers import PreTrainedTokenizerBase
 
 from gvm_api import env
-from gvm_api.load import load_job
 from gvm_api.spec import GVMTrainingJob, JobSpec, LearnerSpec
-from gvm_trainer.allocation import AllocatorClient
+from gvm_trainer.allocation.client import AllocatorClient
+from gvm_trainer.checkpointing import Checkpointer
 from gvm_trainer.checkpoints import Checkpoints
 from gvm_trainer.colocation import Turns, in_turn, put_to_sleep
-from gvm_trainer.e_step import EStep
 from gvm_trainer.engine.collective import Collective, open_collective
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.model_check import check_model
+from gvm_trainer.environments.single_turn import SingleTurn
+from gvm_trainer.evaluation import Evaluator
 from gvm_trainer.loop import TrainingLoop
-from gvm_trainer.m_step import MStep
 from gvm_trainer.prompts.prompt_set import PromptSet, check_tokens, load_prompts
 from gvm_trainer.records import prometheus
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.records.reporter import Reporter
-from gvm_trainer.records.run_directory import Records
+from gvm_trainer.records.run_directory import Records, job_to_run
 from gvm_trainer.records.trackers import open_trackers
 from gvm_trainer.rewards import Verifier
+from gvm_trainer.rewards.pool import PoolReward
+from gvm_trainer.rewards.response_text import ResponseText
+from gvm_trainer.rewards.watch import RewardWatch
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.termination import as_invalid_input, last_word
+from gvm_trainer.schedules.choice import SCHEDULES
+from gvm_trainer.termination import as_invalid_input, termination_message
 from gvm_trainer.tokenizer import end_of_turn, load_tokenizer
+from gvm_trainer.update import Updater, estimator_of
 from gvm_trainer.weight_sync import WeightSync
 from gvm_trainer.weight_sync.choice import weight_sync
 from gvm_trainer.weight_sync.policy_sync import PolicySync
@@ -46,7 +51,7 @@ logger = logging.getLogger(__name__)
 
 def main() -> None:
     """Run one rank, and record how it ends."""
-    with last_word():
+    with termination_message():
         _run()
 
 
@@ -55,8 +60,7 @@ def _run() -> None:
     for client in ("httpx", "httpx2"):  # they would log every request for samples, and to the model hub
         logging.getLogger(client).setLevel(logging.WARNING)
     settings = env.learner_env()
-    # It was accepted when the run started. The operator may be newer than a learner with an image of its own.
-    job = load_job(settings.job_file, is_recorded=True, skips_unknown=True)
+    job = job_to_run(settings.job_file, settings.run_dir)
     with as_invalid_input():
         check_model(job.spec)
     check_gpus(job.spec.learner)
@@ -135,7 +139,6 @@ async def over_the_network(
             concurrency=spec.rollout.concurrency * spec.rollout.data_parallel_size,
             timeout_seconds=spec.rollout.request_timeout_seconds,
             retries=spec.rollout.request_retries,
-            tokenizer=tokenizer,
             stop_token_ids=() if turn_end is None else (turn_end,),
             on_stale=sync.restore,
         )
@@ -166,10 +169,9 @@ async def lead(
     records = Records(settings.run_dir, saves_samples=spec.storage.save_samples)
     checkpoints = Checkpoints(settings.run_dir, keep_last=spec.storage.keep_last, keep_best=spec.storage.keep_best)
     damaged = checkpoints.set_damaged_aside()
-    records.keep_job(settings.job_file)
     async with AsyncExitStack() as stack:
         with as_invalid_input():
-            verifier = stack.enter_context(Verifier(spec.reward))
+            reward = PoolReward(stack.enter_context(Verifier(spec.reward)))
             trackers = open_trackers(job, settings.run_dir, first_iteration=checkpoints.next_iteration)
         stack.callback(trackers.close)
         peers = await connect(stack, job, settings, tokenizer)
@@ -179,7 +181,7 @@ async def lead(
             collective, client.before_use = in_turn(collective, turns), turns.servers
         policy_sync = PolicySync(spec=spec, sync=peers.sync, client=client, collective=collective, metrics=measures)
         measures.begun(parity_tolerance=policy_sync.tolerance, num_dropped=training.num_dropped)
-        measures.follow_queues(rollout=lambda: client.num_waiting, verifier=lambda: verifier.num_waiting)
+        measures.follow_queues(rollout=lambda: client.num_waiting, verifier=lambda: reward.num_waiting)
         reporter = Reporter(
             max_iterations=spec.algorithm.max_iterations,
             learner_id=settings.learner_id,
@@ -191,32 +193,52 @@ async def lead(
         )
         if damaged:
             reporter.warn(damaged)
+        text = ResponseText(tokenizer, spec.reward)
+        environment = SingleTurn(text, reward)
+        schedule = SCHEDULES[spec.allocation.schedule](
+            spec=spec,
+            client=client,
+            environment=environment,
+            allocator=allocator,
+            collective=collective,
+            reporter=reporter,
+        )
+        estimator = estimator_of(spec, schedule.strata)
+        updater = Updater(spec, estimator, collective=collective, allocator=allocator, reporter=reporter)
         loop = TrainingLoop(
             spec=spec,
-            run_dir=settings.run_dir,
-            collective=collective,
-            client=client,
-            allocator=allocator,
-            verifier=verifier,
+            training=training,
+            schedule=schedule,
+            reward_watch=RewardWatch(
+                spec, text, settings.run_dir, needs_positive_rewards=estimator.advantage.needs_positive_rewards
+            ),
+            updater=updater,
             policy_sync=policy_sync,
-            e_step=EStep(
+            evaluator=Evaluator(
+                spec=spec, client=client, environment=environment, reporter=reporter, held_out=held_out
+            ),
+            checkpointer=Checkpointer(
                 spec=spec,
-                client=client,
-                verifier=verifier,
-                allocator=allocator,
-                collective=collective,
+                job_file=settings.job_file,
+                run_dir=settings.run_dir,
+                checkpoints=checkpoints,
                 records=records,
                 reporter=reporter,
+                collective=collective,
+                allocator=allocator,
+                schedule=schedule,
+                replay=updater.replay,
+                reward_checksum=reward.checksum,
+                tokenizer=tokenizer,
+                training=training,
             ),
-            m_step=MStep(spec=spec, collective=collective, allocator=allocator, reporter=reporter),
-            records=records,
-            checkpoints=checkpoints,
             reporter=reporter,
-            tokenizer=tokenizer,
-            training=training,
-            held_out=held_out,
         )
-        await loop.run()
+        async with reporter.reporting():
+            for peer in (client, allocator):
+                await peer.wait_until_ready(spec.run_policy.startup_deadline_seconds)
+            await loop.run()
+        await reporter.succeeded()
 
 
 def _clear_gpus(gang: Gang, spec: JobSpec, settings: env.LearnerEnv) -> None:

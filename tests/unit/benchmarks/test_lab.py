@@ -3,7 +3,7 @@
 import asyncio
 import math
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -16,8 +16,7 @@ from benchmarks.lab.server import SamplerServer
 from transformers import AutoTokenizer, PreTrainedTokenizerBase
 
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.rollouts.generate_api import SampleRequest
-from gvm_trainer.samples import Prompt
+from gvm_trainer.rollouts.messages import SampleRequest
 
 POLICY = str(Path(__file__).parents[3] / "examples" / "arithmetic" / "policy")
 
@@ -82,14 +81,9 @@ def test_the_learner_s_client_draws_and_scores_through_the_lab_s_endpoints(
     sampler: Sampler, tokenizer: PreTrainedTokenizerBase
 ) -> None:
     ids = tuple(asked(tokenizer, "133+257="))
-    requests = [
-        SampleRequest(
-            prompt=Prompt(id="p", text="133+257=", token_ids=ids, answer="390"), stage="main", index=i, seed=i
-        )
-        for i in range(5)
-    ]
+    requests = [SampleRequest(token_ids=ids, seed=i) for i in range(5)]
 
-    async def ask() -> tuple[list[str], list[int], tuple[float, ...]]:
+    async def ask() -> tuple[list[str], list[int], Sequence[float]]:
         with ThreadPoolExecutor(max_workers=1) as worker:
             async with RolloutClient(
                 ["http://sampler"],
@@ -97,14 +91,14 @@ def test_the_learner_s_client_draws_and_scores_through_the_lab_s_endpoints(
                 concurrency=100,
                 timeout_seconds=60.0,
                 retries=0,
-                tokenizer=tokenizer,
                 transport=httpx.ASGITransport(SamplerServer(sampler, worker).app),
             ) as client:
                 client.expected_version = 7
                 sampler.load([(name, p.clone()) for name, p in sampler.model.named_parameters()], 7)
                 async with client.stream() as stream:
                     found = await asyncio.gather(*map(stream.draw, requests))
-                return [c.text for c in found], [c.policy_version for c in found], await client.prompt_logprobs(ids)
+                texts = [tokenizer.decode(c.token_ids, skip_special_tokens=True) for c in found]
+                return texts, [c.policy_version for c in found], await client.prompt_logprobs(ids)
 
     texts, versions, logprobs = asyncio.run(ask())
     assert versions == [7] * 5

@@ -13,13 +13,13 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+from drawn_samples import plain, rollout_of
 
 from gvm_api.spec import AllocationSpec
 from gvm_api.stopping import StoppingRule
 from gvm_api.wire import Snapshot
 from gvm_trainer.checkpoints import FORMAT, Checkpoints, LoopState, write_final
-from gvm_trainer.gathered import Gathered, PlanFigures
-from gvm_trainer.samples import Completion, Group, Prompt, Sample
+from gvm_trainer.samples import Group, PlanFigures, Prompt, SampledBatch
 from gvm_trainer.storage import replace_text
 from gvm_trainer.termination import InvalidInputError, StorageError
 
@@ -67,29 +67,21 @@ def test_the_loop_state_comes_back_as_it_was(tmp_path: Path) -> None:
 
 def test_samples_that_were_drawn_ahead_come_back_to_the_last_bit(tmp_path: Path) -> None:
     logprobs = (*(-np.random.default_rng(0).exponential(size=200)).tolist(), -math.inf)
-    completion = Completion(
-        prompt_id="a",
-        stage="main",
-        index=0,
-        token_ids=tuple(range(201)),
-        logprobs=logprobs,
-        text="\\frac½\n",
-        finish_reason="stop",
-        policy_version=9,
-    )
+    mask = [at % 3 > 0 for at in range(201)]
+    rollout = rollout_of("accepted", token_ids=range(201), logprobs=logprobs, loss_mask=mask, text="\\frac½\n")
     group = Group(
-        prompt=Prompt(id="a", text="12+9=", token_ids=(1, 5), answer="21"),
-        samples=(Sample(completion=completion, reward=1.0, outcome="accepted"),),
+        prompt=Prompt(id="a", text="12+9=", token_ids=(1, 5), answer=["21", {"a": True}]),
+        rollouts=(rollout, rollout_of("timeout", index=1, message="too slow")),
         accept_rate=0.1 + 0.2,
         grad_norm=1.0,
         rule=StoppingRule(looks=(1, 2, 3, 5, 8), limits=(8, 4)),
     )
-    ahead = Gathered(
+    ahead = SampledBatch(
         iteration=11, policy_version=9, groups=[group], plan=PlanFigures(policy="gvm", price=0.1), sampling_seconds=1.5
     )
     store = checkpoints(tmp_path)
     found = store.load(store.save(loop_state(10).model_copy(update={"ahead": ahead}), write)).ahead
-    assert found == ahead
+    assert plain(found) == plain(ahead)
     assert repr(found) == repr(ahead), "numbers of the same types"
 
 

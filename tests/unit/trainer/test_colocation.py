@@ -18,7 +18,6 @@ from typing import Any, cast
 
 import pytest
 import torch
-from seed_tokenizer import seed_tokenizer
 from torch import Tensor, nn
 from weight_server import FakeServer
 
@@ -36,7 +35,7 @@ class Gang:
     def call(self, target: object, method: str, *args: Any) -> Any:
         return getattr(target, method)(*args)
 
-    def summon(self, method: str, *args: Any) -> None:
+    def broadcast_call(self, method: str, *args: Any) -> None:
         """There is one rank."""
 
 
@@ -74,7 +73,7 @@ def server() -> Iterator[FakeServer]:
 @asynccontextmanager
 async def colocated(*urls: str, calls: list[str]) -> AsyncIterator[tuple[Collective, RolloutClient]]:
     """The learner's hold on its engines, and the client of the servers, as the loop has them."""
-    client = RolloutClient(urls, max_tokens=8, concurrency=8, timeout_seconds=5, retries=0, tokenizer=seed_tokenizer())
+    client = RolloutClient(urls, max_tokens=8, concurrency=8, timeout_seconds=5, retries=0)
     with open_collective(cast(Any, Gang()), cast(Any, Engine(calls))) as collective:
         turns = Turns(collective, urls, timeout_seconds=5)
         client.before_use = turns.servers

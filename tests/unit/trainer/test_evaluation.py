@@ -3,28 +3,29 @@
 import asyncio
 from collections.abc import AsyncIterator
 from concurrent.futures import Future
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
+from types import SimpleNamespace
 from typing import cast
 
 import pytest
-from drawn_samples import completion_of
+from drawn_samples import Names, completion_of, named, rollout_of, single_turn
 
 from gvm_api.iteration import EvaluationScore
-from gvm_api.spec import EvaluationDataset
-from gvm_trainer.evaluation import evaluate, score
+from gvm_api.spec import EvaluationDataset, JobSpec
+from gvm_trainer.evaluation import Evaluator, score
 from gvm_trainer.prompts.prompt_set import PromptSet
-from gvm_trainer.rewards import Verdict, Verifier
+from gvm_trainer.rewards import Verdict
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.rollouts.generate_api import SampleRequest, SamplingParams
-from gvm_trainer.samples import Completion, Group, Outcome, Prompt, Sample
+from gvm_trainer.rollouts.messages import Completion, SampleRequest, SamplingParams
+from gvm_trainer.samples import Group, Outcome, Prompt
 
-PROMPTS = tuple(Prompt(id=str(i), text="", token_ids=(1,), answer=str(i)) for i in range(4))
+PROMPTS = tuple(named(str(i), answer=str(i)) for i in range(4))
 GREEDY = EvaluationDataset(name="greedy", path="unused", max_response_tokens=50)
 SAMPLED = EvaluationDataset(name="sampled", path="unused", samples=3, temperature=0.6)
 
 
 class EchoClient:
-    """Answers sample k of prompt i with the text "i k", in k + 1 tokens; stands for the stream, too."""
+    """Answers sample k of prompt i with the text "ik", in k + 1 tokens; stands for the stream, too."""
 
     def __init__(self) -> None:
         self.calls: list[tuple[SamplingParams | None, list[SampleRequest]]] = []
@@ -32,27 +33,25 @@ class EchoClient:
     @asynccontextmanager
     async def stream(self, params: SamplingParams | None = None) -> AsyncIterator["EchoClient"]:
         self.calls.append((params, []))
+        self.names = Names()
         yield self
 
     async def draw(self, request: SampleRequest, *, urgency: float) -> Completion:
         self.calls[-1][1].append(request)
-        return completion(request.prompt.id, request.index)
-
-
-def completion(prompt_id: str, index: int) -> Completion:
-    return completion_of(prompt_id, index, token_ids=(7,) * (index + 1), text=f"{prompt_id} {index}")
+        _, index = self.names.of(request)
+        return completion_of(request, (index,) * (index + 1))
 
 
 class RuleVerifier:
     """Prompt 0 is always right, prompt 1 in its sample 0, prompt 2 never, and prompt 3 times out after sample 0."""
 
     def submit(self, text: str, answer: str) -> Future[Verdict]:
-        assert text.split()[0] == answer
+        assert text[0] == answer
         future: Future[Verdict] = Future()
-        if answer == "3" and not text.endswith(" 0"):
+        if answer == "3" and not text.endswith("0"):
             future.set_result(Verdict(reward=None, outcome="timeout"))
         else:
-            is_right = answer == "0" or text == "1 0"
+            is_right = answer == "0" or text == "10"
             future.set_result(Verdict(reward=float(is_right), outcome="accepted" if is_right else "rejected"))
         return future
 
@@ -60,16 +59,24 @@ class RuleVerifier:
 def run(
     client: EchoClient, datasets: list[EvaluationDataset], *, progress: list[float] | None = None
 ) -> dict[str, EvaluationScore]:
-    return asyncio.run(
-        evaluate(
-            cast(RolloutClient, client),
-            cast(Verifier, RuleVerifier()),
-            [(dataset, PromptSet(prompts=PROMPTS, num_dropped=0)) for dataset in datasets],
-            max_response_tokens=100,
-            seed=3,
-            on_progress=([] if progress is None else progress).append,
-        )
+    spec = JobSpec.model_validate(
+        {
+            "model": {"path": "m"},
+            "dataset": {"path": "d"},
+            "algorithm": {"seed": 3},
+            "rollout": {"maxResponseTokens": 100},
+            "evaluation": {"datasets": datasets},
+        }
     )
+    fractions = [] if progress is None else progress
+    evaluator = Evaluator(
+        spec=spec,
+        client=cast(RolloutClient, client),
+        environment=single_turn(RuleVerifier()),
+        reporter=SimpleNamespace(timed=nullcontext, fraction=lambda _, fraction: fractions.append(fraction)),
+        held_out={dataset.name: PromptSet(prompts=PROMPTS, num_dropped=0) for dataset in datasets},
+    )
+    return asyncio.run(evaluator.run())
 
 
 def test_greedy_accuracy_is_the_share_of_prompts_that_are_right() -> None:
@@ -107,7 +114,7 @@ def test_each_set_is_drawn_with_its_own_settings_every_sample_once() -> None:
         SamplingParams(max_tokens=100, temperature=0.6),
     ]
     for (_, requests), samples in zip(client.calls, (1, 3), strict=True):
-        assert [(r.prompt.id, r.index) for r in requests] == [(str(i), k) for i in range(4) for k in range(samples)]
+        assert list(map(Names().of, requests)) == [(str(i), k) for i in range(4) for k in range(samples)]
 
 
 def test_evaluations_draw_the_same_seeds_each_time() -> None:
@@ -139,17 +146,11 @@ def test_no_held_out_set_is_no_request() -> None:
 
 
 def judged(prompt: Prompt, outcomes: list[Outcome]) -> Group:
-    rewards = {"accepted": 1.0, "rejected": 0.0, "timeout": None, "error": None}
     samples = [
-        Sample(
-            completion=completion(prompt.id, index),
-            reward=rewards[outcome],
-            outcome=outcome,
-            message="no verdict" if rewards[outcome] is None else "",
-        )
-        for index, outcome in enumerate(outcomes)
+        rollout_of(outcome, prompt.id, at, token_ids=(7,) * (at + 1), message="no verdict" * (outcome == "error"))
+        for at, outcome in enumerate(outcomes)
     ]
-    return Group(prompt=prompt, samples=tuple(samples))
+    return Group(prompt=prompt, rollouts=tuple(samples))
 
 
 def test_a_score_by_hand() -> None:

@@ -9,7 +9,7 @@ import pytest
 from huggingface_hub.errors import OfflineModeIsEnabled
 
 from gvm_api import env
-from gvm_trainer.termination import InvalidInputError, StorageError, as_invalid_input, last_word
+from gvm_trainer.termination import InvalidInputError, StorageError, as_invalid_input, termination_message
 
 
 @pytest.fixture
@@ -20,18 +20,18 @@ def log(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def end_by(error: Exception) -> None:
-    with pytest.raises(type(error)), last_word():
+    with pytest.raises(type(error)), termination_message():
         raise error
 
 
 def test_bad_input_is_written_down_on_one_line_and_raised(log: Path) -> None:
-    with pytest.raises(ValueError, match="promptField"), last_word(), as_invalid_input():
+    with pytest.raises(ValueError, match="promptField"), termination_message(), as_invalid_input():
         raise ValueError("spec.dataset.promptField: 'x' is no column;\n  name one of: prompt")
     assert log.read_text() == "InvalidInput: spec.dataset.promptField: 'x' is no column; name one of: prompt"
 
 
 def test_another_error_is_told_by_its_type_and_its_own_words(log: Path) -> None:
-    with pytest.raises(RuntimeError), last_word(), as_invalid_input():
+    with pytest.raises(RuntimeError), termination_message(), as_invalid_input():
         raise RuntimeError("CUDA out of memory:\n tried to allocate 2 GiB")
     assert log.read_text() == "RuntimeError: CUDA out of memory: tried to allocate 2 GiB"
 
@@ -61,7 +61,7 @@ def caused_by(cause: Exception) -> ValueError:
     ids=lambda cause: type(cause).__name__,
 )
 def test_a_hub_or_a_volume_that_is_away_is_no_bad_input(log: Path, cause: Exception) -> None:
-    with pytest.raises(ValueError, match="cannot read a model"), last_word(), as_invalid_input():
+    with pytest.raises(ValueError, match="cannot read a model"), termination_message(), as_invalid_input():
         raise caused_by(cause)
     assert log.read_text() == "ValueError: spec.model.path: cannot read a model from 'org/name'"
 

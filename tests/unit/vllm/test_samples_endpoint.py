@@ -18,10 +18,8 @@ from starlette.responses import PlainTextResponse
 from starlette.routing import Route
 
 from gvm_trainer.rollouts import samples_api
-from gvm_trainer.rollouts.generate_api import SampleRequest, SamplingParams
-from gvm_trainer.rollouts.samples_api import Drawn, NotDrawn
+from gvm_trainer.rollouts.messages import Completion, NotDrawn, SampleRequest, SamplingParams
 from gvm_trainer.rollouts.servers import RolloutError
-from gvm_trainer.samples import Prompt
 from gvm_vllm.samples_endpoint import PATH, SamplesEndpoint
 
 URL = "http://server"
@@ -71,12 +69,11 @@ def app_of(engine: FakeEngine) -> Starlette:
 
 
 def request(seed: int, *tokens: int) -> SampleRequest:
-    prompt = Prompt(id=str(tokens), text="", token_ids=tokens, answer="")
-    return SampleRequest(prompt=prompt, stage="main", index=seed, seed=seed)
+    return SampleRequest(token_ids=tokens, seed=seed)
 
 
-def ask(engine: FakeEngine, *requests: SampleRequest) -> list[Drawn | NotDrawn]:
-    async def collect() -> list[Drawn | NotDrawn]:
+def ask(engine: FakeEngine, *requests: SampleRequest) -> list[Completion | NotDrawn]:
+    async def collect() -> list[Completion | NotDrawn]:
         async with httpx.AsyncClient(transport=httpx.ASGITransport(app_of(engine))) as http:
             answers = samples_api.stream(http, URL, requests, PARAMS, silence_seconds=5)
             return [answer async for answer in answers]
@@ -97,13 +94,12 @@ def test_rows_come_back_as_they_finish_with_ids_exact_logprobs_and_version() -> 
 
     first, second = ask(FakeEngine(), slow, fast)
 
-    assert isinstance(first, Drawn)
-    assert isinstance(second, Drawn)
+    assert isinstance(first, Completion)
+    assert isinstance(second, Completion)
     assert (first.request, second.request) == (fast, slow)
-    assert (first.token_ids, second.token_ids) == ((40, 41, 42, 43), (5, 6))
-    assert second.logprobs == (float(np.float32(-0.5)), float(np.float32(-0.6)))
+    assert (first.token_ids.tolist(), second.token_ids.tolist()) == ([40, 41, 42, 43], [5, 6])
+    assert tuple(second.logprobs.tolist()) == (float(np.float32(-0.5)), float(np.float32(-0.6)))
     assert (first.finish_reason, first.policy_version) == ("stop", 3)
-    assert first.completion("x").key == (str((40,)), "main", 503)
 
 
 def test_the_engine_is_asked_for_each_row_with_its_own_seed_and_for_no_text() -> None:
@@ -129,7 +125,7 @@ def test_a_row_that_fails_is_named_with_its_cause_and_the_others_are_drawn() -> 
 
     causes = {answer.request.seed: answer.cause for answer in answers if isinstance(answer, NotDrawn)}
     assert causes == {901: "RuntimeError: engine\nis dead", 902: "ended by 'abort'"}
-    assert [answer.request for answer in answers if isinstance(answer, Drawn)] == [good]
+    assert [answer.request for answer in answers if isinstance(answer, Completion)] == [good]
 
 
 @pytest.mark.parametrize(
@@ -155,7 +151,7 @@ def test_spans_of_one_version_are_one_version() -> None:
 
     (answer,) = ask(engine, request(3, 5))
 
-    assert isinstance(answer, Drawn)
+    assert isinstance(answer, Completion)
     assert answer.policy_version == 0
 
 

@@ -28,25 +28,25 @@ from gvm_trainer.engine.adapter import (
     without_adapter,
     write_adapter,
 )
-from gvm_trainer.engine.dealing import Batch, Hand, deal
 from gvm_trainer.engine.deepspeed_config import deepspeed_config
 from gvm_trainer.engine.gang import Gang, Tensors
 from gvm_trainer.engine.gradients import require_closed_form, score_batch
 from gvm_trainer.engine.learning_rate import learning_rate
-from gvm_trainer.engine.policy_loss import PolicyLoss
 from gvm_trainer.engine.policy_model import TokenLogprobs, head_chunks
 from gvm_trainer.engine.pretrained import choose_frequencies, derive_buffers, save_pretrained, switch_off_dropout
 from gvm_trainer.engine.prompt_features import pooled, projection
 from gvm_trainer.engine.random_states import seed_everything
 from gvm_trainer.engine.saved_state import load_state, save_state
-from gvm_trainer.engine.scoring_batch import ScoringBatch, TokenSequence, collate_scoring
+from gvm_trainer.engine.scatter import Batch, Shard, scatter
+from gvm_trainer.engine.scoring_batch import ScoringBatch, collate_scoring
+from gvm_trainer.engine.signed_gradients import SignedGradientSum
 from gvm_trainer.engine.sketches import HeadSketch, SketchSum
-from gvm_trainer.estimator.choice import needs_grad_norms, needs_sketches
-from gvm_trainer.estimator.signed_gradients import SignedGradientSum
+from gvm_trainer.estimator.algorithms import ALGORITHMS
 from gvm_trainer.losses.batching import TokenBatch, TrainingBatch, collate
+from gvm_trainer.losses.policy_loss import PolicyLoss
 from gvm_trainer.losses.stats import LossStats
 from gvm_trainer.losses.terms import Clip, TokenScores
-from gvm_trainer.samples import SequenceScore, TrainingSample
+from gvm_trainer.samples import Logprobs, Mask, SequenceScore, TokenSequence, TrainingSample
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -83,7 +83,7 @@ class Engine:
         # it.
         self._sharded_loading = _sharded_loading(self.config) if spec.learner.zero_stage == 3 else None
         policy = self._token_logprobs()
-        if needs_grad_norms(spec.allocation):
+        if spec.allocation.measures_grad_norms:
             require_closed_form(policy, spec.allocation.grad_norm.parameters)
         if spec.model.lora is not None:
             add_adapter(policy.model, spec.model.lora)
@@ -102,7 +102,7 @@ class Engine:
         self.reference = self._load_reference() if spec.algorithm.kl_coefficient > 0 else None
         algorithm = spec.algorithm
         self.loss = PolicyLoss(
-            algorithm=algorithm.name,
+            formula=ALGORITHMS[algorithm.name].loss,
             clip=Clip(low=algorithm.clip_low, high=algorithm.clip_high, dual=algorithm.dual_clip),
             kl_coefficient=algorithm.kl_coefficient,
             importance_cap=algorithm.importance_cap,
@@ -126,11 +126,11 @@ class Engine:
         self.engine.train()
         switch_off_dropout(self.policy.model)
         samples = samples or ()
-        hand = self._deal(TrainingBatch, samples, lambda indices: collate([samples[i] for i in indices]))
+        shard = self._scatter(TrainingBatch, samples, lambda indices: collate([samples[i] for i in indices]))
         total = torch.zeros(1 + len(LossStats.__dataclass_fields__), dtype=torch.float64)
         sketches = []
-        for number, batch in enumerate(hand.batches, start=1):
-            self.engine.set_gradient_accumulation_boundary(number == len(hand.batches))
+        for number, batch in enumerate(shard.batches, start=1):
+            self.engine.set_gradient_accumulation_boundary(number == len(shard.batches))
             batch = batch.to(self.gang.device)
             sketch = SketchSum(self.head_sketch, num_samples=len(batch.lengths)) if self.head_sketch else None
             reference_logprobs = self._reference_logprobs(batch)  # first, while there are no activations in memory
@@ -153,7 +153,7 @@ class Engine:
             learning_rate=float(self.engine.optimizer.param_groups[0]["lr"]),
             num_samples=len(samples),
             means=LossStats.from_stacked(total[1:]).means(),
-            sketches=self._collect_rows(hand, sketches) if sketches else None,
+            sketches=self._gather_rows(shard, sketches) if sketches else None,
         )
         self.num_updates += not done.is_skipped
         if done.is_skipped:
@@ -166,13 +166,13 @@ class Engine:
         for group in summed:
             summed[group] = None
 
-    def _deal(
+    def _scatter(
         self,
         kind: type[Batch],
-        sequences: Sequence[TokenSequence] | Sequence[TrainingSample],
+        sequences: Sequence[TokenSequence],
         collated: Callable[[list[int]], Batch],
-    ) -> Hand[Batch]:
-        return deal(
+    ) -> Shard[Batch]:
+        return scatter(
             self.gang,
             kind,
             [len(sequence.prompt_token_ids) + len(sequence.response_token_ids) for sequence in sequences],
@@ -182,13 +182,13 @@ class Engine:
             is_padded=not self.policy.takes_rows,
         )
 
-    def _collect_rows(self, hand: Hand[Batch], rows: Sequence[Tensor]) -> np.ndarray | None:
+    def _gather_rows(self, shard: Shard[Batch], rows: Sequence[Tensor]) -> np.ndarray | None:
         """Leader: one row per sequence, in their order. None on the other ranks."""
-        found = self.gang.collect({"rows": torch.cat(list(rows)).cpu()})["rows"]
-        return np.stack(hand.in_order(found.numpy())) if self.gang.is_leader else None
+        found = self.gang.gather({"rows": torch.cat(list(rows)).cpu()})["rows"]
+        return np.stack(shard.in_order(found.numpy())) if self.gang.is_leader else None
 
     def _head_sketch(self) -> HeadSketch | None:
-        if not needs_sketches(self.spec.allocation):
+        if not self.spec.allocation.sketches_gradients:
             return None
         num_vocab, width = whole_shape(self.policy.head.weight)
         return HeadSketch(num_vocab=num_vocab, width=width, seed=self.spec.algorithm.seed).to(self.gang.device)
@@ -208,22 +208,24 @@ class Engine:
         self.engine.eval()
         sequences = sequences or ()
         columns = np.zeros((len(sequences), 0)) if coefficients is None else coefficients
-        hand = self._deal(ScoringBatch, sequences, lambda at: collate_scoring([sequences[i] for i in at], columns[at]))
-        signed = self._signed_sum(hand.batches[0].coefficients.shape[1])
-        scored = [self._scored(batch.to(self.gang.device), signed, with_norms=with_norms) for batch in hand.batches]
-        found = self.gang.collect({name: torch.cat([each[name] for each in scored]).cpu() for name in scored[0]})
+        shard = self._scatter(
+            ScoringBatch, sequences, lambda at: collate_scoring([sequences[i] for i in at], columns[at])
+        )
+        signed = self._signed_sum(shard.batches[0].coefficients.shape[1])
+        scored = [self._scored(batch.to(self.gang.device), signed, with_norms=with_norms) for batch in shard.batches]
+        found = self.gang.gather({name: torch.cat([each[name] for each in scored]).cpu() for name in scored[0]})
         sums: list[float] = []
         if signed is not None:
             dist.reduce(signed.sums, 0)
             sums = signed.sq_norms().tolist()
         if not self.gang.is_leader:
             return [], []
-        lengths = [len(sequences[i].response_token_ids) if i >= 0 else 0 for i in hand.order]
-        logprobs = hand.in_order(torch.split(found["logprobs"], lengths))
-        norms = hand.in_order(found["grad_norms"].tolist())
+        lengths = [int(sequences[i].is_scored.sum()) if i >= 0 else 0 for i in shard.order]
+        logprobs = shard.in_order(torch.split(found["logprobs"], lengths))
+        norms = shard.in_order(found["grad_norms"].tolist())
         return [
-            SequenceScore(logprobs=tuple(own.tolist()), grad_norm=norm if with_norms else None)
-            for own, norm in zip(logprobs, norms, strict=True)
+            SequenceScore(logprobs=_unmasked(own, sequence.is_scored), grad_norm=norm if with_norms else None)
+            for sequence, own, norm in zip(sequences, logprobs, norms, strict=True)
         ], sums
 
     @torch.no_grad()
@@ -234,15 +236,15 @@ class Engine:
         leader.
         """
         self.engine.eval()
-        sequences = [TokenSequence(prompt_token_ids=prompt) for prompt in prompts or ()]
+        sequences = [TokenSequence(prompt_token_ids=p, response_token_ids=np.empty(0, np.int32)) for p in prompts or ()]
         no_sums = np.zeros((len(sequences), 0))
-        hand = self._deal(ScoringBatch, sequences, lambda at: collate_scoring([sequences[i] for i in at], no_sums))
+        shard = self._scatter(ScoringBatch, sequences, lambda at: collate_scoring([sequences[i] for i in at], no_sums))
         rows = []
-        for batch in hand.batches:
+        for batch in shard.batches:
             tokens = batch.to(self.gang.device)
             rows.append(pooled(self.policy(tokens, without_head=True), tokens))
         matrix = projection(rows[0].shape[1], self.gang.device)
-        return self._collect_rows(hand, rows if matrix is None else [each @ matrix for each in rows])
+        return self._gather_rows(shard, rows if matrix is None else [each @ matrix for each in rows])
 
     def _scored(self, batch: ScoringBatch, signed: SignedGradientSum | None, *, with_norms: bool) -> Tensors:
         """Log-probabilities [R], and gradient norms [B], which are NaN unless requested."""
@@ -389,6 +391,13 @@ class Engine:
         if any(getattr(parameter, "ds_status", None) is ZeroParamStatus.INFLIGHT for parameter in parameters):
             self.engine.optimizer.empty_partition_cache()
         return deepspeed.zero.GatheredParameters(list(parameters))  # type: ignore[no-any-return]  # no type hints
+
+
+def _unmasked(logprobs: Tensor, mask: Mask) -> Logprobs:
+    """The log-probabilities of the tokens in a mask, with 0 for the others."""
+    whole = np.zeros(len(mask), np.float32)
+    whole[mask] = logprobs.numpy()
+    return whole
 
 
 def _sharded_loading(config: dict[str, Any]) -> object:

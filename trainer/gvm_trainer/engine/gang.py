@@ -55,11 +55,11 @@ class Gang:
         Raises:
             HungError: another rank did not do its part in time.
         """
-        self.summon(method, *args)
+        self.broadcast_call(method, *args)
         with self._watched(method):
             return getattr(target, method)(*args)
 
-    def summon(self, method: str, *args: Any) -> None:
+    def broadcast_call(self, method: str, *args: Any) -> None:
         """Leader: call a method on the other ranks only.
 
         They receive text and numbers, and None in place of every other argument. The method sends them their share.
@@ -78,7 +78,7 @@ class Gang:
         """Leader: let the other ranks end."""
         self._broadcast(None)
 
-    def deal(self, parts: Sequence[Tensors] | None) -> Tensors:
+    def scatter(self, parts: Sequence[Tensors] | None) -> Tensors:
         """Send each rank its part, and return this rank's own. Only the leader passes the parts, ordered by rank."""
         if parts is None:
             return self._receive(0)
@@ -86,7 +86,7 @@ class Gang:
             self._send(part, rank)
         return parts[0]
 
-    def collect(self, rows: Tensors) -> Tensors:
+    def gather(self, rows: Tensors) -> Tensors:
         """Leader: the rows of all ranks, ordered by rank. The other ranks send theirs and get them back."""
         if not self.is_leader:
             self._send(rows, 0)

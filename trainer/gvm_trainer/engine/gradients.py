@@ -23,7 +23,7 @@ from gvm_trainer.engine.adapter_gradients import AdapterGradients
 from gvm_trainer.engine.head_gradients import Head, HeadInputs, residuals_at, score_head
 from gvm_trainer.engine.policy_model import TokenLogprobs
 from gvm_trainer.engine.pretrained import switch_off_dropout
-from gvm_trainer.estimator.signed_gradients import SignedGradientSum
+from gvm_trainer.engine.signed_gradients import SignedGradientSum
 from gvm_trainer.losses.batching import TokenBatch
 
 NormParameters = Literal["head", "embeddings", "adapter"]
@@ -146,7 +146,7 @@ def _forward_and_backward(policy: TokenLogprobs, tokens: TokenBatch, gathered: G
 
 
 def _head_inputs(hidden: Tensor, tokens: TokenBatch) -> HeadInputs:
-    return HeadInputs(hidden=hidden.detach(), targets=tokens.targets, lengths=tokens.response_lengths.tolist())
+    return HeadInputs(hidden=hidden.detach(), targets=tokens.targets, lengths=tokens.scored_lengths.tolist())
 
 
 @contextmanager

@@ -16,7 +16,7 @@ import torch
 from torch import Tensor, nn
 
 from gvm_trainer.engine.logit_transform import LogitTransform
-from gvm_trainer.estimator.signed_gradients import SignedGradientSum
+from gvm_trainer.engine.signed_gradients import SignedGradientSum
 from gvm_trainer.losses.batching import TokenBatch
 
 

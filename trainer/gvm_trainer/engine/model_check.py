@@ -5,7 +5,7 @@ import re
 from transformers import MODEL_FOR_CAUSAL_LM_MAPPING, AutoConfig, PretrainedConfig
 from transformers.models.auto.modeling_auto import MODEL_FOR_CAUSAL_LM_MAPPING_NAMES
 
-from gvm_api.model_folder import check_folder
+from gvm_api.model_folder import check_folder, check_positions
 from gvm_api.spec import JobSpec, ModelSpec
 
 _NOT_AS_IN_VLLM = (
@@ -47,7 +47,7 @@ def check_model(spec: JobSpec) -> None:
     if spec.serves_adapter:
         _check_served(config)
     _check_split(spec, config)
-    _check_length(spec, config)
+    check_positions(spec, config.to_dict())
 
 
 def _check_kind(model: ModelSpec, config: PretrainedConfig) -> None:
@@ -111,19 +111,4 @@ def _check_split(spec: JobSpec, config: PretrainedConfig) -> None:
     raise ValueError(
         f"spec.rollout.{where}: {size} GPUs cannot share the {num_heads} attention heads ({num_pairs} for keys and "
         f"values) and an MLP width of {width} of {spec.model.path!r}; {fix}"
-    )
-
-
-def _check_length(spec: JobSpec, config: PretrainedConfig) -> None:
-    """Check that the longest sequence fits the model's positions. vLLM reports this only in its own log."""
-    text = config.get_text_config()
-    longest = getattr(text, "max_position_embeddings", None)
-    # These may raise the limit, and vLLM knows by how much.
-    is_extended = "factor" in str(getattr(text, "rope_parameters", None)) or hasattr(config, "model_max_length")
-    if not longest or is_extended or "max-model-len" in spec.rollout.engine_args or spec.longest_sequence <= longest:
-        return
-    raise ValueError(
-        f"spec.rollout.maxResponseTokens: with dataset.maxPromptTokens {spec.dataset.max_prompt_tokens}, sequences can "
-        f"have {spec.longest_sequence} tokens, but {spec.model.path!r} supports only {longest} "
-        "(max_position_embeddings in its config.json); lower one of them"
     )

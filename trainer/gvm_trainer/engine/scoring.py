@@ -1,4 +1,4 @@
-"""Scores samples with the learner's current policy."""
+"""Scores rollouts with the learner's current policy."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -6,29 +6,28 @@ from dataclasses import replace
 import numpy as np
 
 from gvm_trainer.engine.collective import Collective
-from gvm_trainer.engine.scoring_batch import TokenSequence
-from gvm_trainer.samples import Group, Sample
+from gvm_trainer.samples import Group, Rollout, TokenSequence
 
 
 async def scored(
     collective: Collective,
     groups: Sequence[Group],
-    samples: Sequence[Sample],
+    rollouts: Sequence[Rollout],
     *,
     coefficients: np.ndarray | None = None,
     with_norms: bool = False,
 ) -> tuple[list[Group], list[float]]:
-    """Add a score to each of `samples`, which belong to the groups. Other samples stay as they are.
+    """Add a score to each of `rollouts`, which belong to the groups. Other rollouts stay as they are.
 
     `Engine.score` explains `coefficients` [B, K], `with_norms`, and the K sums that are returned with the groups.
     """
     prompts = {group.prompt.id: group.prompt for group in groups}
     sequences = [
         TokenSequence(
-            prompt_token_ids=prompts[s.completion.prompt_id].token_ids, response_token_ids=s.completion.token_ids
+            prompt_token_ids=prompts[r.prompt_id].token_ids, response_token_ids=r.token_ids, loss_mask=r.loss_mask
         )
-        for s in samples
+        for r in rollouts
     ]
-    found, sums = await collective.call(collective.engine.score, sequences, coefficients, with_norms)
-    scores = {s.completion.key: score for s, score in zip(samples, found, strict=True)}
-    return [g.with_each(lambda s: replace(s, score=scores.get(s.completion.key, s.score))) for g in groups], sums
+    scores, sums = await collective.call(collective.engine.score, sequences, coefficients, with_norms)
+    changed = {r.key: replace(r, score=score) for r, score in zip(rollouts, scores, strict=True)}
+    return [replace(g, rollouts=tuple(changed.get(r.key, r) for r in g.rollouts)) for g in groups], sums

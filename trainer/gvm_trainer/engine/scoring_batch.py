@@ -8,14 +8,7 @@ import torch
 from torch import Tensor
 
 from gvm_trainer.losses.batching import TokenBatch, token_tensors
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class TokenSequence:
-    """Token IDs of a prompt and its response."""
-
-    prompt_token_ids: tuple[int, ...]
-    response_token_ids: tuple[int, ...] = ()
+from gvm_trainer.samples import TokenSequence
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -28,6 +21,5 @@ class ScoringBatch(TokenBatch):
 
 def collate_scoring(sequences: Sequence[TokenSequence], coefficients: np.ndarray) -> ScoringBatch:
     """Sequences with their coefficients [B, K] as a batch. Without sequences it has one token and no response."""
-    tokens = token_tensors([(each.prompt_token_ids, each.response_token_ids) for each in sequences])
     rows = coefficients if sequences else np.zeros((1, coefficients.shape[1]))
-    return ScoringBatch(**tokens, coefficients=torch.from_numpy(rows).float())
+    return ScoringBatch(**token_tensors(sequences), coefficients=torch.from_numpy(rows).float())

@@ -59,7 +59,8 @@ def agreement(samples: Sequence[TrainingSample], sketches: dict[TrainingKey, np.
         sketch = sketches.get(sample.key)
         if sample.key[1] == "replay" or sketch is None or not np.isfinite(sketch).all():
             continue
-        own = sample.weight * sample.advantage * np.asarray(sketch, dtype=np.float64)
+        # A sketch is of the whole response, so its tokens count with their mean advantage.
+        own = sample.weight * np.mean(sample.advantages, where=sample.is_scored) * np.asarray(sketch, dtype=np.float64)
         contributions[sample.key[0]] = contributions.get(sample.key[0], 0.0) + own
     if not contributions:
         return Agreement()

@@ -5,7 +5,6 @@ A stored response keeps the log-probabilities with which it was sampled, so the 
 
 import json
 import logging
-from array import array
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -15,7 +14,7 @@ from safetensors import SafetensorError, safe_open
 from safetensors.numpy import save_file
 
 from gvm_trainer.estimator.weighting import Weighting
-from gvm_trainer.samples import Group, Prompt, TrainingSample
+from gvm_trainer.samples import Group, Prompt, Rollout, TrainingSample
 
 logger = logging.getLogger(__name__)
 
@@ -23,34 +22,14 @@ KEPT_PER_PROMPT = 4
 """Number of responses kept for each prompt. New ones replace the oldest."""
 
 _FILE = "replay.safetensors"
-_NAMES = (
-    "prompt_lengths",
-    "prompt_tokens",
-    "owners",
-    "iterations",
-    "indices",
-    "lengths",
-    "tokens",
-    "logprobs",
-)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class StoredResponse:
-    """An accepted response and the policy that drew it.
-
-    The buffer keeps tokens and log-probabilities as arrays, because Python's own numbers take six times the memory.
-
-    Example:
-        StoredResponse(prompt=prompt, token_ids=(7, 2), logprobs=(-0.1, -0.2), index=0, iteration=3)
-    """
+    """An accepted rollout, and the iteration that it was drawn for."""
 
     prompt: Prompt
-    token_ids: Sequence[int]
-    logprobs: Sequence[float]
-    """log π of each token under the policy that sampled it, in nats."""
-    index: int
-    """Index of the sample within its iteration."""
+    rollout: Rollout
     iteration: int
 
 
@@ -82,18 +61,14 @@ class ReplayBuffer:
             return
         for group in groups:
             prompt = group.prompt
-            accepted = [s.completion for s in group.samples if s.is_accepted and s.completion.token_ids]
-            accepted = [c for c in accepted if not (self._masks_truncated and c.finish_reason == "length")]
             own = self._stored.pop(prompt.id, [])
             own += [
-                StoredResponse(
-                    prompt=prompt,
-                    token_ids=array("i", c.token_ids),
-                    logprobs=array("d", c.logprobs),
-                    index=c.index,
-                    iteration=iteration,
-                )
-                for c in accepted
+                # Only what training needs is kept, as in a checkpoint.
+                StoredResponse(prompt=prompt, rollout=replace(rollout, text="", score=None), iteration=iteration)
+                for rollout in group.rollouts
+                if rollout.is_accepted
+                and rollout.num_generated
+                and not (self._masks_truncated and rollout.finish_reason == "length")
             ]
             if own:
                 self._stored[prompt.id] = own[-KEPT_PER_PROMPT:]
@@ -117,6 +92,7 @@ class ReplayBuffer:
         if not self.is_on:
             return
         stored = [r for own in self._stored.values() for r in own]
+        rollouts = [r.rollout for r in stored]
         prompts = list({r.prompt.id: r.prompt for r in stored}.values())
         place = {p.id: i for i, p in enumerate(prompts)}
         arrays = {
@@ -124,10 +100,11 @@ class ReplayBuffer:
             "prompt_tokens": np.array([t for p in prompts for t in p.token_ids], dtype=np.int64),
             "owners": np.array([place[r.prompt.id] for r in stored], dtype=np.int64),
             "iterations": np.array([r.iteration for r in stored], dtype=np.int64),
-            "indices": np.array([r.index for r in stored], dtype=np.int64),
-            "lengths": np.array([len(r.token_ids) for r in stored], dtype=np.int64),
-            "tokens": np.concatenate([np.empty(0, np.int64), *(r.token_ids for r in stored)]),
-            "logprobs": np.concatenate([np.empty(0, np.float64), *(r.logprobs for r in stored)]),
+            "indices": np.array([r.index for r in rollouts], dtype=np.int64),
+            "lengths": np.array([len(r.token_ids) for r in rollouts], dtype=np.int64),
+            "tokens": np.concatenate([np.empty(0, np.int32), *(r.token_ids for r in rollouts)]),
+            "logprobs": np.concatenate([np.empty(0, np.float32), *(r.logprobs for r in rollouts)]),
+            "loss_mask": np.concatenate([np.empty(0, np.bool_), *(r.loss_mask for r in rollouts)]),
         }
         texts = json.dumps([[p.id, p.text, p.answer] for p in prompts])
         save_file(arrays, directory / _FILE, metadata={"prompts": texts, "reward": reward})
@@ -152,7 +129,7 @@ class ReplayBuffer:
                 if metadata.get("reward", reward) != reward:  # earlier releases did not record it
                     logger.warning("the reward function was edited, so responses that it accepted before are discarded")
                     return
-                self._fill({name: content.get_tensor(name) for name in _NAMES}, metadata["prompts"])
+                self._fill({name: content.get_tensor(name) for name in content.offset_keys()}, metadata["prompts"])
         except (OSError, KeyError, ValueError, IndexError, SafetensorError) as error:
             raise ValueError(f"{file} is damaged: {error}") from error
 
@@ -162,23 +139,28 @@ class ReplayBuffer:
             Prompt(id=prompt_id, text=text, token_ids=tuple(tokens.tolist()), answer=answer)
             for (prompt_id, text, answer), tokens in zip(json.loads(texts), prompt_tokens, strict=True)
         ]
+        # Format 1 has wider numbers with the same values, and no mask.
+        tokens, logprobs = content["tokens"].astype(np.int32), content["logprobs"].astype(np.float32)
+        loss_mask = content.get("loss_mask", np.ones(len(tokens), np.bool_))
         rows = zip(
-            content["owners"].tolist(),
-            content["iterations"].tolist(),
-            content["indices"].tolist(),
-            _split(content["tokens"], content["lengths"]),
-            _split(content["logprobs"], content["lengths"]),
+            *(content[name].tolist() for name in ("owners", "iterations", "indices")),
+            *(_split(flat, content["lengths"]) for flat in (tokens, logprobs, loss_mask)),
             strict=True,
         )
-        for owner, iteration, index, tokens, logprobs in rows:
-            response = StoredResponse(
-                prompt=prompts[owner],
-                token_ids=array("i", tokens.tolist()),
-                logprobs=array("d", logprobs.tolist()),
+        for owner, iteration, index, own_tokens, own_logprobs, own_mask in rows:
+            prompt = prompts[owner]
+            rollout = Rollout(
+                prompt_id=prompt.id,
                 index=index,
-                iteration=iteration,
+                token_ids=own_tokens,
+                logprobs=own_logprobs,
+                loss_mask=own_mask,
+                text="",
+                finish_reason="stop",
+                policy_version=iteration - 1,
             )
-            self._stored.setdefault(response.prompt.id, []).append(response)
+            stored = StoredResponse(prompt=prompt, rollout=rollout, iteration=iteration)
+            self._stored.setdefault(prompt.id, []).append(stored)
 
 
 def with_replay(
@@ -206,27 +188,23 @@ def with_replay(
     if not stored:
         return list(samples)
     if weighting == "token_mean":
-        num_new = sum(len(s.response_token_ids) for s in samples)
-        total = num_new + sum(len(response.token_ids) for response in stored)
+        num_new = sum(int(np.count_nonzero(s.is_scored)) for s in samples)
+        total = num_new + sum(response.rollout.num_generated for response in stored)
         share, weights = num_new / total, [1.0 / total] * len(stored)
     else:
         total = num_prompts + len(stored)
-        lengths = [len(r.token_ids) if weighting == "sequence_mean" else response_length for r in stored]
+        lengths = [r.rollout.num_generated if weighting == "sequence_mean" else response_length for r in stored]
         share, weights = num_prompts / total, [1.0 / (total * length) for length in lengths]
     fresh = [replace(s, weight=s.weight * share) for s in samples]
     return fresh + [
-        TrainingSample(
-            key=(response.prompt.id, "replay", response.index),
-            prompt_token_ids=response.prompt.token_ids,
-            response_token_ids=tuple(response.token_ids),
-            old_logprobs=(logprobs := tuple(response.logprobs)),
-            rollout_logprobs=logprobs,
-            advantage=1.0,
-            weight=weight,
+        replace(
+            TrainingSample.of(response.prompt, response.rollout, advantage=1.0, weight=weight),
+            key=(response.prompt.id, "replay", response.rollout.index),
         )
         for response, weight in zip(stored, weights, strict=True)
     ]
 
 
 def _split(flat: np.ndarray, lengths: np.ndarray) -> list[np.ndarray]:
-    return np.split(flat, np.cumsum(lengths)[:-1]) if len(lengths) else []
+    """Copies, so that the last response that is kept does not keep the whole file in memory."""
+    return [part.copy() for part in np.split(flat, np.cumsum(lengths)[:-1])] if len(lengths) else []

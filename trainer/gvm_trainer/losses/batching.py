@@ -8,21 +8,22 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, fields
 from functools import cached_property
 from heapq import heappush, heapreplace
-from itertools import chain
-from typing import Self
+from typing import Any, Self
 
+import numpy as np
 import torch
+from numpy.typing import NDArray
 from torch import Tensor
 
-from gvm_trainer.samples import TrainingSample
+from gvm_trainer.samples import TokenSequence, TrainingSample
 
-_NO_SEQUENCE: tuple[Sequence[int], Sequence[int]] = ([0], [])
+_NO_SEQUENCE = TokenSequence(prompt_token_ids=(0,), response_token_ids=np.empty(0, np.int32))
 """Stands in for a batch without sequences, because models need at least one token."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class TokenBatch:
-    """B sequences, one after the other in a single row of N tokens. R of them belong to responses.
+    """B sequences, one after the other in a single row of N tokens. R of them are in the loss mask.
 
     Lengths stay on the CPU, because shapes depend on them. Everything else is on one device.
 
@@ -32,20 +33,17 @@ class TokenBatch:
 
     input_ids: Tensor
     """[N] int64"""
-    prompt_lengths: Tensor
-    """[B] int64, at least 1"""
-    response_lengths: Tensor
-    """[B] int64"""
+    contexts: Tensor
+    """[R] int64: the loss mask, as the position in the row of the token that predicts each token in it."""
+    lengths: Tensor
+    """[B] int64: tokens of prompt and response."""
+    scored_lengths: Tensor
+    """[B] int64: tokens in the loss mask."""
 
     def to(self, device: torch.device | str) -> Self:
         """The same on another device."""
         tensors = {field.name: getattr(self, field.name) for field in fields(self)}
-        return type(self)(**{n: t if n.endswith("_lengths") else t.to(device) for n, t in tensors.items()})
-
-    @cached_property
-    def lengths(self) -> Tensor:
-        """[B] tokens of prompt and response, on the CPU."""
-        return self.prompt_lengths + self.response_lengths
+        return type(self)(**{n: t if n.endswith("lengths") else t.to(device) for n, t in tensors.items()})
 
     @cached_property
     def positions(self) -> Tensor:
@@ -55,18 +53,11 @@ class TokenBatch:
     @cached_property
     def boundaries(self) -> Tensor:
         """[B+1] int32: where each sequence begins, and where the last one ends."""
-        return torch.cat([self._ends.new_zeros(1), self._ends]).to(self.input_ids.device, torch.int32)
-
-    @cached_property
-    def contexts(self) -> Tensor:
-        """[R] position in the row of the token before each response token, which predicts it."""
-        first = self._ends - self.response_lengths - 1
-        places = first.repeat_interleave(self.response_lengths) + _counted(self.response_lengths)
-        return places.to(self.input_ids.device)
+        return torch.cat([self.lengths.new_zeros(1), self.lengths.cumsum(0)]).to(self.input_ids.device, torch.int32)
 
     @cached_property
     def targets(self) -> Tensor:
-        """[R] the response tokens."""
+        """[R] the tokens in the loss mask."""
         return self.input_ids[self.contexts + 1]
 
     @cached_property
@@ -76,7 +67,7 @@ class TokenBatch:
 
     @cached_property
     def rows(self) -> Tensor:
-        """[R] the sequence that each response token belongs to."""
+        """[R] the sequence that each of them belongs to."""
         return self.sequences[self.contexts]
 
     @cached_property
@@ -84,14 +75,10 @@ class TokenBatch:
         """[B, L] bool: which positions hold tokens if the sequences are padded on the right."""
         return (torch.arange(int(self.lengths.max())) < self.lengths[:, None]).to(self.input_ids.device)
 
-    @property
-    def _ends(self) -> Tensor:
-        return self.lengths.cumsum(0)
-
 
 @dataclass(frozen=True, kw_only=True)
 class TrainingBatch(TokenBatch):
-    """Training samples as tensors. Each response token carries its sample's advantage and weight."""
+    """Training samples as tensors. Each token in the loss mask has its advantage and its sample's weight."""
 
     old_logprobs: Tensor
     """[R] float32"""
@@ -103,24 +90,27 @@ class TrainingBatch(TokenBatch):
     """[R] float32"""
 
 
-def collate_tokens(sequences: Sequence[tuple[Sequence[int], Sequence[int]]]) -> TokenBatch:
-    """Pairs (prompt token ids, response token ids) as a batch. Without pairs it has one token and no response.
+def collate_tokens(pairs: Sequence[tuple[Sequence[int], Sequence[int]]]) -> TokenBatch:
+    """Pairs (prompt token IDs, response token IDs) as a batch. Without pairs it has one token and no response.
 
     Raises:
         ValueError: a prompt is empty, so nothing predicts the response's first token.
     """
+    sequences = [TokenSequence(prompt_token_ids=tuple(p), response_token_ids=np.array(r, np.int32)) for p, r in pairs]
     return TokenBatch(**token_tensors(sequences))
 
 
 def collate(samples: Sequence[TrainingSample]) -> TrainingBatch:
     """Training samples as a batch. Without samples it has one token and no response."""
-    return TrainingBatch(
-        **token_tensors([(s.prompt_token_ids, s.response_token_ids) for s in samples]),
-        old_logprobs=_floats(s.old_logprobs for s in samples),
-        rollout_logprobs=_floats(s.rollout_logprobs for s in samples),
-        advantages=_floats([s.advantage] * len(s.response_token_ids) for s in samples),
-        weights=_floats([s.weight] * len(s.response_token_ids) for s in samples),
-    )
+    is_scored = _joined((s.is_scored for s in samples), np.bool_)
+    columns: dict[str, Iterable[NDArray[Any]]] = {
+        "old_logprobs": (s.old_logprobs for s in samples),
+        "rollout_logprobs": (s.rollout_logprobs for s in samples),
+        "advantages": (s.advantages for s in samples),
+        "weights": (np.broadcast_to(s.weight, len(s.response_token_ids)) for s in samples),
+    }
+    floats = {name: torch.from_numpy(_joined(column, np.float32)[is_scored]) for name, column in columns.items()}
+    return TrainingBatch(**token_tensors(samples), **floats)
 
 
 def micro_batches(
@@ -150,13 +140,13 @@ def micro_batches(
         raise ValueError(f"max_tokens {max_tokens} and num_ranks {num_ranks}: both must be 1 or more")
     work = [_work(length, width) for length in lengths]
     if is_padded:
-        return _dealt(_alike(lengths, max_tokens, num_ranks), work, num_ranks)
+        return _by_rank(_alike(lengths, max_tokens, num_ranks), work, num_ranks)
     fewest = -(-sum(min(length, max_tokens) for length in lengths) // max_tokens)
     while True:
         count = -(-fewest // num_ranks) * num_ranks
         batches = _spread(lengths, work, max_tokens, count)
         if len(batches) == count:
-            return _dealt(batches, work, num_ranks)
+            return _by_rank(batches, work, num_ranks)
         fewest = len(batches)  # some did not fit, so distribute all of them again over more batches
 
 
@@ -205,7 +195,7 @@ def _alike(lengths: Sequence[int], max_tokens: int, num_ranks: int) -> list[list
     return batches + [[] for _ in range(most - len(batches))]
 
 
-def _dealt(batches: Sequence[list[int]], work: Sequence[float], num_ranks: int) -> list[list[list[int]]]:
+def _by_rank(batches: Sequence[list[int]], work: Sequence[float], num_ranks: int) -> list[list[list[int]]]:
     """In rounds of `num_ranks` batches, largest first: a round's largest goes to the rank with least work so far."""
     ranks: list[list[list[int]]] = [[] for _ in range(num_ranks)]
     loads = [0.0] * num_ranks
@@ -218,21 +208,27 @@ def _dealt(batches: Sequence[list[int]], work: Sequence[float], num_ranks: int) 
     return ranks
 
 
-def token_tensors(sequences: Sequence[tuple[Sequence[int], Sequence[int]]]) -> dict[str, Tensor]:
+def token_tensors(sequences: Sequence[TokenSequence]) -> dict[str, Tensor]:
     """The fields of a `TokenBatch`, see `collate_tokens`."""
-    rows = sequences or [_NO_SEQUENCE]
-    for i, (prompt, _) in enumerate(rows):
+    tokens, in_mask, lengths, scored_lengths = [], [], [], []
+    for i, sequence in enumerate(sequences or [_NO_SEQUENCE]):
+        prompt, is_scored = sequence.prompt_token_ids, sequence.is_scored
         if not prompt:
             raise ValueError(f"sequences[{i}] has an empty prompt: give it at least one token, as a BOS")
+        tokens += [np.asarray(prompt), sequence.response_token_ids]
+        in_mask += [np.zeros(len(prompt), np.bool_), is_scored]
+        lengths.append(len(prompt) + len(is_scored))
+        scored_lengths.append(np.count_nonzero(is_scored))
     return {
-        "input_ids": torch.tensor(list(chain.from_iterable(chain.from_iterable(rows)))),
-        "prompt_lengths": torch.tensor([len(prompt) for prompt, _ in rows]),
-        "response_lengths": torch.tensor([len(response) for _, response in rows]),
+        "input_ids": torch.from_numpy(_joined(tokens, np.int64)),
+        "contexts": torch.from_numpy(np.flatnonzero(_joined(in_mask, np.bool_)) - 1),
+        "lengths": torch.tensor(lengths),
+        "scored_lengths": torch.tensor(scored_lengths),
     }
 
 
-def _floats(values: Iterable[Sequence[float]]) -> Tensor:
-    return torch.tensor(list(chain.from_iterable(values)), dtype=torch.float32)
+def _joined(arrays: Iterable[NDArray[Any]], dtype: type[np.generic]) -> NDArray[Any]:
+    return np.concatenate([np.empty(0, dtype), *arrays], dtype=dtype, casting="unsafe")
 
 
 def _counted(lengths: Tensor) -> Tensor:

@@ -8,7 +8,7 @@ import torch
 
 from gvm_trainer.losses.batching import TrainingBatch
 from gvm_trainer.losses.surrogate import surrogate_terms
-from gvm_trainer.losses.terms import Clip, TokenScores, TokenTerms
+from gvm_trainer.losses.terms import Clip, TokenLoss, TokenScores, TokenTerms
 
 
 def dual_clip_terms(scores: TokenScores, batch: TrainingBatch, clip: Clip) -> TokenTerms:
@@ -18,3 +18,6 @@ def dual_clip_terms(scores: TokenScores, batch: TrainingBatch, clip: Clip) -> To
     floor = clip.dual * batch.advantages
     is_floored = (batch.advantages < 0.0) & (values < floor)
     return TokenTerms(torch.where(is_floored, floor, values), log_ratio, clipped | is_floored)
+
+
+DUAL_CLIP = TokenLoss(dual_clip_terms, has_ratio=True)

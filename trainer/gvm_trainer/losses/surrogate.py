@@ -3,7 +3,7 @@
 import torch
 
 from gvm_trainer.losses.batching import TrainingBatch
-from gvm_trainer.losses.terms import Clip, TokenScores, TokenTerms, bounded_log_ratio
+from gvm_trainer.losses.terms import Clip, TokenLoss, TokenScores, TokenTerms, bounded_log_ratio
 
 
 def surrogate_terms(scores: TokenScores, batch: TrainingBatch, clip: Clip) -> TokenTerms:
@@ -13,3 +13,6 @@ def surrogate_terms(scores: TokenScores, batch: TrainingBatch, clip: Clip) -> To
     unclipped = ratio * batch.advantages
     bounded = ratio.clamp(1.0 - clip.low, 1.0 + clip.high) * batch.advantages
     return TokenTerms(torch.minimum(unclipped, bounded), log_ratio, (unclipped > bounded).detach())
+
+
+SURROGATE = TokenLoss(surrogate_terms, has_ratio=True)

@@ -1,5 +1,6 @@
 """Input and output of the per-token formulas, and the bounds that they share."""
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -53,6 +54,14 @@ class TokenTerms(NamedTuple):
     values: Tensor
     log_ratio: Tensor
     clipped: Tensor | None
+
+
+class TokenLoss(NamedTuple):
+    """A formula for the objective of each token. It takes the advantages as given."""
+
+    terms: Callable[[TokenScores, TrainingBatch, Clip], TokenTerms]
+    has_ratio: bool
+    """Whether it contains π/π_old, and therefore needs old log-probabilities."""
 
 
 def bounded_log_ratio(numerator: Tensor, denominator: Tensor) -> Tensor:

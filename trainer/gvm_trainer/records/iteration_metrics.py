@@ -1,36 +1,51 @@
-"""Computes the metrics of an iteration from its samples, allocation and updates. Pure."""
+"""Computes the metrics of an iteration from its samples, allocation and updates. Pure.
+
+What was not measured is None.
+"""
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import get_args
 
 import numpy as np
 
 from gvm_api.iteration import Planned, Replayed, Sampled, Updated
+from gvm_api.spec import AlgorithmSpec
 from gvm_trainer.engine.engine import UpdateStats
+from gvm_trainer.estimator.algorithms import ALGORITHMS
 from gvm_trainer.estimator.replay import StoredResponse
-from gvm_trainer.estimator.variance import Variances, gini
-from gvm_trainer.gathered import PlanFigures
-from gvm_trainer.rewards.verdicts import unjudged_message
-from gvm_trainer.samples import Group, Stage
+from gvm_trainer.rewards.watch import unjudged_message
+from gvm_trainer.samples import Group, PlanFigures, Stage, Variances
 
 STAGES: tuple[Stage, ...] = get_args(Stage)
 
 
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Trained:
+    """What training adds to an iteration's record."""
+
+    step: int
+    updated: Updated
+    replayed: Replayed
+    realised: Variances | None
+    """Variance of the gradient, if it was measured."""
+    num_with_gradient: int
+    """Prompts whose new rollouts were trained on."""
+
+
 def sample_metrics(groups: Sequence[Group], sampling_seconds: float) -> Sampled:
     """Metrics of the samples and their results. `sampling_seconds` includes both stages."""
-    samples = [s for group in groups for s in group.samples]
+    samples = [s for group in groups for s in group.rollouts]
     judged = [s for s in samples if s.is_judged]
-    tokens = {
-        stage: sum(len(s.completion.token_ids) for s in samples if s.completion.stage == stage) for stage in STAGES
-    }
+    tokens = {stage: sum(s.num_generated for s in samples if s.stage == stage) for stage in STAGES}
     # All samples of a prompt share its prefill.
     prompt_tokens = {stage: sum(len(g.prompt.token_ids) for g in groups if g.size(stage)) for stage in STAGES}
     seconds = max(sampling_seconds, 1e-9)
     return Sampled(
-        accept_rate=sum(s.is_accepted for s in judged) / max(len(judged), 1),
-        reward_mean=float(np.mean([s.reward for s in judged])) if judged else 0.0,
-        response_tokens_mean=_mean([len(s.completion.token_ids) for s in samples]),
-        truncated_fraction=_mean([s.completion.finish_reason == "length" for s in samples]),
+        accept_rate=_mean([s.is_accepted for s in judged]),
+        reward_mean=_mean([s.reward for s in judged if s.reward is not None]),
+        response_tokens_mean=_mean([s.num_generated for s in samples]),
+        truncated_fraction=_mean([s.finish_reason == "length" for s in samples]),
         num_prompts=len(groups),
         num_timeouts=sum(s.outcome == "timeout" for s in samples),
         num_errors=sum(s.outcome == "error" for s in samples),
@@ -40,13 +55,13 @@ def sample_metrics(groups: Sequence[Group], sampling_seconds: float) -> Sampled:
         tokens_prompt_main=prompt_tokens["main"],
         tokens_generated_pilot=tokens["pilot"],
         tokens_generated_main=tokens["main"],
-        samples_per_second=len(samples) / seconds,
-        tokens_per_second=sum(tokens.values()) / seconds,
+        samples_per_second=len(samples) / seconds if samples else None,
+        tokens_per_second=sum(tokens.values()) / seconds if samples else None,
     )
 
 
-def _mean(values: Sequence[float]) -> float:
-    return float(np.mean(values)) if values else 0.0
+def _mean(values: Sequence[float]) -> float | None:
+    return float(np.mean(values)) if values else None
 
 
 def plan_metrics(plan: PlanFigures, groups: Sequence[Group], realised: Variances | None) -> Planned:
@@ -69,22 +84,22 @@ def plan_metrics(plan: PlanFigures, groups: Sequence[Group], realised: Variances
         num_at_cap=plan.num_at_cap,
         price=plan.price,
         gradient_noise=plan.gradient_noise,
-        num_sampled=sum(bool(group.samples) for group in groups),
+        num_sampled=sum(bool(group.rollouts) for group in groups),
         num_explored=plan.num_explored,
         prior=plan.prior,
         prior_strength=plan.prior_strength,
         belief_log_loss=None if plan.prior is None else _belief_log_loss(groups),
         num_samples_solved=sum(
-            len(group.samples)
+            len(group.rollouts)
             for group in groups
-            if len(group.samples) > 1 and group.num_accepted > 0.8 * len(group.samples)
+            if len(group.rollouts) > 1 and group.num_accepted > 0.8 * len(group.rollouts)
         ),
     )
 
 
 def _belief_log_loss(groups: Sequence[Group]) -> float | None:
     """How far predictions were from the results of first rounds, in nats per judged sample. None if there are none."""
-    judged = [(group.accept_rate, s.is_accepted) for group in groups for s in group.opening if s.is_judged]
+    judged = [(group.accept_rate, s.is_accepted) for group in groups for s in group.first_round if s.is_judged]
     if not judged:
         return None
     p, is_accepted = np.array(judged, dtype=float).T
@@ -95,12 +110,10 @@ def _belief_log_loss(groups: Sequence[Group]) -> float | None:
 def replay_metrics(replayed: Sequence[StoredResponse], *, iteration: int, replay_size: int) -> Replayed:
     """Metrics of the stored responses that were trained on."""
     ages = [iteration - response.iteration for response in replayed]
-    return Replayed(
-        num_replayed=len(ages), replay_size=replay_size, replay_age_mean=float(np.mean(ages)) if ages else None
-    )
+    return Replayed(num_replayed=len(ages), replay_size=replay_size, replay_age_mean=_mean(ages))
 
 
-def update_metrics(updates: Sequence[UpdateStats], *, signal: float | None = None) -> Updated:
+def update_metrics(algorithm: AlgorithmSpec, updates: Sequence[UpdateStats], *, signal: float | None = None) -> Updated:
     """Means over an iteration's updates, and the share of `signal` in its gradient. None if there were no updates."""
     num_skipped = sum(u.is_skipped for u in updates)
     updates = [u for u in updates if not u.is_skipped]
@@ -114,9 +127,18 @@ def update_metrics(updates: Sequence[UpdateStats], *, signal: float | None = Non
         gradient_signal=signal,
         learning_rate=updates[-1].learning_rate,
         kl=means["approx_kl"],
-        reference_kl=means["reference_kl"],
+        reference_kl=means["reference_kl"] if algorithm.kl_coefficient else None,
         entropy=means["entropy"],
-        clip_fraction=means["clipped"],
-        importance_weight=means["importance_weight"],
-        importance_truncated_fraction=means["importance_truncated"],
+        clip_fraction=means["clipped"] if ALGORITHMS[algorithm.name].loss.has_ratio else None,
+        importance_weight=means["importance_weight"] if algorithm.importance_cap else None,
+        importance_truncated_fraction=means["importance_truncated"] if algorithm.importance_cap else None,
     )
+
+
+def gini(sizes: Sequence[int]) -> float:
+    """Gini coefficient of the budget: 0 if all prompts get the same, near 1 if one prompt gets everything."""
+    ordered = np.sort(np.asarray(sizes, float))
+    if ordered.sum() == 0:
+        return 0.0
+    ranks = np.arange(1, len(ordered) + 1)
+    return float((2 * ranks - len(ordered) - 1) @ ordered / (len(ordered) * ordered.sum()))

@@ -5,19 +5,31 @@ A failure to report never fails the run.
 
 import asyncio
 import logging
+import time
 from collections import deque
-from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager, suppress
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from contextlib import asynccontextmanager, contextmanager, suppress
 
 from gvm_api import names, wire
-from gvm_api.iteration import IterationRecord, Resent
-from gvm_api.summary import RECENT_ITERATIONS, VARIANCES, summary_line, unjudged_fraction, variance_saved
-from gvm_trainer.allocation import AllocatorClient, AllocatorError
+from gvm_api.iteration import EvaluationScore, IterationRecord, Resent, Synced
+from gvm_api.summary import (
+    RECENT_ITERATIONS,
+    VARIANCES,
+    remarks,
+    summary_line,
+    unchanged_message,
+    unjudged_fraction,
+    variance_saved,
+)
+from gvm_trainer.allocation.client import AllocatorClient, AllocatorError
+from gvm_trainer.records.iteration_metrics import Trained, plan_metrics, sample_metrics
 from gvm_trainer.records.prometheus import RESTING, LearnerMetrics
 from gvm_trainer.records.run_directory import Records
+from gvm_trainer.records.stopwatch import Stopwatch
 from gvm_trainer.records.trackers import Trackers
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.samples import Group
+from gvm_trainer.run_state import RunState
+from gvm_trainer.samples import Group, PlanFigures, SampledBatch
 
 logger = logging.getLogger(__name__)
 
@@ -43,6 +55,8 @@ class Reporter:
         self._progress = wire.Progress(phase="Starting", learner_id=learner_id, max_iterations=max_iterations)
         self._recent: deque[IterationRecord] = deque(maxlen=RECENT_ITERATIONS)
         self._retries = {names.ROLLOUT: 0, names.ALLOCATOR: 0}
+        self.stopwatch = Stopwatch()
+        """Measures the current iteration."""
 
     @asynccontextmanager
     async def reporting(self) -> AsyncIterator[None]:
@@ -63,18 +77,22 @@ class Reporter:
             with suppress(asyncio.CancelledError):
                 await task
 
-    def running(self, remarks: Sequence[str] = ()) -> None:
+    def running(self, notes: Sequence[str] = ()) -> None:
         """Report that training has started, and what the user should know about the run.
 
         Before, messages say what the learner is waiting for.
         """
         self._progress = self._progress.model_copy(update={"phase": "Running"})
-        if remarks:
-            self.warn("; ".join(remarks))
+        if notes:
+            self.warn("; ".join(notes))
 
     async def succeeded(self) -> None:
         """Report that the run has finished. Failures are ignored."""
         self.stage(RESTING)
+        if not self._progress.step and (
+            message := unchanged_message(self._records.newest(self._progress.iteration + 1))
+        ):
+            self.warn(message)
         with suppress(AllocatorError):
             await self._allocator.progress(self._progress.model_copy(update={"phase": "Succeeded", "stage": ""}))
 
@@ -88,15 +106,69 @@ class Reporter:
         self._progress = self._progress.model_copy(update={"stage": name, "stage_fraction": None})
         self._metrics.stage(name.replace(" ", "_"))
 
+    @contextmanager
+    def timed(self, stage: str, *, shown_as: str = "") -> Iterator[None]:
+        """Report the start of a stage, and add the duration of the block to it."""
+        self.stage(shown_as or stage)
+        with self.stopwatch.of(stage):
+            yield
+
+    def restart_stopwatch(self) -> None:
+        """Begin to measure an iteration."""
+        self.stopwatch = Stopwatch()
+
     def fraction(self, stage: str, fraction: float) -> None:
         """Report the completed fraction of a stage, 0 to 1. Ignored for a stage that runs next to the current one."""
         if stage == self._progress.stage:
             self._progress = self._progress.model_copy(update={"stage_fraction": fraction})
 
-    def planned(self, groups: Sequence[Group]) -> None:
-        """Report how many samples each prompt gets, including the pilot."""
+    async def planned(self, iteration: int, plan: PlanFigures, groups: Sequence[Group]) -> None:
+        """Record how many samples each prompt gets, including the pilot."""
+        await asyncio.to_thread(self._records.write_plan, iteration, plan, groups)
         sizes = [group.size("pilot") + group.planned_size for group in groups]
         self._metrics.planned(sizes, [group.accept_rate for group in groups])
+
+    async def sampled(self, batch: SampledBatch) -> None:
+        """Record an iteration's rollouts."""
+        with self.timed("records"):
+            await asyncio.to_thread(self._records.write_samples, batch.iteration, batch.groups)
+
+    def record(
+        self,
+        state: RunState,
+        batch: SampledBatch,
+        trained: Trained,
+        synced: Synced,
+        scores: Mapping[str, EvaluationScore] | None,
+        *,
+        num_dropped: int,
+    ) -> IterationRecord:
+        """The record of the iteration that has just been trained, without its times."""
+        num_sampled = sum(bool(group.rollouts) for group in batch.groups)
+        return IterationRecord.of(
+            sample_metrics(batch.groups, batch.sampling_seconds),
+            plan_metrics(batch.plan, batch.groups, trained.realised),
+            trained.replayed,
+            trained.updated,
+            self.retries(),
+            synced,
+            iteration=state.iteration,
+            step=trained.step,
+            policy_version=state.iteration,
+            staleness=batch.staleness,
+            num_servers=self._client.num_servers,
+            num_prompts_dropped=num_dropped,
+            zero_gradient_fraction=(num_sampled - trained.num_with_gradient) / num_sampled if num_sampled else None,
+            samples_total=state.samples_total,
+            tokens_total=state.tokens_total,
+            eval=scores,
+        )
+
+    def stamped(self, line: IterationRecord, state: RunState) -> IterationRecord:
+        """The record with the iteration's times so far."""
+        idle = {f"idle_{role}": share for role, share in self.stopwatch.idle().items()}
+        times = {"seconds": self.stopwatch.read(), "time": time.time(), "elapsed_seconds": state.elapsed_seconds}
+        return line.model_copy(update=idle | times)
 
     def show(self, line: IterationRecord) -> None:
         """Report a finished iteration as the newest one, also if a run resumes after it."""
@@ -130,7 +202,8 @@ class Reporter:
         self.show(line)
         self._metrics.count(line, response_lengths)
         self._trackers.log(line)
-        logger.info("%s", summary_line(line, self._progress.max_iterations))
+        for text in (summary_line(line, self._progress.max_iterations, earlier=self._recent), *remarks(line)):
+            logger.info("%s", text)
 
     def retries(self) -> Resent:
         """Number of requests that were repeated since the last call."""

@@ -16,9 +16,8 @@ from gvm_api.load import InvalidJobError, load_job
 from gvm_api.recorded import is_of_first_release, resuming
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
-from gvm_trainer.gathered import PlanFigures
 from gvm_trainer.records.sample_rows import preview_rows, sample_rows, write_parquet
-from gvm_trainer.samples import Group
+from gvm_trainer.samples import Group, PlanFigures
 from gvm_trainer.storage import replace_text, writing
 
 logger = logging.getLogger(__name__)
@@ -99,7 +98,7 @@ class Records:
 
     def write_plan(self, iteration: int, plan: PlanFigures, groups: Sequence[Group]) -> None:
         """Write how many samples each prompt gets, and why."""
-        opened = [group.opening for group in groups] if plan.price is not None else None
+        opened = [group.first_round for group in groups] if plan.price is not None else None
         content = {
             "iteration": iteration,
             "policy": plan.policy,

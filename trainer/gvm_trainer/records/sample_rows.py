@@ -1,5 +1,6 @@
 """An iteration's samples as rows: all of them as Parquet, and some of them for the live page."""
 
+import json
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -7,6 +8,7 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.parquet as pq
 
+from gvm_api.run_directory import replacing
 from gvm_trainer.samples import Group
 
 Row = dict[str, Any]
@@ -16,12 +18,8 @@ _PREVIEW_PROMPTS, _PREVIEW_ROWS, _PREVIEW_CHARACTERS = 16, 48, 4000
 
 def write_parquet(path: Path, rows: Sequence[Row]) -> None:
     """Write `sample_rows` atomically, with the same columns whatever the number of rows."""
-    temporary = path.with_suffix(".writing")
-    try:
+    with replacing(path) as temporary:
         pq.write_table(pa.Table.from_pylist(rows, schema=_SCHEMA), temporary)
-        temporary.replace(path)
-    finally:
-        temporary.unlink(missing_ok=True)
 
 
 def sample_rows(iteration: int, groups: Sequence[Group]) -> list[Row]:
@@ -31,23 +29,27 @@ def sample_rows(iteration: int, groups: Sequence[Group]) -> list[Row]:
             "iteration": iteration,
             "prompt_id": group.prompt.id,
             "prompt": group.prompt.text,
-            "answer": group.prompt.answer,
-            "stage": sample.completion.stage,
-            "index": sample.completion.index,
-            "completion": sample.completion.text,
-            "token_ids": sample.completion.token_ids,
-            "num_tokens": len(sample.completion.token_ids),
-            "reward": sample.reward,
-            "outcome": sample.outcome,
-            "finish_reason": sample.completion.finish_reason,
-            "policy_version": sample.completion.policy_version,
+            "answer": _as_text(group.prompt.answer),
+            "stage": rollout.stage,
+            "index": rollout.index,
+            "completion": rollout.text,
+            "token_ids": rollout.token_ids,
+            "num_tokens": rollout.num_generated,
+            "reward": rollout.reward,
+            "outcome": rollout.outcome,
+            "finish_reason": rollout.finish_reason,
+            "policy_version": rollout.policy_version,
             "accept_rate": group.accept_rate,
             "grad_norm": group.grad_norm,
-            "sample_size": len(group.samples),
+            "sample_size": len(group.rollouts),
         }
         for group in groups
-        for sample in group.samples
+        for rollout in group.rollouts
     ]
+
+
+def _as_text(answer: Any) -> str:
+    return answer if isinstance(answer, str) else json.dumps(answer, ensure_ascii=False)
 
 
 def preview_rows(rows: Sequence[Row]) -> list[Row]:

@@ -8,20 +8,19 @@ import logging
 import os
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
-from typing import Any, Self, TypeVar
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, aclosing, asynccontextmanager, suppress
+from functools import partial
+from typing import Self
 
 import httpx
-from transformers import PreTrainedTokenizerBase
 
 from gvm_api.wire import Waiting
 from gvm_trainer.causes import with_causes
 from gvm_trainer.readiness import wait_for
 from gvm_trainer.rollouts import generate_api, samples_api
-from gvm_trainer.rollouts.generate_api import NoVersionError, SampleRequest, SamplingParams, UnusableAnswerError
-from gvm_trainer.rollouts.samples_api import Drawn, NotDrawn
+from gvm_trainer.rollouts.messages import Completion, NotDrawn, SampleRequest, SamplingParams, UnusableAnswerError
 from gvm_trainer.rollouts.servers import (
-    LOOK_SECONDS,
+    LOOKUP_SECONDS,
     Fleet,
     Names,
     RolloutError,
@@ -31,13 +30,14 @@ from gvm_trainer.rollouts.servers import (
     http_timeout,
 )
 from gvm_trainer.rollouts.stream import CallEnd, Row, SampleStream, Wanted
-from gvm_trainer.samples import Completion
+from gvm_trainer.samples import Logprobs
 
 __all__ = ["RolloutClient", "RolloutError", "SampleRequest", "SampleStream", "SamplingParams"]
 
 logger = logging.getLogger(__name__)
 
-T = TypeVar("T")
+Endpoint = Callable[[str, Sequence[SampleRequest]], AsyncGenerator[Completion | NotDrawn, None]]
+"""One call to the server at a URL."""
 
 KEEPALIVE_SECONDS = 2.0
 """Shorter than the 5 s after which vLLM closes an idle connection, so that no request uses a closing one."""
@@ -56,12 +56,11 @@ class RolloutClient:
         concurrency: number of samples that one server draws at the same time.
         timeout_seconds: time limit for one call, and for waiting until any server is available.
         retries: how often a request is repeated after a server accepted it and then failed.
-        tokenizer: converts responses to text.
         stop_token_ids: tokens that end a response, besides the model's own EOS.
         cool_down_seconds: how long a server is avoided after a failure. It doubles with each further failure.
         on_stale: called with the URL of a server that does not have `expected_version`, e.g. because it was restarted,
             to update it. Without this function such a server counts as failing.
-        look_seconds: time between two lookups of the servers' addresses.
+        lookup_seconds: time between two lookups of the servers' addresses.
         transport: how to reach the servers, if not over the network.
     """
 
@@ -76,22 +75,19 @@ class RolloutClient:
         concurrency: int,
         timeout_seconds: float,
         retries: int,
-        tokenizer: PreTrainedTokenizerBase,
         stop_token_ids: Sequence[int] = (),
         cool_down_seconds: float = 1.0,
         on_stale: Callable[[str], Awaitable[None]] | None = None,
-        look_seconds: float = LOOK_SECONDS,
+        lookup_seconds: float = LOOKUP_SECONDS,
         transport: httpx.AsyncBaseTransport | None = None,
     ) -> None:
         if not urls:
             raise ValueError("urls: at least one rollout server is needed")
-        self._names = Names(urls, look_seconds=look_seconds)
+        self._names = Names(urls, lookup_seconds=lookup_seconds)
         self._model = model
         self._training = SamplingParams(max_tokens=max_tokens, temperature=temperature, top_p=top_p)
-        self._concurrency = concurrency
         self._timeout_seconds = timeout_seconds
         self._retries = retries
-        self.tokenizer = tokenizer
         self._stop_token_ids = tuple(stop_token_ids)
         self._on_stale = on_stale
         self._fleet = Fleet(
@@ -104,8 +100,6 @@ class RolloutClient:
             trust_env=False,
         )
         self._stack = AsyncExitStack()
-        self._first_place = asyncio.Lock()
-        """Unsent requests wait for a place one at a time, in order, because there may be thousands."""
         self._changed = asyncio.Event()
         """Set when a place becomes free, or when servers appear or disappear."""
         self.waiting: Waiting | None = None
@@ -159,7 +153,7 @@ class RolloutClient:
             raise RolloutError(str(error)) from error
 
     async def _first_unhealthy(self) -> str:
-        self._update(await self._names.look())
+        self._update(await self._names.look_up())
         if not self._fleet.urls:
             return f"rollout server {self._names}: {self._names.trouble}"
         try:
@@ -169,16 +163,43 @@ class RolloutClient:
             return f"rollout server {url}: {error!r}"
         return ""
 
-    @asynccontextmanager
-    async def stream(self, params: SamplingParams | None = None) -> AsyncIterator[SampleStream]:
+    def stream(self, params: SamplingParams | None = None) -> AbstractAsyncContextManager[SampleStream]:
         """A stream of samples. `params` defaults to those of training. `SampleStream.draw` describes the errors."""
         params = params or self._training
+        silence = samples_api.silence_limit(params.max_tokens, floor_seconds=self._timeout_seconds)
+        return self._stream(
+            partial(
+                samples_api.stream,
+                self._http,
+                params=params,
+                stop_token_ids=self._stop_token_ids,
+                silence_seconds=silence,
+            )
+        )
+
+    async def prompt_logprobs(self, token_ids: Sequence[int], *, url: str | None = None) -> Logprobs:
+        """log π(token t | tokens before t) for t = 1 … len − 1, from the server at `url` or any other.
+
+        Raises:
+            ServerGoneError: the server at `url` is unknown, or disappeared before it answered.
+            RolloutError: see `SampleStream.draw`.
+        """
+        score = partial(generate_api.score, self._http, model=self._model, timeout_seconds=self._timeout_seconds)
+        async with self._stream(score, url) as stream:
+            return (await stream.draw(SampleRequest(token_ids=tuple(token_ids), seed=0))).logprobs
+
+    @asynccontextmanager
+    async def _stream(self, endpoint: Endpoint, url: str | None = None) -> AsyncIterator[SampleStream]:
+        """A stream of calls of an endpoint, to any server or only to the one at `url`."""
         await self.prepare()
-        self._update(await self._names.look())
+        self._update(await self._names.look_up())
+        started = time.monotonic()
 
         async def room(wanted: Callable[[], Wanted]) -> tuple[_Call, int]:
-            server, num_samples = await self._room(wanted)
-            return _Call(self, server, params, num_samples), num_samples
+            if url is not None:
+                self._check_wait(url, time.monotonic() - started)
+            server, num_samples = await self._room(wanted, url)
+            return _Call(self, server, endpoint, num_samples, has_no_other=url is not None), num_samples
 
         async with SampleStream(room, retries=self._retries) as stream:
             self._streams.add(stream)
@@ -188,33 +209,7 @@ class RolloutClient:
                 self._streams.discard(stream)
                 self._num_retries += stream.num_retries
 
-    async def prompt_logprobs(self, token_ids: Sequence[int], *, url: str | None = None) -> tuple[float, ...]:
-        """log π(token t | tokens before t) for t = 1 … len − 1 in nats, from the server at `url` or any other.
-
-        Raises:
-            ServerGoneError: the server at `url` is unknown, or disappeared before it answered.
-            RolloutError: see `SampleStream.draw`.
-        """
-        await self.prepare()
-        self._update(await self._names.look())
-        return await self._ask(
-            generate_api.scoring_body(token_ids, model=self._model),
-            lambda answer: generate_api.read_prompt_logprobs(token_ids, answer),
-            num_samples=1,
-            num_tokens=len(token_ids) + 1,
-            url=url,
-        )
-
-    def answers(
-        self, url: str, requests: Sequence[SampleRequest], params: SamplingParams
-    ) -> AsyncGenerator[Drawn | NotDrawn, None]:
-        """One call of the samples endpoint. Gives up if the server is silent for longer than one response can take."""
-        silence = samples_api.silence_limit(params.max_tokens, floor_seconds=self._timeout_seconds)
-        return samples_api.stream(
-            self._http, url, requests, params, stop_token_ids=self._stop_token_ids, silence_seconds=silence
-        )
-
-    def version_fault(self, answer: Drawn | NotDrawn) -> str:
+    def version_fault(self, answer: Completion | NotDrawn) -> str:
         """Why an answer does not have the expected policy version. Empty if it has, or failed for another reason."""
         if isinstance(answer, NotDrawn):
             return answer.cause if answer.is_unversioned else ""
@@ -241,7 +236,7 @@ class RolloutClient:
 
     def release(self, server: Server, num_samples: int) -> None:
         """Return the places of a call."""
-        self._fleet.release(server, num_samples, num_samples)
+        self._fleet.release(server, num_samples)
         self._changed.set()
 
     async def restore(self, server: Server, fault: str) -> None:
@@ -261,7 +256,7 @@ class RolloutClient:
         Raises:
             RolloutError: there were none for `timeout_seconds`.
         """
-        self._update(await self._names.look())
+        self._update(await self._names.look_up())
         while not self._fleet.urls:
             self._changed.clear()
             await self._wait_for_change("the weight sync")
@@ -275,72 +270,24 @@ class RolloutClient:
             self._fleet.update(urls)
             self._changed.set()
 
-    async def _room(self, wanted: Callable[[], Wanted]) -> tuple[Server, int]:
-        """Wait until a server has room for the samples that are waiting by then, and reserve places."""
+    async def _room(self, wanted: Callable[[], Wanted], url: str | None) -> tuple[Server, int]:
+        """Wait until a server (or the one at `url`) has room for the samples waiting by then, and reserve places."""
         while True:
             self._changed.clear()
-            if (found := self._fleet.pick_room(*wanted())) is not None:
+            if (found := self._fleet.pick_room(*wanted(), url=url)) is not None:
                 if found[0].num_failures == 0:
                     self._wait_is_over()
                 return found
-            await self._wait_for_change(_who(None))
-
-    async def _ask(
-        self,
-        body: dict[str, Any],
-        read: Callable[[dict[str, Any]], T],
-        *,
-        num_samples: int,
-        num_tokens: int,
-        url: str | None = None,
-    ) -> T:
-        """Ask one server after another (or only the one at `url`) until `read` accepts an answer."""
-        num_failures, started = 0, time.monotonic()
-        async with self._first_place:
-            server = await self._place(num_samples, num_tokens, url)
-        while True:
-            try:
-                async with server.address.while_listed():
-                    answer = await self._post(server, body)
-                result = read(answer)
-            except ServerGoneError:
-                if url is not None:
-                    raise
-            except (httpx.HTTPError, TimeoutError, UnusableAnswerError, ServerError) as error:
-                if isinstance(error, RolloutError):
-                    raise
-                self._fleet.failed(server, _describe(error))
-                # If no server accepted the request, one may be starting: this is limited by time, not by attempts.
-                num_failures += not isinstance(error, httpx.ConnectError | httpx.ConnectTimeout)
-                if num_failures > self._retries:
-                    raise RolloutError(
-                        f"rollout server {server.url}: {_describe(error)} (attempt {num_failures}, the last)"
-                    ) from error
-                waited = time.monotonic() - started
-                if url is not None and waited > self._timeout_seconds:
-                    raise RolloutError(
-                        f"{_who(url)} has been waiting for rollout server {url} for {waited:.0f} s; last error: "
-                        f"{_describe(error)}"
-                    ) from error
-            else:
-                self._fleet.succeeded(server)
-                self._wait_is_over()
-                return result
-            finally:
-                self._fleet.release(server, num_samples, num_tokens)
-                self._changed.set()
-            self._num_retries += 1
-            server = await self._place(num_samples, num_tokens, url)
-
-    async def _place(self, num_samples: int, num_tokens: int, url: str | None) -> Server:
-        """Wait until a server (or the one at `url`) has room for a request."""
-        while True:
-            self._changed.clear()
-            if (server := self._fleet.pick(num_samples, num_tokens, url=url)) is not None:
-                if server.num_failures == 0:
-                    self._wait_is_over()
-                return server
             await self._wait_for_change(_who(url), url)
+
+    def _check_wait(self, url: str, seconds: float) -> None:
+        """Give up on one particular server. The fleet only notices when all of them fail."""
+        server = self._fleet.worst(url)
+        if server is not None and server.num_failures and seconds > self._timeout_seconds:
+            raise RolloutError(
+                f"{_who(url)} has been waiting for rollout server {url} for {seconds:.0f} s; last error: "
+                f"{server.last_failure}"
+            )
 
     async def _wait_for_change(self, who: str, url: str | None = None) -> None:
         seconds = self._fleet.seconds_to_wait(who=who, url=url)
@@ -368,46 +315,15 @@ class RolloutClient:
             logger.warning("%s continues after %.0f s", self.waiting.who, seconds)
             self.waiting = None
 
-    async def _post(self, server: Server, body: dict[str, Any]) -> dict[str, Any]:
-        answer = await self._post_once(server, body)
-        try:
-            version = generate_api.read_version(answer)
-        except NoVersionError:
-            if self._on_stale is None:
-                raise
-        else:
-            if self.expected_version in (None, version):
-                return answer
-            if self._on_stale is None:
-                raise UnusableAnswerError(f"is at policy version {version}, not {self.expected_version}")
-        await self._on_stale(server.url)
-        return await self._post_fresh(server, body)
-
-    async def _post_fresh(self, server: Server, body: dict[str, Any]) -> dict[str, Any]:
-        answer = await self._post_once(server, body)
-        if (version := generate_api.read_version(answer)) != self.expected_version:
-            raise UnusableAnswerError(f"is still at policy version {version}, not {self.expected_version}")
-        return answer
-
-    async def _post_once(self, server: Server, body: dict[str, Any]) -> dict[str, Any]:
-        async with asyncio.timeout(self._timeout_seconds):
-            response = await self._http.post(server.url + generate_api.PATH, json=body)
-        if response.is_client_error and response.status_code != httpx.codes.TOO_MANY_REQUESTS:
-            # Every server would reject this request.
-            raise RolloutError(
-                f"rollout server {server.url} rejected a request ({response.status_code}): {response.text[:500]}"
-            )
-        response.raise_for_status()
-        answer: dict[str, Any] = response.json()
-        return answer
-
 
 class _Call:
-    """A call of /gvm/v1/samples to a server that has reserved places for its samples."""
+    """A call to a server that has reserved places for its samples."""
 
-    def __init__(self, client: RolloutClient, server: Server, params: SamplingParams, num_samples: int) -> None:
-        self._client, self._server, self._params = client, server, params
-        self._num_places = num_samples
+    def __init__(
+        self, client: RolloutClient, server: Server, endpoint: Endpoint, num_samples: int, *, has_no_other: bool
+    ) -> None:
+        self._client, self._server, self._endpoint = client, server, endpoint
+        self._num_places, self._has_no_other = num_samples, has_no_other
 
     async def draw(self, rows: Sequence[Row]) -> AsyncGenerator[tuple[Row, Completion] | CallEnd, None]:
         """Yield samples as they finish, and finally a CallEnd if some were not drawn. Each sample frees its place."""
@@ -425,7 +341,7 @@ class _Call:
             self._client.failed(server, _describe(error))
             # If no server accepted the call, one may be starting: this is limited by time, not by attempts.
             is_lost = isinstance(error, httpx.ConnectError | httpx.ConnectTimeout)
-            counts = not is_lost and not self._client.is_to_blame(server)
+            counts = not is_lost and (self._has_no_other or not self._client.is_to_blame(server))
             end = CallEnd(f"rollout server {server.url}: {_describe(error)}", counts=counts)
         if end is not None:
             yield end
@@ -438,7 +354,7 @@ class _Call:
         while left:
             fault = ""
             requests = [row.request for row in left.values()]
-            async with aclosing(client.answers(server.url, requests, self._params)) as answers:
+            async with aclosing(self._endpoint(server.url, requests)) as answers:
                 async for answer in answers:
                     if fault := client.version_fault(answer):
                         break  # the other samples come from the same weights
@@ -448,7 +364,7 @@ class _Call:
                         cause = answer.cause
                         continue
                     client.answered(server)
-                    yield row, answer.completion(samples_api.decode(client.tokenizer, answer))
+                    yield row, answer
             if fault and is_restored:
                 raise UnusableAnswerError(f"{fault}, although it has just been updated")
             if fault:

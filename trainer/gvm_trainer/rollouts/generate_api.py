@@ -4,87 +4,52 @@ Unlike `/v1/completions`, it reports which weights it used. It needs `--enable-s
 another endpoint, see `samples_api`.
 """
 
-from collections.abc import Collection, Sequence
-from dataclasses import dataclass
+import asyncio
+from collections.abc import AsyncGenerator, Sequence
 from typing import Any
 
-from gvm_trainer.samples import Prompt, Stage
+import httpx
+import numpy as np
+
+from gvm_trainer.rollouts.messages import Completion, NotDrawn, SampleRequest, raise_for_status, read_version
 
 PATH = "/inference/v1/generate"
 
-INITIAL_VERSION = "default"
-"""vLLM's name for its initial weights, which are policy version 0 here."""
 
-
-class UnusableAnswerError(RuntimeError):
-    """The server answered, but not as expected. Another attempt may succeed."""
-
-
-class NoVersionError(UnusableAnswerError):
-    """The server's weights belong to no policy version, because a weight sync was interrupted."""
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class SampleRequest:
-    """One sample to draw, identified by (prompt.id, stage, index) and determined by `seed`.
-
-    Example:
-        SampleRequest(prompt=prompt, stage="pilot", index=0, seed=1_000)
-    """
-
-    prompt: Prompt
-    stage: Stage
-    index: int
-    seed: int
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class SamplingParams:
-    """The distribution to sample from, and the longest response in tokens. Temperature 0 is greedy."""
-
-    max_tokens: int
-    temperature: float = 1.0
-    top_p: float = 1.0
-
-
-def scoring_body(token_ids: Sequence[int], *, model: str) -> dict[str, Any]:
-    """Request to score given tokens. vLLM must draw one more token, which is ignored."""
-    return {
-        "model": model,
-        "token_ids": list(token_ids),
-        "output_mode": "tokens",
-        "sampling_params": {"max_tokens": 1, "temperature": 0.0, "prompt_logprobs": 0},
-    }
-
-
-def read_version(answer: dict[str, Any]) -> int:
-    """The policy version that produced the whole answer.
+async def score(
+    http: httpx.AsyncClient, url: str, requests: Sequence[SampleRequest], *, model: str, timeout_seconds: float
+) -> AsyncGenerator[Completion | NotDrawn, None]:
+    """Score the tokens of each request. Its answer holds them from the second one on, with their log-probabilities.
 
     Raises:
-        UnusableAnswerError: the weights changed in the meantime.
-        NoVersionError: the weights have no version number.
+        RolloutError: the server rejects the call, as every server would.
+        TimeoutError, httpx.HTTPError: another attempt may succeed.
     """
-    choices = answer["choices"]
-    return parse_version({str(span["version"]) for choice in choices for span in choice["weight_versions"] or ()})
+    for request in requests:
+        body = {
+            "model": model,
+            "token_ids": request.token_ids,
+            "output_mode": "tokens",
+            # vLLM must draw one more token, which is ignored.
+            "sampling_params": {"max_tokens": 1, "temperature": 0.0, "prompt_logprobs": 0},
+        }
+        async with asyncio.timeout(timeout_seconds):
+            response = await http.post(url + PATH, json=body)
+        await raise_for_status(url, response)
+        yield _read(request, response.json())
 
 
-def parse_version(labels: Collection[str]) -> int:
-    """The policy version in the labels of the weights.
-
-    Raises:
-        UnusableAnswerError: there is not exactly one label, or it does not contain a number.
-    """
-    if len(labels) != 1:
-        raise UnusableAnswerError(f"weights changed while it answered: versions {sorted(labels)}")
-    (version,) = labels
-    if version == INITIAL_VERSION:
-        return 0
-    if not version.isdecimal():
-        raise NoVersionError(f"its weights are {version!r}, not those of a policy version")
-    return int(version)
-
-
-def read_prompt_logprobs(token_ids: Sequence[int], answer: dict[str, Any]) -> tuple[float, ...]:
-    """log π(token t | tokens before t) for t = 1 … len − 1, in nats."""
-    scores = answer["prompt_logprobs"][1:]
-    return tuple(float(s[str(token)]["logprob"]) for token, s in zip(token_ids[1:], scores, strict=True))
+def _read(request: SampleRequest, answer: dict[str, Any]) -> Completion | NotDrawn:
+    labels = {str(span["version"]) for choice in answer["choices"] for span in choice["weight_versions"] or ()}
+    version = read_version(request, labels)
+    if isinstance(version, NotDrawn):
+        return version
+    token_ids, scores = request.token_ids[1:], answer["prompt_logprobs"][1:]
+    logprobs = [score[str(token)]["logprob"] for token, score in zip(token_ids, scores, strict=True)]
+    return Completion(
+        request=request,
+        token_ids=np.array(token_ids, np.int32),
+        logprobs=np.array(logprobs, np.float32),
+        finish_reason="length",
+        policy_version=version,
+    )

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 import httpx
 
 DNS_PREFIX = "dns+"
-LOOK_SECONDS = 3.0
+LOOKUP_SECONDS = 3.0
 """Time between address lookups. A deleted pod disappears from DNS at once, but does not announce its end in any other
 way."""
 CONNECT_SECONDS = 5.0
@@ -81,12 +81,12 @@ class Names:
 
     Args:
         urls: base URLs. `dns+http://host:port` stands for every address of the host.
-        look_seconds: time between two lookups in `following`.
+        lookup_seconds: time between two lookups in `following`.
     """
 
-    def __init__(self, urls: Sequence[str], *, look_seconds: float = LOOK_SECONDS) -> None:
+    def __init__(self, urls: Sequence[str], *, lookup_seconds: float = LOOKUP_SECONDS) -> None:
         self._urls = tuple(urls)
-        self._look_seconds = look_seconds
+        self._lookup_seconds = lookup_seconds
         self.listed: list[str] = []
         """The addresses found by the last successful lookup."""
         self.trouble = ""
@@ -96,7 +96,7 @@ class Names:
         """The names, for messages."""
         return ", ".join(self._urls)
 
-    async def look(self) -> list[str]:
+    async def look_up(self) -> list[str]:
         """Look up the names and return their addresses, of which there may be none."""
         try:
             self.listed = await resolve_servers(self._urls)
@@ -112,8 +112,8 @@ class Names:
 
         async def follow() -> None:
             while True:
-                await asyncio.sleep(self._look_seconds)
-                update(await self.look())
+                await asyncio.sleep(self._lookup_seconds)
+                update(await self.look_up())
 
         task = asyncio.create_task(follow())
         try:
@@ -173,7 +173,6 @@ class Server:
     url: str
     address: Address = field(init=False)
     num_samples: int = 0
-    outstanding_tokens: int = 0
     num_failures: int = 0
     """Failures in a row. Above zero, only one request at a time is sent."""
     retry_at: float = 0.0
@@ -184,7 +183,7 @@ class Server:
 
 
 class Fleet:
-    """Chooses a server for each request: the healthy one with the fewest outstanding tokens.
+    """Chooses a server for each call: the healthy one with the most room.
 
     A failed server is avoided for `cool_down_seconds`, which doubles with each further failure up to 15 s. If requests
     have waited for `outage_seconds` without a healthy server, they fail once no server is being tried. Only a success
@@ -220,8 +219,10 @@ class Fleet:
             if url not in self._servers:
                 server.address.vanish()
 
-    def pick(self, num_samples: int, num_tokens: int, *, url: str | None = None) -> Server | None:
-        """Reserve places for a request (at `url`, if given), or return None if there are none.
+    def pick_room(self, fewest: int, most: int, *, url: str | None = None) -> tuple[Server, int] | None:
+        """Reserve places for `fewest` to `most` samples at the server with the most room (or at `url`), or return None.
+
+        A server that failed is tried with `fewest` samples and nothing else.
 
         Raises:
             ServerGoneError: there is no server at `url`.
@@ -229,28 +230,8 @@ class Fleet:
         if url is not None and url not in self._servers:
             raise ServerGoneError(f"rollout server {url}: DNS no longer lists its address")
         now = self._clock()
-        free = [
-            server
-            for server in self._servers.values()
-            if url in (None, server.url) and server.retry_at <= now and self._has_place(server, num_samples)
-        ]
-        if not free:
-            return None
-        server = min(free, key=lambda server: server.outstanding_tokens)
-        server.num_samples += num_samples
-        server.outstanding_tokens += num_tokens
-        return server
-
-    def pick_room(self, fewest: int, most: int) -> tuple[Server, int] | None:
-        """Reserve places for `fewest` to `most` samples at the server with the most room, or return None.
-
-        A server that failed is tried with `fewest` samples and nothing else.
-        """
-        now = self._clock()
         fewest = min(fewest, self._concurrency)
-        rooms = [
-            (self._num_places(server, fewest), server) for server in self._servers.values() if server.retry_at <= now
-        ]
+        rooms = [(self._num_places(server, fewest), server) for server in self._of(url) if server.retry_at <= now]
         num_places, server = max(rooms, key=lambda room: room[0], default=(0, None))
         if server is None or num_places < fewest:
             return None
@@ -258,7 +239,6 @@ class Fleet:
         share = max(fewest, -(-most // max(sum(places >= fewest for places, _ in rooms), 1)))
         num_samples = min(num_places, most, share)
         server.num_samples += num_samples
-        server.outstanding_tokens += num_samples
         return server, num_samples
 
     def _num_places(self, server: Server, fewest: int) -> int:
@@ -266,16 +246,9 @@ class Fleet:
             return self._concurrency if server.num_failures == 0 else fewest
         return self._concurrency - server.num_samples if server.num_failures == 0 else 0
 
-    def _has_place(self, server: Server, num_samples: int) -> bool:
-        # A request larger than all places still gets its turn, alone.
-        if server.num_samples == 0:
-            return True
-        return server.num_failures == 0 and server.num_samples + num_samples <= self._concurrency
-
-    def release(self, server: Server, num_samples: int, num_tokens: int) -> None:
+    def release(self, server: Server, num_samples: int) -> None:
         """Return the places, whatever the result of the request."""
         server.num_samples -= num_samples
-        server.outstanding_tokens -= num_tokens
 
     def succeeded(self, server: Server) -> None:
         """Reset the server's failures, and end the outage."""

@@ -12,9 +12,8 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import NamedTuple, Protocol, Self
 
-from gvm_trainer.rollouts.generate_api import SampleRequest
+from gvm_trainer.rollouts.messages import Completion, SampleRequest
 from gvm_trainer.rollouts.servers import RolloutError
-from gvm_trainer.samples import Completion
 
 FEWEST_ROWS = 16
 """A busy server gets no call with fewer samples, unless no more are waiting, because each call costs milliseconds.
@@ -97,7 +96,6 @@ class SampleStream:
         """A heap of waiting samples."""
         self._is_wanted = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
-        self._names: set[tuple[str, str, int]] = set()
         self._answers: set[asyncio.Future[Completion]] = set()
         self.num_asked = 0
         self.num_drawn = 0
@@ -122,13 +120,8 @@ class SampleStream:
             urgency: waiting samples with the largest value are sent first, equal ones in the order of the calls.
 
         Raises:
-            ValueError: it has already been requested.
             RolloutError: a server rejects it, it failed more than `retries` times, or there was no server for too long.
         """
-        name = (request.prompt.id, request.stage, request.index)
-        if name in self._names:
-            raise ValueError(f"requests: sample {name} (prompt, stage, index) is asked for twice")
-        self._names.add(name)
         self.num_asked += 1
         row = Row(request, asyncio.get_running_loop().create_future(), turn=(-urgency, self.num_asked))
         self._answers.add(row.answer)

@@ -39,7 +39,7 @@ class LiveWeights:
 
     def _read(self, use: Callable[[Iterator[tuple[str, Tensor]]], T], trained_only: bool) -> T:
         engine = self.collective.engine
-        self.collective.gang.summon(engine.follow_weights.__name__, trained_only)
+        self.collective.gang.broadcast_call(engine.follow_weights.__name__, trained_only)
         each = engine.each_weight(trained_only)
         try:
             return use(each)

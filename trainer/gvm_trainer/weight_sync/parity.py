@@ -4,8 +4,15 @@ import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from gvm_api.spec import JobSpec
+from gvm_trainer.prompt import Prompt
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.rollouts.servers import ServerGoneError
+from gvm_trainer.samples import Group, Logprobs
+
+PROBE_TOKENS = 1024
+"""Longest sequence that is compared. Some of vLLM's model runners compute the logits of all scored tokens at once, in
+memory that nothing has reserved."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -21,8 +28,19 @@ class ParityResult:
     worst_url: str
 
 
+def probes(spec: JobSpec, groups: Sequence[Group], prompts: Sequence[Prompt]) -> list[tuple[int, ...]]:
+    """Token sequences to compare: prompts of the groups with their first rollout, or else the first `prompts`."""
+    num = spec.weight_sync.parity_samples
+    # A server draws one more token after the sequence it scores, so leave room for it.
+    longest = min(spec.dataset.max_prompt_tokens + spec.rollout.max_response_tokens - 1, PROBE_TOKENS)
+    if sampled := [group for group in groups if group.rollouts][:num]:
+        return [(*g.prompt.token_ids, *g.rollouts[0].token_ids[:longest].tolist())[:longest] for g in sampled]
+    alone = [prompt.token_ids[:longest] for prompt in prompts[:num]]
+    return [ids if len(ids) > 1 else ids * 2 for ids in alone]  # log-probabilities begin at the second token
+
+
 async def parity(
-    client: RolloutClient, sequences: Sequence[Sequence[int]], learner_logprobs: Sequence[Sequence[float]]
+    client: RolloutClient, sequences: Sequence[Sequence[int]], learner_logprobs: Sequence[Logprobs]
 ) -> ParityResult:
     """Score `sequences` on every server and compare. Servers that disappear are ignored, and new ones are included.
 
@@ -41,7 +59,7 @@ async def parity(
     for tokens, logprobs in zip(sequences, learner_logprobs, strict=True):
         if len(tokens) != len(logprobs) + 1:
             raise ValueError(f"learner_logprobs: {len(logprobs)} for {len(tokens)} tokens; one less is needed")
-    if not any(learner_logprobs):
+    if not any(map(len, learner_logprobs)):
         raise ValueError("sequences: no token to compare")
     differences: dict[str, list[float]] = {}
     while left := [url for url in await client.find_servers() if url not in differences]:
@@ -62,12 +80,12 @@ async def parity(
 
 
 async def _differences(
-    client: RolloutClient, url: str, sequences: Sequence[Sequence[int]], learner_logprobs: Sequence[Sequence[float]]
+    client: RolloutClient, url: str, sequences: Sequence[Sequence[int]], learner_logprobs: Sequence[Logprobs]
 ) -> list[float]:
     own: list[float] = []
     for tokens, expected in zip(sequences, learner_logprobs, strict=True):
         found = await client.prompt_logprobs(tokens, url=url)
-        own += [_difference(a, b) for a, b in zip(found, expected, strict=True)]
+        own += [_difference(float(a), float(b)) for a, b in zip(found, expected, strict=True)]
     return own
 
 

@@ -3,12 +3,14 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+import numpy as np
+
 from gvm_api.iteration import Synced
 from gvm_api.spec import JobSpec
 from gvm_trainer.engine.collective import Collective
-from gvm_trainer.engine.scoring_batch import TokenSequence
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.rollouts.client import RolloutClient
+from gvm_trainer.samples import TokenSequence
 from gvm_trainer.weight_sync import WeightSync, WeightSyncError, parity
 from gvm_trainer.weight_sync.live_weights import LiveWeights
 
@@ -51,7 +53,9 @@ class PolicySync:
         await self.client.find_servers()  # waits, and reports it, if there are none
         # Everything after the first token counts as response, so that prompts are compared too. The learner scores
         # first, so that GPUs shared with the servers only change hands once.
-        sequences = [TokenSequence(prompt_token_ids=tuple(p[:1]), response_token_ids=tuple(p[1:])) for p in probes]
+        sequences = [
+            TokenSequence(prompt_token_ids=tuple(p[:1]), response_token_ids=np.array(p[1:], np.int32)) for p in probes
+        ]
         scores, _ = await self.collective.call(self.collective.engine.score, sequences, None, False)
         pushed = await self.sync.push(LiveWeights(self.collective, self.client.prepare), version=version)
         self.client.expected_version = version

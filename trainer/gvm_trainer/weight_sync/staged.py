@@ -135,7 +135,7 @@ class StagedWeightSync(ABC):
     @asynccontextmanager
     async def _listed(self) -> AsyncIterator[list[Address]]:
         """The servers' addresses. Calls to those that disappear during the block are interrupted."""
-        addresses = [Address(url) for url in await self._names.look()]
+        addresses = [Address(url) for url in await self._names.look_up()]
 
         def update(listed: list[str]) -> None:
             for address in addresses:

@@ -16,7 +16,7 @@ from gvm_trainer.engine.adapter import adapter_layers, adapter_parameters, add_a
 from gvm_trainer.engine.adapter_gradients import AdapterGradients
 from gvm_trainer.engine.gradients import score_batch
 from gvm_trainer.engine.policy_model import TokenLogprobs
-from gvm_trainer.estimator.signed_gradients import SignedGradientSum
+from gvm_trainer.engine.signed_gradients import SignedGradientSum
 from gvm_trainer.losses.batching import TokenBatch, collate_tokens
 
 LENGTHS = [(1, 1), (3, 40), (5, 2), (2, 17), (4, 9), (3, 30), (2, 2)]
@@ -46,7 +46,9 @@ def batch() -> TokenBatch:
 
 def autograd_gradients(model: PreTrainedModel, tokens: TokenBatch) -> Tensor:
     rows = []
-    for ids, start in zip(tokens.input_ids.split(tokens.lengths.tolist()), tokens.prompt_lengths, strict=True):
+    for ids, start in zip(
+        tokens.input_ids.split(tokens.lengths.tolist()), tokens.lengths - tokens.scored_lengths, strict=True
+    ):
         log_probs = model(input_ids=ids[None]).logits[0, start - 1 : -1].log_softmax(-1)
         gradients = torch.autograd.grad(log_probs.gather(-1, ids[start:, None]).sum(), adapter_parameters(model))
         rows.append(torch.cat([gradient.flatten() for gradient in gradients]))

@@ -7,6 +7,7 @@ ways over the head are taken); vocabulary in one slice and in many; padding row;
 import copy
 from typing import Any
 
+import numpy as np
 import pytest
 import torch
 from transformers import (
@@ -29,8 +30,9 @@ from gvm_trainer.engine.gradients import NormParameters, _decoded, default_chunk
 from gvm_trainer.engine.head_gradients import Head, HeadInputs, score_head
 from gvm_trainer.engine.logit_transform import LogitTransform
 from gvm_trainer.engine.policy_model import TokenLogprobs
-from gvm_trainer.estimator.signed_gradients import SignedGradientSum
-from gvm_trainer.losses.batching import TokenBatch, collate_tokens
+from gvm_trainer.engine.signed_gradients import SignedGradientSum
+from gvm_trainer.losses.batching import TokenBatch, collate_tokens, token_tensors
+from gvm_trainer.samples import TokenSequence
 
 LENGTHS = [(1, 1), (3, 40), (5, 2), (2, 17), (4, 9)]
 """Responses of 11 tokens or fewer and longer ones take different ways over the head (V = 37, d = 16)."""
@@ -74,7 +76,7 @@ def policy_of(model: PreTrainedModel) -> TokenLogprobs:
 
 def autograd_gradient(model: PreTrainedModel, batch: TokenBatch, row: int, weight: torch.Tensor) -> torch.Tensor:
     ids = batch.input_ids.split(batch.lengths.tolist())[row]
-    start = int(batch.prompt_lengths[row])
+    start = int(batch.lengths[row] - batch.scored_lengths[row])
     log_probs = model(input_ids=ids[None]).logits[0, start - 1 : -1].log_softmax(-1)
     (gradient,) = torch.autograd.grad(log_probs.gather(-1, ids[start:, None]).sum(), weight)
     return gradient
@@ -104,6 +106,19 @@ def test_head_norms_equal_autograd_per_sequence_whatever_the_slice(chunk_element
     scores = score_batch(policy_of(model), batch, parameters="head", chunk_elements=chunk_elements)
     expected = autograd_sq_norms(model, batch, model.lm_head.weight)
     torch.testing.assert_close(scores.sq_norms, expected, rtol=1e-5, atol=0.0)
+
+
+@pytest.mark.parametrize("parameters", ["head", "embeddings"])
+def test_tokens_outside_the_loss_mask_are_read_but_not_scored(parameters: NormParameters) -> None:
+    model, ids = qwen(tied=False), torch.tensor([3, 9, 4, 17, 5, 30, 8])
+    weight = model.lm_head.weight if parameters == "head" else model.get_input_embeddings().weight
+    masks = np.array([[1, 0, 0, 1, 1], [0, 1, 0, 1, 0]], bool)
+    sequences = [TokenSequence(prompt_token_ids=(3, 9), response_token_ids=ids[2:].numpy(), loss_mask=m) for m in masks]
+    scores = score_batch(policy_of(model), TokenBatch(**token_tensors(sequences)), parameters=parameters)
+    logprobs = model(input_ids=ids[None]).logits[0, 1:-1].log_softmax(-1).gather(-1, ids[2:, None])[:, 0]
+    gradients = [torch.autograd.grad(logprobs[mask].sum(), weight, retain_graph=True)[0] for mask in masks]
+    torch.testing.assert_close(scores.logprobs, torch.cat([logprobs[mask] for mask in masks]))
+    torch.testing.assert_close(scores.sq_norms, torch.stack([g.square().sum() for g in gradients]), rtol=1e-5, atol=0.0)
 
 
 def test_norms_hold_with_a_large_vocabulary() -> None:
@@ -239,7 +254,7 @@ def test_the_head_is_whole_only_inside_the_given_context() -> None:
     policy, batch = TokenLogprobs(qwen(tied=False)), batch_of(37)
     asked: list[list[torch.Tensor]] = []
 
-    class Gathered:
+    class SampledBatch:
         def __init__(self, parameters: list[torch.Tensor]) -> None:
             asked.append(list(parameters))
 
@@ -247,7 +262,7 @@ def test_the_head_is_whole_only_inside_the_given_context() -> None:
 
         def __exit__(self, *_: object) -> None: ...
 
-    score_batch(policy, batch, parameters="head", gathered=Gathered)
+    score_batch(policy, batch, parameters="head", gathered=SampledBatch)
     assert [[p is policy.head.weight for p in parameters] for parameters in asked] == [[True]]
 
 

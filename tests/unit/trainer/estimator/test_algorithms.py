@@ -13,14 +13,14 @@ from collections.abc import Callable, Iterator, Sequence
 
 import numpy as np
 import pytest
-from drawn_samples import sample_of
+from drawn_samples import rollout_of
 from pydantic import ValidationError
 
 from gvm_api.spec import AlgorithmName, AlgorithmSpec
 from gvm_api.stopping import StoppingRule
 from gvm_trainer.estimator.algorithms import ALGORITHMS, Algorithm
 from gvm_trainer.estimator.weighting import Estimator, training_samples
-from gvm_trainer.samples import Group, Prompt, Sample
+from gvm_trainer.samples import Group, Prompt, Rollout
 
 RULES = {
     "fixed": StoppingRule(looks=(4,)),
@@ -49,8 +49,8 @@ def direction(pi: np.ndarray) -> np.ndarray:
     return np.asarray(pi[accepted] @ scores(pi)[accepted] / pi[accepted].sum())
 
 
-def sample(response: int, index: int) -> Sample:
-    return sample_of("accepted" if IS_ACCEPTED[response] else "rejected", "x", index, token_ids=(response,))
+def sample(response: int, index: int) -> Rollout:
+    return rollout_of("accepted" if IS_ACCEPTED[response] else "rejected", "x", index, token_ids=(response,))
 
 
 SAMPLES = [[sample(response, index) for response in range(4)] for index in range(64)]
@@ -59,8 +59,8 @@ SAMPLES = [[sample(response, index) for response in range(4)] for index in range
 def gradient(algorithm: Algorithm, responses: Sequence[int], pi: np.ndarray, rule: StoppingRule | None) -> np.ndarray:
     samples = [SAMPLES[index][response] for index, response in enumerate(responses)]
     total = np.zeros(3)
-    for graded, advantage, divisor in algorithm.grade(samples, rule):
-        total += advantage / divisor * scores(pi)[graded.completion.token_ids[0]]
+    for graded, advantage, divisor in algorithm.advantage.grade(samples, rule):
+        total += advantage / divisor * scores(pi)[graded.token_ids[0]]
     return total
 
 
@@ -145,7 +145,9 @@ def plain_scale(name: AlgorithmName, n: int, p: float) -> float:
         # Given k, responses are independent: their means stand for them.
         ys = [0] * k + [2] * (n - k)
         coefficients = [0.0, 0.0]
-        for graded, advantage, divisor in ALGORITHMS[name].grade([SAMPLES[i][y] for i, y in enumerate(ys)], None):
+        for graded, advantage, divisor in ALGORITHMS[name].advantage.grade(
+            [SAMPLES[i][y] for i, y in enumerate(ys)], None
+        ):
             coefficients[graded.is_accepted] += advantage / divisor
         chance = math.comb(n, k) * p**k * (1 - p) ** (n - k)
         rejected = pi[2:] @ scores(pi)[2:] / (1 - p)
@@ -194,7 +196,10 @@ def test_a_rule_that_always_draws_four_is_four_without_a_rule(name: AlgorithmNam
 def test_advantages_by_hand() -> None:
     ys = [0, 2, 2, 3]  # one of four accepted
     found = {
-        name: [advantage for _, advantage, _ in ALGORITHMS[name].grade([SAMPLES[i][y] for i, y in enumerate(ys)], None)]
+        name: [
+            advantage
+            for _, advantage, _ in ALGORITHMS[name].advantage.grade([SAMPLES[i][y] for i, y in enumerate(ys)], None)
+        ]
         for name in ("rloo", "dr_grpo", "maxrl", "grpo")
     }
     assert found["rloo"] == pytest.approx([1, -1 / 3, -1 / 3, -1 / 3])
@@ -248,15 +253,15 @@ def test_a_rule_that_peeked_would_leave_the_direction() -> None:
 def test_a_group_of_a_rule_trains_by_its_rule() -> None:
     rule = RULES["until the first"]
     samples = tuple(SAMPLES[i][y] for i, y in enumerate([2, 3, 0]))
-    group = Group(prompt=Prompt(id="x", text="", token_ids=(1,), answer=""), samples=samples, rule=rule)
+    group = Group(prompt=Prompt(id="x", text="", token_ids=(1,), answer=""), rollouts=samples, rule=rule)
     # Only one path leads here and it begins with a rejection, so p(1 − p) is estimated as 0, and 1 − p as 1.
-    assert training_samples([group], Estimator(algorithm="rloo")) == []
-    trained = training_samples([group], Estimator(algorithm="maxrl"))
-    assert [(s.advantage, s.weight) for s in trained] == [(-1.5, 1 / 3), (-1.5, 1 / 3), (3.0, 1 / 3)]
+    assert training_samples([group], Estimator(advantage=ALGORITHMS["rloo"].advantage)) == []
+    trained = training_samples([group], Estimator(advantage=ALGORITHMS["maxrl"].advantage))
+    assert [(s.advantages[0], s.weight) for s in trained] == [(-1.5, 1 / 3), (-1.5, 1 / 3), (3.0, 1 / 3)]
     with pytest.raises(ValueError, match="token_mean cannot weigh prompts that stop by a rule"):
-        training_samples([group], Estimator(algorithm="maxrl", weighting="token_mean"))
+        training_samples([group], Estimator(advantage=ALGORITHMS["maxrl"].advantage, weighting="token_mean"))
 
 
 @pytest.mark.parametrize("name", ALGORITHMS)
 def test_the_specification_knows_which_algorithms_contrast(name: AlgorithmName) -> None:
-    assert AlgorithmSpec(name=name).family == ("rloo" if ALGORITHMS[name].trains_on_rejected else "raft")
+    assert AlgorithmSpec(name=name).family == ("rloo" if ALGORITHMS[name].advantage.trains_on_rejected else "raft")

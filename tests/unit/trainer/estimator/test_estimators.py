@@ -18,15 +18,17 @@ from functools import cache
 
 import pytest
 import torch
-from drawn_samples import completion_of
+from drawn_samples import rollout_of
 from torch import Tensor
 
 from gvm_api.spec import AlgorithmName
-from gvm_trainer.engine.policy_loss import PolicyLoss
-from gvm_trainer.estimator.weighting import Estimator, PilotReuse, training_samples
+from gvm_trainer.estimator.algorithms import ALGORITHMS
+from gvm_trainer.estimator.weighting import Estimator, training_samples
 from gvm_trainer.losses.batching import TrainingBatch, collate
+from gvm_trainer.losses.policy_loss import PolicyLoss
 from gvm_trainer.losses.terms import TokenScores
-from gvm_trainer.samples import Group, Prompt, Sample, Stage, TrainingSample
+from gvm_trainer.samples import Group, Prompt, Rollout, Stage, TrainingSample
+from gvm_trainer.schedules.two_stage.pilot import Pilot, PilotReuse
 
 RESPONSES: list[tuple[int, ...]] = [(0,), (1, 0), (1, 1), (1, 2), (2, 0), (2, 1), (2, 2)]
 ACCEPTED: list[set[tuple[int, ...]]] = [{(0,), (1, 2), (2, 1)}, {(1, 0), (2, 2)}]
@@ -80,20 +82,17 @@ def any_accepted(prompt: int, num_samples: int) -> float:
     return 1.0 - (1.0 - accept_rate(prompt)) ** num_samples
 
 
-def judged(prompt: int, stage: Stage, responses: Iterable[tuple[int, ...]]) -> list[Sample]:
+def judged(prompt: int, stage: Stage, responses: Iterable[tuple[int, ...]]) -> list[Rollout]:
     samples = []
     for index, response in enumerate(responses):
-        completion = completion_of(
-            str(prompt), index, token_ids=response, logprobs=logprobs(prompt, response), stage=stage
-        )
-        is_accepted = response in ACCEPTED[prompt]
-        outcome = "accepted" if is_accepted else "rejected"
-        samples.append(Sample(completion=completion, reward=float(is_accepted), outcome=outcome))
+        outcome = "accepted" if response in ACCEPTED[prompt] else "rejected"
+        rollout = rollout_of(outcome, str(prompt), index, token_ids=response, stage=stage)
+        samples.append(replace(rollout, logprobs=logprobs(prompt, response)))
     return samples
 
 
-def group(prompt: int, samples: list[Sample]) -> Group:
-    return Group(prompt=PROMPTS[prompt], samples=tuple(samples))
+def group(prompt: int, samples: list[Rollout]) -> Group:
+    return Group(prompt=PROMPTS[prompt], rollouts=tuple(samples))
 
 
 @dataclass(frozen=True)
@@ -112,7 +111,7 @@ def one_stage(num_samples: tuple[int, int]) -> Iterable[Outcome]:
         yield Outcome(chance, groups)
 
 
-def two_stages(num_pilot: int, num_main: Callable[[Sequence[Sample]], int]) -> Iterable[Outcome]:
+def two_stages(num_pilot: int, num_main: Callable[[Sequence[Rollout]], int]) -> Iterable[Outcome]:
     """Prompt 0 alone: a pilot, and a second stage whose size may depend on it."""
     for responses in itertools.product(RESPONSES, repeat=num_pilot):
         pilot = judged(0, "pilot", responses)
@@ -155,8 +154,8 @@ def test_the_seven_responses_are_all_there_are() -> None:
 def test_raft_estimates_each_prompts_accepted_mean_whatever_its_budget(
     algorithm: AlgorithmName, num_samples: tuple[int, int]
 ) -> None:
-    estimator = Estimator(algorithm=algorithm, response_length=2)
-    gradient = expected_gradient(one_stage(num_samples), estimator, PolicyLoss(algorithm=algorithm))
+    estimator = Estimator(advantage=ALGORITHMS[algorithm].advantage, response_length=2)
+    gradient = expected_gradient(one_stage(num_samples), estimator, PolicyLoss(formula=ALGORITHMS[algorithm].loss))
     expected = sum(any_accepted(i, n) * accepted_mean(i) for i, n in enumerate(num_samples))
     assert_equal(gradient, expected / (2 * 2))
 
@@ -165,7 +164,11 @@ def test_raft_estimates_each_prompts_accepted_mean_whatever_its_budget(
 def test_grpo_estimates_the_gradient_of_the_accept_rate_times_a_known_factor(
     num_samples: tuple[int, int],
 ) -> None:
-    gradient = expected_gradient(one_stage(num_samples), Estimator(algorithm="grpo"), PolicyLoss(algorithm="grpo"))
+    gradient = expected_gradient(
+        one_stage(num_samples),
+        Estimator(advantage=ALGORITHMS["grpo"].advantage),
+        PolicyLoss(formula=ALGORITHMS["grpo"].loss),
+    )
     expected = sum(grpo_factor(n, accept_rate(i)) * rate_gradient(i) for i, n in enumerate(num_samples))
     assert_equal(gradient, expected / 2)
 
@@ -180,26 +183,26 @@ def grpo_factor(n: int, p: float) -> float:
     return total / (p * (1 - p))
 
 
-def by_earlier_data(_pilot: Sequence[Sample]) -> int:
+def by_earlier_data(_pilot: Sequence[Rollout]) -> int:
     return 2
 
 
-def by_acceptances(pilot: Sequence[Sample]) -> int:
+def by_acceptances(pilot: Sequence[Rollout]) -> int:
     return 1 if any(sample.is_accepted for sample in pilot) else 3
 
 
-def by_gradient_norm(pilot: Sequence[Sample]) -> int:
+def by_gradient_norm(pilot: Sequence[Rollout]) -> int:
     """More where the accepted pilot samples' mean norm is large: what GVM does with one stage's data."""
-    norms = [float(score_function(0, s.completion.token_ids).norm()) for s in pilot if s.is_accepted]
+    norms = [float(score_function(0, s.token_ids).norm()) for s in pilot if s.is_accepted]
     return 3 if norms and sum(norms) / len(norms) > 1.0 else 1
 
 
-def reused(reuse: PilotReuse, num_main: Callable[[Sequence[Sample]], int], weight: float = 0.5) -> Tensor:
-    estimator = Estimator(algorithm="raft", pilot_reuse=reuse, pilot_weight=weight)
-    return expected_gradient(two_stages(2, num_main), estimator, PolicyLoss(algorithm="raft"))
+def reused(reuse: PilotReuse, num_main: Callable[[Sequence[Rollout]], int], weight: float = 0.5) -> Tensor:
+    estimator = Estimator(advantage=ALGORITHMS["raft"].advantage, strata=Pilot(reuse=reuse, weight=weight).strata)
+    return expected_gradient(two_stages(2, num_main), estimator, PolicyLoss(formula=ALGORITHMS["raft"].loss))
 
 
-def mean_any_accepted(num_main: Callable[[Sequence[Sample]], int], *, counts_pilot: bool) -> float:
+def mean_any_accepted(num_main: Callable[[Sequence[Rollout]], int], *, counts_pilot: bool) -> float:
     """E[1 − (1 − p)^n] over pilots of two; n of the second stage, or P[any of either stage is accepted]."""
     total = 0.0
     for responses in itertools.product(RESPONSES, repeat=2):
@@ -211,7 +214,7 @@ def mean_any_accepted(num_main: Callable[[Sequence[Sample]], int], *, counts_pil
 
 @pytest.mark.parametrize("num_main", [by_earlier_data, by_acceptances])
 def test_pooling_is_sound_where_sizes_depend_on_earlier_data_or_on_acceptances(
-    num_main: Callable[[Sequence[Sample]], int],
+    num_main: Callable[[Sequence[Rollout]], int],
 ) -> None:
     expected = mean_any_accepted(num_main, counts_pilot=True) * accepted_mean(0)
     assert_equal(reused("pooled", num_main), expected)
@@ -229,7 +232,7 @@ def test_pooling_is_biased_where_sizes_depend_on_the_same_pilots_gradient_norms(
 @pytest.mark.parametrize("num_main", [by_earlier_data, by_acceptances, by_gradient_norm])
 @pytest.mark.parametrize("weight", [0.25, 0.5])
 def test_fixed_stage_weights_are_sound_whatever_chose_the_sizes(
-    num_main: Callable[[Sequence[Sample]], int], weight: float
+    num_main: Callable[[Sequence[Rollout]], int], weight: float
 ) -> None:
     pilot = weight * any_accepted(0, 2)
     main = (1.0 - weight) * mean_any_accepted(num_main, counts_pilot=False)
@@ -243,8 +246,8 @@ def test_a_discarded_pilot_leaves_the_second_stages_accepted_mean() -> None:
 
 def test_token_mean_does_not_estimate_the_mean_of_the_prompts() -> None:
     # The reference's weights favour prompts that are accepted often and at length: the direction is another one.
-    estimator = Estimator(algorithm="raft", weighting="token_mean")
-    gradient = expected_gradient(one_stage((2, 2)), estimator, PolicyLoss(algorithm="raft"))
+    estimator = Estimator(advantage=ALGORITHMS["raft"].advantage, weighting="token_mean")
+    gradient = expected_gradient(one_stage((2, 2)), estimator, PolicyLoss(formula=ALGORITHMS["raft"].loss))
     expected = sum(any_accepted(i, 2) * accepted_mean(i) for i in range(2))
     cosine = (gradient * expected).sum() / (gradient.norm() * expected.norm())
     assert cosine < 0.97

@@ -2,6 +2,7 @@
 
 import numpy as np
 import pytest
+from drawn_samples import training_sample
 
 from gvm_trainer.estimator.gradient_signal import Agreement, agreement
 from gvm_trainer.samples import TrainingSample
@@ -10,7 +11,7 @@ LENGTH = 64
 
 
 def sample(prompt: str, index: int = 0, *, advantage: float = 1.0, stage: str = "main") -> TrainingSample:
-    return TrainingSample(
+    return training_sample(
         key=(prompt, stage, index),  # type: ignore[arg-type]
         prompt_token_ids=(1,),
         response_token_ids=(2,),

@@ -6,24 +6,24 @@ from pathlib import Path
 
 import numpy as np
 import pytest
-from drawn_samples import sample_of
+from drawn_samples import plain, rollout_of, training_sample
 
 from gvm_trainer.estimator.replay import KEPT_PER_PROMPT, ReplayBuffer, StoredResponse, with_replay
 from gvm_trainer.estimator.weighting import Weighting
-from gvm_trainer.samples import Group, Prompt, Sample, TrainingSample
+from gvm_trainer.samples import Group, Prompt, Rollout
 
 
 def prompt(name: str) -> Prompt:
     return Prompt(id=name, text=f"{name}?", token_ids=(1, ord(name[0])), answer=name.upper())
 
 
-def sample(name: str, index: int, *, accepted: bool = True) -> Sample:
+def sample(name: str, index: int, *, accepted: bool = True) -> Rollout:
     fields = {"token_ids": (7, index), "logprobs": (-0.1, -index / 10), "policy_version": 1}
-    return sample_of("accepted" if accepted else "rejected", name, index, **fields)
+    return rollout_of("accepted" if accepted else "rejected", name, index, **fields)
 
 
-def group(name: str, *samples: Sample) -> Group:
-    return Group(prompt=prompt(name), samples=samples)
+def group(name: str, *samples: Rollout) -> Group:
+    return Group(prompt=prompt(name), rollouts=samples)
 
 
 def filled(names: str = "abc", *, iteration: int = 1, max_age: int = 8) -> ReplayBuffer:
@@ -34,7 +34,7 @@ def filled(names: str = "abc", *, iteration: int = 1, max_age: int = 8) -> Repla
 
 def drawn(buffer: ReplayBuffer, count: int, seed: int = 0, without: str = "") -> list[tuple[str, tuple[int, ...]]]:
     found = buffer.draw(count, without=set(without), generator=np.random.default_rng(seed))
-    return [(r.prompt.id, tuple(r.token_ids)) for r in found]
+    return [(r.prompt.id, tuple(r.rollout.token_ids.tolist())) for r in found]
 
 
 def test_only_accepted_responses_are_kept() -> None:
@@ -44,7 +44,7 @@ def test_only_accepted_responses_are_kept() -> None:
 @pytest.mark.parametrize(("masks_truncated", "num_stored"), [(False, 2), (True, 1)])
 def test_masked_responses_are_not_replayed_either(masks_truncated: bool, num_stored: int) -> None:
     buffer = ReplayBuffer(max_age=8, masks_truncated=masks_truncated)
-    buffer.add(1, [group("a", sample("a", 0), sample_of("accepted", "a", 1, finish_reason="length"))])
+    buffer.add(1, [group("a", sample("a", 0), rollout_of("accepted", "a", 1, finish_reason="length"))])
     assert len(buffer) == num_stored
 
 
@@ -76,28 +76,30 @@ def test_responses_are_dropped_at_their_age() -> None:
     assert [name for name, _ in drawn(buffer, 9)] == ["b"]
 
 
-def test_a_stored_token_takes_twelve_bytes() -> None:
-    buffer, short, numbers = ReplayBuffer(max_age=8), sample("a", 0), range(100_000)
+def test_a_stored_token_takes_nine_bytes() -> None:
+    buffer, numbers = ReplayBuffer(max_age=8), range(100_000)
     tracemalloc.start()
     try:
-        long = replace(short.completion, token_ids=tuple(numbers), logprobs=tuple(-n / 7 for n in numbers))
-        buffer.add(1, [group("a", replace(short, completion=long))])
-        del long
+        buffer.add(1, [group("a", rollout_of("accepted", token_ids=numbers, text="x" * 400_000))])
         num_bytes, _ = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()
-    assert num_bytes / len(numbers) == pytest.approx(12, abs=3)
+    assert num_bytes / len(numbers) == pytest.approx(9, abs=1)
 
 
 def test_a_buffer_that_was_saved_and_loaded_draws_the_same(tmp_path: Path) -> None:
     buffer = filled("abcdefgh")
-    buffer.add(2, [group("a", sample("a", 3))])
+    buffer.add(2, [group("a", replace(sample("a", 3), loss_mask=np.array([False, True])))])
     buffer.save(tmp_path)
     loaded = ReplayBuffer(max_age=8)
     loaded.load(tmp_path)
-    assert [buffer.draw(5, without=(), generator=np.random.default_rng(s)) for s in range(20)] == [
-        loaded.draw(5, without=(), generator=np.random.default_rng(s)) for s in range(20)
-    ]
+
+    def trained_on(source: ReplayBuffer, seed: int) -> list:
+        stored = source.draw(5, without=(), generator=np.random.default_rng(seed))
+        samples = with_replay([], stored, num_prompts=0, response_length=9, weighting="sequence_mean")
+        return plain([samples, [(each.prompt, each.iteration) for each in stored]])
+
+    assert [trained_on(buffer, seed) for seed in range(20)] == [trained_on(loaded, seed) for seed in range(20)]
 
 
 def test_responses_are_dropped_if_the_reward_function_was_edited(tmp_path: Path) -> None:
@@ -149,7 +151,7 @@ def test_a_damaged_file_is_named(tmp_path: Path) -> None:
 def test_a_stored_response_weighs_as_much_as_a_new_one(weighting: Weighting, own: float, weights: list[float]) -> None:
     """Two new responses of three tokens and two stored ones of five, where T0 is 100."""
     new = [
-        TrainingSample(
+        training_sample(
             key=(name, "main", 0),
             prompt_token_ids=(1,),
             response_token_ids=(1, 2, 3),
@@ -161,7 +163,7 @@ def test_a_stored_response_weighs_as_much_as_a_new_one(weighting: Weighting, own
         for name in "ab"
     ]
     stored = [
-        StoredResponse(prompt=prompt(name), token_ids=(1,) * 5, logprobs=(-1.0,) * 5, index=0, iteration=1)
+        StoredResponse(prompt=prompt(name), rollout=rollout_of("accepted", name, token_ids=(1,) * 5), iteration=1)
         for name in "cd"
     ]
     found = with_replay(new, stored, num_prompts=2, response_length=100, weighting=weighting)

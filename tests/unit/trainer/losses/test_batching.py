@@ -1,7 +1,11 @@
 """Micro-batches: bounds, coverage, equal counts and balance; tensors: places and alignment in a row."""
 
+from dataclasses import replace
+
+import numpy as np
 import pytest
 import torch
+from drawn_samples import training_sample
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -120,6 +124,21 @@ def test_each_response_token_has_its_logprobs_and_its_samples_weight() -> None:
     assert batch.advantages.tolist() == [1.0, 1.0, 1.0]
 
 
+def test_tokens_outside_the_loss_mask_are_context_only() -> None:
+    masked = replace(
+        sample((1, 2), (3, 4, 5, 6), 0.5),
+        loss_mask=np.array([True, False, False, True]),
+        advantages=np.array([1.0, 9.0, 9.0, -2.0]),
+    )
+    batch = collate([masked, sample((7,), (8,), 0.25)])
+    assert batch.input_ids.tolist() == [1, 2, 3, 4, 5, 6, 7, 8]
+    assert (batch.contexts.tolist(), batch.targets.tolist(), batch.rows.tolist()) == ([1, 4, 6], [3, 6, 8], [0, 0, 1])
+    assert (batch.lengths.tolist(), batch.scored_lengths.tolist()) == ([6, 2], [2, 1])
+    assert batch.old_logprobs.tolist() == [-1.0, -4.0, -1.0]
+    assert batch.advantages.tolist() == [1.0, -2.0, 1.0]
+    assert batch.weights.tolist() == [0.5, 0.5, 0.25]
+
+
 def test_no_samples_give_one_token_and_no_response() -> None:
     batch = collate([])
     assert batch.input_ids.shape == (1,)
@@ -140,7 +159,7 @@ def test_a_batch_that_moves_takes_all_along_but_its_lengths() -> None:
 
 
 def sample(prompt: tuple[int, ...], response: tuple[int, ...], weight: float) -> TrainingSample:
-    return TrainingSample(
+    return training_sample(
         key=("p", "main", 0),
         prompt_token_ids=prompt,
         response_token_ids=response,

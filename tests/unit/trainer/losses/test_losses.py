@@ -5,14 +5,15 @@ from typing import Literal
 
 import pytest
 import torch
+from drawn_samples import training_sample
 from torch import Tensor
 from transformers import Qwen2Config, Qwen2ForCausalLM
 
 from gvm_api.spec import AlgorithmName
-from gvm_trainer.engine.policy_loss import PolicyLoss
 from gvm_trainer.engine.policy_model import TokenLogprobs
 from gvm_trainer.estimator.algorithms import ALGORITHMS
 from gvm_trainer.losses.batching import TrainingBatch, collate, micro_batches
+from gvm_trainer.losses.policy_loss import PolicyLoss
 from gvm_trainer.losses.stats import LossStats
 from gvm_trainer.losses.terms import Clip, TokenScores
 from gvm_trainer.samples import TrainingSample
@@ -21,8 +22,9 @@ from gvm_trainer.samples import TrainingSample
 def one_token(advantage: float, weight: float = 1.0, rollout: float = -1.0) -> TrainingBatch:
     return TrainingBatch(
         input_ids=torch.tensor([0, 1]),
-        prompt_lengths=torch.tensor([1]),
-        response_lengths=torch.tensor([1]),
+        contexts=torch.tensor([0]),
+        lengths=torch.tensor([2]),
+        scored_lengths=torch.tensor([1]),
         old_logprobs=torch.tensor([-1.0], dtype=torch.float64),
         rollout_logprobs=torch.tensor([rollout], dtype=torch.float64),
         advantages=torch.tensor([advantage], dtype=torch.float64),
@@ -61,7 +63,7 @@ def value_and_gradient(
 def test_grpo_clips_where_the_ratio_has_gone_far_enough(
     ratio: float, advantage: float, value: float, gradient: float, clipped: int
 ) -> None:
-    loss = PolicyLoss(algorithm="grpo", clip=Clip(low=0.2, high=0.28, dual=3.0))
+    loss = PolicyLoss(formula=ALGORITHMS["grpo"].loss, clip=Clip(low=0.2, high=0.28, dual=3.0))
     got_value, got_gradient, stats = value_and_gradient(loss, ratio, advantage)
     assert got_value == pytest.approx(value)
     assert got_gradient == pytest.approx(gradient)
@@ -70,12 +72,12 @@ def test_grpo_clips_where_the_ratio_has_gone_far_enough(
 
 @pytest.mark.parametrize(("ratio", "value", "gradient"), [(0.5, -0.5, -0.5), (1.1, -1.1, -1.1), (1.3, -1.2, 0.0)])
 def test_raftpp_is_the_clipped_surrogate_of_positive_samples(ratio: float, value: float, gradient: float) -> None:
-    got = value_and_gradient(PolicyLoss(algorithm="raftpp"), ratio, 1.0)
+    got = value_and_gradient(PolicyLoss(formula=ALGORITHMS["raftpp"].loss), ratio, 1.0)
     assert got[:2] == pytest.approx((value, gradient))
 
 
 def test_raft_is_the_weighted_negative_log_likelihood() -> None:
-    value, gradient, stats = value_and_gradient(PolicyLoss(algorithm="raft"), 2.0, 1.0, weight=0.25)
+    value, gradient, stats = value_and_gradient(PolicyLoss(formula=ALGORITHMS["raft"].loss), 2.0, 1.0, weight=0.25)
     assert value == pytest.approx(-0.25 * (-1.0 + math.log(2.0)))
     assert gradient == pytest.approx(-0.25)
     assert stats.means() == pytest.approx(
@@ -110,10 +112,10 @@ def test_a_token_weighs_by_learner_over_server_up_to_the_cap(
 ) -> None:
     given, plain = scores(-0.9), scores(-0.9)
     batch = one_token(1.0, rollout=rollout)
-    loss = PolicyLoss(algorithm=algorithm, importance_cap=2.0, old_logprobs=old_logprobs)
+    loss = PolicyLoss(formula=ALGORITHMS[algorithm].loss, importance_cap=2.0, old_logprobs=old_logprobs)
     value, stats = loss(given, batch)
     value.backward()
-    without, _ = PolicyLoss(algorithm=algorithm)(plain, batch)
+    without, _ = PolicyLoss(formula=ALGORITHMS[algorithm].loss)(plain, batch)
     without.backward()
     assert value.item() == pytest.approx(weight * without.item())
     assert given.logprobs.grad.item() == pytest.approx(weight * plain.logprobs.grad.item())
@@ -124,7 +126,7 @@ def test_a_token_weighs_by_learner_over_server_up_to_the_cap(
 def test_the_pull_to_the_reference_has_no_such_weight() -> None:
     reference = torch.tensor([-1.5], dtype=torch.float64)
     values = [
-        PolicyLoss(algorithm="raftpp", kl_coefficient=kl, importance_cap=2.0)(
+        PolicyLoss(formula=ALGORITHMS["raftpp"].loss, kl_coefficient=kl, importance_cap=2.0)(
             scores(-1.0), one_token(1.0, rollout=-1.25), reference
         )[0].item()
         for kl in (0.0, 1.0)
@@ -136,7 +138,7 @@ def test_the_mean_weight_is_over_tokens() -> None:
     samples = mini_batch()
     batch = collate(samples)
     given = TokenScores(batch.old_logprobs.clone(), torch.zeros_like(batch.old_logprobs))
-    _, stats = PolicyLoss(algorithm="grpo", importance_cap=2.0)(given, batch)
+    _, stats = PolicyLoss(formula=ALGORITHMS["grpo"].loss, importance_cap=2.0)(given, batch)
     ratios = [math.exp(o - r) for s in samples for o, r in zip(s.old_logprobs, s.rollout_logprobs, strict=True)]
     assert stats.means()["importance_weight"] == pytest.approx(sum(min(r, 2.0) for r in ratios) / len(ratios))
 
@@ -144,15 +146,15 @@ def test_the_mean_weight_is_over_tokens() -> None:
 @pytest.mark.parametrize("cap", [-1.0, 0.5])
 def test_caps_that_would_weaken_every_token_are_refused(cap: float) -> None:
     with pytest.raises(ValueError, match=f"importance_cap is {cap}"):
-        PolicyLoss(algorithm="raft", importance_cap=cap)
+        PolicyLoss(formula=ALGORITHMS["raft"].loss, importance_cap=cap)
 
 
 @pytest.mark.parametrize("algorithm", list(ALGORITHMS))
 def test_a_runaway_ratio_gives_finite_numbers(algorithm: AlgorithmName) -> None:
     for logprob in (-1e4, -1e-3):
-        batch, given = one_token(-1.0 if ALGORITHMS[algorithm].trains_on_rejected else 1.0), scores(logprob)
+        batch, given = one_token(-1.0 if ALGORITHMS[algorithm].advantage.trains_on_rejected else 1.0), scores(logprob)
         batch.old_logprobs.fill_(-1e4 if logprob > -1.0 else -1e-3)
-        value, stats = PolicyLoss(algorithm=algorithm)(given, batch)
+        value, stats = PolicyLoss(formula=ALGORITHMS[algorithm].loss)(given, batch)
         value.backward()
         assert math.isfinite(value.item())
         assert math.isfinite(given.logprobs.grad.item())
@@ -160,7 +162,7 @@ def test_a_runaway_ratio_gives_finite_numbers(algorithm: AlgorithmName) -> None:
 
 
 def test_the_reference_penalty_is_k3_with_the_samples_weight() -> None:
-    loss = PolicyLoss(algorithm="raft", kl_coefficient=0.1)
+    loss = PolicyLoss(formula=ALGORITHMS["raft"].loss, kl_coefficient=0.1)
     given, batch = scores(-1.0), one_token(1.0, weight=0.5)
     value, stats = loss(given, batch, torch.tensor([-1.5], dtype=torch.float64))
     value.backward()
@@ -172,7 +174,7 @@ def test_the_reference_penalty_is_k3_with_the_samples_weight() -> None:
 
 def test_k3_averages_to_the_divergence() -> None:
     policy, reference = torch.tensor([0.7, 0.2, 0.1]).double(), torch.tensor([0.3, 0.3, 0.4]).double()
-    loss = PolicyLoss(algorithm="raft", kl_coefficient=1.0)
+    loss = PolicyLoss(formula=ALGORITHMS["raft"].loss, kl_coefficient=1.0)
     estimates = []
     for token in range(3):
         given = scores(policy[token].log().item())
@@ -197,12 +199,12 @@ def test_bounds_that_make_no_sense_are_refused(fields: dict[str, float], message
 
 def test_a_push_away_from_the_reference_is_refused() -> None:
     with pytest.raises(ValueError, match=r"kl_coefficient is -1\.0"):
-        PolicyLoss(algorithm="grpo", kl_coefficient=-1.0)
+        PolicyLoss(formula=ALGORITHMS["grpo"].loss, kl_coefficient=-1.0)
 
 
 def test_a_penalty_needs_its_reference() -> None:
     with pytest.raises(ValueError, match="give reference_logprobs"):
-        PolicyLoss(algorithm="raft", kl_coefficient=0.1)(scores(-1.0), one_token(1.0))
+        PolicyLoss(formula=ALGORITHMS["raft"].loss, kl_coefficient=0.1)(scores(-1.0), one_token(1.0))
 
 
 def mini_batch() -> list[TrainingSample]:
@@ -212,7 +214,7 @@ def mini_batch() -> list[TrainingSample]:
         length = 1 + int(torch.randint(0, 12, (1,), generator=draw))
         tokens = tuple(torch.randint(0, 23, (length,), generator=draw).tolist())
         samples.append(
-            TrainingSample(
+            training_sample(
                 key=("p", "main", index),
                 prompt_token_ids=(3, 4)[: 1 + index % 2],
                 response_token_ids=tokens,
@@ -239,7 +241,7 @@ def test_however_a_mini_batch_is_split_the_gradient_and_statistics_are_the_same(
         )
     ).double()
     policy, samples = TokenLogprobs(model), mini_batch()
-    loss = PolicyLoss(algorithm=algorithm, importance_cap=1.1)
+    loss = PolicyLoss(formula=ALGORITHMS[algorithm].loss, importance_cap=1.1)
     totals: list[Tensor] = []
     means: list[dict[str, float]] = []
     for num_ranks in (1, 2, 3):

@@ -4,21 +4,21 @@ import math
 from dataclasses import replace
 
 import pytest
-from drawn_samples import sample_of
+from drawn_samples import rollout_of
 
+from gvm_api.spec import AlgorithmSpec
 from gvm_api.stopping import StoppingRule
 from gvm_trainer.engine.engine import UpdateStats
-from gvm_trainer.estimator.variance import Variances
-from gvm_trainer.gathered import PlanFigures
 from gvm_trainer.records.iteration_metrics import plan_metrics, sample_metrics, update_metrics
-from gvm_trainer.samples import Group, Outcome, Prompt, Sample, Stage
+from gvm_trainer.samples import Group, Outcome, PlanFigures, Prompt, Rollout, Stage, Variances
 
+MEASURING = AlgorithmSpec(kl_coefficient=0.1)
 BLOCK = [Prompt(id=i, text="1+1=", token_ids=(5, 6, 7), answer="2") for i in "ab"]
 
 
-def groups_of(samples: dict[str, list[Sample]], sizes: tuple[int, int] = (0, 0)) -> list[Group]:
+def groups_of(samples: dict[str, list[Rollout]], sizes: tuple[int, int] = (0, 0)) -> list[Group]:
     return [
-        Group(prompt=prompt, samples=tuple(samples[prompt.id]), planned_size=size)
+        Group(prompt=prompt, rollouts=tuple(samples[prompt.id]), planned_size=size)
         for prompt, size in zip(BLOCK, sizes, strict=True)
     ]
 
@@ -33,9 +33,11 @@ PLAN = PlanFigures(
 )
 
 
-def sample(prompt_id: str, stage: Stage, index: int, num_tokens: int, outcome: Outcome, *, cut: bool = False) -> Sample:
+def sample(
+    prompt_id: str, stage: Stage, index: int, num_tokens: int, outcome: Outcome, *, cut: bool = False
+) -> Rollout:
     finish_reason = "length" if cut else "stop"
-    return sample_of(outcome, prompt_id, index, token_ids=(1,) * num_tokens, stage=stage, finish_reason=finish_reason)
+    return rollout_of(outcome, prompt_id, index, token_ids=(1,) * num_tokens, stage=stage, finish_reason=finish_reason)
 
 
 def test_samples_are_counted_by_stage_and_the_unjudged_do_not_lower_the_accept_rate() -> None:
@@ -106,7 +108,7 @@ def test_updates_are_averaged_and_no_update_is_nothing_under_the_same_keys() -> 
         UpdateStats(loss=loss, grad_norm=2 * loss, learning_rate=loss / 10, num_samples=1, means=means)
         for loss in (1.0, 3.0)
     ]
-    metrics = update_metrics(updates, signal=0.7)
+    metrics = update_metrics(MEASURING, updates, signal=0.7)
     assert metrics.figures() == pytest.approx(
         {
             "num_updates_skipped": 0,
@@ -123,8 +125,19 @@ def test_updates_are_averaged_and_no_update_is_nothing_under_the_same_keys() -> 
         }
     )
     none = dict.fromkeys(metrics.figures()) | {"num_updates_skipped": 0}
-    assert update_metrics([]).figures() == none
+    assert update_metrics(MEASURING, []).figures() == none
     skipped = UpdateStats(loss=math.nan, grad_norm=math.inf, learning_rate=0.1, num_samples=1, means=means)
-    assert update_metrics([skipped]).figures() == none | {"num_updates_skipped": 1}
-    with_skipped = update_metrics([*updates, skipped], signal=0.7).figures()
+    assert update_metrics(MEASURING, [skipped]).figures() == none | {"num_updates_skipped": 1}
+    with_skipped = update_metrics(MEASURING, [*updates, skipped], signal=0.7).figures()
     assert with_skipped == pytest.approx(metrics.figures() | {"num_updates_skipped": 1})
+
+    unmeasured = update_metrics(AlgorithmSpec(name="raft", importance_cap=0), updates, signal=0.7).figures()
+    names = ("reference_kl", "clip_fraction", "importance_weight", "importance_truncated_fraction")
+    assert unmeasured == metrics.figures() | dict.fromkeys(names)
+
+
+def test_rates_of_nothing_are_not_measured() -> None:
+    unjudged = sample_metrics(groups_of({"a": [sample("a", "main", 0, 2, "timeout")], "b": []}), 1.0)
+    assert (unjudged.accept_rate, unjudged.reward_mean, unjudged.truncated_fraction) == (None, None, 0.0)
+    empty = sample_metrics(groups_of({"a": [], "b": []}), 1.0)
+    assert (empty.response_tokens_mean, empty.truncated_fraction, empty.samples_per_second) == (None, None, None)

@@ -9,21 +9,20 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
-from drawn_samples import completion_of
+from drawn_samples import rollout_of
 
 from gvm_api.iteration import IterationRecord
 from gvm_api.spec import AllocationSpec
 from gvm_api.stopping import StoppingRule
 from gvm_api.wire import Snapshot
 from gvm_trainer.checkpoints import LoopState
-from gvm_trainer.estimator.variance import Variances
-from gvm_trainer.gathered import PlanFigures
 from gvm_trainer.records.run_directory import Records
-from gvm_trainer.samples import Group, Outcome, Prompt, Sample, Stage
+from gvm_trainer.samples import Group, Outcome, PlanFigures, Prompt, Rollout, Stage, Variances
 
 
-def sample(prompt_id: str, stage: Stage, index: int, reward: float | None, outcome: Outcome) -> Sample:
-    completion = completion_of(
+def sample(prompt_id: str, stage: Stage, index: int, reward: float | None, outcome: Outcome) -> Rollout:
+    return rollout_of(
+        outcome,
         prompt_id,
         index,
         token_ids=(7, 8, 1),
@@ -31,21 +30,21 @@ def sample(prompt_id: str, stage: Stage, index: int, reward: float | None, outco
         stage=stage,
         text=f"{prompt_id}{index}",
         policy_version=3,
+        reward=reward,
     )
-    return Sample(completion=completion, reward=reward, outcome=outcome)
 
 
 GROUPS = [
     Group(
         prompt=Prompt(id="a", text="1+1=", token_ids=(3, 4), answer="2"),
-        samples=(sample("a", "pilot", 0, 1.0, "accepted"), sample("a", "main", 0, 0.0, "rejected")),
+        rollouts=(sample("a", "pilot", 0, 1.0, "accepted"), sample("a", "main", 0, 0.0, "rejected")),
         accept_rate=0.5,
         grad_norm=3.0,
         planned_size=6,
     ),
     Group(
         prompt=Prompt(id="b", text="2+3=", token_ids=(5, 4), answer="5"),
-        samples=(sample("b", "main", 0, None, "timeout"), sample("b", "main", 1, None, "error")),
+        rollouts=(sample("b", "main", 0, None, "timeout"), sample("b", "main", 1, None, "error")),
         accept_rate=0.25,
         grad_norm=1.0,
         planned_size=2,
@@ -57,7 +56,7 @@ GROUPS = [
         planned_size=1,
     ),
 ]
-UNSAMPLED = [replace(group, samples=()) for group in GROUPS]
+UNSAMPLED = [replace(group, rollouts=()) for group in GROUPS]
 
 
 def plan(**changes: Any) -> PlanFigures:
@@ -257,7 +256,7 @@ def test_an_iteration_written_again_replaces_its_plan_and_samples(tmp_path: Path
     records.write_plan(3, plan(), GROUPS)
     records.write_samples(3, GROUPS)
     records.write_plan(3, plan(), [replace(group, planned_size=1) for group in GROUPS])
-    records.write_samples(3, [replace(GROUPS[0], samples=GROUPS[0].samples[:1]), *UNSAMPLED[1:]])
+    records.write_samples(3, [replace(GROUPS[0], rollouts=GROUPS[0].rollouts[:1]), *UNSAMPLED[1:]])
     assert json.loads((tmp_path / "plans" / "000003.json").read_text())["sample_sizes"] == [1, 1, 1]
     assert pq.read_table(tmp_path / "samples" / "000003.parquet").num_rows == 1
     assert sorted(p.name for p in tmp_path.rglob("*.*")) == ["000003.json", "000003.parquet", "latest_samples.json"]
@@ -272,7 +271,7 @@ def test_samples_are_saved_only_where_that_is_asked_for(tmp_path: Path, saves_sa
 def test_text_that_is_no_ascii_survives(tmp_path: Path) -> None:
     prompt = Prompt(id="π", text="∇ log π ≤ 漢字", token_ids=(1,), answer="½")
     odd = sample("π", "main", 0, 1.0, "accepted")
-    Records(tmp_path, saves_samples=True).write_samples(1, [Group(prompt=prompt, samples=(odd,))])
+    Records(tmp_path, saves_samples=True).write_samples(1, [Group(prompt=prompt, rollouts=(odd,))])
     (row,) = pq.read_table(tmp_path / "samples" / "000001.parquet").to_pylist()
     assert (row["prompt_id"], row["prompt"], row["answer"]) == ("π", "∇ log π ≤ 漢字", "½")
 

@@ -9,12 +9,12 @@ from typing import Any, cast
 
 import pytest
 from cluster_in_memory import new_job
-from drawn_samples import sample_of
+from drawn_samples import rollout_of
 
 from gvm_api.iteration import IterationRecord, Resent
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.wire import Progress, Waiting
-from gvm_trainer.allocation import AllocatorClient, AllocatorError
+from gvm_trainer.allocation.client import AllocatorClient, AllocatorError
 from gvm_trainer.records import reporter
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.records.reporter import Reporter
@@ -22,7 +22,7 @@ from gvm_trainer.records.run_directory import Records
 from gvm_trainer.records.stopwatch import STAGES
 from gvm_trainer.records.trackers import Trackers
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.samples import Group, Prompt
+from gvm_trainer.samples import Group, PlanFigures, Prompt
 
 JOB = GVMTrainingJob.model_validate(new_job("math"))
 LINE: dict[str, Any] = {
@@ -112,13 +112,13 @@ def test_an_iteration_is_told_to_the_file_the_metrics_the_sinks_and_the_log(
 def test_a_plan_is_told_with_the_pilot(tmp_path: Path) -> None:
     told = Told(tmp_path)
     prompt = Prompt(id="a", text="", token_ids=(1,), answer="")
-    pilot = (sample_of("accepted", token_ids=(), stage="pilot"),) * 2
-    told.reporter.planned(
-        [
-            Group(prompt=prompt, samples=pilot, accept_rate=0.1, planned_size=5),
-            Group(prompt=prompt, accept_rate=0.9, planned_size=1),
-        ]
-    )
+    pilot = (rollout_of("accepted", token_ids=(), stage="pilot"),) * 2
+    groups = [
+        Group(prompt=prompt, rollouts=pilot, accept_rate=0.1, planned_size=5),
+        Group(prompt=prompt, accept_rate=0.9, planned_size=1),
+    ]
+    asyncio.run(told.reporter.planned(1, PlanFigures(policy="gvm"), groups))
+    assert json.loads((tmp_path / "plans/000001.json").read_text())["pilot_sizes"] == [2, 0]
     assert told.value("gvm_allocation_sample_size_sum") == 8
     assert told.value("gvm_allocation_sample_share", accept_rate="0.0-0.2") == 7 / 8
 

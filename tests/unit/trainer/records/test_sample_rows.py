@@ -1,19 +1,19 @@
 """Samples as rows: what the plan knew stands beside each, and the quick look shows hard and easy, right and wrong."""
 
-from drawn_samples import sample_of
+from drawn_samples import rollout_of
 
 from gvm_trainer.records.sample_rows import preview_rows, sample_rows
-from gvm_trainer.samples import Group, Outcome, Prompt, Sample
+from gvm_trainer.samples import Group, Outcome, Prompt, Rollout
 
 
-def sample(prompt_id: str, index: int, outcome: Outcome, text: str = "4") -> Sample:
-    return sample_of(outcome, prompt_id, index, token_ids=(7, 8), logprobs=(-0.5, -0.25), text=text, policy_version=3)
+def sample(prompt_id: str, index: int, outcome: Outcome, text: str = "4") -> Rollout:
+    return rollout_of(outcome, prompt_id, index, token_ids=(7, 8), logprobs=(-0.5, -0.25), text=text, policy_version=3)
 
 
-def group(name: str, accept_rate: float, samples: list[Sample]) -> Group:
+def group(name: str, accept_rate: float, samples: list[Rollout]) -> Group:
     return Group(
         prompt=Prompt(id=name, text=f"{name}?", token_ids=(1,), answer="4"),
-        samples=tuple(samples),
+        rollouts=tuple(samples),
         accept_rate=accept_rate,
         grad_norm=10.0 * (1 - accept_rate),
     )

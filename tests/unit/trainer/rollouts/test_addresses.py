@@ -28,20 +28,19 @@ from rollout_servers import (
     serving,
     until,
 )
-from seed_tokenizer import seed_tokenizer
 
 from gvm_trainer.rollouts.client import RolloutClient, RolloutError
+from gvm_trainer.rollouts.messages import Completion
 from gvm_trainer.rollouts.servers import ServerGoneError, http_timeout, resolve_servers
-from gvm_trainer.samples import Completion
 from gvm_trainer.weight_sync import parity
 
 
 def test_scores_of_given_tokens_leave_the_first_out() -> None:
-    async def score() -> tuple[float, ...]:
+    async def score() -> Any:
         async with open_client(Servers(b=failing)) as client:
             return await client.prompt_logprobs([4, 5, 6], url=A)
 
-    assert asyncio.run(score()) == (-5.0, -6.0)
+    assert asyncio.run(score()).tolist() == [-5.0, -6.0]
 
 
 def test_a_name_stands_for_each_of_its_addresses() -> None:
@@ -102,7 +101,7 @@ OLD, NEW, OTHER = "127.0.0.2", "127.0.0.3", "127.0.0.4"
 
 def follow(servers: Servers, names: NameService, **settings: Any) -> RolloutClient:
     """A client that looks at `names` all the time, and has no try to spare."""
-    return open_client(servers, NAMED, **({"look_seconds": 0.01, "retries": 0} | settings))
+    return open_client(servers, NAMED, **({"lookup_seconds": 0.01, "retries": 0} | settings))
 
 
 async def respond(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, version: Callable[[], str]) -> None:
@@ -131,9 +130,8 @@ def test_a_server_replaced_under_a_new_address_costs_the_requests_that_hang_ther
             concurrency=16,
             timeout_seconds=10,
             retries=0,
-            tokenizer=seed_tokenizer(),
             on_stale=restore,
-            look_seconds=0.01,
+            lookup_seconds=0.01,
         ) as client:
             client.expected_version = 7
             drawing = asyncio.create_task(collect(client, requests))
@@ -281,7 +279,6 @@ def test_a_refused_connection_is_told_in_the_words_of_the_operating_system() -> 
                 concurrency=8,
                 timeout_seconds=0.2,
                 retries=0,
-                tokenizer=seed_tokenizer(),
                 cool_down_seconds=0.01,
             ),
             requests_for("p", 1),

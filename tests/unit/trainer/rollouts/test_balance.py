@@ -7,14 +7,14 @@ from gvm_trainer.rollouts.client import RolloutError, SamplingParams
 from gvm_trainer.rollouts.servers import Fleet
 
 
-def test_every_request_is_answered_once_with_the_sample_of_its_own_seed() -> None:
+def test_every_request_is_answered_once_with_the_rollout_of_its_own_seed() -> None:
     requests = requests_for("p", 20, seed=100) + requests_for("q", 3, seed=900)
 
     completions = sample(open_client(Servers()), requests)
 
     assert_each_once(completions, requests)
-    assert {c.logprobs for c in completions} == {(-0.5, -0.25)}
-    assert all(c.text == f"seed {c.token_ids[0]}" and c.policy_version == 0 for c in completions)
+    assert {tuple(c.logprobs) for c in completions} == {(-0.5, -0.25)}
+    assert all(c.policy_version == 0 for c in completions)
 
 
 def test_evaluation_draws_from_a_distribution_of_its_own() -> None:
@@ -27,11 +27,10 @@ def test_evaluation_draws_from_a_distribution_of_its_own() -> None:
     assert asked == [(5, 0.0, 1.0), (8, 0.8, 0.9)]
 
 
-def test_a_sample_asked_for_twice_is_refused() -> None:
-    twice = requests_for("p", 2) + requests_for("p", 1, seed=50)
+def test_equal_requests_are_answered_each() -> None:
+    twice = requests_for("p", 2) * 2
 
-    with pytest.raises(ValueError, match=r"\('p', 'main', 0\).*asked for twice"):
-        sample(open_client(Servers()), twice)
+    assert_each_once(sample(open_client(Servers()), twice), twice)
 
 
 def test_no_requests_give_no_completions() -> None:
@@ -58,7 +57,7 @@ def test_places_are_shared_and_a_busy_server_gets_no_few() -> None:
     fleet.pick_room(16, 25)
     fleet.pick_room(16, 25)
     assert (a.num_samples, b.num_samples) == (76, 76)
-    fleet.release(a, 1, 1)
+    fleet.release(a, 1)
     assert fleet.pick_room(26, 200) is None
     assert fleet.pick_room(16, 200) == (a, 25)
 
@@ -71,7 +70,7 @@ def test_a_failed_server_is_tried_with_few_samples() -> None:
     assert num == 100
 
     fleet.failed(server, "refused")
-    fleet.release(server, num, num)
+    fleet.release(server, num)
     assert fleet.pick_room(16, 200) is None
     now = 1.0
     assert fleet.pick_room(16, 200) == (server, 16)
@@ -82,46 +81,45 @@ def test_an_outage_is_not_final_while_a_server_is_being_tried() -> None:
     now = 0.0
     fleet = Fleet(concurrency=100, cool_down_seconds=1, outage_seconds=60, clock=lambda: now)
     fleet.update([A])
-    fleet.failed(fleet.pick(1, 1) or pytest.fail("no room"), "refused")
-    fleet.release(fleet.worst() or pytest.fail("no server"), 1, 1)
+    fleet.failed(fleet.pick_room(1, 1)[0], "refused")
+    fleet.release(fleet.worst() or pytest.fail("no server"), 1)
     now = 1.0
     server, num = fleet.pick_room(16, 16) or pytest.fail("no room")
 
     now = 100.0  # a long response
     fleet.seconds_to_wait()
     fleet.failed(server, "ReadTimeout")
-    fleet.release(server, num, num)
+    fleet.release(server, num)
 
     with pytest.raises(RolloutError, match=r"sampling has been waiting for a rollout server for 100 s .*ReadTimeout"):
         fleet.seconds_to_wait()
 
 
-def test_the_next_request_goes_where_fewest_tokens_are_outstanding() -> None:
+def test_a_call_for_one_server_goes_there_although_another_has_more_room() -> None:
     fleet = Fleet(concurrency=64, cool_down_seconds=1, outage_seconds=10)
     fleet.update([A, B])
 
-    picked = [fleet.pick(8, tokens) for tokens in (1000, 10, 10, 10)]
+    picked = [fleet.pick_room(8, 8, url=url)[0].url for url in (A, A, None)]
 
-    assert [server.url for server in picked if server] == [A, B, B, B]
+    assert picked == [A, A, B]
 
 
 def test_a_failed_server_is_left_alone_then_tried_with_one_request_at_a_time() -> None:
     now = 0.0
     fleet = Fleet(concurrency=64, cool_down_seconds=1, outage_seconds=60, clock=lambda: now)
     fleet.update([A])
-    server = fleet.pick(8, 10)
-    assert server is not None
+    server, _ = fleet.pick_room(8, 8)
 
     fleet.failed(server, "refused")
     fleet.failed(server, "refused")  # in flight when it broke: the same failure
-    fleet.release(server, 8, 10)
+    fleet.release(server, 8)
 
-    assert fleet.pick(8, 10) is None
+    assert fleet.pick_room(8, 8) is None
     assert fleet.seconds_to_wait() == 1.0
     now = 1.0
-    assert fleet.pick(8, 10) is server
-    assert fleet.pick(8, 10) is None
+    assert fleet.pick_room(8, 8) == (server, 8)
+    assert fleet.pick_room(8, 8) is None
     fleet.failed(server, "refused")
     assert fleet.seconds_to_wait() == 2.0
     fleet.succeeded(server)
-    assert fleet.pick(8, 10) is server
+    assert fleet.pick_room(8, 8) == (server, 8)

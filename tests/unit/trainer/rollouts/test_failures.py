@@ -2,7 +2,6 @@
 
 import asyncio
 from collections import Counter
-from collections.abc import Sequence
 from typing import Any
 
 import httpx
@@ -30,18 +29,17 @@ from rollout_servers import (
 )
 
 from gvm_trainer.rollouts.client import RolloutError
+from gvm_trainer.rollouts.messages import Completion
 from gvm_trainer.rollouts.servers import Fleet
-from gvm_trainer.samples import Completion
 
 
 def test_an_outage_ends_in_an_error_that_names_server_and_cause() -> None:
     now = 0.0
     fleet = Fleet(concurrency=64, cool_down_seconds=1, outage_seconds=60, clock=lambda: now)
     fleet.update([A])
-    server = fleet.pick(1, 1)
-    assert server is not None
+    server, _ = fleet.pick_room(1, 1)
     fleet.failed(server, "ConnectError: refused")
-    fleet.release(server, 1, 1)
+    fleet.release(server, 1)
 
     now = 60.0
     fleet.seconds_to_wait()
@@ -176,12 +174,11 @@ def test_a_hanging_server_does_not_hold_up_the_others() -> None:
 
 
 def test_an_error_that_is_nobodys_comes_out_instead_of_a_hang() -> None:
-    class Broken:
-        def decode(self, token_ids: Sequence[int], **_: bool) -> str:
-            raise KeyError("token 7")
+    async def broken(body: dict[str, Any]) -> httpx.Response:
+        raise KeyError("token 7")
 
     with pytest.raises(KeyError, match="token 7"):
-        sample(open_client(Servers(), tokenizer=Broken()), requests_for("p", 40))
+        sample(open_client(Servers(a=broken, b=broken)), requests_for("p", 40))
 
 
 def test_all_servers_down_for_longer_than_the_timeout_is_an_error() -> None:

@@ -9,20 +9,18 @@ import pytest
 from drawn_samples import completion_of
 
 from gvm_trainer.rollouts.client import RolloutError
-from gvm_trainer.rollouts.generate_api import SampleRequest
+from gvm_trainer.rollouts.messages import Completion, SampleRequest
 from gvm_trainer.rollouts.stream import Call, CallEnd, Row, SampleStream, Wanted
-from gvm_trainer.samples import Completion, Prompt
 
 T = TypeVar("T")
-PROMPT = Prompt(id="p", text="", token_ids=(1,), answer="")
 
 
 def requests(count: int, *, start: int = 0) -> list[SampleRequest]:
-    return [SampleRequest(prompt=PROMPT, stage="main", index=i, seed=i) for i in range(start, start + count)]
+    return [SampleRequest(token_ids=(1,), seed=i) for i in range(start, start + count)]
 
 
 def completion(row: Row) -> Completion:
-    return completion_of(row.request.prompt.id, row.request.index, token_ids=(row.request.seed,))
+    return completion_of(row.request, (row.request.seed,))
 
 
 class FakeCall:
@@ -35,7 +33,7 @@ class FakeCall:
         servers.busy += places
 
     async def draw(self, rows: Sequence[Row]) -> AsyncIterator[tuple[Row, Completion] | CallEnd]:
-        self.servers.calls.append([row.request.index for row in rows])
+        self.servers.calls.append([row.request.seed for row in rows])
         await self.servers.gate.wait()
         for row in list(reversed(rows))[: self.good]:
             await asyncio.sleep(0)
@@ -92,7 +90,7 @@ def draw(servers: Servers, count: int, *, retries: int = 2) -> list[int]:
         async with SampleStream(servers.room, retries=retries) as stream:
             found = await asyncio.gather(*(stream.draw(request) for request in requests(count)))
         assert (stream.num_asked, stream.num_drawn) == (count, count)
-        return [c.index for c in found]
+        return [c.token_ids[0] for c in found]
 
     found = run(collect)
     assert servers.busy == 0
@@ -256,16 +254,6 @@ def test_no_room_is_an_error_for_those_who_wait_and_later_ones_have_another_chan
     assert first is second is error
     assert isinstance(later, Completion)
     assert servers.calls == [[2]]
-
-
-def test_a_sample_is_asked_for_once() -> None:
-    async def main() -> None:
-        async with SampleStream(Servers().room, retries=0) as stream:
-            await stream.draw(*requests(1))
-            await stream.draw(*requests(1))
-
-    with pytest.raises(ValueError, match=r"sample \('p', 'main', 0\) \(prompt, stage, index\) is asked for twice"):
-        run(main)
 
 
 @pytest.mark.parametrize("num_steps", range(8))

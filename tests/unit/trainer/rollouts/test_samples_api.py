@@ -1,36 +1,26 @@
-"""The learner's side of /gvm/v1/samples: what it asks, what it makes of good, broken and foreign answers, and text.
-
-Text is compared with that of vLLM's own detokeniser on the arithmetic example's tokenizer, a byte-level and a
-SentencePiece-like one.
-"""
+"""The learner's side of /gvm/v1/samples: what it asks, and what it makes of good, broken and foreign answers."""
 
 import asyncio
 import base64
 import json
-import random
 from collections.abc import Callable, Coroutine
-from pathlib import Path
 from typing import Any
 
 import httpx
 import numpy as np
 import pytest
-from tokenizers import Tokenizer, decoders, models, pre_tokenizers, trainers
-from transformers import AutoTokenizer, PreTrainedTokenizerBase, PreTrainedTokenizerFast
+from drawn_samples import plain
 
 from gvm_trainer.rollouts import samples_api
-from gvm_trainer.rollouts.generate_api import SampleRequest, SamplingParams, UnusableAnswerError
-from gvm_trainer.rollouts.samples_api import AnswerReader, Drawn, NotDrawn, call_body, decode, silence_limit
+from gvm_trainer.rollouts.messages import Completion, NotDrawn, SampleRequest, SamplingParams, UnusableAnswerError
+from gvm_trainer.rollouts.samples_api import AnswerReader, call_body, silence_limit
 from gvm_trainer.rollouts.servers import RolloutError
-from gvm_trainer.samples import Prompt
 
-ROOT = Path(__file__).parents[4]
 PARAMS = SamplingParams(max_tokens=8)
 
 
 def request(seed: int, *tokens: int) -> SampleRequest:
-    prompt = Prompt(id=str(tokens), text="", token_ids=tokens or (5,), answer="")
-    return SampleRequest(prompt=prompt, stage="main", index=seed, seed=seed)
+    return SampleRequest(token_ids=tokens or (5,), seed=seed)
 
 
 def line(row: int, /, **changes: Any) -> bytes:
@@ -48,7 +38,7 @@ REQUESTS = [request(1), request(2), request(3)]
 WHOLE = line(2) + b'{"row": 0, "error": "aborted"}\n' + line(1) + b'{"end": 3}\n'
 
 
-def read(*chunks: bytes) -> list[Drawn | NotDrawn]:
+def read(*chunks: bytes) -> list[Completion | NotDrawn]:
     reader = AnswerReader(REQUESTS, max_tokens=8)
     answers = [answer for chunk in chunks for answer in reader.feed(chunk)]
     reader.close()
@@ -75,8 +65,11 @@ def test_servers_of_earlier_releases_get_no_field_that_they_do_not_know() -> Non
 def test_rows_in_any_order_find_their_requests() -> None:
     third, first, second = read(WHOLE)
 
-    assert third == Drawn(
-        request=REQUESTS[2], token_ids=(7, 8), logprobs=(-0.5, -0.25), finish_reason="length", policy_version=4
+    assert (third.token_ids.dtype, third.logprobs.dtype) == (np.int32, np.float32)
+    assert plain(third) == plain(
+        Completion(
+            request=REQUESTS[2], token_ids=(7, 8), logprobs=(-0.5, -0.25), finish_reason="length", policy_version=4
+        )
     )
     assert first == NotDrawn(request=REQUESTS[0], cause="aborted")
     assert second.request == REQUESTS[1]
@@ -84,14 +77,14 @@ def test_rows_in_any_order_find_their_requests() -> None:
 
 @pytest.mark.parametrize("size", [1, 2, 7, 64])
 def test_it_does_not_matter_how_the_answer_is_cut_into_chunks(size: int) -> None:
-    assert read(*(WHOLE[i : i + size] for i in range(0, len(WHOLE), size))) == read(WHOLE)
+    assert plain(read(*(WHOLE[i : i + size] for i in range(0, len(WHOLE), size)))) == plain(read(WHOLE))
 
 
 def test_an_answer_cut_off_anywhere_is_noticed_and_whole_rows_before_the_cut_are_kept() -> None:
     for cut in range(len(WHOLE)):
         reader = AnswerReader(REQUESTS, max_tokens=8)
         kept = reader.feed(WHOLE[:cut])
-        assert kept == read(WHOLE)[: len(kept)]
+        assert plain(kept) == plain(read(WHOLE)[: len(kept)])
         assert len(kept) == WHOLE[:cut].count(b"\n")
         with pytest.raises(UnusableAnswerError, match=rf"broke off with {3 - len(kept)} of 3 samples to come"):
             reader.close()
@@ -106,6 +99,8 @@ def test_an_answer_cut_off_anywhere_is_noticed_and_whole_rows_before_the_cut_are
         (line(1, row=[]), "is not a sample"),
         (line(1, token_ids=[7]), "2 logprobs for 1 tokens"),
         (line(1, token_ids=None), "is not a sample"),
+        (line(1, token_ids=[7, 2**40]), "is not a sample"),
+        (line(1, token_ids=[[7], [8]]), "is not a sample"),
         (line(1, logprobs="@@@@"), "is not a sample.*logprobs"),
         (line(1, logprobs="AAA="), "is not a sample"),
         (line(1, finish_reason="abort"), "finish_reason 'abort'"),
@@ -224,97 +219,3 @@ def test_a_refusal_is_final_and_an_overload_is_not(status: int, expected: type[E
     assert type(error) is expected
     with pytest.raises(expected, match=says):
         raise error
-
-
-def byte_level() -> PreTrainedTokenizerBase:
-    tokenizer = Tokenizer(models.BPE())
-    tokenizer.pre_tokenizer = pre_tokenizers.ByteLevel(add_prefix_space=False)
-    tokenizer.decoder = decoders.ByteLevel()
-    trainer = trainers.BpeTrainer(
-        vocab_size=300, special_tokens=["<eos>", "<pad>"], initial_alphabet=pre_tokenizers.ByteLevel.alphabet()
-    )
-    tokenizer.train_from_iterator(["the answer is 42, naïve – ½ of 84"] * 20, trainer)
-    return PreTrainedTokenizerFast(tokenizer_object=tokenizer, eos_token="<eos>", pad_token="<pad>")  # type: ignore[no-untyped-call]
-
-
-def sentence_piece_like() -> PreTrainedTokenizerBase:
-    pieces = ["<unk>", "<eos>", "<pad>", "\u2581", "\u2581the", "\u2581an", "swer", "4", "2", ",", "."]
-    vocab = {piece: i for i, piece in enumerate([*pieces, *(f"<0x{i:02X}>" for i in range(256))])}
-    tokenizer = Tokenizer(models.BPE(vocab=vocab, merges=[], unk_token="<unk>", byte_fallback=True))
-    tokenizer.decoder = decoders.Sequence(
-        [decoders.Replace("\u2581", " "), decoders.ByteFallback(), decoders.Fuse(), decoders.Strip(" ", 1, 0)]
-    )
-    return PreTrainedTokenizerFast(  # type: ignore[no-untyped-call]
-        tokenizer_object=tokenizer, eos_token="<eos>", pad_token="<pad>", unk_token="<unk>"
-    )
-
-
-def arithmetic() -> PreTrainedTokenizerBase:
-    tokenizer: PreTrainedTokenizerBase = AutoTokenizer.from_pretrained(ROOT / "examples/arithmetic/policy")
-    return tokenizer
-
-
-def vllm_text(tokenizer: PreTrainedTokenizerBase, drawn: Drawn) -> str:
-    from vllm.sampling_params import SamplingParams as EngineParams
-    from vllm.v1.engine import EngineCoreRequest
-    from vllm.v1.engine.detokenizer import IncrementalDetokenizer
-
-    asked = EngineCoreRequest(
-        request_id="0",
-        prompt_token_ids=list(drawn.request.prompt.token_ids),
-        mm_features=None,
-        sampling_params=EngineParams(logprobs=0),
-        pooling_params=None,
-        arrival_time=0.0,
-        lora_request=None,
-        cache_salt=None,
-        data_parallel_rank=None,
-    )
-    detokenizer = IncrementalDetokenizer.from_new_request(tokenizer, asked)
-    for i, token_id in enumerate(drawn.token_ids):
-        detokenizer.update([token_id], drawn.finish_reason == "stop" and i == len(drawn.token_ids) - 1)
-    return str(detokenizer.get_next_output_text(True, False))
-
-
-@pytest.mark.parametrize("make", [arithmetic, byte_level, sentence_piece_like])
-def test_text_is_what_vllm_makes_of_the_tokens(make: Callable[[], PreTrainedTokenizerBase]) -> None:
-    tokenizer = make()
-    chance = random.Random(0)
-    texts = set()
-    for _ in range(400):
-        token_ids = [chance.randrange(len(tokenizer)) for _ in range(chance.randrange(1, 12))]
-        stops = chance.random() < 0.5
-        drawn = Drawn(
-            request=request(1, *(chance.randrange(len(tokenizer)) for _ in range(3))),
-            token_ids=(*token_ids, tokenizer.eos_token_id) if stops else tuple(token_ids),
-            logprobs=(),
-            finish_reason="stop" if stops else "length",
-            policy_version=0,
-        )
-        text = decode(tokenizer, drawn)
-        assert text == vllm_text(tokenizer, drawn), drawn
-        texts.add(text)
-    assert len(texts) > 100
-
-
-def test_an_answer_after_thousands_of_bytes_that_are_no_text_is_still_read() -> None:
-    tokenizer = byte_level()
-    half_a_character = tokenizer.encode("é")[0]
-    token_ids = (*[half_a_character] * 3000, *tokenizer.encode(" the answer is 42"))
-    drawn = Drawn(request=request(1), token_ids=token_ids, logprobs=(), finish_reason="length", policy_version=0)
-    text = decode(tokenizer, drawn)
-    assert text.endswith(" the answer is 42")
-    assert len(text) < 100, "the bytes were dropped, and not decoded again with each token"
-
-
-def test_a_response_that_opens_with_a_space_keeps_it() -> None:
-    tokenizer = sentence_piece_like()
-    drawn = Drawn(
-        request=request(1, 4),
-        token_ids=(5, 6, 1),
-        logprobs=(),
-        finish_reason="stop",
-        policy_version=0,
-    )
-
-    assert decode(tokenizer, drawn) == " answer"

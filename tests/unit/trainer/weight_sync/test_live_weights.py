@@ -18,10 +18,10 @@ class Gang:
     device = torch.device("cpu")
 
     def __init__(self) -> None:
-        self.summoned: list[tuple[str, bool]] = []
+        self.broadcast_called: list[tuple[str, bool]] = []
 
-    def summon(self, method: str, trained_only: bool) -> None:
-        self.summoned.append((method, trained_only))
+    def broadcast_call(self, method: str, trained_only: bool) -> None:
+        self.broadcast_called.append((method, trained_only))
 
 
 class Engine:
@@ -67,7 +67,7 @@ def test_all_ranks_go_along_and_the_event_loop_is_free() -> None:
     names, engine, gang = read(lambda weights: [name for name, _ in weights])
     assert names == ["a", "b", "c"]
     assert engine.gathered == [*names, "then the servers"]
-    assert gang.summoned == [("follow_weights", False)]
+    assert gang.broadcast_called == [("follow_weights", False)]
     assert all(name.startswith("engine") for name in engine.threads)
 
 

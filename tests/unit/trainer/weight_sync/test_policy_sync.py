@@ -1,13 +1,16 @@
 """A sync ends a run that would sample another policy than it trains, and says so to Prometheus before it does."""
 
 import asyncio
+import functools
 from collections.abc import Callable, Sequence
+from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
 import torch
 from cluster_in_memory import new_job
+from transformers import AutoModelForCausalLM, AutoTokenizer
 
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_trainer.engine.collective import Collective
@@ -16,6 +19,7 @@ from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.weight_sync import SyncResult, WeightSync, WeightSyncError
 from gvm_trainer.weight_sync.policy_sync import PolicySync
 
+POLICY = Path(__file__).parents[4] / "examples/arithmetic/policy"
 JOB = GVMTrainingJob.model_validate(new_job("math"))
 
 
@@ -101,18 +105,40 @@ def test_servers_that_differ_end_the_run_and_prometheus_has_seen_by_how_much() -
     assert exposed(metrics, "gvm_parity_mean_abs_nats") == pytest.approx(0.5)
 
 
+@functools.cache
+def logprobs(dtype: torch.dtype, scale: float = 1.0) -> torch.Tensor:
+    """Log-probabilities of a worked sum under the example's policy, with its weights scaled."""
+    ids = torch.tensor([AutoTokenizer.from_pretrained(POLICY).encode("17+25=7+5=12;1+2+1=4;#42")])
+    model = AutoModelForCausalLM.from_pretrained(POLICY, dtype=dtype).requires_grad_(False)
+    for weight in model.parameters():
+        weight.mul_(scale)
+    return model(ids).logits[0, :-1].double().log_softmax(-1).gather(-1, ids[0, 1:, None])
+
+
 @pytest.mark.parametrize(
-    ("dtype", "device", "server_gpus", "tolerance"),
+    ("dtype", "device", "server_gpus", "computed_in", "too_coarse"),
     [
-        ("auto", "cpu", 0, 1e-3),
-        ("bfloat16", "cpu", 0, 0.1),
-        ("float32", "cuda", 1, 1e-2),
-        ("auto", "cuda", 0, 0.1),
-        ("float32", "cpu", 1, 1e-2),
-        ("auto", "cpu", 1, 0.1),
+        ("float32", "cpu", 0, torch.float32, torch.float16),
+        ("auto", "cpu", 0, torch.float32, torch.float16),
+        ("bfloat16", "cpu", 0, torch.bfloat16, None),
+        ("auto", "cuda", 0, torch.bfloat16, None),
+        ("auto", "cpu", 1, torch.bfloat16, None),
+        # On GPUs vLLM multiplies float32 as TF32, which has the mantissa of float16.
+        ("float32", "cuda", 1, torch.float16, torch.bfloat16),
+        ("float32", "cpu", 1, torch.float16, torch.bfloat16),
     ],
 )
-def test_less_precise_numbers_are_allowed_to_differ_more(
-    dtype: str, device: str, server_gpus: int, tolerance: float
+def test_rounding_in_the_job_s_precision_passes_and_another_policy_does_not(
+    dtype, device, server_gpus, computed_in, too_coarse
 ) -> None:
-    assert sync_of(0.0, dtype=dtype, device=device, server_gpus=server_gpus)[0].tolerance == tolerance
+    def push(served: torch.Tensor, times: float = 1.0) -> None:
+        difference = times * float((served - logprobs(torch.float64)).abs().mean())
+        policy_sync, _, _ = sync_of(difference, dtype=dtype, device=device, server_gpus=server_gpus)
+        asyncio.run(policy_sync.push([(1, 2, 3)], version=1))
+
+    push(logprobs(computed_in), times=2)  # both sides round
+    with pytest.raises(WeightSyncError):
+        push(logprobs(torch.float32, scale=0.9))
+    if too_coarse:
+        with pytest.raises(WeightSyncError):
+            push(logprobs(too_coarse), times=2)

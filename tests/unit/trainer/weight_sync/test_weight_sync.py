@@ -17,7 +17,6 @@ import httpx
 import pytest
 from listed_weights import WEIGHTS, ListedWeights
 from name_service import NameService, run_with
-from seed_tokenizer import seed_tokenizer
 from torch import Tensor
 from weight_server import FakeServer
 
@@ -412,7 +411,6 @@ def compare(transport: httpx.MockTransport, *urls: str, expected: list[list[floa
             concurrency=4,
             timeout_seconds=5,
             retries=0,
-            tokenizer=seed_tokenizer(),
             transport=transport,
         ) as client:
             return await parity(client, [[5, 6, 7], [5, 8]], expected)

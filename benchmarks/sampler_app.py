@@ -1,0 +1,77 @@
+"""The endpoints through which a learner samples and scores, for servers that stand in for vLLM. Loads no torch."""
+
+from abc import ABC, abstractmethod
+from collections.abc import AsyncIterator, Sequence
+from contextlib import AbstractAsyncContextManager, nullcontext
+from typing import NamedTuple
+
+from starlette.applications import Starlette
+from starlette.requests import Request
+from starlette.responses import JSONResponse, PlainTextResponse, StreamingResponse
+from starlette.routing import Route
+
+from gvm_vllm.samples_wire import Call, EndLine, SampleLine, pack_logprobs, read_call, write_line
+
+
+class Response(NamedTuple):
+    """Token IDs including the end token, and log π of each at temperature 1, in nats."""
+
+    token_ids: list[int]
+    logprobs: list[float]
+    is_finished: bool
+
+
+class SamplerApp(ABC):
+    """An ASGI application around a sampler, which a subclass provides."""
+
+    def __init__(self, *, max_model_len: int, vocab_size: int, routes: Sequence[Route] = ()) -> None:
+        self.max_model_len, self._vocab_size = max_model_len, vocab_size
+        self.app = Starlette(
+            routes=[
+                Route("/health", lambda _: PlainTextResponse("")),
+                Route("/gvm/v1/samples", self._samples, methods=["POST"]),
+                Route("/inference/v1/generate", self._score, methods=["POST"]),
+                *routes,
+            ]
+        )
+
+    @property
+    @abstractmethod
+    def version(self) -> str:
+        """The label of the current weights."""
+
+    @abstractmethod
+    def responses(self, call: Call) -> AsyncIterator[Response]:
+        """One response for each row of the call, in their order."""
+
+    @abstractmethod
+    async def logprobs(self, token_ids: Sequence[int]) -> list[float]:
+        """log π(token t | tokens before t) for t = 1 … len − 1, in nats."""
+
+    def answering(self) -> AbstractAsyncContextManager[None]:
+        """Entered for as long as a request uses the weights."""
+        return nullcontext()
+
+    def get_vocab_size(self) -> int:
+        """See `gvm_vllm.samples_wire.ModelLimits`."""
+        return self._vocab_size
+
+    async def _samples(self, request: Request) -> StreamingResponse:
+        return StreamingResponse(self._lines(read_call(await request.body(), self)), media_type="application/x-ndjson")
+
+    async def _lines(self, call: Call) -> AsyncIterator[bytes]:
+        async with self.answering():
+            number = 0
+            async for one in self.responses(call):
+                reason = "stop" if one.is_finished else "length"
+                yield write_line(SampleLine(number, one.token_ids, pack_logprobs(one.logprobs), reason, [self.version]))
+                number += 1
+            yield write_line(EndLine(number))
+
+    async def _score(self, request: Request) -> JSONResponse:
+        token_ids = (await request.json())["token_ids"]
+        async with self.answering():
+            scores = await self.logprobs(token_ids)
+            logprobs = [{str(token): {"logprob": score}} for token, score in zip(token_ids[1:], scores, strict=True)]
+            choice = {"weight_versions": [{"version": self.version}]}
+            return JSONResponse({"choices": [choice], "prompt_logprobs": [None, *logprobs]})

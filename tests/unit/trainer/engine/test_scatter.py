@@ -1,0 +1,67 @@
+"""What a rank gets of the leader's sequences, and what comes back: nobody else's rows, in the sequences' order."""
+
+from collections.abc import Sequence
+from typing import cast
+
+import numpy as np
+import torch
+
+from gvm_trainer.engine.gang import Gang, Tensors
+from gvm_trainer.engine.scatter import Shard, scatter
+from gvm_trainer.engine.scoring_batch import ScoringBatch, collate_scoring
+from gvm_trainer.samples import TokenSequence
+
+SEQUENCES = [TokenSequence(prompt_token_ids=(i,), response_token_ids=np.full(i, i, np.int32)) for i in range(1, 6)]
+COEFFICIENTS = np.arange(10.0).reshape(5, 2)
+
+
+class Ranks:
+    """Three ranks, one at a time: the leader leaves the parts, the others find theirs."""
+
+    size, rank = 3, 0
+
+    def __init__(self) -> None:
+        self.parts: Sequence[Tensors] = ()
+
+    @property
+    def is_leader(self) -> bool:
+        return self.rank == 0
+
+    def scatter(self, parts: Sequence[Tensors] | None) -> Tensors:
+        self.parts = parts or self.parts
+        return self.parts[self.rank]
+
+
+def shards(sequences: list[TokenSequence], max_tokens: int) -> list[Shard[ScoringBatch]]:
+    ranks, found = Ranks(), []
+    for rank in range(ranks.size):
+        ranks.rank = rank
+        lengths = [1 + len(each.response_token_ids) for each in sequences] if ranks.is_leader else []
+        found.append(
+            scatter(
+                cast(Gang, ranks),
+                ScoringBatch,
+                lengths,
+                lambda at: collate_scoring([sequences[i] for i in at], COEFFICIENTS[at]),
+                max_tokens=max_tokens,
+                width=64,
+            )
+        )
+    return found
+
+
+def test_every_sequence_goes_to_one_rank_with_all_that_belongs_to_it() -> None:
+    leader, *others = shards(SEQUENCES, max_tokens=7)
+    assert {len(shard.batches) for shard in (leader, *others)} == {1}
+    rows = [batch for shard in (leader, *others) for batch in shard.batches]
+    ids = torch.cat([batch.input_ids[batch.positions == 0] for batch in rows])
+    assert leader.in_order(ids.tolist()) == [1, 2, 3, 4, 5]
+    assert leader.in_order(torch.cat([batch.coefficients for batch in rows]).tolist()) == COEFFICIENTS.tolist()
+    assert [shard.order for shard in others] == [(), ()], "the leader alone knows"
+
+
+def test_ranks_without_a_sequence_get_a_filler_that_leaves_no_trace() -> None:
+    leader, *others = shards(SEQUENCES[:1], max_tokens=7)
+    assert [[len(batch.targets) for batch in shard.batches] for shard in (leader, *others)] == [[1], [0], [0]]
+    assert leader.in_order(["own", "filler", "filler"]) == ["own"]
+    assert shards([], max_tokens=7)[0].in_order(["filler"] * 3) == []

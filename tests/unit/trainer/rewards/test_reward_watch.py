@@ -1,0 +1,120 @@
+"""When a reward has failed, and what is said of it."""
+
+from pathlib import Path
+from types import SimpleNamespace
+
+from drawn_samples import named, rollout_of
+
+from gvm_api.spec import JobSpec, RewardSpec
+from gvm_api.stopping import StoppingRule
+from gvm_trainer.rewards.watch import RewardWatch, has_partial_credit, negative_fault, unjudged_message
+from gvm_trainer.samples import Group, Outcome, PlanFigures, Rollout, SampledBatch
+
+PYTHON = RewardSpec(type="python", function="my_rewards:score")
+RAISED = "my_rewards:score raised ValueError: no digits in 'seven'"
+LATE = "my_rewards:score gave no verdict within 5 s"
+
+
+def samples(*, judged: int = 0, errors: int = 0, timeouts: int = 0) -> list[Rollout]:
+    outcomes: list[tuple[Outcome, str]] = [("rejected", "")] * judged + [("error", RAISED)] * errors
+    outcomes += [("timeout", LATE)] * timeouts
+    return [rollout_of(outcome, "a", i, text="seven", message=message) for i, (outcome, message) in enumerate(outcomes)]
+
+
+def batch(iteration: int, rollouts: list[Rollout], rule: StoppingRule | None = None) -> SampledBatch:
+    groups, plan = [Group(prompt=named("a"), rollouts=tuple(rollouts), rule=rule)], PlanFigures(policy="gvm")
+    return SampledBatch(iteration=iteration, policy_version=0, groups=groups, plan=plan, sampling_seconds=1.0)
+
+
+def watch_of(reward: RewardSpec = PYTHON, algorithm: str = "raftpp") -> RewardWatch:
+    fields = {"model": {"path": "m"}, "dataset": {"path": "d"}, "reward": reward, "algorithm": {"name": algorithm}}
+    text = SimpleNamespace(removed_tokens=lambda *_, **__: ())
+    return RewardWatch(
+        JobSpec.model_validate(fields), text, Path("runs/a"), needs_positive_rewards=algorithm == "maxrl"
+    )
+
+
+def faults(*iterations: list[Rollout], reward: RewardSpec = PYTHON) -> list[str | None]:
+    watch = watch_of(reward)
+    return [watch.fault(batch(number, each)) for number, each in enumerate(iterations, start=1)]
+
+
+def test_an_iteration_without_one_verdict_is_the_end_and_says_what_the_reward_did() -> None:
+    assert faults(samples(errors=256)) == [
+        f"spec.reward: {RAISED}; 256 of 256 samples of iteration 1 could not be judged, and cannot be trained on: "
+        "correct reward.function, and try it on a response with `gvm score --reward python --function my_rewards:score`"
+    ]
+    (late,) = faults(samples(timeouts=8))
+    assert late is not None
+    assert f"{LATE}; 8 of 8" in late
+    assert late.endswith("raise reward.timeoutSeconds, or use a faster reward")
+
+
+def test_one_verdict_in_an_iteration_goes_on_twice_and_not_a_third_time() -> None:
+    poor = samples(judged=1, errors=3)
+    first, second, third = faults(poor, poor, poor)
+    assert (first, second) == (None, None)
+    assert third is not None
+    assert "3 of 4 samples of iteration 3 could not be judged (half or more, 3 iterations in a row), and" in third
+
+
+def test_half_is_too_many_and_less_than_half_begins_anew() -> None:
+    half, less = samples(judged=2, errors=1, timeouts=1), samples(judged=3, errors=2)
+    assert faults(half, half, less, half, half) == [None] * 5
+    assert faults(half, half, half)[2] is not None
+    assert faults(*[less] * 9) == [None] * 9
+
+
+def test_the_fix_fits_the_reward() -> None:
+    (fault,) = faults(samples(errors=1), reward=RewardSpec(type="math"))
+    assert fault is not None
+    assert fault.endswith("correct reward, and try it on a response with `gvm score --reward math`")
+
+
+def test_what_was_said_most_often_stands_for_all() -> None:
+    assert unjudged_message(samples(judged=9, errors=2, timeouts=1)) == RAISED
+    assert unjudged_message(samples(judged=9)) is None
+    assert faults([], [], []) == [None] * 3
+
+
+def judged(*rewards: float) -> list[Rollout]:
+    return [
+        rollout_of("accepted" if reward >= 1 else "rejected", "a", i, reward=reward) for i, reward in enumerate(rewards)
+    ]
+
+
+def test_partial_credit_is_more_than_one_reward_for_the_same_outcome() -> None:
+    assert not has_partial_credit([*judged(0.0, 1.0, 0.0, 1.0), *samples(errors=2)])
+    assert not has_partial_credit(judged(-1.0, 1.0))
+    assert has_partial_credit(judged(0.0, 0.5))
+    assert has_partial_credit(judged(0.0, 1.0, 2.0))
+
+
+def test_the_lowest_negative_reward_is_named() -> None:
+    assert negative_fault([*judged(0.0, 1.0), *samples(errors=2)]) is None
+    assert negative_fault(samples(errors=2)) is None
+    fault = negative_fault(judged(0.5, -0.25, -1.0, 1.0))
+    assert fault is not None
+    assert fault.startswith("spec.reward: a response got -1, but algorithm.name maxrl")
+
+
+def test_a_negative_reward_only_matters_where_the_advantage_divides_by_rewards() -> None:
+    negative, rule = judged(-1.0, 1.0), StoppingRule(looks=(2,))
+    assert "a response got -1" in watch_of(algorithm="maxrl").fault(batch(1, negative))
+    assert watch_of(algorithm="maxrl").fault(batch(1, negative, rule)) is None, "outcomes are trained on"
+    assert watch_of(algorithm="grpo").fault(batch(1, negative)) is None
+
+
+def test_the_first_iteration_says_why_nothing_is_accepted_and_where_to_look() -> None:
+    cut = [rollout_of("rejected", "a", i, finish_reason="length" if i else "stop") for i in range(4)]
+    (remark,) = watch_of().remarks(batch(1, cut))
+    assert "3 of 4 (75 %) were cut off" in remark
+    assert "gvm samples runs/a " in remark
+    assert watch_of().remarks(batch(2, cut)) == watch_of().remarks(batch(1, judged(0.0, 1.0))) == []
+
+
+def test_partial_credit_that_is_not_trained_on_is_remarked_upon() -> None:
+    graded, rule = judged(0.0, 0.5, 1.0, 1.0), StoppingRule(looks=(4,))
+    (remark,) = watch_of(algorithm="grpo").remarks(batch(1, graded, rule))
+    assert "with allocation.policy gvm only the outcome counts" in remark
+    assert watch_of(algorithm="grpo").remarks(batch(1, graded)) == []

@@ -1,0 +1,339 @@
+"""Both schedules with hand-written servers, verifier, allocator and engine: what each is asked, and the result."""
+
+import asyncio
+import math
+from collections.abc import AsyncIterator, Callable, Sequence
+from concurrent.futures import Future
+from contextlib import asynccontextmanager, nullcontext
+from dataclasses import replace
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any, cast
+
+import numpy as np
+import pytest
+from drawn_samples import Names, completion_of, named, plain, single_turn
+
+from gvm_api import wire
+from gvm_api.iteration import EvaluationScore
+from gvm_api.spec import JobSpec
+from gvm_trainer.allocation.client import AllocatorClient
+from gvm_trainer.allocation.predictor import Predictor
+from gvm_trainer.engine.collective import Collective
+from gvm_trainer.records.reporter import Reporter
+from gvm_trainer.rewards import Verdict
+from gvm_trainer.rollouts.client import RolloutClient
+from gvm_trainer.rollouts.messages import Completion, SampleRequest, SamplingParams
+from gvm_trainer.samples import Group, PlanFigures, SampledBatch, SequenceScore, TokenSequence
+from gvm_trainer.schedules.base import Schedule
+from gvm_trainer.schedules.choice import SCHEDULES
+
+PROMPTS = [named(name) for name in ("a", "b", "c")]
+
+
+class Servers:
+    """Sample i has i + 1 tokens. Stands for client and stream."""
+
+    def __init__(self) -> None:
+        self.urgencies: dict[str, float] = {}
+
+    @asynccontextmanager
+    async def stream(self, params: SamplingParams | None = None) -> AsyncIterator["Servers"]:
+        assert params is None
+        self.names = Names()
+        yield self
+
+    async def draw(self, request: SampleRequest, *, urgency: float) -> Completion:
+        name, index = self.names.of(request)
+        self.urgencies[f"{name}{index}"] = urgency
+        return completion_of(request, (index,) * (index + 1), policy_version=4)
+
+
+class EvenVerifier:
+    """Accepts samples 0 and 2 of a and b, and nothing of c."""
+
+    def submit(self, text: str, answer: str) -> Future[Verdict]:
+        is_accepted = text[0] != "c" and int(text[1:]) % 2 == 0
+        future: Future[Verdict] = Future()
+        future.set_result(Verdict(reward=float(is_accepted), outcome="accepted" if is_accepted else "rejected"))
+        return future
+
+
+class Allocator:
+    """Knows prompt b from earlier, and gives 1, 3 and 2 second-stage samples; by rules, four samples for one
+    accepted at most, one, and none."""
+
+    def __init__(self) -> None:
+        self.ruled: list[wire.RulesRequest] = []
+        self.observed: list[wire.ObserveRequest] = []
+        self.asked: list[wire.PlanRequest] = []
+
+    async def posterior(self, ids: Sequence[str]) -> dict[str, wire.PromptPosterior]:
+        known = wire.PromptPosterior(
+            id="b",
+            accepted=1.0,
+            rejected=1.0,
+            grad_norm=None,
+            mean_tokens=None,
+            num_visits=1,
+            last_policy_version=3,
+        )
+        return {"b": known}
+
+    async def observe(self, request: wire.ObserveRequest) -> None:
+        self.observed.append(request)
+
+    async def plan(self, request: wire.PlanRequest) -> wire.Plan:
+        self.asked.append(request)
+        return wire.Plan(
+            policy="gvm",
+            prompt_ids=request.prompt_ids,
+            sample_sizes=(1, 3, 2),
+            accept_rates=(0.5, 0.6, 0.1),
+            grad_norms=(1.0, 2.0, 3.0),
+            num_observed=(2, 2, 2),
+            predicted_variance=1.0,
+            predicted_variance_uniform=1.0,
+            num_at_floor=1,
+            num_at_cap=0,
+        )
+
+    async def rules(self, request: wire.RulesRequest) -> wire.Rules:
+        self.ruled.append(request)
+        return wire.Rules(
+            policy="gvm",
+            price=0.5,
+            prompt_ids=request.prompt_ids,
+            first_rounds=(1, 0, 2),
+            looks=(2, 3, 4, 5),
+            limits=((4, 4), (), (5,)),
+            expected_sizes=(3.0, 0.0, 4.0),
+            accept_rates=(0.5, 0.6, 0.1),
+            grad_norms=(1.0, 2.0, 3.0),
+            num_observed=(2, 2, 2),
+            predicted_error=0.25,
+            predicted_error_uniform=0.5,
+            num_explored=1,
+            max_samples=5,
+        )
+
+
+class Engine:
+    """A response's norm is its length, every logprob −2."""
+
+    def __init__(self) -> None:
+        self.num_scored: list[int] = []
+        self.num_seen: list[int] = []
+
+    def prompt_features(self, prompts: Sequence[tuple[int, ...]]) -> np.ndarray:
+        self.num_seen.append(len(prompts))
+        return np.array([[float(number), 1.0] for number in range(len(prompts))])
+
+    def score(
+        self, sequences: Sequence[TokenSequence], coefficients: np.ndarray | None, with_norms: bool
+    ) -> tuple[list[SequenceScore], list[float]]:
+        self.num_scored.append(len(sequences))
+        lengths = [len(s.response_token_ids) for s in sequences]
+        scores = [
+            SequenceScore(logprobs=(-2.0,) * length, grad_norm=float(length) if with_norms else None)
+            for length in lengths
+        ]
+        return scores, [1.0, 2.0, 3.0, 4.0] if coefficients is not None else []
+
+
+class Listener:
+    """Stands for the reporter."""
+
+    def __init__(self) -> None:
+        self.planned_groups: list[Group] = []
+
+    timed = nullcontext
+
+    def fraction(self, stage: str, fraction: float) -> None: ...
+
+    async def planned(self, iteration: int, plan: PlanFigures, groups: list[Group]) -> None:
+        self.planned_groups = groups
+
+
+TWO_STAGES = {"schedule": "two_stage", "policy": "gvm_paper", "samplesPerPrompt": 4, "pilotSamples": 3}
+
+
+def run(allocation: dict[str, Any] = TWO_STAGES, **algorithm: Any) -> tuple[SampledBatch, Allocator, Engine, Listener]:
+    schedule, allocator, engine, listener = schedule_of(allocation, **algorithm)
+    return iterate(schedule, 5), allocator, engine, listener
+
+
+def iterate(schedule: Schedule, iteration: int) -> SampledBatch:
+    return asyncio.run(schedule.run(PROMPTS, iteration=iteration, policy_version=iteration - 1))
+
+
+def schedule_of(allocation: dict[str, Any], **algorithm: Any) -> tuple[Schedule, Allocator, Engine, Listener]:
+    spec = JobSpec.model_validate(
+        {
+            "model": {"path": "policy"},
+            "dataset": {"path": "train.jsonl"},
+            "algorithm": {"promptsPerIteration": 3, "updatesPerIteration": 1, **algorithm},
+            "allocation": allocation,
+        }
+    )
+    allocator, engine, listener = Allocator(), Engine(), Listener()
+
+    async def call(function: Callable[..., Any], *arguments: Any) -> Any:
+        return function(*arguments)
+
+    schedule = SCHEDULES[spec.allocation.schedule](
+        spec=spec,
+        client=cast(RolloutClient, Servers()),
+        environment=single_turn(EvenVerifier()),
+        allocator=cast(AllocatorClient, allocator),
+        collective=cast(Collective, SimpleNamespace(engine=engine, call=call)),
+        reporter=cast(Reporter, listener),
+    )
+    return schedule, allocator, engine, listener
+
+
+def test_groups_gather_both_stages_what_was_planned_and_every_score() -> None:
+    batch, allocator, engine, listener = run()
+    assert [[s.key[1:] for s in group.rollouts] for group in batch.groups] == [
+        [("pilot", 0), ("pilot", 1), ("pilot", 2), ("main", 0)],
+        [("main", 0), ("main", 1), ("main", 2)],  # known, so no pilot
+        [("pilot", 0), ("pilot", 1), ("pilot", 2), ("main", 0), ("main", 1)],
+    ]
+    assert [(g.accept_rate, g.grad_norm, g.planned_size) for g in batch.groups] == [
+        (0.5, 1.0, 1),
+        (0.6, 2.0, 3),
+        (0.1, 3.0, 2),
+    ]
+    assert [g.size("pilot") for g in listener.planned_groups] == [3, 0, 3]
+    for sample in batch.rollouts:
+        expected = SequenceScore(logprobs=(-2.0,) * len(sample.token_ids), grad_norm=float(len(sample.token_ids)))
+        assert plain(sample.score) == plain(expected if sample.is_accepted else None)
+    assert engine.num_scored == [2, 5], "the pilot's accepted samples, then all that are trained on"
+    (asked,) = allocator.asked
+    assert (asked.budget, asked.pooled_sizes) == (3 * 4 - 6, (3, 0, 3))
+    assert batch.realised is not None
+    assert (batch.realised.plan, batch.realised.uniform) == (1.0 + 3.0, 2.0 + 4.0)
+
+
+def test_the_allocator_hears_of_each_stage_with_its_norms() -> None:
+    _, allocator, _, _ = run()
+    told = [
+        (request.stage, [(o.id, o.num_samples, o.num_accepted, o.grad_norms) for o in request.outcomes])
+        for request in allocator.observed
+    ]
+    assert told == [
+        ("pilot", [("a", 3, 2, (1.0, 3.0)), ("c", 3, 0, ())]),
+        ("main", [("a", 1, 1, (1.0,)), ("b", 3, 2, (1.0, 3.0)), ("c", 2, 0, ())]),
+    ]
+
+
+def test_algorithms_that_train_on_rejected_samples_have_them_scored() -> None:
+    for name in ("grpo", "dr_grpo", "rloo", "maxrl"):
+        batch, _, engine, _ = run(name=name)
+        assert engine.num_scored == [2, 12]
+        assert all(sample.score is not None for sample in batch.rollouts)
+
+
+SEQUENTIAL = {"samplesPerPrompt": 4}
+
+
+def test_under_rules_each_prompt_draws_until_its_own_rule_stops_it() -> None:
+    batch, allocator, _, listener = run(SEQUENTIAL)
+    assert [[(s.key[1:], s.is_accepted) for s in group.rollouts] for group in batch.groups] == [
+        [(("main", 0), True), (("main", 1), False), (("main", 2), True)],
+        [],
+        [(("main", index), False) for index in range(5)],
+    ]
+    assert [g.planned_size for g in batch.groups] == [3, 0, 5]
+    assert [(g.accept_rate, g.grad_norm, g.rule and g.rule.limits) for g in batch.groups] == [
+        (0.5, 1.0, (4, 4)),
+        (0.6, 2.0, ()),
+        (0.1, 3.0, (5,)),
+    ]
+    (asked,) = allocator.ruled
+    assert (asked.prompt_ids, asked.budget, asked.iteration, asked.policy_version) == (("a", "b", "c"), 12, 5, 4)
+    assert (batch.plan.price, batch.plan.num_explored, batch.plan.predicted_error.plan) == (0.5, 1, 0.25)
+    assert [len(g.rollouts) for g in listener.planned_groups] == [3, 0, 5]
+
+
+def test_under_rules_the_prompts_of_which_most_samples_are_expected_begin() -> None:
+    schedule, _, _, _ = schedule_of(SEQUENTIAL)
+    iterate(schedule, 5)
+    urgencies = cast(Servers, schedule.client).urgencies
+    assert (urgencies["c0"], urgencies["c1"], urgencies["a0"]) == (4.0, 4.0, 3.0)
+    assert [urgencies[name] for name in ("a1", "a2", "c2", "c3", "c4")] == [math.inf] * 5
+
+
+def test_under_rules_the_allocator_hears_of_everything_once() -> None:
+    _, allocator, _, _ = run(SEQUENTIAL)
+    (request,) = allocator.observed
+    assert (request.stage, request.iteration, request.policy_version) == ("main", 5, 4)
+    assert [(o.id, o.num_samples, o.num_accepted) for o in request.outcomes] == [("a", 3, 2), ("c", 5, 0)]
+
+
+def test_without_results_the_allocator_expects_those_of_the_first_evaluation() -> None:
+    schedule, allocator, _, _ = schedule_of(SEQUENTIAL)
+    iterate(replace(schedule, first_score=EvaluationScore(accuracy=0.1, response_tokens_mean=30.0)), 1)
+    iterate(schedule, 1)
+    told, untold = allocator.ruled
+    assert (told.expected_rate, told.response_tokens) == (0.1, 30.0)
+    assert (untold.expected_rate, untold.response_tokens) == (None, schedule.spec.rollout.max_response_tokens / 2)
+
+
+def test_rates_are_predicted_from_the_iterations_before_and_travel_with_the_outcomes() -> None:
+    schedule, allocator, engine, _ = schedule_of(SEQUENTIAL)
+    for iteration in (5, 6):
+        iterate(schedule, iteration)
+    assert engine.num_seen == [3, 3], "also of prompts that are not sampled"
+    first, second = allocator.ruled
+    assert first.predicted_rates == (), "nothing was learnt yet"
+    assert len(second.predicted_rates) == 3
+    a, b, c = second.predicted_rates
+    assert a > b > c, "a was accepted, c was not, and b lies between them"
+    told = [[(o.id, o.predicted_rate) for o in request.outcomes] for request in allocator.observed]
+    assert told == [[("a", None), ("c", None)], [("a", a), ("c", c)]]
+
+
+def test_the_first_round_teaches_the_predictor_and_what_verdicts_asked_for_does_not() -> None:
+    """a has one sample in its first round, accepted, then two more; c two, then three more; all of c's rejected."""
+    schedule, _, _, _ = schedule_of(SEQUENTIAL)
+    iterate(schedule, 5)
+    expected = Predictor()
+    features = np.array([[0.0, 1.0], [1.0, 1.0], [2.0, 1.0]])
+    expected.observe(features, np.array([1, 0, 2]), np.array([1, 0, 0]))
+    learnt, known = schedule.predictor.predict(features), expected.predict(features)
+    assert learnt is not None
+    assert known is not None
+    assert learnt.tolist() == known.tolist()
+
+
+def test_a_resumed_run_asks_for_the_same_rules(tmp_path: Path) -> None:
+    through, asked, _, _ = schedule_of(SEQUENTIAL)
+    for iteration in (5, 6):
+        iterate(through, iteration)
+    before, _, _, _ = schedule_of(SEQUENTIAL)
+    iterate(before, 5)
+    before.save(tmp_path)
+    resumed, asked_again, _, _ = schedule_of(SEQUENTIAL)
+    resumed.load(tmp_path)
+    iterate(resumed, 6)
+    assert asked_again.ruled == asked.ruled[1:]
+    assert asked_again.observed == asked.observed[1:]
+
+
+@pytest.mark.parametrize(
+    "allocation",
+    [
+        TWO_STAGES,
+        {"policy": "uniform", "samplesPerPrompt": 4},
+        SEQUENTIAL | {"prior": {"source": "population"}},
+        SEQUENTIAL | {"prior": {"source": "fixed"}},
+    ],
+)
+def test_nothing_is_predicted_where_nothing_is_allocated_by_it(allocation: dict[str, Any]) -> None:
+    schedule, allocator, engine, _ = schedule_of(allocation)
+    for iteration in (5, 6):
+        iterate(schedule, iteration)
+    assert engine.num_seen == []
+    assert all(request.predicted_rates == () for request in allocator.ruled)
+    assert all(o.predicted_rate is None for request in allocator.observed for o in request.outcomes)

@@ -1,0 +1,110 @@
+"""What an update averages over: the prompts of a mini-batch, without those that are filtered, and the replayed ones."""
+
+import asyncio
+from collections.abc import Callable, Sequence
+from contextlib import nullcontext
+from types import SimpleNamespace
+from typing import Any, cast
+
+import pytest
+from drawn_samples import rollout_of
+
+from gvm_api.spec import JobSpec
+from gvm_trainer.engine.engine import UpdateStats
+from gvm_trainer.losses.stats import LossStats
+from gvm_trainer.samples import Group, PlanFigures, Prompt, SampledBatch, SequenceScore, TokenSequence, TrainingSample
+from gvm_trainer.update import Updater, estimator_of
+
+
+def group(name: str, verdicts: str, *, filters: bool) -> Group:
+    """A prompt whose samples were accepted (+) or rejected (-)."""
+    samples = tuple(
+        rollout_of("accepted" if verdict == "+" else "rejected", name, index, token_ids=(7, 8))
+        for index, verdict in enumerate(verdicts)
+    )
+    prompt = Prompt(id=name, text=name, token_ids=(1, 2), answer="")
+    return Group(prompt=prompt, rollouts=samples, needs_both_verdicts=filters)
+
+
+class Updates:
+    """A collective that keeps what it was to train on."""
+
+    def __init__(self) -> None:
+        self.batches: list[list[TrainingSample]] = []
+        self.engine = SimpleNamespace(update=self._update, score=self._score, num_updates=0)
+
+    async def call(self, function: Callable[..., Any], *arguments: Any) -> Any:
+        return function(*arguments)
+
+    def _update(self, samples: list[TrainingSample], position: int) -> UpdateStats:
+        assert position == 1, "the first iteration counts, although it made no update"
+        self.batches.append(samples)
+        means = dict.fromkeys(LossStats.__dataclass_fields__, 0.0)
+        return UpdateStats(loss=0.0, grad_norm=0.0, learning_rate=0.0, num_samples=len(samples), means=means)
+
+    def _score(self, sequences: Sequence[TokenSequence], *_: Any) -> tuple[list[SequenceScore], list[float]]:
+        assert not self.batches, "old logprobs are those of before the first update"
+        return [SequenceScore(logprobs=(-0.25, -0.25), grad_norm=None) for _ in sequences], []
+
+
+def trained_on(groups: Sequence[Group], stored: Sequence[Group] = (), **algorithm: Any) -> list[TrainingSample]:
+    """The one mini-batch of an iteration."""
+    updates = Updates()
+    spec = JobSpec.model_validate(
+        {
+            "model": {"path": "m"},
+            "dataset": {"path": "d"},
+            "algorithm": {
+                "name": "raft",
+                "promptsPerIteration": 4,
+                "updatesPerIteration": 1,
+                "replay": {"responsesPerIteration": 8},
+                **algorithm,
+            },
+            "allocation": {"policy": "dapo_filter", "samplesPerPrompt": 2, "groupSize": 2},
+            "rollout": {"maxResponseTokens": 10},
+        }
+    )
+    listener = cast(Any, SimpleNamespace(timed=nullcontext, fraction=lambda *_: None))
+    updater = Updater(
+        spec, estimator_of(spec), collective=cast(Any, updates), allocator=cast(Any, None), reporter=listener
+    )
+    updater.replay.add(1, stored)
+    batch = SampledBatch(
+        iteration=2, policy_version=1, groups=list(groups), plan=PlanFigures(policy="uniform"), sampling_seconds=1.0
+    )
+    asyncio.run(updater.run(batch))
+    return updates.batches[0] if updates.batches else []
+
+
+def weights(samples: Sequence[TrainingSample]) -> dict[str, float]:
+    return {sample.key[0]: sample.weight for sample in samples}
+
+
+VERDICTS = {"mixed": "+-", "solved": "++", "hopeless": "--", "left out": ""}
+
+
+@pytest.mark.parametrize("num_stored", [0, 1, 3])
+def test_filtered_prompts_are_not_averaged_over_beside_replayed_ones(num_stored: int) -> None:
+    groups = [group(name, verdicts, filters=True) for name, verdicts in VERDICTS.items()]
+    stored = [group(f"stored {at}", "+", filters=True) for at in range(num_stored)]
+    each = 1 / (1 + num_stored) / 10  # one prompt is left, and T0 is 10
+    expected = {"mixed": each} | {one.prompt.id: each for one in stored}
+    assert weights(trained_on(groups, stored)) == pytest.approx(expected)
+
+
+def test_without_a_filter_all_are_averaged_over() -> None:
+    groups = [group(name, verdicts, filters=False) for name, verdicts in VERDICTS.items()]
+    stored = [group("stored", "+", filters=False)]
+    expected = {"mixed": 1 / 50, "solved": 1 / 100, "stored": 1 / 50}
+    assert weights(trained_on(groups, stored)) == pytest.approx(expected)
+
+
+def test_a_mini_batch_of_which_nothing_is_left_is_no_update() -> None:
+    assert trained_on([group("solved", "++", filters=True), group("left out", "", filters=True)], []) == []
+
+
+@pytest.mark.parametrize(("whose", "old"), [("learner", -0.25), ("rollout", -0.5)])
+def test_weights_lead_from_the_server_that_drew_a_sample_to_the_policy_before_updates(whose: str, old: float) -> None:
+    (sample,) = trained_on([group("a", "+-", filters=False)], oldLogprobs=whose)
+    assert (tuple(sample.old_logprobs), tuple(sample.rollout_logprobs)) == ((old, old), (-0.5, -0.5))

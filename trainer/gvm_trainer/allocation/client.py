@@ -1,0 +1,206 @@
+"""The client of the allocator: reports an iteration's results, and gets plans and stopping rules.
+
+It also retries. Every change is identified by (iteration, block, key), so a repeated request counts only once.
+"""
+
+import errno
+from collections.abc import Sequence
+from types import TracebackType
+from typing import Any, Self
+
+import httpx
+from tenacity import AsyncRetrying, retry_if_exception_type, stop_after_attempt, wait_exponential
+
+from gvm_api import wire
+from gvm_api.base import Contract
+from gvm_api.spec import AllocationSpec, Family
+from gvm_trainer.readiness import wait_for
+from gvm_trainer.termination import InvalidInputError, StorageError
+
+
+class AllocatorError(RuntimeError):
+    """The allocator rejected a request, or could not be reached in time."""
+
+
+class RefusedError(AllocatorError):
+    """The allocator rejected a request as invalid. Sending it again would not help."""
+
+    def __init__(self, message: str, detail: str) -> None:
+        super().__init__(message)
+        self.detail = detail
+        """The allocator's explanation."""
+
+
+class _UnavailableError(Exception):
+    """A failure that may be temporary."""
+
+
+_SNAPSHOT_PATIENCE = 10
+"""How many times longer a snapshot may take than other requests. It grows with the run: restoring 860,000 prompts takes
+over a minute on two CPU cores."""
+
+
+class AllocatorClient:
+    """One job's allocator over HTTP.
+
+    Args:
+        url: URL of the service.
+        job: name of the job.
+        token: the job's bearer token.
+        timeout_seconds: time limit for one attempt.
+        attempts: number of attempts before a request fails. With the default, the delays add up to about ten minutes,
+            because Kubernetes takes five to replace the pod of a lost node.
+        first_wait_seconds: delay after the first attempt. It doubles with each further one, up to 15 s.
+        transport: how to reach the allocator, if not over the network.
+    """
+
+    def __init__(
+        self,
+        url: str,
+        *,
+        job: str,
+        token: str,
+        timeout_seconds: float,
+        attempts: int = 44,
+        first_wait_seconds: float = 0.25,
+        transport: httpx.AsyncBaseTransport | None = None,
+    ) -> None:
+        self._root, self._url = url, f"{url}/v1/jobs/{job}"
+        self.num_retries = 0
+        """Number of requests that were repeated."""
+        self._attempts, self._timeout_seconds = attempts, timeout_seconds
+        self._wait = wait_exponential(multiplier=first_wait_seconds, max=15.0)
+        self._http = httpx.AsyncClient(
+            headers={"Authorization": f"Bearer {token}", "Content-Type": "application/json"},
+            transport=transport,
+            trust_env=False,  # a proxy could not reach the allocator
+        )
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        await self._http.aclose()
+
+    async def wait_until_ready(self, timeout_seconds: float) -> None:
+        """Wait until the allocator answers, e.g. because its pod has no node yet.
+
+        Raises:
+            AllocatorError: this took longer than `timeout_seconds`. The message names the last cause.
+        """
+        try:
+            await wait_for(self._trouble, timeout_seconds)
+        except TimeoutError as error:
+            raise AllocatorError(str(error)) from error
+
+    async def _trouble(self) -> str:
+        try:
+            (await self._http.get(f"{self._root}/readyz", timeout=5.0)).raise_for_status()
+        except httpx.HTTPError as error:
+            return f"allocator {self._root}: {error!r}"
+        return ""
+
+    async def register(self, allocation: AllocationSpec, family: Family) -> None:
+        """Create the job, or change its settings.
+
+        Raises:
+            InvalidInputError: the policy does not exist, or does not support the algorithm's family.
+        """
+        try:
+            await self._send("PUT", "", wire.RegisterJob(allocation=allocation, family=family))
+        except RefusedError as error:
+            raise InvalidInputError(f"spec.allocation.policy: {error.detail}") from error
+
+    async def observe(self, request: wire.ObserveRequest) -> wire.ObserveResponse:
+        """Report results. Each report counts once."""
+        return wire.ObserveResponse.model_validate(await self._send("POST", "/observations", request))
+
+    async def plan(self, request: wire.PlanRequest) -> wire.Plan:
+        """Divide a budget among prompts."""
+        return wire.Plan.model_validate(await self._send("POST", "/plans", request))
+
+    async def rules(self, request: wire.RulesRequest) -> wire.Rules:
+        """Get stopping rules for an iteration's prompts.
+
+        Raises:
+            InvalidInputError: the policy cannot decide, and repeating the request would not help.
+        """
+        try:
+            return wire.Rules.model_validate(await self._send("POST", "/rules", request))
+        except RefusedError as error:
+            raise InvalidInputError(f"spec.allocation: {error.detail}") from error
+
+    async def gradients(self, request: wire.GradientsRequest) -> wire.GradientsResponse:
+        """Report how much gradients vary, and get the estimated error of the iteration's gradient."""
+        return wire.GradientsResponse.model_validate(await self._send("POST", "/gradients", request))
+
+    async def posterior(self, ids: Sequence[str]) -> dict[str, wire.PromptPosterior]:
+        """Estimates for the prompts that have been visited before."""
+        answer = await self._send("POST", "/posterior", wire.PosteriorRequest(prompt_ids=tuple(ids)))
+        found = wire.PosteriorResponse.model_validate(answer).prompts
+        return {p.id: p for p in found}
+
+    async def snapshot(self) -> wire.Snapshot:
+        """The job's complete state."""
+        return wire.Snapshot.model_validate(await self._send("GET", "/snapshot", patience=_SNAPSHOT_PATIENCE))
+
+    async def restore(self, snapshot: wire.Snapshot) -> None:
+        """Reset the job to a snapshot."""
+        await self._send("PUT", "/snapshot", snapshot, patience=_SNAPSHOT_PATIENCE)
+
+    async def forget(self) -> None:
+        """Delete the job if it exists."""
+        await self._send("DELETE", "")
+
+    async def progress(self, progress: wire.Progress) -> None:
+        """Report the run's progress."""
+        await self._send("PUT", "/progress", progress)
+
+    async def _send(self, method: str, path: str, body: Contract | None = None, *, patience: int = 1) -> Any:
+        # A learner that restarts after an upgrade is newer than its allocator, which does not know later fields.
+        content = None if body is None else body.model_dump_json(exclude_none=True)
+        attempts = AsyncRetrying(
+            retry=retry_if_exception_type(_UnavailableError),
+            stop=stop_after_attempt(self._attempts),
+            wait=self._wait,
+            reraise=True,
+        )
+        try:
+            async for attempt in attempts:
+                with attempt:
+                    self.num_retries += attempt.retry_state.attempt_number > 1
+                    return await self._once(method, path, content, patience * self._timeout_seconds)
+        except _UnavailableError as error:
+            raise AllocatorError(f"{method} {self._url}{path} failed {self._attempts} times; last: {error}") from error
+        raise AssertionError("tenacity returns or raises")
+
+    async def _once(self, method: str, path: str, content: str | None, timeout_seconds: float) -> Any:
+        try:
+            # httpx's base_url would add a slash to the job's own address.
+            response = await self._http.request(method, self._url + path, content=content, timeout=timeout_seconds)
+        except httpx.TimeoutException as error:
+            raise _UnavailableError(f"no answer within {timeout_seconds:g} s ({type(error).__name__})") from error
+        except httpx.RequestError as error:
+            raise _UnavailableError(f"{type(error).__name__} {error}") from error
+        if response.status_code == httpx.codes.INSUFFICIENT_STORAGE:
+            raise StorageError(errno.ENOSPC, _detail(response))
+        if response.status_code >= 500 or response.status_code == httpx.codes.TOO_MANY_REQUESTS:
+            raise _UnavailableError(f"status {response.status_code}: {response.text[:200]}")
+        if not response.is_success:
+            message = f"{method} {response.url} was refused, {response.status_code}: {response.text[:500]}"
+            if response.status_code == httpx.codes.UNPROCESSABLE_ENTITY:
+                raise RefusedError(message, _detail(response))
+            raise AllocatorError(message)
+        try:
+            return response.json() if response.content else None
+        except ValueError as error:  # e.g. a proxy's error page
+            raise _UnavailableError(f"the answer is not JSON: {response.text[:200]}") from error
+
+
+def _detail(response: httpx.Response) -> str:
+    try:
+        return str(response.json()["detail"])
+    except (ValueError, LookupError, TypeError):
+        return response.text[:500]

@@ -1,0 +1,151 @@
+"""Collects the state of all parts of a run into a checkpoint, and gives it back to them when the run resumes."""
+
+import asyncio
+import time
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from transformers import PreTrainedTokenizerBase
+
+from gvm_api.iteration import IterationRecord
+from gvm_api.spec import JobSpec
+from gvm_api.summary import RECENT_ITERATIONS
+from gvm_trainer import model_files
+from gvm_trainer.allocation.client import AllocatorClient
+from gvm_trainer.checkpoints import Checkpoints, LoopState, write_final
+from gvm_trainer.engine.collective import Collective
+from gvm_trainer.estimator.replay import ReplayBuffer
+from gvm_trainer.prompts.order import PromptOrder
+from gvm_trainer.prompts.prompt_set import PromptSet
+from gvm_trainer.records.reporter import Reporter
+from gvm_trainer.records.run_directory import Records
+from gvm_trainer.run_state import RunState
+from gvm_trainer.schedules.base import Schedule
+from gvm_trainer.termination import InvalidInputError
+from gvm_trainer.tokenizer import end_of_turn
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Checkpointer:
+    """Begins, saves and resumes a run."""
+
+    spec: JobSpec
+    job_file: Path
+    run_dir: Path
+    checkpoints: Checkpoints
+    records: Records
+    reporter: Reporter
+    collective: Collective
+    allocator: AllocatorClient
+    schedule: Schedule
+    replay: ReplayBuffer
+    reward_checksum: str
+    tokenizer: PreTrainedTokenizerBase
+    training: PromptSet
+
+    async def restore(self) -> RunState:
+        """Put everything into the state of the last checkpoint, or of the beginning if there is none.
+
+        Raises:
+            InvalidInputError: the checkpoint cannot be used. Nothing in the run directory has been changed then.
+        """
+        found = self.checkpoints.latest()
+        return await (self._begin() if found is None else self._resume(found))
+
+    async def save(self, state: RunState, line: IterationRecord) -> None:
+        """Write a checkpoint after the iteration whose record is `line`."""
+        saved = LoopState(
+            iteration=state.iteration,
+            step=self.collective.engine.num_updates,
+            samples_total=state.samples_total,
+            tokens_total=state.tokens_total,
+            elapsed_seconds=state.elapsed_seconds,
+            best_accuracy=state.best_accuracy,
+            best_iteration=state.best_iteration,
+            prompt_order=dict(state.order.state()),
+            data_checksum=self.training.checksum,
+            metrics_line=line,
+            allocator=await self.allocator.snapshot(),
+            ahead=state.ahead,
+        )
+        await self.collective.in_worker(partial(self.checkpoints.save, saved, self._write_state))
+
+    async def save_final(self) -> None:
+        """Write the trained model."""
+        await self.collective.in_worker(partial(write_final, self.run_dir, self._write_model))
+
+    async def _begin(self) -> RunState:
+        spec = self.spec
+        self.records.keep_job(self.job_file)
+        # A run killed before its first checkpoint left results, which will be drawn again.
+        await self.allocator.forget()
+        await self.allocator.register(spec.allocation, spec.algorithm.family)
+        self.records.resume(after_iteration=-1)
+        self.records.remove_samples(after_iteration=0)
+        num_prompts = len(self.training.prompts)
+        return RunState(
+            order=PromptOrder(num_prompts=num_prompts, seed=spec.algorithm.seed, shuffle=spec.dataset.shuffle)
+        )
+
+    async def _resume(self, found: Path) -> RunState:
+        started = time.monotonic()
+        saved = await self._load(found)
+        # A lower keepLast has to help before the disk is full again.
+        await asyncio.to_thread(self.checkpoints.prune, saved.best_iteration)
+        self.records.keep_job(self.job_file)
+        await self.allocator.restore(saved.allocator)
+        await self.allocator.register(self.spec.allocation, self.spec.algorithm.family)
+        # Iterations after the checkpoint are repeated, but the time they took still counts.
+        started -= max(saved.elapsed_seconds, self.records.elapsed_seconds())
+        self._rewind_records(saved)
+        return RunState(
+            order=PromptOrder.from_state(saved.prompt_order),  # type: ignore[arg-type]  # JSON of an OrderState
+            iteration=saved.iteration,
+            ahead=saved.ahead,
+            samples_total=saved.samples_total,
+            tokens_total=saved.tokens_total,
+            best_accuracy=saved.best_accuracy,
+            best_iteration=saved.best_iteration,
+            started=started,
+        )
+
+    async def _load(self, found: Path) -> LoopState:
+        """Read all of a checkpoint, and write nothing."""
+        saved = await asyncio.to_thread(self.checkpoints.load, found)
+        # Release 0.1.0 recorded no checksum.
+        is_shorter = saved.prompt_order["num_prompts"] > len(self.training.prompts)
+        if is_shorter or not self.training.checksum.startswith(saved.data_checksum):
+            raise InvalidInputError(
+                f"spec.dataset.path: the prompts of {self.spec.dataset.path!r} are not those with which this run "
+                "started; restore them, or start a new run with --new, or as a job with another name"
+            )
+        self.reporter.stage("resuming")
+        await self.collective.call(self.collective.engine.load_state, str(found))
+        is_chosen = self.spec.algorithm.replay.responses_per_iteration is not None
+        await asyncio.to_thread(self.replay.load, found, reward=self.reward_checksum, may_begin=is_chosen)
+        self.schedule.load(found)
+        return saved
+
+    def _rewind_records(self, saved: LoopState) -> None:
+        self.records.resume(after_iteration=saved.iteration - 1)
+        self.records.write_metrics(saved.metrics_line)
+        self.records.remove_samples(after_iteration=saved.iteration)
+        for line in self.records.newest(RECENT_ITERATIONS):
+            self.reporter.show(line)
+        if (num_missing := saved.iteration + 1 - self.records.num_iterations()) > 0:
+            self.reporter.warn(
+                f"metrics.jsonl lacks {num_missing} of {saved.iteration + 1} iterations, so reports show only the rest"
+            )
+
+    def _write_state(self, directory: Path) -> None:
+        self.collective.gang.call(self.collective.engine, "save_state", str(directory))
+        self._write_model(directory / "model")
+        if self.spec.replays:
+            self.replay.save(directory, reward=self.reward_checksum)
+        self.schedule.save(directory)
+
+    def _write_model(self, directory: Path) -> None:
+        self.collective.gang.call(self.collective.engine, "save_model", str(directory))
+        self.tokenizer.save_pretrained(directory)
+        model_files.complete(directory, turn_end=end_of_turn(self.tokenizer, self.spec.dataset))

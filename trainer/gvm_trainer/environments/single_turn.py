@@ -1,0 +1,34 @@
+"""The policy answers once, and the reward judges that answer."""
+
+from dataclasses import dataclass, replace
+
+import numpy as np
+
+from gvm_trainer.environments.base import Generate
+from gvm_trainer.prompt import Prompt
+from gvm_trainer.rewards.base import Reward
+from gvm_trainer.rewards.response_text import ResponseText
+from gvm_trainer.samples import Rollout
+
+
+@dataclass(frozen=True, slots=True)
+class SingleTurn:
+    """An environment in which every token after the prompt is the policy's own."""
+
+    text: ResponseText
+    reward: Reward
+
+    async def rollout(self, prompt: Prompt, generate: Generate, *, seed: int) -> Rollout:
+        """See `Environment.rollout`."""
+        completion = await generate(prompt.token_ids, seed)
+        rollout = Rollout(
+            prompt_id=prompt.id,
+            token_ids=completion.token_ids,
+            logprobs=completion.logprobs,
+            loss_mask=np.ones(len(completion.token_ids), np.bool_),
+            text=self.text.decode(prompt, completion.token_ids.tolist(), is_cut_off=completion.finish_reason != "stop"),
+            finish_reason=completion.finish_reason,
+            policy_version=completion.policy_version,
+        )
+        verdict = await self.reward.score(prompt, rollout)
+        return replace(rollout, reward=verdict.reward, outcome=verdict.outcome, message=verdict.message)

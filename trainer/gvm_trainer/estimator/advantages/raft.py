@@ -1,0 +1,26 @@
+"""RAFT: the likelihood of accepted samples, with the same weight for every prompt (arXiv 2304.06767).
+
+    g = 1{K ≥ 1}·s̄⁺
+
+Without a stopping rule E[g] = (1 − (1 − p)ⁿ)·∇ log p, the gradient of −Σ_{t=1..n} (1 − p)^t/t, which is the
+log-likelihood log p cut off after n terms (arXiv 2602.02710). Under a rule the same holds exactly if n is the number of
+samples that the rule draws when none is accepted. Trying a hard prompt for longer therefore maximises more of its
+likelihood.
+"""
+
+from collections.abc import Sequence
+
+from gvm_api.stopping import StoppingRule
+from gvm_trainer.estimator.advantages.base import Advantage, Graded
+from gvm_trainer.samples import Rollout
+
+
+class Raft(Advantage):
+    """The mean over accepted rollouts."""
+
+    trains_on_rejected = False
+
+    def grade(self, rollouts: Sequence[Rollout], rule: StoppingRule | None) -> list[Graded]:  # noqa: ARG002 (the same for all)
+        """1/K for each rollout."""
+        accepted = [rollout for rollout in rollouts if rollout.is_accepted]
+        return [Graded(rollout, 1.0, len(accepted)) for rollout in accepted]

@@ -1,0 +1,64 @@
+"""The loss of a micro-batch: the weighted terms of its tokens, and the KL penalty.
+
+It is a sum, −Σ_a weight_a Σ_t term(a, t), so the total over micro-batches and ranks does not depend on how a mini-batch
+is split.
+"""
+
+from dataclasses import dataclass, field
+from typing import Literal
+
+from torch import Tensor
+
+from gvm_trainer.losses.batching import TrainingBatch
+from gvm_trainer.losses.importance import ImportanceWeights, importance_weights
+from gvm_trainer.losses.reference_kl import reference_kl_loss
+from gvm_trainer.losses.stats import LossStats, token_stats
+from gvm_trainer.losses.terms import Clip, TokenLoss, TokenScores, weighted_sum
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class PolicyLoss:
+    """A loss with its settings."""
+
+    formula: TokenLoss
+    clip: Clip = field(default_factory=Clip)
+    kl_coefficient: float = 0.0
+    """Weight of the KL divergence from the reference policy, multiplied by each sample's weight."""
+    importance_cap: float = 0.0
+    """Largest weight of a token when correcting for the server's probabilities; 0 turns the correction off."""
+    old_logprobs: Literal["learner", "rollout"] = "learner"
+    """Whether the old log-probabilities in batches are the server's or the learner's."""
+
+    def __post_init__(self) -> None:
+        if 0.0 < self.importance_cap < 1.0 or self.importance_cap < 0.0:
+            raise ValueError(f"importance_cap is {self.importance_cap}: give 1 or more, or 0 to leave weights out")
+        if self.kl_coefficient < 0.0:
+            raise ValueError(f"kl_coefficient is {self.kl_coefficient}: give 0 or more")
+
+    def __call__(
+        self, scores: TokenScores, batch: TrainingBatch, reference_logprobs: Tensor | None = None
+    ) -> tuple[Tensor, LossStats]:
+        """Sum of the loss over the micro-batch (a scalar), and detached statistics.
+
+        Args:
+            scores: scores of the batch under the current policy, [R].
+            batch: tokens, log-probabilities, advantages and weights.
+            reference_logprobs: [R], needed unless `kl_coefficient` is 0.
+        """
+        if self.kl_coefficient > 0.0 and reference_logprobs is None:
+            raise ValueError("kl_coefficient is not 0: give reference_logprobs")
+        terms = self.formula.terms(scores, batch, self.clip)
+        importance = self._importance(scores, batch)
+        values = terms.values if importance is None else terms.values * importance.values
+        loss, stats = -weighted_sum(values, batch), token_stats(scores, terms, importance)
+        if reference_logprobs is None:
+            return loss, stats
+        penalty, stats = reference_kl_loss(scores, batch, reference_logprobs, stats)
+        return loss + self.kl_coefficient * penalty, stats
+
+    def _importance(self, scores: TokenScores, batch: TrainingBatch) -> ImportanceWeights | None:
+        if not self.importance_cap:
+            return None
+        is_own = self.formula.has_ratio or self.old_logprobs == "learner"
+        learner = batch.old_logprobs if is_own else scores.logprobs
+        return importance_weights(learner, batch.rollout_logprobs, self.importance_cap)

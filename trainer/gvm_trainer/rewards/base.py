@@ -1,0 +1,25 @@
+"""The interface of a reward, as environments and the loop see it."""
+
+from typing import Protocol
+
+from gvm_trainer.prompt import Prompt
+from gvm_trainer.rewards.verifier import Verdict
+from gvm_trainer.samples import Rollout
+
+
+class Reward(Protocol):
+    """Judges rollouts, many at a time."""
+
+    @property
+    def checksum(self) -> str:
+        """Changes if the user edits the reward. Responses that were stored for replay before are then discarded."""
+        ...
+
+    @property
+    def num_waiting(self) -> int:
+        """Number of rollouts waiting to be judged."""
+        ...
+
+    async def score(self, prompt: Prompt, rollout: Rollout) -> Verdict:
+        """Judge one rollout, within a time limit. A failure is a verdict without a reward, and no exception."""
+        ...

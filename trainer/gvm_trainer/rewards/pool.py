@@ -1,0 +1,29 @@
+"""The reward that calls `function(completion, answer)`, built in or the user's, in a pool of worker processes."""
+
+import asyncio
+from dataclasses import dataclass
+
+from gvm_trainer.prompt import Prompt
+from gvm_trainer.rewards.verifier import Verdict, Verifier
+from gvm_trainer.samples import Rollout
+
+
+@dataclass(frozen=True, slots=True)
+class PoolReward:
+    """A `Reward` that shows a verifier the rollout's text and the prompt's answer."""
+
+    verifier: Verifier
+
+    @property
+    def checksum(self) -> str:
+        """See `Reward.checksum`."""
+        return self.verifier.checksum
+
+    @property
+    def num_waiting(self) -> int:
+        """See `Reward.num_waiting`."""
+        return self.verifier.num_waiting
+
+    async def score(self, prompt: Prompt, rollout: Rollout) -> Verdict:
+        """See `Reward.score`."""
+        return await asyncio.wrap_future(self.verifier.submit(rollout.text, prompt.answer))

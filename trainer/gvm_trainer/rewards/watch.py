@@ -1,0 +1,111 @@
+"""Detects a reward that no longer works: a run whose samples cannot be judged costs money and trains nothing."""
+
+import shlex
+from collections import Counter
+from collections.abc import Sequence
+from pathlib import Path
+
+from gvm_api.spec import JobSpec
+from gvm_trainer.rewards.diagnosis import JudgedResponse, diagnose
+from gvm_trainer.rewards.response_text import ResponseText
+from gvm_trainer.samples import Group, Rollout, SampledBatch
+
+_TOO_MANY = 0.5
+_IN_A_ROW = 3
+
+
+def unjudged_message(rollouts: Sequence[Rollout]) -> str | None:
+    """The most frequent message of samples that could not be judged. None if there are none."""
+    said = Counter(rollout.message for rollout in rollouts if not rollout.is_judged)
+    return said.most_common(1)[0][0] if said else None
+
+
+def has_partial_credit(rollouts: Sequence[Rollout]) -> bool:
+    """Whether rewards say more than accepted or rejected."""
+    judged = [rollout for rollout in rollouts if rollout.is_judged]
+    return len({(rollout.is_accepted, rollout.reward) for rollout in judged}) > len({s.is_accepted for s in judged})
+
+
+def negative_fault(rollouts: Sequence[Rollout]) -> str | None:
+    """What is wrong if a reward is negative under maxrl, whose advantages are divided by a prompt's mean reward."""
+    lowest = min((rollout.reward for rollout in rollouts if rollout.reward is not None), default=0.0)
+    if lowest >= 0.0:
+        return None
+    return (
+        f"spec.reward: a response got {lowest:g}, but algorithm.name maxrl divides by the mean reward and needs "
+        "rewards of 0 or more; add a constant to the reward, or use grpo or rloo"
+    )
+
+
+class RewardWatch:
+    """Checks each iteration's results.
+
+    A reward has failed if it judges no sample of an iteration, or no more than half of the samples in three iterations
+    in a row. This cannot be caused by single responses.
+    """
+
+    def __init__(self, spec: JobSpec, text: ResponseText, run_dir: Path, *, needs_positive_rewards: bool) -> None:
+        self._spec, self._reward, self._text, self._run_dir = spec, spec.reward, text, run_dir
+        self._needs_positive_rewards = needs_positive_rewards
+        self._num_poor = 0
+
+    def fault(self, batch: SampledBatch) -> str | None:
+        """What is wrong with the reward after an iteration, and how to fix it. None if it works."""
+        fault = self._unjudged_fault(batch.iteration, batch.rollouts)
+        if fault is None and self._needs_positive_rewards and not _is_ruled(batch):
+            return negative_fault(batch.rollouts)
+        return fault
+
+    def remarks(self, batch: SampledBatch) -> list[str]:
+        """What the user should know about the first iteration's rewards, although the run can go on."""
+        if batch.iteration != 1:
+            return []
+        responses = [self._judged(group, rollout) for group in batch.groups for rollout in group.rollouts]
+        found = [remark] if (remark := diagnose(responses, self._reward, self._run_dir)) else []
+        if self._spec.algorithm.family == "rloo" and _is_ruled(batch) and has_partial_credit(batch.rollouts):
+            found.append(
+                "rewards differ among accepted or among rejected samples, but with allocation.policy "
+                f"{self._spec.allocation.policy} only the outcome counts; set policy: uniform to train on the rewards "
+                "themselves"
+            )
+        return found
+
+    def _judged(self, group: Group, rollout: Rollout) -> JudgedResponse:
+        is_cut_off = rollout.finish_reason != "stop"
+        return JudgedResponse(
+            text=rollout.text,
+            answer=group.prompt.answer,
+            is_cut_off=is_cut_off,
+            reward=rollout.reward,
+            is_accepted=rollout.is_accepted,
+            removed_tokens=self._text.removed_tokens(rollout.token_ids.tolist(), is_cut_off=is_cut_off),
+        )
+
+    def _unjudged_fault(self, iteration: int, rollouts: Sequence[Rollout]) -> str | None:
+        if not rollouts:
+            return None
+        num_unjudged = sum(not rollout.is_judged for rollout in rollouts)
+        self._num_poor = self._num_poor + 1 if num_unjudged >= _TOO_MANY * len(rollouts) else 0
+        is_hopeless = num_unjudged == len(rollouts)
+        if not is_hopeless and self._num_poor < _IN_A_ROW:
+            return None
+        since = "" if is_hopeless else f" (half or more, {_IN_A_ROW} iterations in a row)"
+        return (
+            f"spec.reward: {unjudged_message(rollouts)}; {num_unjudged} of {len(rollouts)} samples of iteration "
+            f"{iteration} could not be judged{since}, and cannot be trained on: {self._fix(rollouts)}"
+        )
+
+    def _fix(self, rollouts: Sequence[Rollout]) -> str:
+        num_timeouts = sum(rollout.outcome == "timeout" for rollout in rollouts)
+        num_errors = sum(rollout.outcome == "error" for rollout in rollouts)
+        if num_timeouts > num_errors:
+            return "raise reward.timeoutSeconds, or use a faster reward"
+        field = "reward.function" if self._reward.type == "python" else "reward"
+        options = {"function": self._reward.function, "pattern": self._reward.pattern}
+        given = "".join(f" --{name} {shlex.quote(value)}" for name, value in options.items() if value)
+        return f"correct {field}, and try it on a response with `gvm score --reward {self._reward.type}{given}`"
+
+
+def _is_ruled(batch: SampledBatch) -> bool:
+    """Whether results decided how often prompts were sampled. Then outcomes are trained on, and not rewards."""
+    return any(group.rule for group in batch.groups)

@@ -1,0 +1,79 @@
+"""What the learner asks of a rollout server and what comes back, whichever endpoint carries it."""
+
+from collections.abc import Collection
+from dataclasses import dataclass
+
+import httpx
+
+from gvm_trainer.rollouts.servers import RolloutError
+from gvm_trainer.samples import FinishReason, Logprobs, TokenIds
+
+INITIAL_VERSION = "default"
+"""vLLM's name for its initial weights, which are policy version 0 here."""
+
+
+class UnusableAnswerError(RuntimeError):
+    """The server answered, but not as expected. Another attempt may succeed."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SampleRequest:
+    """One sample to draw after the given tokens. The same seed draws the same sample from the same weights."""
+
+    token_ids: tuple[int, ...]
+    seed: int
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SamplingParams:
+    """The distribution to sample from, and the longest response in tokens. Temperature 0 is greedy."""
+
+    max_tokens: int
+    temperature: float = 1.0
+    top_p: float = 1.0
+
+
+@dataclass(frozen=True, kw_only=True, slots=True, eq=False)
+class Completion:
+    """The T tokens that a server drew for a request, including the one that ended them."""
+
+    request: SampleRequest
+    token_ids: TokenIds
+    logprobs: Logprobs
+    finish_reason: FinishReason
+    policy_version: int
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class NotDrawn:
+    """A sample that the server could not draw, or drew while its weights changed."""
+
+    request: SampleRequest
+    cause: str
+    is_unversioned: bool = False
+    """Whether the server does not know the policy version of its weights, because a weight sync was interrupted."""
+
+
+def read_version(request: SampleRequest, labels: Collection[str]) -> int | NotDrawn:
+    """The policy version in the labels of the weights that answered a request, if they name exactly one."""
+    if len(labels) != 1:
+        return NotDrawn(request=request, cause=f"weights changed while it answered: versions {sorted(labels)}")
+    (label,) = labels
+    if label == INITIAL_VERSION:
+        return 0
+    if not label.isdecimal():
+        cause = f"its weights are {label!r}, not those of a policy version"
+        return NotDrawn(request=request, cause=cause, is_unversioned=True)
+    return int(label)
+
+
+async def raise_for_status(url: str, response: httpx.Response) -> None:
+    """Raise RolloutError if every server would reject the request, and httpx's error for other failures."""
+    if not response.is_error:
+        return
+    await response.aread()
+    if response.is_client_error and response.status_code != httpx.codes.TOO_MANY_REQUESTS:
+        raise RolloutError(
+            f"rollout server {url} rejected a request ({response.status_code}): {response.text.strip()[:500]}"
+        )
+    response.raise_for_status()

@@ -1,0 +1,81 @@
+"""Rollouts that were drawn ahead, as JSON in a checkpoint. Arrays are written in base64.
+
+Prompts are written without their rows, which are only needed until a rollout has been judged.
+"""
+
+import base64
+from dataclasses import fields, replace
+from typing import Annotated, Any
+
+import numpy as np
+from pydantic import PlainSerializer, PlainValidator, TypeAdapter
+
+from gvm_api.stopping import StoppingRule
+from gvm_trainer.prompt import Prompt
+from gvm_trainer.samples import Group, PlanFigures, Rollout, SampledBatch
+
+_ARRAYS = {"token_ids": "<i4", "logprobs": "<f4", "loss_mask": "?"}
+_PLAN = TypeAdapter(PlanFigures)
+
+
+def _write(batch: SampledBatch) -> dict[str, Any]:
+    assert batch.realised is None, "nothing that needs the learner is measured ahead"
+    groups = [_write_group(group) for group in batch.groups]
+    return _entries(batch) | {"groups": groups, "plan": _PLAN.dump_python(batch.plan)}
+
+
+def _write_group(group: Group) -> dict[str, Any]:
+    return _entries(group) | {
+        "prompt": _entries(replace(group.prompt, row={})),
+        "rule": group.rule and group.rule.model_dump(),
+        "rollouts": [_write_rollout(rollout) for rollout in group.rollouts],
+    }
+
+
+def _write_rollout(rollout: Rollout) -> dict[str, Any]:
+    assert rollout.score is None, "rollouts are scored by the iteration that trains on them"
+    entries = _entries(rollout)
+    packed = {name: np.asarray(entries[name], kind).tobytes() for name, kind in _ARRAYS.items()}
+    return entries | {name: base64.b64encode(each).decode() for name, each in packed.items()}
+
+
+def _entries(value: Any) -> dict[str, Any]:
+    return {field.name: getattr(value, field.name) for field in fields(value)}
+
+
+def _read(saved: Any) -> SampledBatch:
+    if isinstance(saved, SampledBatch):
+        return saved
+    try:
+        groups = [_read_group(group) for group in saved["groups"]]
+        return SampledBatch(**saved | {"groups": groups, "plan": _PLAN.validate_python(saved["plan"])})
+    except (KeyError, TypeError) as error:
+        raise ValueError(f"these are not the rollouts of an iteration: {error!r}") from error
+
+
+def _read_group(saved: dict[str, Any]) -> Group:
+    if "samples" in saved:
+        saved["rollouts"] = [_from_format_1(sample) for sample in saved.pop("samples")]
+    return Group(
+        **saved
+        | {name: np.nan for name in ("accept_rate", "grad_norm") if saved[name] is None}
+        | {
+            "prompt": Prompt(**saved["prompt"] | {"token_ids": tuple(saved["prompt"]["token_ids"])}),
+            "rule": saved["rule"] and StoppingRule.model_validate(saved["rule"]),
+            "rollouts": tuple(_read_rollout(rollout) for rollout in saved["rollouts"]),
+        }
+    )
+
+
+def _read_rollout(saved: dict[str, Any]) -> Rollout:
+    return Rollout(**saved | {n: np.frombuffer(base64.b64decode(saved[n]), kind) for n, kind in _ARRAYS.items()})
+
+
+def _from_format_1(sample: dict[str, Any]) -> dict[str, Any]:
+    """Format 1 keeps the response apart from its verdict, with lists of numbers and without a mask."""
+    completion = sample.pop("completion")
+    return _write_rollout(Rollout(**sample, **completion, loss_mask=np.ones(len(completion["token_ids"]), np.bool_)))
+
+
+SavedBatch = Annotated[SampledBatch, PlainValidator(_read), PlainSerializer(_write)]
+"""A `SampledBatch` as a field of a pydantic model."""

@@ -1,0 +1,142 @@
+"""The interface of a schedule, and the sampling that all of them share.
+
+An iteration's rollouts are drawn in three parts, so that the learner can train during the second: `plan` may use the
+learner and the allocator, `sample` needs only servers and reward, and `finish` reports the results.
+"""
+
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+from pathlib import Path
+
+from gvm_api import wire
+from gvm_api.iteration import EvaluationScore
+from gvm_api.spec import JobSpec
+from gvm_api.stopping import StoppingRule
+from gvm_trainer.allocation.client import AllocatorClient
+from gvm_trainer.engine.collective import Collective
+from gvm_trainer.environments.base import Environment
+from gvm_trainer.estimator.weighting import Strata, as_one
+from gvm_trainer.prompt import Prompt
+from gvm_trainer.records.reporter import Reporter
+from gvm_trainer.rollouts.client import RolloutClient
+from gvm_trainer.samples import Group, PlanFigures, Rollout, SampledBatch, Stage
+from gvm_trainer.schedules.sampling import sample_by_rules, sample_seed
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SamplingPlan:
+    """An iteration's prompts with the rules by which they are sampled."""
+
+    iteration: int
+    policy_version: int
+    groups: list[Group]
+    rules: Sequence[StoppingRule]
+    """One for each group."""
+    expected_sizes: Sequence[float] = ()
+    """Mean number of rollouts under each rule. Empty if rules have a single round."""
+    figures: PlanFigures
+    sampling_seconds: float = 0.0
+    """Time that was spent on sampling to make the plan."""
+
+
+@dataclass(kw_only=True)
+class Schedule(ABC):
+    """Decides how often the prompts of an iteration are sampled, draws the rollouts, and tells the allocator."""
+
+    spec: JobSpec
+    client: RolloutClient
+    environment: Environment
+    allocator: AllocatorClient
+    collective: Collective
+    reporter: Reporter
+    first_score: EvaluationScore = field(default_factory=EvaluationScore)
+    """Result of the initial policy on held-out prompts; empty in a resumed run. Until there are results, the training
+    prompts are expected to be as hard, because a weak policy would otherwise draw twice as many samples as it may."""
+
+    async def run(self, prompts: Sequence[Prompt], *, iteration: int, policy_version: int) -> SampledBatch:
+        """All three parts, one after the other."""
+        plan = await self.plan(prompts, iteration=iteration, policy_version=policy_version)
+        with self.reporter.timed("main"):
+            batch = await self.sample(plan)
+        return await self.finish(batch)
+
+    @abstractmethod
+    async def plan(self, prompts: Sequence[Prompt], *, iteration: int, policy_version: int) -> SamplingPlan:
+        """Decide how the policy of `policy_version` samples the prompts."""
+
+    async def sample(self, plan: SamplingPlan) -> SampledBatch:
+        """Draw the planned rollouts."""
+        begun = time.perf_counter()
+        groups = await self._draw(plan.groups, plan.rules, "main", plan.iteration, plan.expected_sizes)
+        return SampledBatch(
+            iteration=plan.iteration,
+            policy_version=plan.policy_version,
+            groups=[replace(group, planned_size=group.size("main")) for group in groups],
+            plan=plan.figures,
+            sampling_seconds=plan.sampling_seconds + time.perf_counter() - begun,
+        )
+
+    @abstractmethod
+    async def finish(self, batch: SampledBatch) -> SampledBatch:
+        """Learn from the results of the last plan, for the next ones. Returns the batch to train on."""
+
+    def strata(self, group: Group) -> Strata:
+        """See `Estimator.strata`."""
+        return as_one(group)
+
+    def save(self, directory: Path) -> None:  # noqa: B027 (a schedule need not have a state)
+        """Add to a checkpoint what the schedule has learned."""
+
+    def load(self, directory: Path) -> None:  # noqa: B027 (as above)
+        """Restore what `save` wrote."""
+
+    async def _draw(
+        self,
+        groups: list[Group],
+        rules: Sequence[StoppingRule],
+        stage: Stage,
+        iteration: int,
+        expected_sizes: Sequence[float] = (),
+    ) -> list[Group]:
+        if not any(rule.first_round for rule in rules):
+            return groups
+        return await sample_by_rules(
+            self.client,
+            self.environment,
+            groups,
+            rules,
+            expected_sizes=expected_sizes,
+            stage=stage,
+            seed=sample_seed(self.spec.algorithm.seed, iteration, stage),
+            on_progress=partial(self.reporter.fraction, stage),
+        )
+
+    async def _report(self, groups: Sequence[Group], stage: Stage, iteration: int, policy_version: int) -> None:
+        """Enter the results of a stage in the allocator's ledger."""
+        if found := outcomes(groups, stage):
+            await self.allocator.observe(
+                wire.ObserveRequest(
+                    iteration=iteration, key=stage, stage=stage, policy_version=policy_version, outcomes=found
+                )
+            )
+
+
+def outcomes(groups: Sequence[Group], stage: Stage) -> tuple[wire.PromptOutcome, ...]:
+    """The results of a stage for the ledger, one entry per sampled prompt."""
+    return tuple(_outcome(group, own) for group in groups if (own := group.of_stage(stage)))
+
+
+def _outcome(group: Group, own: Sequence[Rollout]) -> wire.PromptOutcome:
+    norms = [r.score.grad_norm for r in own if r.is_accepted and r.score is not None]
+    return wire.PromptOutcome(
+        id=group.prompt.id,
+        num_samples=len(own),
+        num_accepted=sum(r.is_accepted for r in own),
+        num_unjudged=sum(not r.is_judged for r in own),
+        num_tokens=sum(r.num_generated for r in own),
+        grad_norms=tuple(norm for norm in norms if norm is not None),
+        predicted_rate=group.predicted_rate,
+    )

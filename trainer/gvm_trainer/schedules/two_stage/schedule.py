@@ -1,0 +1,107 @@
+"""The steps of the two-stage schedule: pilot, gradient norms, plan, second stage, measured variance."""
+
+import time
+from collections.abc import Sequence
+from dataclasses import replace
+
+import numpy as np
+
+from gvm_api import wire
+from gvm_api.stopping import StoppingRule
+from gvm_trainer import budgets
+from gvm_trainer.engine.scoring import scored
+from gvm_trainer.estimator.algorithms import ALGORITHMS
+from gvm_trainer.estimator.weighting import Strata, trained_on
+from gvm_trainer.prompt import Prompt
+from gvm_trainer.samples import Group, PlanFigures, SampledBatch
+from gvm_trainer.schedules.base import SamplingPlan, Schedule
+from gvm_trainer.schedules.two_stage.meter import predicted_variances, realised_variances, variance_coefficients
+from gvm_trainer.schedules.two_stage.pilot import Pilot
+
+
+class TwoStage(Schedule):
+    """Samples a pilot, and divides the rest of the budget by its acceptance rates and gradient norms."""
+
+    async def plan(self, prompts: Sequence[Prompt], *, iteration: int, policy_version: int) -> SamplingPlan:
+        """See `Schedule.plan`."""
+        begun, ids = time.perf_counter(), [prompt.id for prompt in prompts]
+        with self.reporter.timed("pilot"):
+            sizes = budgets.pilot_sizes(ids, await self.allocator.posterior(ids), self.spec.allocation)
+            groups = await self._draw([Group(prompt=p) for p in prompts], fixed_rules(sizes), "pilot", iteration)
+        pilot_seconds = time.perf_counter() - begun
+        with self.reporter.timed("grad_norms"):
+            if accepted := [r for group in groups for r in group.rollouts if r.is_accepted]:
+                groups, _ = await scored(self.collective, groups, accepted, with_norms=True)
+        with self.reporter.timed("plan"):
+            await self._report(groups, "pilot", iteration, policy_version)
+            plan = await self._sizes(groups, iteration, policy_version)
+            groups = planned(groups, plan)
+            figures = PlanFigures(
+                policy=plan.policy,
+                predicted_variance=predicted_variances(self.spec, groups),
+                num_at_floor=plan.num_at_floor,
+                num_at_cap=plan.num_at_cap,
+            )
+            await self.reporter.planned(iteration, figures, groups)
+        return SamplingPlan(
+            iteration=iteration,
+            policy_version=policy_version,
+            groups=groups,
+            rules=fixed_rules([group.planned_size for group in groups]),
+            figures=figures,
+            sampling_seconds=pilot_seconds,
+        )
+
+    async def finish(self, batch: SampledBatch) -> SampledBatch:
+        """See `Schedule.finish`."""
+        with self.reporter.timed("score"):
+            batch = await self._measure(batch)
+            await self._report(batch.groups, "main", batch.iteration, batch.policy_version)
+        return batch
+
+    def strata(self, group: Group) -> Strata:
+        """See `Pilot.strata`."""
+        return Pilot.of(self.spec).strata(group)
+
+    async def _sizes(self, groups: Sequence[Group], iteration: int, policy_version: int) -> wire.Plan:
+        pilot_sizes = tuple(group.size("pilot") for group in groups)
+        return await self.allocator.plan(
+            wire.PlanRequest(
+                iteration=iteration,
+                key="plan",
+                policy_version=policy_version,
+                prompt_ids=tuple(group.prompt.id for group in groups),
+                budget=budgets.main_budget(pilot_sizes, self.spec.allocation),
+                pooled_sizes=pilot_sizes if self.spec.pilot_reuse == "pooled" else (),
+                gradient_source=self.spec.allocation.grad_norm.source,
+            )
+        )
+
+    async def _measure(self, batch: SampledBatch) -> SampledBatch:
+        """One pass over all rollouts to train on: gradient norms, old log-probabilities, variance of the gradient."""
+        spec = self.spec
+        chosen = trained_on(batch.groups, ALGORITHMS[spec.algorithm.name].advantage)
+        if not chosen or not spec.allocation.measures_grad_norms:
+            return batch
+        coefficients = None
+        if spec.allocation.measure_variance:
+            generator = np.random.default_rng((spec.algorithm.seed, batch.iteration))
+            coefficients = variance_coefficients(spec, batch.groups, chosen, generator=generator)
+        groups, sums = await scored(self.collective, batch.groups, chosen, coefficients=coefficients, with_norms=True)
+        return replace(batch, groups=groups, realised=None if coefficients is None else realised_variances(sums))
+
+
+def planned(groups: Sequence[Group], plan: wire.Plan) -> list[Group]:
+    """Add each prompt's estimates and number of rollouts to its group."""
+    columns = zip(plan.accept_rates, plan.grad_norms, plan.sample_sizes, strict=True)
+    by_id = dict(zip(plan.prompt_ids, columns, strict=True))
+    return [
+        replace(group, accept_rate=accept_rate, grad_norm=grad_norm, planned_size=size)
+        for group in groups
+        for accept_rate, grad_norm, size in [by_id[group.prompt.id]]
+    ]
+
+
+def fixed_rules(sizes: Sequence[int]) -> list[StoppingRule]:
+    """Rules that draw the given numbers of rollouts, whatever their results."""
+    return [StoppingRule(looks=(size,) if size else ()) for size in sizes]

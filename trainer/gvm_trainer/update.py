@@ -1,0 +1,123 @@
+"""Training in one iteration: divides its prompts among the updates, on new rollouts and on stored ones."""
+
+from collections.abc import Callable, Sequence
+
+import numpy as np
+
+from gvm_api.spec import JobSpec
+from gvm_trainer.allocation.client import AllocatorClient
+from gvm_trainer.allocation.gradient_reports import GradientReporter, Sketches, keyed
+from gvm_trainer.engine.collective import Collective
+from gvm_trainer.engine.engine import UpdateStats
+from gvm_trainer.engine.scoring import scored
+from gvm_trainer.engine.update_watch import UpdateWatch, skipped_message
+from gvm_trainer.estimator.algorithms import ALGORITHMS
+from gvm_trainer.estimator.gradient_signal import Agreement, agreement
+from gvm_trainer.estimator.replay import ReplayBuffer, StoredResponse, with_replay
+from gvm_trainer.estimator.weighting import Estimator, Strata, as_one, trained_on, training_samples, unfiltered
+from gvm_trainer.records.iteration_metrics import Trained, replay_metrics, update_metrics
+from gvm_trainer.records.reporter import Reporter
+from gvm_trainer.samples import Group, SampledBatch, TrainingSample
+from gvm_trainer.termination import InvalidInputError
+
+
+def estimator_of(spec: JobSpec, strata: Callable[[Group], Strata] = as_one) -> Estimator:
+    """The gradient estimator of a job. It is the same for every iteration, so it does not depend on data."""
+    return Estimator(
+        advantage=ALGORITHMS[spec.algorithm.name].advantage,
+        weighting=spec.algorithm.weights,
+        strata=strata,
+        response_length=spec.rollout.max_response_tokens,
+        keeps_zero_advantage=spec.algorithm.kl_coefficient > 0,
+        masks_truncated=spec.algorithm.mask_truncated,
+        old_logprobs=spec.algorithm.old_logprobs,
+    )
+
+
+class Updater:
+    """Trains on an iteration's rollouts."""
+
+    def __init__(
+        self,
+        spec: JobSpec,
+        estimator: Estimator,
+        *,
+        collective: Collective,
+        allocator: AllocatorClient,
+        reporter: Reporter,
+    ) -> None:
+        self._spec, self._estimator, self._collective, self._reporter = spec, estimator, collective, reporter
+        self._gradients = GradientReporter(spec=spec, allocator=allocator)
+        self._watch = UpdateWatch()
+        self.replay = ReplayBuffer(max_age=spec.algorithm.replay.max_age, masks_truncated=spec.algorithm.mask_truncated)
+
+    async def run(self, batch: SampledBatch) -> Trained:
+        """Train, report the gradients to the allocator, and store responses for replay."""
+        groups = await self._with_old_logprobs(batch.groups)
+        with self._reporter.timed("train"):
+            replayed = self._replayed(batch.iteration, groups)
+            done = await self._updates(batch.iteration, groups, replayed)
+            sketches: Sketches = {}
+            agreed = Agreement()
+            for samples, stats in done:
+                of_update = keyed(samples, stats.sketches)
+                sketches |= of_update
+                agreed += agreement(samples, of_update)
+            realised = await self._gradients.report(
+                groups, replayed, sketches, iteration=batch.iteration, policy_version=batch.policy_version
+            )
+        if self._spec.replays:
+            self.replay.add(batch.iteration, groups)
+        return Trained(
+            step=self._collective.engine.num_updates,
+            updated=update_metrics(self._spec.algorithm, [stats for _, stats in done], signal=agreed.signal),
+            replayed=replay_metrics(replayed, iteration=batch.iteration, replay_size=len(self.replay)),
+            realised=batch.realised or realised,
+            num_with_gradient=len({s.key[0] for samples, _ in done for s in samples if s.key[1] != "replay"}),
+        )
+
+    async def _with_old_logprobs(self, groups: list[Group]) -> list[Group]:
+        """Compute the learner's log-probabilities before the first update, if they are needed and not known yet."""
+        unscored = [r for r in trained_on(groups, self._estimator.advantage) if r.score is None]
+        if self._estimator.old_logprobs == "rollout" or not unscored:
+            return groups
+        with self._reporter.timed("score"):
+            groups, _ = await scored(self._collective, groups, unscored)
+        return groups
+
+    def _replayed(self, iteration: int, groups: Sequence[Group]) -> list[StoredResponse]:
+        """Stored responses to prompts without a new accepted one. Repeating the iteration gives the same ones."""
+        return self.replay.draw(
+            self._spec.num_replayed(num_samples=sum(len(group.rollouts) for group in groups)),
+            without={group.prompt.id for group in groups if group.num_accepted},
+            generator=np.random.default_rng((self._spec.algorithm.seed, iteration - 1)),
+        )
+
+    async def _updates(
+        self, iteration: int, groups: Sequence[Group], replayed: Sequence[StoredResponse]
+    ) -> list[tuple[list[TrainingSample], UpdateStats]]:
+        """One optimiser step for each mini-batch that has something to train on."""
+        num, done = self._spec.algorithm.updates_per_iteration, []
+        shares = (np.array_split(np.arange(len(each)), num) for each in (groups, replayed))
+        for number, (new, stored) in enumerate(zip(*shares, strict=True)):
+            if samples := self._mini_batch([groups[i] for i in new], [replayed[i] for i in stored]):
+                position = (iteration - 1) * num + number
+                done.append((samples, await self._collective.call(self._collective.engine.update, samples, position)))
+            self._reporter.fraction("train", (number + 1) / num)
+        updates = [stats for _, stats in done]
+        if message := skipped_message(iteration, updates):
+            self._reporter.warn(message)
+        if fault := self._watch.fault(iteration, updates):
+            raise InvalidInputError(fault)
+        return done
+
+    def _mini_batch(self, groups: Sequence[Group], stored: Sequence[StoredResponse]) -> list[TrainingSample]:
+        estimator = self._estimator
+        averaged = unfiltered(groups, estimator.advantage)
+        return with_replay(
+            training_samples(averaged, estimator),
+            stored,
+            num_prompts=len(averaged),
+            response_length=estimator.response_length,
+            weighting=estimator.weighting,
+        )
