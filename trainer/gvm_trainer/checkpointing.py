@@ -115,7 +115,7 @@ class Checkpointer:
         saved = await asyncio.to_thread(self.checkpoints.load, found)
         # Release 0.1.0 recorded no checksum.
         is_shorter = saved.prompt_order["num_prompts"] > len(self.training.prompts)
-        if is_shorter or not self.training.checksum.startswith(saved.data_checksum):
+        if is_shorter or not self.training.continues(saved.data_checksum, is_earlier_release=saved.format < 2):
             raise InvalidInputError(
                 f"spec.dataset.path: the prompts of {self.spec.dataset.path!r} are not those with which this run "
                 "started; restore them, or start a new run with --new, or as a job with another name"

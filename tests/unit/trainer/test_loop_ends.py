@@ -195,7 +195,7 @@ def test_a_long_prompt_is_probed_in_part() -> None:
 def test_a_run_whose_data_changed_is_not_resumed(checksum: str, num_prompts: int) -> None:
     """Its order of prompts and the allocator's estimates would belong to others."""
     other = Prompt(id=PROMPT.id, text=PROMPT.text, token_ids=PROMPT.token_ids, answer="another")
-    saved = SimpleNamespace(data_checksum=checksum, prompt_order={"num_prompts": num_prompts})
+    saved = SimpleNamespace(format=2, data_checksum=checksum, prompt_order={"num_prompts": num_prompts})
     parts = dict.fromkeys(Checkpointer.__dataclass_fields__) | {  # nobody else is to be asked, and nothing written
         "spec": spec_of(),
         "training": PromptSet(prompts=(other,), num_dropped=0),
