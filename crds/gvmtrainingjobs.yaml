@@ -175,9 +175,9 @@ spec:
                 properties:
                   path:
                     type: string
-                    description: A .jsonl, .json, .parquet, .csv or .tsv file, a directory
-                      with one such file per split, or the hub ID of a Hugging Face
-                      data set.
+                    description: A .jsonl, .json, .parquet, .csv or .tsv file, also
+                      compressed (.gz), a directory of such files or one that `datasets`
+                      saved, or the hub ID of a Hugging Face data set.
                     minLength: 1
                     maxLength: 4096
                   config:
@@ -201,7 +201,8 @@ spec:
                     type: string
                     description: Column with the correct answer, which is passed to
                       the reward. `a.b` is the entry b of the objects in column a,
-                      such as reward_model.ground_truth.
+                      such as reward_model.ground_truth. Rows with an empty answer
+                      are left out.
                     maxLength: 253
                     default: answer
                   idField:
@@ -226,7 +227,9 @@ spec:
                     type: string
                     description: Template of the user message, or of the last message
                       if a row contains several. `{prompt}` is replaced by the question,
-                      `{column}` by the value of any other column.
+                      `{column}` by the value of any other column. A list of texts
+                      gets one line each, which `{column:A}` labels with letters,
+                      and `{column:0}` and `{column:1}` with numbers.
                     maxLength: 65536
                     default: '{prompt}'
                   useChatTemplate:
@@ -1986,8 +1989,9 @@ spec:
                         path:
                           type: string
                           description: A .jsonl, .json, .parquet, .csv or .tsv file,
-                            a directory with one such file per split, or the hub ID
-                            of a Hugging Face data set.
+                            also compressed (.gz), a directory of such files or one
+                            that `datasets` saved, or the hub ID of a Hugging Face
+                            data set.
                           minLength: 1
                           maxLength: 4096
                         config:
@@ -2009,7 +2013,8 @@ spec:
                           type: string
                           description: Column with the correct answer, which is passed
                             to the reward. `a.b` is the entry b of the objects in
-                            column a, such as reward_model.ground_truth.
+                            column a, such as reward_model.ground_truth. Rows with
+                            an empty answer are left out.
                           maxLength: 253
                         idField:
                           type: string
@@ -2028,6 +2033,14 @@ spec:
                           pattern: ^[a-z0-9]([a-z0-9_-]*[a-z0-9])?$
                           minLength: 1
                           maxLength: 40
+                        holdOut:
+                          type: integer
+                          description: 'Number of rows to evaluate on, spread over
+                            the data set and the same in every run. No row with one
+                            of their questions is trained on, so `path` may be that
+                            of the training set. Unset: all rows, and training uses
+                            all of its own.'
+                          minimum: 1
                         samples:
                           type: integer
                           description: Responses per prompt, by default 1; accuracy

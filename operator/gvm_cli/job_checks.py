@@ -1,16 +1,20 @@
 """What `gvm validate` and `gvm run` check beyond the job file itself: its model, data and reward function."""
 
-from collections.abc import Iterable, Iterator
+import re
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
+from typing import Any
 
 import typer
 
-from gvm_api.load import InvalidJobError
+from gvm_api.load import InvalidJobError, one_line
 from gvm_api.model_folder import check_folder, check_model_files, check_positions, is_hub_id
-from gvm_api.spec import GVMTrainingJob
+from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_cli.job_inputs import check_reward
 from gvm_cli.model_configuration import configuration_here
 from gvm_cli.terminal import printable
+
+_GENERATION = re.compile(r"\{%-?\s*(end)?generation\s*-?%\}")
 
 
 def check_job(job: GVMTrainingJob, *, runs_here: bool) -> list[str]:
@@ -25,7 +29,7 @@ def check_job(job: GVMTrainingJob, *, runs_here: bool) -> list[str]:
         InvalidJobError: the job cannot start.
     """
     warnings, problems = [], []
-    for check in (_model, _data, _function):
+    for check in (_model, _chat_template, _data, _function):
         try:
             warnings += list(check(job, runs_here=runs_here))
         except ValueError as error:
@@ -45,16 +49,55 @@ def _not_here(field: str, value: str | None) -> str:
     return f"{field} {value!r} was not checked, because it is not on this machine"
 
 
+def _not_installed(what: str, error: ModuleNotFoundError) -> str:
+    return f"{what} not checked, because the package {error.name} is not installed; run gvm setup"
+
+
 def _model(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
     model = job.spec.model
     if not runs_here and not is_hub_id(model.path) and not Path(model.path).exists():
         yield _not_here("spec.model.path", model.path)
         return
     check_folder(model.path)
-    if (configuration := configuration_here(model)) is not None:
-        check_positions(job.spec, configuration)
+    if (configuration := configuration_here(model)) is None:
+        return
+    check_positions(job.spec, configuration)
     if not is_hub_id(model.path):
         check_model_files(model.path)
+    if _is_plain(job.spec, configuration) or model.trust_remote_code:  # checking a file must not run a model's code
+        return
+    try:
+        from gvm_trainer.engine.model_check import check_model
+    except ModuleNotFoundError as error:
+        yield _not_installed("the model's architecture was", error)
+    else:
+        check_model(job.spec)
+
+
+def _is_plain(spec: JobSpec, configuration: Mapping[str, Any]) -> bool:
+    """Whether it is a dense causal model, served as it is. Only others are worth the seconds of importing torch."""
+    is_causal = str(configuration.get("architectures")).endswith(("ForCausalLM']", "LMHeadModel']"))
+    has_experts = any("expert" in key for key in configuration)
+    return is_causal and not has_experts and spec.rollout.tensor_parallel_size == 1 and not spec.serves_adapter
+
+
+def _chat_template(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:  # noqa: ARG001 (like the other checks)
+    if (template := job.spec.model.chat_template) is None:
+        return
+    if "messages" not in template:
+        raise ValueError(
+            f"spec.model.chatTemplate: {one_line(template, 60)!r} does not use `messages`, so no question would reach "
+            "the model; give the text of a Jinja template, not its name or file"
+        )
+    try:
+        import jinja2
+    except ModuleNotFoundError as error:
+        yield _not_installed("spec.model.chatTemplate was", error)
+        return
+    try:  # `generation` is a tag of transformers' own
+        jinja2.Environment(extensions=["jinja2.ext.loopcontrols"]).parse(_GENERATION.sub("", template))
+    except jinja2.TemplateSyntaxError as error:
+        raise ValueError(f"spec.model.chatTemplate: line {error.lineno}: {error.message}; correct it") from error
 
 
 def _data(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
@@ -67,9 +110,9 @@ def _data(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
                 check_path(data, field=field)
             elif is_missing(data):
                 yield _not_here(f"{field}.path", data.path)
-        yield from check_files(job.spec) or ()
+        yield from check_files(job.spec)
     except ModuleNotFoundError as error:
-        yield f"the data sets were not checked, because the package {error.name} is not installed; run gvm setup"
+        yield _not_installed("the data sets were", error)
 
 
 def _function(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:

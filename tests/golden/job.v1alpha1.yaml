@@ -202,6 +202,7 @@ spec:
       samples: 1
       temperature: 0.0
       topP: 1.0
+      holdOut: 100
   storage:
     size: 1Ti
     accessModes:

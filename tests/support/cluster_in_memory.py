@@ -22,7 +22,7 @@ from gvm_operator.decision import queueing
 from gvm_operator.decision.observed import Observed, is_active, is_finished, read_status, stamp
 from gvm_operator.decision.reconcile import Decision, Operator, desired
 from gvm_operator.runtime.cache import Cache
-from gvm_operator.runtime.look import carry_out
+from gvm_operator.runtime.reconciliation import carry_out
 
 Manifest = dict[str, Any]
 START = datetime(2026, 3, 2, 12, 0, tzinfo=UTC)

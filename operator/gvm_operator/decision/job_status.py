@@ -80,7 +80,7 @@ def live(observed: Observed, acceptance: Acceptance, learner: Gang) -> JobStatus
         _learner(observed, learner, roles),
         *_created(observed),
         *_resumed(status),
-        *_reward(observed.word_of(learner.attempt), status),
+        *_reward(observed.report_of(learner.attempt), status),
     ]
     is_running = verdicts[3].status or verdicts[3].reason == _FINISHED
     placed = any(is_placed(pod) for role in names.ROLES for pod in observed.pods_of(role) if is_active(pod))
@@ -92,7 +92,7 @@ def live(observed: Observed, acceptance: Acceptance, learner: Gang) -> JobStatus
         phase=phase,
         start_time=status.start_time or stamp(observed.now),
         restarts=learner.attempt,
-        progress=_progress(status, observed.word_of(learner.attempt), job.spec.algorithm.max_iterations),
+        progress=_progress(status, observed.report_of(learner.attempt), job.spec.algorithm.max_iterations),
         checkpoints=checkpoint_folder(job.metadata.name, job.spec.storage.model_dump(mode="json")),
         selector=f"{JOB_LABEL}={job.metadata.name},{ROLE_LABEL}={names.ROLLOUT}",
         **_counts(observed, roles),
@@ -134,16 +134,16 @@ def ended(observed: Observed, reason: str, message: str) -> JobStatus:
         completion_time=stamp(observed.now),
         restarts=attempt,
         message=message,
-        progress=_progress(observed.status, observed.word_of(attempt)),
+        progress=_progress(observed.status, observed.report_of(attempt)),
     )
 
 
 def result(observed: Observed) -> str:
     """The result of a finished run in one line."""
-    word = observed.word_of(_attempt(observed))
-    said = _progress(observed.status, word)
-    if word is not None and word.phase == "Succeeded" and said.iteration and not said.step:
-        return word.message if word.message.startswith(UNCHANGED) else UNCHANGED
+    report = observed.report_of(_attempt(observed))
+    said = _progress(observed.status, report)
+    if report is not None and report.phase == "Succeeded" and said.iteration and not said.step:
+        return report.message if report.message.startswith(UNCHANGED) else UNCHANGED
     accuracy = "" if said.accuracy is None else f", accuracy {said.accuracy:.3f}"
     return f"{amount(said.iteration, 'iteration')}{accuracy}"
 
@@ -221,7 +221,7 @@ def _birth(pod: Manifest) -> str:
 
 def _unreachable(observed: Observed, learner: Gang) -> Verdict | None:
     """What the learner is waiting for, if it reports this and Kubernetes shows no problem with the servers' pods."""
-    progress = observed.word_of(learner.attempt)
+    progress = observed.report_of(learner.attempt)
     pods = _unready(observed, names.ROLLOUT)
     if progress is None or progress.waiting is None or learner.state != "run" or trouble(pods):
         return None
@@ -244,7 +244,7 @@ def _learner(observed: Observed, learner: Gang, roles: dict[str, RoleStatus]) ->
     if learner.state == "wait":
         return verdict(False, learner.reason, learner.message, is_trouble=learner.reason != "Stopping")
     counts, pods = roles[names.LEARNER], observed.pods_of(names.LEARNER, attempt=learner.attempt)
-    progress = observed.word_of(learner.attempt)
+    progress = observed.report_of(learner.attempt)
     # The allocator may not answer, or may have another learner's report. A learner only starts running with all servers
     # ready, but can then lose some and continue.
     servers_ready = roles[names.ROLLOUT].ready > 0 and roles[names.ALLOCATOR].ready > 0

@@ -37,7 +37,7 @@ class Observed:
     pods: tuple[Manifest, ...] = ()
     """All pods with the job's name. Those being deleted still hold resources and may still write."""
     progress: Progress | None = None
-    """The latest report of a learner, or None if the allocator could not be asked. `word_of` checks that it is
+    """The latest report of a learner, or None if the allocator could not be asked. `report_of` checks that it is
     current."""
     uncreated: str = ""
     """Why Kubernetes cannot create the learner's pods. Of a Job, only its Events say so."""
@@ -87,7 +87,7 @@ class Observed:
         """The learner's pods of an attempt, including those being deleted."""
         return [pod for pod in self.own_pods if role_of(pod) == names.LEARNER and attempt_of(pod) == attempt]
 
-    def word_of(self, attempt: int) -> Progress | None:
+    def report_of(self, attempt: int) -> Progress | None:
         """The latest report of this attempt's learner. None if the report came from another one."""
         uids = [pod["metadata"]["uid"] for pod in self.pods_of(names.LEARNER, attempt=attempt)]
         is_current = self.progress is None or self.progress.is_of(*uids)

@@ -55,7 +55,7 @@ class Decision:
 
     actions: tuple[Action, ...] = ()
     status: JobStatus = field(default_factory=JobStatus)
-    look_again_at: datetime | None = None
+    requeue_at: datetime | None = None
 
 
 def desired(observed: Observed, *, operator: Operator, token: str) -> Decision:
@@ -85,12 +85,12 @@ def desired(observed: Observed, *, operator: Operator, token: str) -> Decision:
         acceptance = replace(problem, job=acceptance.job if _is_started(observed) else None)
     elif message := queueing.lost_flavor(observed):
         acceptance = replace(acceptance, reason=queueing.INVALID_QUEUE, message=message)
-    look_again_at = observed.now + _RECHECK if acceptance.reason == queueing.INVALID_QUEUE else None
+    requeue_at = observed.now + _RECHECK if acceptance.reason == queueing.INVALID_QUEUE else None
     if acceptance.job is None:
-        return Decision(status=job_status.refused(observed, acceptance), look_again_at=look_again_at)
+        return Decision(status=job_status.refused(observed, acceptance), requeue_at=requeue_at)
     is_queued = operator.serves_queues and problem is None and bool(queueing.queue_of(observed.job))
     decision = _live(observed, acceptance, acceptance.job, operator, token, is_queued=is_queued)
-    return replace(decision, look_again_at=_earliest(decision.look_again_at, look_again_at))
+    return replace(decision, requeue_at=_earliest(decision.requeue_at, requeue_at))
 
 
 def _is_started(observed: Observed) -> bool:
@@ -118,8 +118,8 @@ def _live(
     is_queued: bool,
 ) -> Decision:
     learner = gang(observed, job)
-    if learner.state == "complete" and _is_last_word_due(observed, learner):
-        return Decision(status=job_status.live(observed, acceptance, learner), look_again_at=observed.now + _SETTLE)
+    if learner.state == "complete" and _is_last_report_due(observed, learner):
+        return Decision(status=job_status.live(observed, acceptance, learner), requeue_at=observed.now + _SETTLE)
     if learner.state == "failed":
         return _end(observed, job, learner.reason, learner.message)
     if learner.state == "complete":
@@ -143,7 +143,7 @@ def _live(
     return Decision(
         actions=(*missing, *queueing.report_running(observed, job)),
         status=running,
-        look_again_at=_next_deadline(observed, job, running, learner),
+        requeue_at=_next_deadline(observed, job, running, learner),
     )
 
 
@@ -242,7 +242,7 @@ def _suspend(observed: Observed, acceptance: Acceptance, *, waiting: str = "", t
     return Decision(
         actions=tuple(stopping if is_settling else [*_outdated(observed), *then]),
         status=job_status.suspended(observed, acceptance, waiting=waiting),
-        look_again_at=observed.now + _SETTLE if is_settling else None,
+        requeue_at=observed.now + _SETTLE if is_settling else None,
     )
 
 
@@ -273,7 +273,7 @@ def _after_the_end(observed: Observed, job: GVMTrainingJob | None) -> Decision:
     return Decision(
         actions=tuple(actions if is_settling else queueing.report_end(observed)),
         status=job_status.counted(observed, keeps_servers=policy.cleanup_policy == "None"),
-        look_again_at=_earliest(observed.now + _SETTLE if waits else None, expires_at),
+        requeue_at=_earliest(observed.now + _SETTLE if waits else None, expires_at),
     )
 
 
@@ -301,9 +301,9 @@ def _unfinished_jobs(observed: Observed) -> list[Manifest]:
     return [job for job in observed.of_kind("Job") if not is_finished(job)]
 
 
-def _is_last_word_due(observed: Observed, learner: Gang) -> bool:
+def _is_last_report_due(observed: Observed, learner: Gang) -> bool:
     """Whether the final results may still arrive. Without the time of the end, nobody waits for them."""
-    progress, ended = observed.word_of(learner.attempt), learner.ended_at
+    progress, ended = observed.report_of(learner.attempt), learner.ended_at
     has_reported = progress is not None and progress.phase == "Succeeded"
     return not has_reported and ended is not None and observed.now - ended < _FINAL_PROGRESS
 

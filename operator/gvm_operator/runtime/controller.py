@@ -27,8 +27,8 @@ from gvm_operator.decision.observed import Manifest, Observed, Reference, condit
 from gvm_operator.decision.reasons import explained, prepared_since, refused_pods
 from gvm_operator.decision.reconcile import Operator, desired
 from gvm_operator.runtime.cache import Cache, JobKey
-from gvm_operator.runtime.look import carry_out
 from gvm_operator.runtime.metrics import Metrics
+from gvm_operator.runtime.reconciliation import carry_out
 from gvm_operator.runtime.workqueue import WorkQueue
 
 logger = logging.getLogger(__name__)
@@ -201,7 +201,7 @@ class Controller:
         return said if uid == job["metadata"]["uid"] else None
 
     def _is_word_due(self, key: JobKey, observed: Observed) -> bool:
-        """Whether to ask for progress before deciding: on this operator's first look, and when a learner has ended."""
+        """Whether to ask for progress before deciding: on the first reconciliation, and when a learner has ended."""
         is_first = self._progress.get(key, ("", None))[0] != observed.job["metadata"]["uid"]
         has_ended = any(condition_of(job, "Complete") for job in observed.learner_jobs.values())
         return _has_allocator(observed) and (is_first or has_ended)
@@ -280,7 +280,7 @@ class Controller:
             self._metrics.due(len(self._queue))
             started, cause = time.perf_counter(), ""
             try:
-                await self._look(key)
+                await self._reconcile(key)
             except ClusterError as error:
                 cause = error.reason
                 logger.warning("%s/%s: %s", *key, error)
@@ -297,7 +297,7 @@ class Controller:
         self._failures[key] = self._failures.get(key, 0) + 1
         self._queue.add_after(key, min(_MAX_RETRY_SECONDS, 0.5 * 2 ** min(self._failures[key], 10)))
 
-    async def _look(self, key: JobKey) -> None:
+    async def _reconcile(self, key: JobKey) -> None:
         observed = await self._observe(key)
         if observed is None:
             self._forget(key)
@@ -318,8 +318,8 @@ class Controller:
             self._retry(key)
         else:
             self._failures.pop(key, None)
-        if decision.look_again_at is not None:
-            wait = decision.look_again_at - datetime.now(UTC)
+        if decision.requeue_at is not None:
+            wait = decision.requeue_at - datetime.now(UTC)
             self._queue.add_after(key, max(0.1, wait / timedelta(seconds=1)))
 
     def _forget(self, key: JobKey) -> None:

@@ -340,7 +340,7 @@ def test_a_queued_job_loses_its_priority_with_its_label(cluster, operator, kueue
 def test_a_job_looks_again_for_the_priority_class_it_lacks(cluster, operator, kueue, queue) -> None:
     queue({PRIORITY: "urgent"})
     kueue.make("WorkloadPriorityClass", "urgent", value=900)
-    cluster.now = operator.decision.look_again_at
+    cluster.now = operator.decision.requeue_at
     operator.refresh().look()
     assert cluster.names("Workload") == ["gvmtrainingjob-a"]
 

@@ -200,7 +200,7 @@ class Life(RuleBasedStateMachine):
         for operator in self.operators:
             written = self.cluster.status()
             decision = operator.refresh().look()
-            assert (decision.actions, decision.look_again_at) == ((), None)
+            assert (decision.actions, decision.requeue_at) == ((), None)
             assert self.cluster.status() == written
         if self.cleanup != "None":
             assert self.cluster.active_pods() == []

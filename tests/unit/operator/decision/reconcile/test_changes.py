@@ -82,7 +82,7 @@ def test_an_invalid_job_is_refused_with_its_field_and_starts_when_it_is_mended(c
     cluster.apply(make_job(rollout={"replicas": 0}))
     decision = operator.refresh().look()
     assert decision.actions == ()
-    assert decision.look_again_at is None
+    assert decision.requeue_at is None
     accepted = cluster.condition("Accepted")
     assert (accepted["status"], accepted["reason"]) == ("False", "InvalidSpec")
     assert accepted["message"].startswith("spec.rollout.replicas: 0 is not valid")

@@ -16,8 +16,8 @@ def test_a_job_that_does_not_come_up_fails_at_its_startup_deadline_and_says_why(
     cluster.stuck["rollout"] = make_pod("rollout", phase="Pending", waiting=waiting)["status"]
     start(cluster, operator, make_job, until="Starting", runPolicy={"startupDeadlineSeconds": 600})
     assert cluster.condition("RolloutReady")["reason"] == "ImagePullBackOff"
-    assert operator.decision.look_again_at.isoformat() == "2026-03-02T12:10:00+00:00"
-    cluster.now = operator.decision.look_again_at - timedelta(seconds=1)
+    assert operator.decision.requeue_at.isoformat() == "2026-03-02T12:10:00+00:00"
+    cluster.now = operator.decision.requeue_at - timedelta(seconds=1)
     operator.refresh().look()
     assert cluster.status()["phase"] in ("Pending", "Starting")
     cluster.wait(1)
@@ -46,8 +46,8 @@ def test_a_job_that_lacks_an_object_at_its_startup_deadline_says_which_was_refus
 
 def test_a_run_ends_at_its_active_deadline(cluster, operator, make_job) -> None:
     start(cluster, operator, make_job, runPolicy={"activeDeadlineSeconds": 3600})
-    assert operator.decision.look_again_at.isoformat() == "2026-03-02T13:00:00+00:00"
-    cluster.now = operator.decision.look_again_at
+    assert operator.decision.requeue_at.isoformat() == "2026-03-02T13:00:00+00:00"
+    cluster.now = operator.decision.requeue_at
     operator.refresh().look()
     failed = cluster.condition("Failed")
     assert (failed["reason"], failed["message"]) == (
@@ -62,10 +62,10 @@ def test_a_deadline_can_be_moved_while_the_job_runs(cluster, operator, make_job)
     start(cluster, operator, make_job, runPolicy={"activeDeadlineSeconds": 3600})
     cluster.edit("runPolicy", activeDeadlineSeconds=7200)
     operator.refresh().look()
-    assert operator.decision.look_again_at.isoformat() == "2026-03-02T14:00:00+00:00"
+    assert operator.decision.requeue_at.isoformat() == "2026-03-02T14:00:00+00:00"
     cluster.edit("runPolicy", activeDeadlineSeconds=None)
     operator.refresh().look()
-    assert operator.decision.look_again_at is None
+    assert operator.decision.requeue_at is None
 
 
 @pytest.mark.parametrize("phase", ["Fresh", "Pending", "Running"])
@@ -83,7 +83,7 @@ def test_a_pause_longer_than_a_deadline_does_not_use_it_up(
     resumed = cluster.now
     operator.refresh().look()
     assert cluster.status()["phase"] == "Pending"
-    assert operator.decision.look_again_at == resumed + timedelta(seconds=600), "it runs anew from here"
+    assert operator.decision.requeue_at == resumed + timedelta(seconds=600), "it runs anew from here"
     operator.run(4)
     operator.progress = WORKING
     operator.run(1)
@@ -96,14 +96,14 @@ def test_the_startup_deadline_counts_from_when_the_learner_stopped_running_the_b
     start(cluster, operator, make_job, runPolicy={"startupDeadlineSeconds": 600})
     cluster.wait(10_000)
     operator.refresh().look()
-    assert operator.decision.look_again_at is None, "it runs"
+    assert operator.decision.requeue_at is None, "it runs"
     fail_gang(cluster, operator)
     stopped = cluster.now
     cluster.wait(10)
     operator.progress = Progress(phase="Starting")
     operator.run(2)
     assert cluster.status()["restarts"] == 1
-    assert operator.decision.look_again_at == stopped + timedelta(seconds=10 + 600)
+    assert operator.decision.requeue_at == stopped + timedelta(seconds=10 + 600)
 
 
 @pytest.mark.parametrize("how", ["restarted", "resumed"])
@@ -126,7 +126,7 @@ def test_a_gang_that_starts_again_runs_by_its_own_word_and_has_the_deadline_unti
     assert cluster.role("rollout")["summary"] == "1/1"
     assert cluster.role("learner")["summary"] == "1/1"
     assert (cluster.status()["phase"], cluster.status()["progress"]["iteration"]) == ("Starting", 3)
-    assert operator.decision.look_again_at is not None, "its start has a deadline"
+    assert operator.decision.requeue_at is not None, "its start has a deadline"
     (newest,) = cluster.active_pods("learner")
     operator.progress = stale.model_copy(update={"learner_id": newest["metadata"]["uid"]})
     operator.run(1)

@@ -28,7 +28,7 @@ def test_what_is_left_at_the_end_is_as_the_cleanup_policy_says(
     assert sorted(left) == sorted(END[policy])
     assert len(cluster.active_pods()) == (2 if policy == "None" else 0)
     assert operator.refresh().look().actions == ()
-    assert operator.decision.look_again_at is None
+    assert operator.decision.requeue_at is None
     assert cluster.status()["phase"] == ("Failed" if exit_code else "Succeeded")
 
 
@@ -51,8 +51,8 @@ def test_a_finished_job_is_deleted_when_its_time_to_live_is_over(cluster, operat
     operator.run(3)
     ended = cluster.status()["completionTime"]
     assert ended == "2026-03-02T12:00:05Z"
-    assert operator.decision.look_again_at.isoformat() == "2026-03-02T12:01:45+00:00"
-    cluster.now = operator.decision.look_again_at - timedelta(seconds=1)
+    assert operator.decision.requeue_at.isoformat() == "2026-03-02T12:01:45+00:00"
+    cluster.now = operator.decision.requeue_at - timedelta(seconds=1)
     assert operator.refresh().look().actions == ()
     cluster.wait(1)
     uid = cluster.job()["metadata"]["uid"]

@@ -41,8 +41,8 @@ def test_every_restart_waits_twice_as_long_and_the_last_one_is_the_backoff_limit
         failed_at = cluster.now - timedelta(seconds=1)
         decision = operator.refresh().look()
         while f"Create Job a-learner-{attempt + 1}" not in told(decision):
-            assert decision.look_again_at > cluster.now
-            cluster.now = decision.look_again_at
+            assert decision.requeue_at > cluster.now
+            cluster.now = decision.requeue_at
             decision = operator.refresh().look()
         waits.append((cluster.now - failed_at).total_seconds())
         operator.run(2)
@@ -85,7 +85,7 @@ def test_one_node_of_a_gang_that_fails_restarts_the_whole_gang(cluster, operator
     decision = operator.refresh().look()
     assert cluster.condition("LearnerRunning")["reason"] == "OOMKilled"
     assert len(others) == 2
-    cluster.now = decision.look_again_at
+    cluster.now = decision.requeue_at
     operator.run(3)
     assert cluster.role("learner")["summary"] == "3/3"
     assert len(cluster.active_pods("learner")) == 3
@@ -100,7 +100,7 @@ def test_a_restart_waits_for_the_last_pod_of_the_gang_before(cluster, operator, 
     assert "deletionTimestamp" in second["metadata"], "on its way, and slow"
     decision = operator.refresh().look()
     assert decision.actions == ()
-    assert decision.look_again_at == cluster.now + timedelta(seconds=2)
+    assert decision.requeue_at == cluster.now + timedelta(seconds=2)
     cluster.step()
     assert told(operator.refresh().look()) == ["Create Job a-learner-1"]
 
@@ -129,7 +129,7 @@ def test_a_running_job_of_the_gang_that_somebody_deleted_starts_again_when_its_p
     decision = operator.refresh().look()
     assert decision.actions == ()
     assert cluster.condition("LearnerRunning")["reason"] == "Stopping"
-    assert decision.look_again_at == cluster.now + timedelta(seconds=2)
+    assert decision.requeue_at == cluster.now + timedelta(seconds=2)
     cluster.step()
     assert told(operator.refresh().look()) == ["Create Job a-learner-0"]
 

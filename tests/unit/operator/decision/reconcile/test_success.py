@@ -46,7 +46,7 @@ def test_a_run_goes_through_its_phases_to_success_and_frees_its_servers(cluster,
     assert cluster.active_pods() == []
     assert cluster.names("Job") == ["a-learner-0"], "for whoever wants to look"
     assert operator.refresh().look().actions == ()
-    assert operator.decision.look_again_at is None
+    assert operator.decision.requeue_at is None
 
 
 def test_a_run_that_waits_for_a_lost_server_says_so_once_and_says_when_it_goes_on(cluster, operator, make_job) -> None:
@@ -76,7 +76,7 @@ def test_the_end_waits_for_the_learner_s_last_word_but_half_a_minute_at_most(clu
     decision = operator.refresh().look()
     assert decision.status.phase == "Running"
     assert decision.actions == ()
-    assert decision.look_again_at == ended + timedelta(seconds=2)
+    assert decision.requeue_at == ended + timedelta(seconds=2)
     cluster.wait(28)
     assert operator.refresh().look().status.phase == "Running"
     cluster.wait(2)

@@ -20,7 +20,7 @@ def test_a_suspended_job_has_no_pods_and_resumes_where_it_was(cluster, operator,
     assert cluster.names("PersistentVolumeClaim") == (["a-run"] if had_started else [])
     assert cluster.names("NetworkPolicy", "Secret") == [], "made anew, with the operator's settings of then"
     assert operator.refresh().look().actions == ()
-    assert operator.decision.look_again_at is None
+    assert operator.decision.requeue_at is None
     cluster.suspend(False)
     operator.progress = WORKING
     operator.run(4)
@@ -39,7 +39,7 @@ def test_a_job_that_is_being_suspended_says_how_many_pods_are_left(cluster, oper
     assert cluster.condition("Suspended") | {"status": "False", "reason": "Suspending"} == cluster.condition(
         "Suspended"
     )
-    assert decision.look_again_at == cluster.now + timedelta(seconds=2)
+    assert decision.requeue_at == cluster.now + timedelta(seconds=2)
 
 
 def test_a_job_that_is_resumed_before_it_has_settled_starts_its_gang_when_the_old_one_is_gone(
