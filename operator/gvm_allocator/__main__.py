@@ -10,6 +10,7 @@ import uvicorn
 from gvm_allocator.app import create_app
 from gvm_allocator.service.store import open_store
 from gvm_api import env
+from gvm_api.run_directory import RunDirectory
 
 
 def main() -> None:
@@ -24,7 +25,7 @@ def main() -> None:
     run_dir.mkdir(parents=True, exist_ok=True)
     # uvicorn finishes its requests, then raises the signal anew: close the database and exit 0 instead of dying.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
-    store = open_store(run_dir / "allocator.sqlite")
+    store = open_store(RunDirectory(run_dir).database)
     try:
         app = create_app(store, token, run_dir=run_dir, namespace=os.environ.get(env.NAMESPACE) or "default")
         uvicorn.run(

@@ -12,6 +12,9 @@ from pydantic import BaseModel
 
 from gvm_api.spec import GVMTrainingJob
 
+FIRST_DISCOUNT = 0.8
+"""The default of `allocation.discount` in 0.1.0."""
+
 _FIRST_FIELDS = frozenset(
     {
         "policy", "samplesPerPrompt", "pilotSamples", "revisitPilotSamples", "pilotReuse", "minSamples", "maxSamples",

@@ -6,9 +6,10 @@ nothing.
 
 from typing import Annotated, Any, Literal, Self
 
-from pydantic import Field, model_validator
+from pydantic import BeforeValidator, Field, model_validator
 
 from gvm_api.base import Contract
+from gvm_api.recorded import upgraded_allocation
 from gvm_api.spec import MAX_PROMPTS, AllocationSpec, Family
 from gvm_api.stopping import StoppingRule
 
@@ -462,6 +463,9 @@ class Progress(Contract):
     accuracy: float | None = None
     accept_rate: float | None = None
     samples_per_second: float | None = None
+    variance_reduction: float | None = None
+    """1 − (variance of the gradient as the allocator predicted it) / (that of uniform sampling)."""
+
     realised_variance_reduction: float | None = None
     """1 − (variance of the gradient as measured) / (that of uniform sampling), from sums over the last iterations."""
 
@@ -487,6 +491,6 @@ class Snapshot(Contract):
     """GET and PUT /v1/jobs/{job}/snapshot: the complete state of a job, for checkpoints."""
 
     version: Literal[1] = 1
-    allocation: AllocationSpec
+    allocation: Annotated[AllocationSpec, BeforeValidator(upgraded_allocation)]
     state: dict[str, Any]
     """The allocator's internal state, which nothing else should interpret."""

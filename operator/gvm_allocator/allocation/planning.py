@@ -26,7 +26,7 @@ def make_plan(allocation: AllocationSpec, posterior: Posterior, request: PlanReq
     Raises:
         ValueError: the budget does not fit minSamples and maxSamples, or parity reference has no pilot.
     """
-    if allocation.policy not in COEFFICIENTS:
+    if allocation.policy not in (*COEFFICIENTS, "gvm"):
         raise ValueError(
             f"policy {allocation.policy} plans no sizes; ask for stopping rules, POST /v1/jobs/{{job}}/rules"
         )

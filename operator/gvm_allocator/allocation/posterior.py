@@ -404,9 +404,11 @@ def _worth(rows: Rows, allocation: AllocationSpec, policy_version: int) -> Float
     """Weight of results from older policy versions at a visit at `policy_version`, shape (m,).
 
     It decreases with every version, and limits the sum to `memory` samples, because the policy has changed and a few
-    new results must be able to show this.
+    new results must be able to show this. With `discountPer: visit` it is the same for any age.
     """
     age = np.where(rows["num_visits"] > 0, np.maximum(policy_version - rows["policy_version"], 0), 0)
+    if allocation.discount_per == "visit":
+        return np.where(age > 0, _discount(allocation), 1.0)
     worth = _discount(allocation) ** age
     if allocation.parity != "reference":
         counts = worth * (rows["accepted"] + rows["rejected"])

@@ -8,6 +8,7 @@ import threading
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
 from typing import NamedTuple
 
 from gvm_allocator.allocation.planning import make_plan
@@ -18,6 +19,7 @@ from gvm_allocator.service.ledger import Kind, Ledger
 from gvm_allocator.service.snapshots import restore_snapshot, take_snapshot
 from gvm_allocator.service.state import JobState
 from gvm_allocator.service.store import Store
+from gvm_api.recorded import FIRST_DISCOUNT
 from gvm_api.spec import AllocationSpec, Family
 from gvm_api.wire import (
     GradientsRequest,
@@ -57,6 +59,8 @@ class Jobs:
         self._store = store
         self._states: dict[str, JobState] = {}
         self._reported: dict[str, _Moment] = {}
+        self._without_discount: set[str] = set()
+        """Jobs whose registration left the discount to its default."""
         self._lock = threading.RLock()
 
     def ping(self) -> None:
@@ -97,6 +101,9 @@ class Jobs:
             if state is not None:
                 ledger.follow(state.allocation, allocation)
             self._store.save_allocation(name, allocation, ledger.totals)
+            self._without_discount.discard(name)
+            if "discount" not in allocation.model_fields_set:
+                self._without_discount.add(name)
 
     def observe(self, name: str, request: ObserveRequest) -> ObserveResponse:
         """Record results, once.
@@ -129,6 +136,8 @@ class Jobs:
             first = state.ledger.recall("plan", request)
             if first is not None:
                 return Plan.model_validate_json(first), True
+            if state.allocation.policy == "gvm" and state.allocation.discount_per is None:
+                state = self._as_first_release(name, state)
             plan = make_plan(state.allocation, state.posterior, request)
             self._record(name, state, "plan", request, plan.model_dump_json(), [])
             return plan, False
@@ -266,6 +275,14 @@ class Jobs:
         """Seconds since the learner's latest report. None if this process has not received one."""
         reported = self._reported.get(name)
         return None if reported is None else time.monotonic() - reported.monotonic
+
+    def _as_first_release(self, name: str, state: JobState) -> JobState:
+        """Discount as release 0.1.0 did, whose clients are the ones that ask policy gvm for plans."""
+        discount = FIRST_DISCOUNT if name in self._without_discount else state.allocation.discount
+        allocation = state.allocation.model_copy(update={"discount": discount, "discount_per": "visit"})
+        self._store.save_allocation(name, allocation, state.ledger.totals)
+        self._states[name] = replace(state, allocation=allocation)
+        return self._states[name]
 
     def _record(
         self, name: str, state: JobState, kind: Kind, request: Mutation, answer: str, changed: list[str]

@@ -18,9 +18,12 @@ KEPT_ITERATIONS = 4
 of the state and ensures that nothing is counted twice. A learner only repeats requests of its current iteration, and
 each remembered answer has one entry per prompt and is part of every checkpoint."""
 
+KEPT_ITERATIONS_WITH_PLANS = 64
+"""The same for a job that asks for two-stage plans, which clients may read again later."""
+
 _MOST_AHEAD = 100
 """How many iterations a change may be ahead of the newest one. A learner's iterations follow each other, and one far
-ahead would close all those in between."""
+ahead would close all those in between. Clients that ask for plans may number theirs in any ascending way."""
 
 
 class ConflictError(ValueError):
@@ -64,7 +67,12 @@ class Ledger:
     @property
     def oldest_open_iteration(self) -> int:
         """Changes in earlier iterations are rejected."""
-        return max((self._newest_iteration or 0) - KEPT_ITERATIONS + 1, 0)
+        num_kept = KEPT_ITERATIONS_WITH_PLANS if self._has_plans else KEPT_ITERATIONS
+        return max((self._newest_iteration or 0) - num_kept + 1, 0)
+
+    @property
+    def _has_plans(self) -> bool:
+        return any(identity.kind == "plan" for identity in self._entries)
 
     @property
     def _newest_iteration(self) -> int | None:
@@ -78,7 +86,7 @@ class Ledger:
         """
         identity = identify(kind, mutation)
         entry = self._entries.get(identity)
-        if entry is not None and entry.digest != digest(mutation):
+        if entry is not None and entry.digest != digest(mutation) and entry.digest != _first_digest(mutation):
             raise ConflictError(
                 f"{kind} (iteration {identity.iteration}, block {identity.block}, key {identity.key!r}) was "
                 "counted with another body; repeat the first body, or use another key"
@@ -89,7 +97,7 @@ class Ledger:
                 f"{self.oldest_open_iteration}; restore an earlier snapshot to repeat it"
             )
         newest = self._newest_iteration
-        if newest is not None and identity.iteration > newest + _MOST_AHEAD:
+        if newest is not None and identity.iteration > newest + _MOST_AHEAD and not self._has_plans:
             raise ConflictError(
                 f"iteration {identity.iteration} is far ahead of the newest one, {newest}; count iterations one by "
                 "one, or delete the job to start over"
@@ -152,3 +160,8 @@ def identify(kind: Kind, mutation: Mutation) -> Identity:
 def digest(mutation: Mutation) -> str:
     """SHA-256 of a request's content, independent of how its JSON was formatted."""
     return hashlib.sha256(mutation.model_dump_json().encode()).hexdigest()
+
+
+def _first_digest(mutation: Mutation) -> str:
+    """The digest that release 0.1.0 stored, whose outcomes had no `predictedRate`."""
+    return hashlib.sha256(mutation.model_dump_json(exclude_none=True).encode()).hexdigest()

@@ -19,6 +19,8 @@ from gvm_allocator.allocation.posterior import Posterior
 from gvm_allocator.allocation.rows import COLUMNS, RETIRED_COLUMNS
 from gvm_allocator.service.ledger import Entry, Identity, Ledger
 from gvm_allocator.service.state import JobState
+from gvm_api.base import IS_RECORDED
+from gvm_api.recorded import upgraded_allocation
 from gvm_api.spec import AllocationSpec
 from gvm_api.wire import LedgerTotals, Progress
 
@@ -114,7 +116,7 @@ class Store:
         )
         entries = tuple(Entry(identity=Identity(*m[:4]), digest=m[4], answer=m[5]) for m in mutations)
         return JobState(
-            AllocationSpec.model_validate_json(found[0]),
+            _allocation(found[0]),
             Posterior.from_rows([row[0] for row in prompts], [row[1:] for row in prompts], json.loads(found[2])),
             Ledger(LedgerTotals.model_validate_json(found[1]), entries),
         )
@@ -122,7 +124,7 @@ class Store:
     def load_allocation(self, name: str) -> AllocationSpec | None:
         """A job's settings, or None if it is not registered."""
         found = self._db.execute("SELECT allocation FROM jobs WHERE name = ?", [name]).fetchone()
-        return None if found is None else AllocationSpec.model_validate_json(found[0])
+        return None if found is None else _allocation(found[0])
 
     def save_allocation(self, name: str, allocation: AllocationSpec, totals: LedgerTotals) -> None:
         """Add a job, or change its settings and totals."""
@@ -242,6 +244,11 @@ class Store:
                     "run continues from its last checkpoint"
                 ) from error
             raise
+
+
+def _allocation(text: str) -> AllocationSpec:
+    """Stored settings. They were accepted once, perhaps by a release with fewer rules."""
+    return AllocationSpec.model_validate(upgraded_allocation(json.loads(text)), context={IS_RECORDED: True})
 
 
 def open_store(path: Path) -> Store:

@@ -15,7 +15,7 @@ from gvm_cli.run.ports import free_ports
 PAGE = Path(__file__).parents[3] / "docs/tutorials/other-trainer.md"
 
 
-def test_the_tutorial_s_program_spends_its_budget(tmp_path: Path) -> None:
+def test_the_tutorial_s_program_spends_its_budget_each_time_it_runs(tmp_path: Path) -> None:
     command, program = re.findall(r"```(?:bash|python)\n(.*?)```", PAGE.read_text(), re.DOTALL)
     (port,) = free_ports(1)
     variables = dict(re.findall(r"(GVM_\w+)=(\S+)", command)) | {"GVM_PORT": str(port)}
@@ -24,14 +24,15 @@ def test_the_tutorial_s_program_spends_its_budget(tmp_path: Path) -> None:
     try:
         _await(f"http://127.0.0.1:{port}/readyz")
         code = program.replace("8300", str(port))
-        done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True)
+        runs = [subprocess.run([sys.executable, "-c", code], capture_output=True, text=True) for _ in range(2)]
     finally:
         allocator.terminate()
         allocator.wait()
-    assert done.returncode == 0, done.stderr
-    spent = [int(number) for number in re.findall(r": (\d+) samples", done.stdout)]
-    assert len(spent) == 5
-    assert 2000 < sum(spent) < 3000
+    for done in runs:
+        assert done.returncode == 0, done.stderr
+        spent = [int(number) for number in re.findall(r": (\d+) samples", done.stdout)]
+        assert len(spent) == 5
+        assert 2000 < sum(spent) < 3000
 
 
 def _await(url: str) -> None:

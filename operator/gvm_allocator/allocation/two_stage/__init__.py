@@ -14,13 +14,13 @@ __all__ = ["COEFFICIENTS", "Coefficients", "PromptStatistics", "TwoStageSettings
 
 
 def get_coefficients(policy: str) -> Coefficients:
-    """The coefficients of a policy.
+    """The coefficients of a policy. In two stages, gvm is another name for gvm_paper.
 
     Raises:
         ValueError: the policy has none.
     """
     try:
-        return COEFFICIENTS[policy]
+        return COEFFICIENTS["gvm_paper" if policy == "gvm" else policy]
     except KeyError:
         raise ValueError(
             f"policy {policy!r} plans no sizes in two stages; use one of: {', '.join(sorted(COEFFICIENTS))}"
