@@ -86,6 +86,9 @@ def resuming(job: GVMTrainingJob, started: GVMTrainingJob, *, is_written_out: bo
         ]
         if (job.spec.allocation.policy, started.spec.allocation.policy) == ("gvm", "gvm_paper"):
             kept.append("allocation.policy")
+        was = started.spec.allocation
+        if started.spec.algorithm.family == "rloo" and was.pilot_reuse == "fixed" and was.min_samples < 2:
+            kept += ["allocation.min_samples", "allocation.pilot_reuse"]  # a job file gets other values for them now
     return _changed(job, {path: getattr(*_place(started.spec, path)) for path in kept})
 
 

@@ -27,10 +27,18 @@ Square = Annotated[float, Field(ge=0, le=1e200, allow_inf_nan=False)]
 Product = Annotated[float, Field(ge=-1e200, le=1e200, allow_inf_nan=False)]
 
 
+def _with_parity_of_first_release(allocation: Any) -> Any:
+    """Release 0.1.0 had `parity: reference` with policy gvm, which is gvm_paper now."""
+    is_reference = isinstance(allocation, dict) and allocation.get("parity") == "reference"
+    if is_reference and allocation.get("policy", "gvm") == "gvm" and "schedule" not in allocation:
+        return {**allocation, "policy": "gvm_paper", "schedule": "two_stage"}
+    return allocation
+
+
 class RegisterJob(Contract):
     """PUT /v1/jobs/{job}: the policy and its budget."""
 
-    allocation: AllocationSpec
+    allocation: Annotated[AllocationSpec, BeforeValidator(_with_parity_of_first_release)]
     family: Family | None = None
     """How the samples will be used, see `RulesRequest.family`. A policy that does not support it is rejected here,
     before anything is sampled. None if it is not known yet."""

@@ -5,6 +5,7 @@ this format and its error messages; the allocation itself is in gvm_allocator.
 """
 
 import codecs
+import contextlib
 import json
 import re
 import sys
@@ -20,6 +21,7 @@ from gvm_allocator.allocation.arrays import FloatArray, IntArray
 from gvm_allocator.allocation.reference import reference_sizes
 from gvm_allocator.allocation.two_stage import PromptStatistics, TwoStageSettings, get_coefficients
 from gvm_allocator.allocation.variance import predicted_variance
+from gvm_api.limits import MAX_DEPTH, MAX_LINE_LENGTH, LimitError, parse_json
 
 _BLOCK_BYTES = 2**17
 _WANTED = {
@@ -55,7 +57,7 @@ class SizeLine(msgspec.Struct, gc=False):
 
 def allocate(
     budget: Annotated[int, typer.Option(help="Number of samples to divide.")],
-    policy: Annotated[str, typer.Option(help="gvm_paper or uniform.")] = "gvm_paper",
+    policy: Annotated[str, typer.Option(help="gvm_paper (or gvm, which is the same here) or uniform.")] = "gvm_paper",
     alpha: Annotated[
         float, typer.Option(help="Regulariser α of gvm_paper; a larger value spends less on hopeless prompts.")
     ] = 1e-3,
@@ -83,7 +85,7 @@ def allocate(
     """
     if parity not in ("none", "reference"):
         _refuse(f"--parity {parity!r} is unknown; use none or reference")
-    if parity == "reference" and (policy != "gvm_paper" or prior is not None):
+    if parity == "reference" and (policy not in ("gvm_paper", "gvm") or prior is not None):
         _refuse("--parity reference needs --policy gvm_paper and no --prior; remove the other options")
     try:
         settings = TwoStageSettings(alpha=alpha, beta=beta)
@@ -109,7 +111,8 @@ def _read(source: BinaryIO, pseudo_counts: tuple[float, float] | None) -> tuple[
     """The IDs, packed block by block, and p and G. Only one block at a time consists of Python objects."""
     ids, statistics, first = [], [], 1
     for block in _blocks(source):
-        data = block.removeprefix(codecs.BOM_UTF8) if first == 1 else block
+        # Files that were joined with cat have a byte order mark each.
+        data = block.removeprefix(codecs.BOM_UTF8).replace(b"\n" + codecs.BOM_UTF8, b"\n")
         if lines := _parse(data, first=first, needs_pilot=pseudo_counts is not None):
             ids.append(msgspec.json.encode([line.id for line in lines]))
             statistics.append(_statistics(lines, pseudo_counts))
@@ -122,28 +125,58 @@ def _read(source: BinaryIO, pseudo_counts: tuple[float, float] | None) -> tuple[
 
 def _blocks(source: BinaryIO) -> Iterator[bytes]:
     """Splits the input where one object ends and a line begins with the next. Objects may span lines, as jq's do."""
-    rest = b""
-    while len(data := source.read(_BLOCK_BYTES)) == _BLOCK_BYTES:  # a terminal reports its end only once
-        rest += data
-        if (between := rest.rfind(b"}\n{")) >= 0 or (between := rest.rfind(b"}\r\n{")) >= 0:
-            end = rest.index(b"{", between)
-            yield rest[:end]
-            rest = rest[end:]
+    parts: list[bytes] = []
+    for data in _chunks(source):
+        if (between := data.rfind(b"}\n{")) >= 0 or (between := data.rfind(b"}\r\n{")) >= 0:
+            end = data.index(b"{", between)
+            yield b"".join([*parts, data[:end]])
+            parts = [data[end:]]
         else:
-            data = source.read()
-            break
-    yield rest + data
+            parts.append(data)
+    yield b"".join(parts)
+
+
+def _chunks(source: BinaryIO) -> Iterator[bytes]:
+    """The input as UTF-8, also if PowerShell wrote it as UTF-16. Stops as soon as a line is too long."""
+    data = source.read(_BLOCK_BYTES)
+    is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    decoder = codecs.getincrementaldecoder("utf-16")(errors="strict")
+    number, length = 1, 0
+    while True:
+        is_last = len(data) < _BLOCK_BYTES  # a terminal reports its end only once
+        text = decoder.decode(data, is_last).encode() if is_utf16 else data
+        if length + len(text.partition(b"\n")[0]) > MAX_LINE_LENGTH:
+            raise LimitError(
+                f"line {number}: is longer than {MAX_LINE_LENGTH // 2**20} MiB; shorten or remove it, and write one "
+                "object per line"
+            )
+        number += text.count(b"\n")
+        length = len(text.rpartition(b"\n")[2]) + (0 if b"\n" in text else length)
+        yield text
+        if is_last:
+            return
+        data = source.read(_BLOCK_BYTES)
 
 
 def _parse(data: bytes, *, first: int, needs_pilot: bool) -> list[PromptLine]:
+    _check_depth(data, first=first)
     decoder = msgspec.json.Decoder(PromptLine)
     try:
         lines = decoder.decode_lines(data)
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
         raise ValueError(_first_fault(data, decoder, first=first)) from None
     if needs_pilot and any(line.num_pilot is None for line in lines):
         raise ValueError(_first_fault(data, decoder, first=first, needs_pilot=True))
     return lines
+
+
+def _check_depth(data: bytes, *, first: int) -> None:
+    if data.count(b"[") + data.count(b"{") - data.count(b"\n{") <= MAX_DEPTH:
+        return
+    for number, text in enumerate(data.split(b"\n"), start=first):
+        if text.count(b"[") + text.count(b"{") > MAX_DEPTH:
+            with contextlib.suppress(json.JSONDecodeError):  # `_first_fault` explains it
+                parse_json(text.decode(errors="replace"), line=number)
 
 
 def _first_fault(
@@ -171,6 +204,10 @@ def _explain(text: bytes, error: Exception) -> str:
     if at:
         value: Any = json.loads(text)[at[1]]
         return f"{at[1]}: {value!r} is not valid; give {_WANTED[at[1]]}"
+    if text.lstrip().startswith(b"["):
+        return "is not a JSON object, but an array; write one object per line, for example with jq -c '.[]'"
+    if isinstance(error, UnicodeDecodeError):
+        return "is not a JSON object, because it is not UTF-8 text; save the file as UTF-8"
     return f"is not a JSON object ({message}); write one object per line"
 
 

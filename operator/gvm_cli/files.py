@@ -1,8 +1,8 @@
-"""Writes files atomically: after a crash, or for a reader, there is either the old or the new content."""
+"""Writes the files that commands produce."""
 
-import contextlib
-import os
 from pathlib import Path
+
+from gvm_api import run_directory
 
 
 def check_page_name(path: Path) -> None:
@@ -18,13 +18,8 @@ def replace_file(path: Path, content: str | bytes) -> None:
     Raises:
         ValueError: it cannot be written.
     """
-    # The process ID is part of the name, because two commands may write the same file at the same time.
-    temporary = path.with_name(f".{path.name}.{os.getpid()}.tmp")
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
-        temporary.write_bytes(content.encode() if isinstance(content, str) else content)
-        temporary.replace(path)
+        run_directory.replace_file(path, content, is_shared=True)  # two commands may write it at the same time
     except OSError as error:
-        with contextlib.suppress(OSError):  # the directory itself may be the problem
-            temporary.unlink()
         raise ValueError(f"{path}: cannot be written ({error.strerror}); choose another place") from error

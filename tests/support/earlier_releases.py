@@ -8,7 +8,7 @@ ARCHIVES = sorted(
     (ROOT / "tests/golden/releases").glob("*.tar.gz"), key=lambda path: [int(n) for n in path.name.split(".")[:3]]
 )
 """One per release, oldest first."""
-NEWEST = ARCHIVES[-1]
+FIRST, NEWEST = ARCHIVES[0], ARCHIVES[-1]
 ADVICE = (
     "raise FORMAT in {module}, write a migration for files of earlier releases, and add a run directory of this one "
     "(make release-golden)"

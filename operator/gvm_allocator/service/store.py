@@ -221,8 +221,8 @@ class Store:
         """Update a file written by an earlier release. New counters start at 0."""
         for table, column in (*(("prompts", column) for column in COLUMNS), ("jobs", "visits")):
             if column not in self._columns(table):
-                default = "'[]'" if column == "visits" else "0"
-                self._db.execute(f"ALTER TABLE {table} ADD COLUMN {column} NOT NULL DEFAULT {default}")
+                kind = "TEXT NOT NULL DEFAULT '[]'" if column == "visits" else "NOT NULL DEFAULT 0"
+                self._db.execute(f"ALTER TABLE {table} ADD COLUMN {column} {kind}")
         for column in self._columns("prompts").intersection(RETIRED_COLUMNS):
             self._db.execute(f"ALTER TABLE prompts DROP COLUMN {column}")
 

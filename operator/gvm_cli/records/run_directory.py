@@ -12,16 +12,15 @@ from typing import IO, Any
 from pydantic import ValidationError
 
 from gvm_api import yaml_format
-from gvm_api.iteration import IterationRecord, read_record
-from gvm_api.load import InvalidJobError, load_job, one_line
+from gvm_api.iteration import IterationRecord
+from gvm_api.load import InvalidJobError, one_line
+from gvm_api.recorded import resuming
+from gvm_api.run_directory import RunDirectory, replace_file
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus
 from gvm_operator.children import manifests
 
-JOB_FILE = "job.yaml"
-STATUS_FILE = "status.json"
-METRICS_FILE = "metrics.jsonl"
-TARGETS_FILE = "targets.json"
+JOB_FILE, STATUS_FILE, METRICS_FILE, TARGETS_FILE = "job.yaml", "status.json", "metrics.jsonl", "targets.json"
 _MAY_CHANGE = (
     "algorithm.maxIterations", "allocator.", "evaluation.everyIterations", "managedBy", "runPolicy.", "storage.",
     "suspend", "weightSync.parityTolerance", "weightSync.timeoutSeconds",
@@ -90,11 +89,11 @@ def _unfinished(run_dirs: Sequence[Path]) -> Path | None:
 
 def _check_readable(base: Path, job_names: Mapping[int, str | None], *, after: int) -> None:
     for number in (n for n, name in job_names.items() if name is None and n > after):
-        directory = _numbered(base, number)
-        what = "is not a job file" if (directory / JOB_FILE).exists() else "is missing"
+        file = RunDirectory(_numbered(base, number)).job
+        what = "is not a job file" if file.exists() else "is missing"
         raise InvalidJobError(
             [
-                f"{directory / JOB_FILE}: {what}, so it is unclear whether the run there can be resumed; "
+                f"{file}: {what}, so it is unclear whether the run there can be resumed; "
                 "copy the run's own job file to this place to resume it, or start a new run with --new"
             ]
         )
@@ -102,12 +101,13 @@ def _check_readable(base: Path, job_names: Mapping[int, str | None], *, after: i
 
 def _holds_run(run_dir: Path) -> bool:
     """Whether the directory contains parts of a run. Without a job file it is unknown which, so it is not used."""
-    return any((run_dir / name).exists() for name in (JOB_FILE, STATUS_FILE, METRICS_FILE, "checkpoints"))
+    run = RunDirectory(run_dir)
+    return any(path.exists() for path in (run.job, run.status, run.metrics, run.checkpoints))
 
 
 def _has_trained(run_dir: Path) -> bool:
     """Whether there is anything to lose: a training record or a checkpoint."""
-    return len(read_metrics(run_dir)) > 1 or any((run_dir / "checkpoints").glob("*"))
+    return len(read_metrics(run_dir)) > 1 or any(RunDirectory(run_dir).checkpoints.glob("*"))
 
 
 def _numbers(base: Path) -> list[int]:
@@ -121,7 +121,7 @@ def _numbers(base: Path) -> list[int]:
 def _job_name(run_dir: Path) -> str | None:
     """The name in a job file, which may be from an older version. None if it cannot be read."""
     try:
-        return str(yaml_format.load_all((run_dir / JOB_FILE).read_text(encoding="utf-8"))[0]["metadata"]["name"])
+        return str(yaml_format.load_all(RunDirectory(run_dir).job.read_text(encoding="utf-8"))[0]["metadata"]["name"])
     except (OSError, ValueError, LookupError, TypeError):
         return None
 
@@ -139,7 +139,7 @@ def lock(run_dir: Path) -> IO[str]:
     try:
         run_dir.mkdir(parents=True, exist_ok=True)
         tempfile.TemporaryFile(dir=run_dir).close()  # the lock file may already exist
-        file = (run_dir / ".lock").open("w")
+        file = RunDirectory(run_dir).lock.open("w")
     except OSError as error:
         raise InvalidJobError(
             [f"--run-dir: {run_dir} cannot be written ({error.strerror}); choose another directory"]
@@ -170,12 +170,12 @@ def check_same_job(job: GVMTrainingJob, run_dir: Path) -> GVMTrainingJob:
     ]
     if problems:
         raise InvalidJobError(problems)
-    return job.sized_like(recorded)
+    return resuming(job, recorded)
 
 
 def _recorded_job(run_dir: Path) -> GVMTrainingJob:
     try:
-        return load_job(run_dir / JOB_FILE, is_recorded=True)
+        return RunDirectory(run_dir).read_job()
     except InvalidJobError as error:
         fix = "it cannot be resumed; start a new run with --new"
         raise InvalidJobError([f"{problem}; {fix}" for problem in error.problems]) from error
@@ -184,7 +184,7 @@ def _recorded_job(run_dir: Path) -> GVMTrainingJob:
 def _changes(job: GVMTrainingJob, recorded: GVMTrainingJob) -> dict[str, tuple[object, object]]:
     """Previous and current values of fields that must not change while a run continues."""
     before = by_path(recorded.spec.model_dump(mode="json"))
-    now = by_path(job.sized_like(recorded).spec.model_dump(mode="json"))
+    now = by_path(resuming(job, recorded).spec.model_dump(mode="json"))
     return {
         key: (before.get(key), now.get(key))
         for key in sorted(before.keys() | now.keys())
@@ -206,15 +206,22 @@ def by_path(value: Any, path: str = "") -> dict[str, Any]:
     return {k: v for key, item in value.items() for k, v in by_path(item, f"{path}.{key}" if path else key).items()}
 
 
+def job_file(run_dir: Path) -> Path:
+    """The job file for the run's processes. With checkpoints, job.yaml stays until the learner has loaded one."""
+    run = RunDirectory(run_dir)
+    return run.logs / run.job.name if run.find_checkpoints() and run.job.exists() else run.job
+
+
 def write_job(run_dir: Path, job: GVMTrainingJob) -> None:
-    """Write the job file that the run's processes read.
+    """Write `job_file`.
 
     Raises:
         InvalidJobError: it cannot be written.
     """
-    path = run_dir / JOB_FILE
+    path = job_file(run_dir)
     try:
-        _replace(path, manifests.job_file(job))
+        path.parent.mkdir(exist_ok=True)
+        replace_file(path, manifests.job_file(job))
     except OSError as error:
         raise InvalidJobError(
             [f"--run-dir: {path} cannot be written ({error.strerror}); fix this, or choose another directory"]
@@ -227,7 +234,7 @@ def read_status(run_dir: Path) -> JobStatus:
     Raises:
         InvalidJobError: the file does not contain a status.
     """
-    path = run_dir / STATUS_FILE
+    path = RunDirectory(run_dir).status
     if not path.exists():
         return JobStatus()
     try:
@@ -240,7 +247,7 @@ def read_status(run_dir: Path) -> JobStatus:
 
 def write_status(run_dir: Path, status: JobStatus) -> None:
     """Replace the run's status."""
-    _replace(run_dir / STATUS_FILE, status.model_dump_json(indent=2) + "\n")
+    replace_file(RunDirectory(run_dir).status, status.model_dump_json(indent=2) + "\n")
 
 
 def write_targets(run_dir: Path, job: GVMTrainingJob, ports: Mapping[str, int]) -> None:
@@ -254,17 +261,9 @@ def write_targets(run_dir: Path, job: GVMTrainingJob, ports: Mapping[str, int]) 
         {"targets": [f"127.0.0.1:{port}"], "labels": {**own, "role": name.partition("-")[0], "process": name}}
         for name, port in ports.items()
     ]
-    _replace(run_dir / TARGETS_FILE, json.dumps(groups, indent=2) + "\n")
-
-
-def _replace(path: Path, text: str) -> None:
-    temporary = path.with_suffix(".tmp")
-    temporary.write_text(text)
-    temporary.replace(path)
+    replace_file(RunDirectory(run_dir).targets, json.dumps(groups, indent=2) + "\n")
 
 
 def read_metrics(run_dir: Path) -> list[IterationRecord]:
     """The records in metrics.jsonl, without an incomplete last line."""
-    path = run_dir / METRICS_FILE
-    texts = path.read_text(encoding="utf-8", errors="replace").split("\n")[:-1] if path.exists() else []
-    return [record for text in texts if (record := read_record(text)) is not None]
+    return RunDirectory(run_dir).read_metrics(needs_newline=True).records

@@ -9,14 +9,18 @@ from typing import Annotated
 import typer
 
 from gvm_api.load import InvalidJobError
-from gvm_api.model_folder import check_folder
+from gvm_api.recorded import is_of_first_release
+from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
-from gvm_cli.job_argument import JobFile, load_here
-from gvm_cli.job_inputs import check_reward
+from gvm_api.summary import unchanged_message
+from gvm_cli.job_argument import JobFile, read_here
+from gvm_cli.job_checks import check_job, warn
+from gvm_cli.packages import exit_unless_installed
 from gvm_cli.records import run_directory
 from gvm_cli.report.command import write_report
 from gvm_cli.run.baseline import baseline_facts
 from gvm_cli.run.display import Display, final_table
+from gvm_cli.run.gpus import visible_gpus
 from gvm_cli.run.local import LocalRun, RunFailedError
 from gvm_cli.terminal import new_console, printable
 
@@ -42,37 +46,45 @@ def run(
     (runs/NAME-2, …). Ctrl-C stops the run, and so does closing the terminal, unless
     it was started with nohup.
 
-    Example: gvm run examples/arithmetic.yaml
+    Example: gvm run arithmetic.yaml
     """
-    job = load_here(file)
-    _check_inputs(job)
+    job, warnings = read_here(file)
+    remarks = check_job(job, runs_here=True)
+    exit_unless_installed(job.spec, has_gpus=bool(visible_gpus()))
     base = run_dir or Path("runs") / job.metadata.name
     chosen = run_directory.choose(base, job=job, fresh=new, is_named=run_dir is not None)
     with run_directory.lock(chosen.path):
         if chosen.resumes:
             job = run_directory.check_same_job(job, chosen.path)
+            _check_checkpoints(job, chosen.path)
+            if is_of_first_release(job):  # the warnings are about what the file would mean for a new run
+                warnings = [_first_release_warning(job, chosen.path)]
+        warn([*warnings, *remarks])
         _execute(job, chosen, quiet=quiet, as_json=as_json)
 
 
-def _check_inputs(job: GVMTrainingJob) -> None:
-    """Check paths, columns and reward before anything is started, because the run uses those of this machine."""
-    # Imported here, so that the command's help does not have to wait for pyarrow.
-    from gvm_trainer.prompts.file_checks import check_files
-    from gvm_trainer.prompts.rows import by_field, check_path
+def _check_checkpoints(job: GVMTrainingJob, run_dir: Path) -> None:
+    """Refuse a run that cannot be resumed while its directory is still as it was."""
+    from gvm_trainer.checkpoints import Checkpoints  # needs the learner's packages
 
+    storage = job.spec.storage
     try:
-        check_folder(job.spec.model.path)
-        for field, data in by_field(job.spec).items():
-            check_path(data, field=field)
-        check_files(job.spec)
-        check_reward(job)
+        Checkpoints(run_dir, keep_last=storage.keep_last, keep_best=storage.keep_best).check()
     except ValueError as error:
         raise InvalidJobError([str(error)]) from error
 
 
+def _first_release_warning(job: GVMTrainingJob, run_dir: Path) -> str:
+    allocation = job.spec.allocation
+    return (
+        f"{run_dir} continues with the settings of release 0.1.0 that it recorded (policy: {allocation.policy}, "
+        f"schedule: two_stage, samplesPerPrompt: {allocation.samples_per_prompt:g}); a new run gets today's defaults"
+    )
+
+
 def _execute(job: GVMTrainingJob, chosen: run_directory.Choice, *, quiet: bool, as_json: bool) -> None:
-    console, run_dir = new_console(stderr=as_json), chosen.path
-    display = Display(console=console, run_dir=run_dir, quiet=quiet, as_json=as_json)
+    console, run_dir, files = new_console(stderr=as_json), chosen.path, RunDirectory(chosen.path)
+    display = Display(console=console, run_dir=run_dir, spec=job.spec, quiet=quiet, as_json=as_json)
     local = LocalRun(job=job, run_dir=run_dir, on_poll=display.show)
     # Shells start background jobs with SIGINT ignored, but whoever sends it to a run wants it to stop.
     ending = [signal.SIGINT, signal.SIGTERM]
@@ -82,25 +94,26 @@ def _execute(job: GVMTrainingJob, chosen: run_directory.Choice, *, quiet: bool, 
         signal.signal(number, partial(_end, local))
     if not quiet:
         verb, hint = ("resuming", "; use --new to start a new run") if chosen.resumes else ("starting", "")
-        console.print(f"{verb} {job.metadata.name} in {run_dir}{chosen.why}; logs in {run_dir / 'logs'}{hint}")
+        console.print(f"{verb} {job.metadata.name} in {run_dir}{chosen.why}; logs in {files.logs}{hint}")
         console.print(f"live page: {local.page_url}")
-    with display:
-        try:
-            status = local.execute()
-        except RunFailedError as error:
-            typer.echo(f"gvm: {printable(str(error))}", err=True)
-            raise typer.Exit(1) from error
-        except KeyboardInterrupt as error:
-            typer.echo("gvm: interrupted; run the same command to resume", err=True)
-            raise typer.Exit(130) from error
-        display.show(status, None)
+    try:
+        with display:
+            display.show(local.execute(), None)
+    except RunFailedError as error:
+        typer.echo(f"gvm: {printable(str(error))}", err=True)
+        raise typer.Exit(1) from error
+    except KeyboardInterrupt as error:
+        typer.echo("gvm: interrupted; run the same command to resume", err=True)
+        raise typer.Exit(130) from error
     facts = {
         "peak memory": f"{local.peak_memory_bytes / 2**30:.1f} GiB",
-        "checkpoint": str(run_dir / "checkpoints" / "final"),
+        "checkpoint": str(files.final_model),
         "report": _write_report(run_dir),
     }
-    lines = run_directory.read_metrics(run_dir)
+    lines = files.read_metrics().records
     console.print(final_table(lines, {**baseline_facts(job, lines), **facts}))
+    if unchanged := unchanged_message(lines):
+        console.print(unchanged, style="yellow", soft_wrap=False)
 
 
 def _end(local: LocalRun, number: int, _: object) -> None:

@@ -19,6 +19,7 @@ from pydantic import BaseModel, ValidationError
 
 from gvm_api.parent_end import signal_at_parent_end
 from gvm_api.root_cause import is_consequence, last_line, root_cause
+from gvm_api.run_directory import replace_file
 from gvm_cli.run import shared_memory
 
 _VARIABLE = re.compile(r"\$(\$?)\(([\w.-]+)\)")
@@ -245,9 +246,7 @@ def record(processes: Sequence[Process], path: Path) -> None:
             entries.append(_Member.of(member))
     segments = sorted({segment for process in processes for segment in process.segments})
     content = _Record(runner=_Member.of(psutil.Process()), processes=entries, segments=segments)
-    temporary = path.with_suffix(".tmp")
-    temporary.write_text(content.model_dump_json())
-    temporary.replace(path)
+    replace_file(path, content.model_dump_json())
 
 
 def end_recorded(path: Path) -> int:

@@ -7,6 +7,7 @@ import pytest
 import typer
 from typer.testing import CliRunner, Result
 
+from gvm_api.limits import MAX_LINE_LENGTH
 from gvm_cli.allocate import allocate
 
 EASY = {"id": "easy", "accept_rate": 1.0, "grad_norm": 1.0}
@@ -21,6 +22,11 @@ def run(text: str | bytes, *options: str) -> Result:
 
 def lines(*rows: dict[str, Any]) -> str:
     return "".join(json.dumps(row) + "\n" for row in rows)
+
+
+def nested(depth: int) -> str:
+    """A valid line that has lists this deep in a further field."""
+    return json.dumps(EASY)[:-1] + ', "note": ' + "[" * depth + "]" * depth + "}\n"
 
 
 def sizes(result: Result) -> list[tuple[str | int, int]]:
@@ -93,6 +99,9 @@ def test_blank_lines_other_fields_and_a_missing_last_newline_are_no_matter() -> 
         (lines(EASY) + '{"id": "a", "accept_rate": NaN, "grad_norm": 1}', [], "line 2: is not a JSON object"),
         (lines(EASY) + '{"id": "a", "accept_rate": 1, "grad_norm": 1e999}', [], "line 2: grad_norm: inf is not valid"),
         (b'{"id": "\xff", "accept_rate": 1, "grad_norm": 1}\n', [], "line 1: is not a JSON object"),
+        (json.dumps([EASY, HARD], indent=2), [], "line 1: is not a JSON object, but an array; write one object per"),
+        pytest.param(lines(EASY) + nested(64), [], "line 2: lists and objects are nested more than 64", id="deep"),
+        pytest.param(lines(EASY) * 9000 + nested(10**5), [], "line 9001: lists and objects are nested", id="deeper"),
         ("", [], "standard input is empty"),
         (lines(HARD, EASY), ["--prior", "1,1"], "line 2: num_pilot: is missing; add num_pilot"),
         (lines(HARD), ["--prior", "1"], "--prior '1' is not valid; give two numbers above 0"),
@@ -146,3 +155,33 @@ def test_a_long_input_may_be_indented(margin: str) -> None:
 def test_a_long_input_is_not_split_where_a_nested_object_begins_a_line(end: str) -> None:
     text = f"{json.dumps(HARD | {'notes': [{'a': 1}] * 20}, indent=0)}\n".replace("\n", end) * 2000
     assert sizes(run(text, "--budget", "4000")) == [("hard", 2)] * 2000
+
+
+@pytest.mark.parametrize("parity", ["none", "reference"])
+def test_policy_gvm_is_the_paper_s_as_in_release_0_1_0(parity: str) -> None:
+    result = run(lines(EASY, HARD), "--budget", "10", "--alpha", "0", "--policy", "gvm", "--parity", parity)
+    assert sizes(result) == [("easy", 2), ("hard", 8)]
+
+
+def test_a_line_beyond_the_limit_is_refused_with_its_number() -> None:
+    result = run(lines(EASY, HARD) + json.dumps({**EASY, "note": "x" * MAX_LINE_LENGTH}), "--budget", "4")
+    assert (result.exit_code, result.stdout) == (2, "")
+    assert result.stderr.startswith("gvm allocate: line 3: is longer than 64 MiB; ")
+
+
+def test_lines_within_the_limits_are_read() -> None:
+    text = nested(63) + lines({**HARD, "note": "[" * 10**6})
+    assert sizes(run(text, "--budget", "10", "--alpha", "0")) == [("easy", 2), ("hard", 8)]
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be"])
+@pytest.mark.parametrize("end", ["\n", "\r\n", "\r", " \n"])
+def test_encodings_and_line_ends_give_the_same_sizes(encoding: str, end: str) -> None:
+    rows = [EASY, {**HARD, "id": "härd 𝔸"}] * 2000
+    text = "\ufeff" + "".join(json.dumps(row, ensure_ascii=False) + end for row in rows)
+    assert sizes(run(text.encode(encoding), "--budget", "20000", "--alpha", "0")) == [("easy", 2), ("härd 𝔸", 8)] * 2000
+
+
+def test_files_with_byte_order_marks_can_be_joined() -> None:
+    text = "\ufeff" + lines(EASY) + "\ufeff" + lines(HARD)
+    assert sizes(run(text, "--budget", "10", "--alpha", "0")) == [("easy", 2), ("hard", 8)]

@@ -7,8 +7,10 @@ from typing import Any
 
 import torch
 
+from gvm_api.run_directory import FIRST_RELEASE_RANKS
+from gvm_trainer.engine.deepspeed_checkpoint import read_ranks
 from gvm_trainer.engine.gang import Gang
-from gvm_trainer.engine.optimizer_state import load_optimizer, save_optimizer
+from gvm_trainer.engine.optimizer_state import load_deepspeed_optimizer, load_optimizer, save_optimizer
 from gvm_trainer.engine.random_states import random_states, set_random_states
 from gvm_trainer.storage import writing
 from gvm_trainer.termination import InvalidInputError
@@ -23,7 +25,7 @@ def save_state(engine: Any, gang: Gang, directory: Path, *, num_updates: int) ->
     with nullcontext() if gang.is_leader else writing(directory):
         state.mkdir(parents=True, exist_ok=True)
         save_optimizer(engine, state)
-        own = {"num_updates": num_updates, "random": random_states(gang.device)}
+        own = {"num_updates": num_updates, "random": random_states(gang.device), "is_linked": True}
         torch.save(own, state / _rank_file(gang.rank))
     gang.wait()
 
@@ -34,6 +36,8 @@ def load_state(engine: Any, gang: Gang, directory: Path) -> int:
     Raises:
         InvalidInputError: the directory does not contain such a state.
     """
+    if (directory / FIRST_RELEASE_RANKS).exists():
+        return _load_first_release(engine, gang, directory)
     state = directory / _STATE
     own = state / _rank_file(gang.rank)
     try:
@@ -45,9 +49,18 @@ def load_state(engine: Any, gang: Gang, directory: Path) -> int:
             f"model.path: {directory}/model if it should continue from these weights"
         ) from error
     num_updates: int = known["num_updates"]
-    load_optimizer(engine, state, num_steps=num_updates)
+    load_optimizer(engine, state, num_steps=num_updates, is_linked=known.get("is_linked", False))
     if own.exists():
         set_random_states(known["random"], gang.device)
+    return num_updates
+
+
+def _load_first_release(engine: Any, gang: Gang, directory: Path) -> int:
+    ranks = read_ranks(directory)
+    num_updates: int = ranks[0]["num_updates"]
+    load_deepspeed_optimizer(engine, directory, num_steps=num_updates)
+    if gang.rank < len(ranks):
+        set_random_states(ranks[gang.rank]["random"], gang.device)
     return num_updates
 
 

@@ -32,7 +32,7 @@ FEW = 0.5
 
 There are then enough other prompts whose first sample is a better buy than another one of a prompt that has just
 failed, and an iteration waits for one response instead of five in a row. At 0.5 this trains at least as well per token
-as several rounds if accepted responses are alike, and clearly better if they vary (docs/log.md).
+as several rounds if accepted responses are alike, and clearly better if they vary.
 """
 
 GROWTH = 1.6

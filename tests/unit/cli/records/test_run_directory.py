@@ -203,7 +203,7 @@ def test_only_one_process_holds_a_run_directory(tmp_path: Path) -> None:
         process = context.Process(target=_try_to_lock, args=(str(tmp_path / "deep" / "a"), answers))
         process.start()
         process.join()
-        return str(answers.get())
+        return str(answers.get(timeout=1))
 
     with run_directory.lock(tmp_path / "deep" / "a"):
         assert (
@@ -236,7 +236,7 @@ def test_a_read_only_run_directory_is_an_input_fault_though_its_lock_can_be_open
 
 
 def test_a_job_file_that_cannot_be_written_is_named(tmp_path: Path) -> None:
-    (tmp_path / "job.tmp").mkdir()
+    (tmp_path / ".job.yaml.writing").mkdir()
     with pytest.raises(InvalidJobError, match=r"--run-dir: \S+/job\.yaml cannot be written \(Is a directory\)"):
         run_directory.write_job(tmp_path, job_with())
 
