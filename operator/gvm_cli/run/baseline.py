@@ -1,26 +1,27 @@
-"""Compares a run with recorded results of another allocation, which the job file refers to.
+"""Compares a run with recorded runs of uniform sampling, if they were recorded for this very job.
 
-The annotation `gvm.rlhflow.dev/baseline` is the path of a file, relative to the current directory:
-    {"name": "uniform, 512 x 1, three seeds", "source": "docs/results.md", "dataset": "heldout",
-     "curve": [{"tokens": 0, "accuracy": 0.5}, {"tokens": 75000, "accuracy": 0.85}]}
+The annotation `gvm.rlhflow.dev/baseline` is the path of a `Baseline` as JSON, relative to the current directory.
+`python -m tools.baseline` writes one.
 """
 
+import hashlib
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-import numpy as np
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from gvm_api.iteration import IterationRecord
-from gvm_api.spec import GVMTrainingJob
-from gvm_cli.records.curves import first_reach
+from gvm_api.spec import GVMTrainingJob, JobSpec
+from gvm_cli.records.run_directory import by_path
 
 ANNOTATION = "gvm.rlhflow.dev/baseline"
+_WITHOUT_EFFECT = ("algorithm.seed", "evaluation.everyIterations", "runPolicy.", "storage.")
+"""Fields, or how their names start, that do not change what to expect of a run after a number of tokens."""
 
 
 class Point(BaseModel):
-    """One evaluation of the baseline."""
+    """One evaluation of the baseline, averaged over its seeds."""
 
     model_config = ConfigDict(frozen=True, extra="ignore")
 
@@ -28,6 +29,8 @@ class Point(BaseModel):
     """Number of tokens generated so far."""
 
     accuracy: float = Field(ge=0, le=1)
+    seeds: tuple[float, ...] = ()
+    """The accuracy of each seed."""
 
 
 class Baseline(BaseModel):
@@ -36,57 +39,81 @@ class Baseline(BaseModel):
     model_config = ConfigDict(frozen=True, extra="ignore")
 
     name: str
-    source: str
-    """Where the figures are documented."""
+    job: JobSpec | None = None
+    """The job that may be compared with it, `by_content`. None in files that do not say."""
 
     dataset: str
     """Evaluation set on which the accuracy was measured."""
 
     curve: tuple[Point, ...] = Field(min_length=1)
 
-    def tokens_to(self, accuracy: float) -> float | None:
-        """Tokens at which the curve first reaches an accuracy, by linear interpolation. None if it never does."""
-        tokens, curve = np.array([[point.tokens, point.accuracy] for point in self.curve]).T
-        found = float(first_reach(tokens, curve[None], np.array([accuracy]))[0])
-        return None if np.isnan(found) else found
+
+def by_content(spec: JobSpec) -> JobSpec:
+    """The job with digests in place of local paths, so that it is the same in any folder, but not with other data.
+
+    Raises:
+        OSError: a file cannot be read.
+    """
+
+    def named(part: Any) -> Any:
+        return part.model_copy(update={"path": _digest(part.path)})
+
+    evaluation = spec.evaluation.model_copy(update={"datasets": tuple(map(named, spec.evaluation.datasets))})
+    return spec.model_copy(
+        update={"model": named(spec.model), "dataset": named(spec.dataset), "evaluation": evaluation}
+    )
+
+
+def _digest(name: str) -> str:
+    path = Path(name).expanduser()
+    if not path.exists():
+        return name  # a hub ID
+    together = hashlib.sha256()
+    for each in sorted(filter(Path.is_file, path.rglob("[!.]*"))) if path.is_dir() else [path]:
+        with each.open("rb") as file:
+            together.update(hashlib.file_digest(file, "sha256").digest())
+    return f"sha256-{together.hexdigest()[:16]}"
+
+
+def differences(one: JobSpec, other: JobSpec) -> list[str]:
+    """The fields in which two jobs differ, except those that do not matter for a comparison at equal tokens."""
+    is_constant = one.learner.learning_rate_schedule == "constant"  # other schedules are stretched to the length
+    ignored = (*_WITHOUT_EFFECT, *(["algorithm.maxIterations"] if is_constant else []))
+    first, second = (by_path(spec.model_dump(mode="json")) for spec in (one, other))
+    return sorted(key for key in first | second if first.get(key) != second.get(key) and not key.startswith(ignored))
 
 
 def baseline_facts(job: GVMTrainingJob, lines: Sequence[IterationRecord]) -> dict[str, str]:
-    """A row for the table at the end of a run. Empty if the job has no baseline, or if nothing was evaluated."""
+    """A row for the table at the end of a run. Empty if there is nothing that this run can be compared with."""
     annotations: Any = (job.metadata.model_extra or {}).get("annotations")  # from the file, not validated
     name = annotations.get(ANNOTATION) if isinstance(annotations, Mapping) else None
     if name is None:
         return {}
     try:
         baseline = Baseline.model_validate_json(Path(str(name)).read_bytes())
+        if baseline.job is None:
+            return {"baseline": f"{name} does not say for which job it was recorded; use gvm compare"}
+        if differences(baseline.job, by_content(job.spec)):
+            return {}
     except (OSError, ValidationError) as error:
         reason = error.errors()[0]["msg"] if isinstance(error, ValidationError) else error.strerror or str(error)
         return {"baseline": f"{name} cannot be read ({reason}); correct the annotation {ANNOTATION}"}
-    best = _best(baseline.dataset, lines)
-    return {} if best is None else {"for comparison": _compared(baseline, *best)}
+    return _compared(baseline, lines)
 
 
-def _best(dataset: str, lines: Sequence[IterationRecord]) -> tuple[float, float] | None:
-    """The best accuracy on the set, and the number of tokens it took."""
-    scores = [
-        (score.accuracy, -(line.tokens_total or 0))
-        for line in lines
-        if (score := (line.eval or {}).get(dataset)) and score.accuracy is not None
-    ]
-    if not scores:
-        return None
-    accuracy, tokens = max(scores)
-    return accuracy, -tokens
-
-
-def _compared(baseline: Baseline, accuracy: float, tokens: float) -> str:
-    needed, last = baseline.tokens_to(accuracy), baseline.curve[-1]
-    said = (
-        f"{needed:,.0f} tokens"
-        if needed is not None
-        else f"more than {last.tokens:,.0f} tokens (it reached {max(p.accuracy for p in baseline.curve):.3f})"
-    )
-    return (
-        f"accuracy {accuracy:.3f} took {tokens:,.0f} tokens; {baseline.name} needs {said} (recorded earlier, see "
-        f"{baseline.source})"
-    )
+def _compared(baseline: Baseline, lines: Sequence[IterationRecord]) -> dict[str, str]:
+    """The run's last evaluation, beside the baseline's first with at least as many tokens. Nothing is interpolated."""
+    scores = [(line.tokens_total, line.scores.get(baseline.dataset)) for line in lines]
+    scored = [(tokens, score.accuracy) for tokens, score in scores if tokens and score and score.accuracy is not None]
+    if not scored:
+        return {}
+    tokens, accuracy = scored[-1]
+    point = next((point for point in baseline.curve if point.tokens >= tokens), None)
+    if point is None:
+        return {}
+    seeds = point.seeds
+    spread = f"{len(seeds)} seeds, {min(seeds):.3f} to {max(seeds):.3f}" if len(seeds) > 1 else "one run"
+    return {
+        "for comparison": f"this run: {accuracy:.3f} after {tokens:,} tokens\n"
+        f"{baseline.name}: {point.accuracy:.3f} after {point.tokens:,.0f} tokens (recorded earlier; {spread})"
+    }

@@ -1,0 +1,78 @@
+r"""Prints the baseline with which `gvm run` compares a job: `python -m tools.baseline JOB RUN_DIR...`.
+
+The runs must be the job with uniform sampling, the same batch and the same replay, and long enough to generate as many
+tokens as the job does. Those of examples/arithmetic/uniform.json, for SEED 0, 1 and 2:
+
+    python -m benchmarks.lab examples/arithmetic.yaml --run-dir runs/uniform-SEED --set algorithm.seed=SEED \
+        --set allocation.policy=uniform --set allocation.samplesPerPrompt=1 --set algorithm.promptsPerIteration=128 \
+        --set algorithm.replay.responsesPerIteration=256 --set algorithm.maxIterations=28 \
+        --set evaluation.everyIterations=4
+"""
+
+import argparse
+from collections.abc import Sequence
+from pathlib import Path
+from statistics import fmean
+
+from gvm_api.load import load_job
+from gvm_api.spec import JobSpec
+from gvm_cli.records.figures import total_tokens
+from gvm_cli.records.run import Run, read_run
+from gvm_cli.run.baseline import Baseline, Point, by_content, differences
+
+_OF_THE_ALLOCATION = ("allocation.", "algorithm.promptsPerIteration", "algorithm.replay.responsesPerIteration")
+
+
+def baseline(spec: JobSpec, runs: Sequence[Run]) -> Baseline:
+    """The mean of the runs at each evaluation that all of them have.
+
+    Raises:
+        ValueError: a run is not a fair baseline for the job.
+    """
+    for run in runs:
+        _check(spec, run)
+    name = spec.evaluation.datasets[0].name
+    curves = [{line.iteration: (total_tokens(line), accuracy) for line, _, accuracy in run.curve(name)} for run in runs]
+    shared = [[curve[at] for curve in curves] for at in curves[0] if all(at in curve for curve in curves)]
+    points = [
+        Point(
+            tokens=round(fmean(tokens for tokens, _ in scores)),
+            accuracy=round(fmean(accuracy for _, accuracy in scores), 4),
+            seeds=tuple(round(accuracy, 4) for _, accuracy in scores),
+        )
+        for scores in shared
+    ]
+    return Baseline(
+        name="uniform sampling with the same batch and replay", job=by_content(spec), dataset=name, curve=tuple(points)
+    )
+
+
+def _check(spec: JobSpec, run: Run) -> None:
+    own = run.job.spec
+    others = [key for key in differences(spec, own) if not key.startswith(_OF_THE_ALLOCATION)]
+    if own.allocation.policy != "uniform" or others:
+        raise ValueError(f"{run.directory}: is not the job with uniform sampling; see {others or 'allocation.policy'}")
+    if _batch(own) != _batch(spec):
+        raise ValueError(f"{run.directory}: has {_batch(own)} samples and replayed responses, the job {_batch(spec)}")
+
+
+def _batch(spec: JobSpec) -> tuple[int, int]:
+    num_samples = round(spec.algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt)
+    return num_samples, spec.num_replayed(num_samples=num_samples)
+
+
+def main() -> None:
+    """Print the baseline as JSON."""
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("job", type=Path)
+    parser.add_argument("run_dirs", type=Path, nargs="+")
+    options = parser.parse_args()
+    try:
+        found = baseline(load_job(options.job).spec, [read_run(run_dir) for run_dir in options.run_dirs])
+    except ValueError as error:
+        parser.error(str(error))
+    print(found.model_dump_json(indent=1, exclude_unset=True, by_alias=True))
+
+
+if __name__ == "__main__":
+    main()
