@@ -87,7 +87,9 @@ def simulate(
     pool: Annotated[
         int | None,
         typer.Option(
-            help="Number of prompts in total. Default: 8 times those of an iteration.", rich_help_panel=_WORLD
+            help="Number of prompts in total. Default: 8 times those of an iteration, or the rows of the job's data "
+            "set if it is on this machine and has fewer.",
+            rich_help_panel=_WORLD,
         ),
     ] = None,
     noise: Annotated[
@@ -105,7 +107,9 @@ def simulate(
     response_tokens: Annotated[
         float | None,
         typer.Option(
-            help="Mean length of responses to a solved prompt, in tokens. Default 400.", rich_help_panel=_WORLD
+            help="Mean length of responses to a solved prompt, in tokens. Default 400, or less if the job's "
+            "maxResponseTokens demands it.",
+            rich_help_panel=_WORLD,
         ),
     ] = None,
     length_growth: Annotated[
@@ -200,16 +204,17 @@ def _made_up(
 ) -> None:
     # Imported here, because libraries that use numpy are slow to load.
     from gvm_cli.simulation.jobs import base_manifest, default_jobs, simulated_jobs
-    from gvm_cli.simulation.setting import describe, synthetic
+    from gvm_cli.simulation.setting import describe, headline, synthetic
 
-    manifest = base_manifest(None if file is None else load_job(file), budget)
+    given = None if file is None else load_job(file)
+    manifest = base_manifest(given, budget)
     jobs = simulated_jobs(manifest, texts) if texts else default_jobs(manifest)
     spec = jobs[0].spec
     chosen = [spec.algorithm.seed + each for each in range(seeds)]
     widest = max(job.spec.algorithm.prompts_per_iteration for job in jobs)
-    setting = synthetic(world, widest, chosen)
+    setting = synthetic(world, widest, chosen, None if given is None else given.spec)
     policies = _played(setting, jobs, chosen)
-    _show(policies, jobs, [*describe(setting), *_remarks(jobs)], chosen, as_json, output)
+    _show(policies, jobs, [headline(setting), *describe(setting), *_remarks(jobs)], chosen, as_json, output)
 
 
 def _replay(
@@ -226,7 +231,7 @@ def _replay(
     from gvm_cli.records.run import read_run
     from gvm_cli.simulation.experiment import recorded_policy
     from gvm_cli.simulation.jobs import base_manifest, own_policy, simulated_jobs, uniform_job
-    from gvm_cli.simulation.setting import describe, replayed
+    from gvm_cli.simulation.setting import describe, headline, replayed
 
     unused = next((name for name, value in world.items() if value is not None), None)
     if unused is not None:
@@ -254,7 +259,7 @@ def _replay(
         recorded_policy(setting.record, run.job.spec.algorithm.family, chosen),
         *_played(setting, jobs, chosen),
     ]
-    _show(policies, jobs, [*describe(setting), *remarks, *_remarks(jobs)], chosen, as_json, output)
+    _show(policies, jobs, [headline(setting), *describe(setting), *remarks, *_remarks(jobs)], chosen, as_json, output)
 
 
 def _played(setting: "Setting", jobs: "Sequence[SimulatedJob]", seeds: Sequence[int]) -> "list[Policy]":
@@ -288,11 +293,12 @@ def _show(
     if as_json:
         typer.echo(json.dumps(tables.as_object(policies, jobs, remarks, seeds), allow_nan=False))
         return
-    console = new_console()
+    console, (first, *others) = new_console(), remarks
+    console.print(first, style="bold", soft_wrap=False)
     print_table(console, "per run", tables.result_table(policies))
     title = "share of samples by true acceptance rate p"
     print_table(console, title, tables.band_table(policies))
-    for text in (tables.CAPTION, *remarks):
+    for text in (tables.CAPTION, *others):
         console.print(text, soft_wrap=False)
     if output is not None:
         typer.echo(output)

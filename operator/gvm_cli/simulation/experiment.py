@@ -28,6 +28,8 @@ class Synthetic:
 
     pools: tuple[Pool, ...]
     nature: Nature
+    is_from_file: bool = False
+    """Whether the user gave the acceptance rates."""
 
     def world(self, place: int, seed: int) -> World:
         """A new world for one run."""

@@ -1,5 +1,9 @@
 """Reads prompts from JSON lines: {accept_rate}, and optionally grad_norm, tokens and id."""
 
+import codecs
+import io
+import json
+import re
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Annotated
@@ -7,14 +11,15 @@ from typing import Annotated
 import numpy as np
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
-from gvm_api.load import describe_problem
+from gvm_api.limits import numbered_lines, parse_json
+from gvm_api.load import describe_problem, one_line
 from gvm_cli.simulation.worlds import Pool, Spread, pool_of
 
 
 class RateLine(BaseModel):
     """One prompt. Other fields are ignored."""
 
-    model_config = ConfigDict(frozen=True, extra="ignore", allow_inf_nan=False)
+    model_config = ConfigDict(frozen=True, extra="ignore", allow_inf_nan=False, coerce_numbers_to_str=True)
 
     accept_rate: Annotated[float, Field(ge=0, le=1)]
     grad_norm: Annotated[float, Field(gt=0, le=1e100)] | None = None
@@ -26,6 +31,11 @@ class RateLine(BaseModel):
     id: str | None = None
 
 
+_FIELDS = {name.replace("_", ""): name for name in RateLine.model_fields}
+"""By a name without separators, so that gradNorm or Tokens is not ignored as another field."""
+_FORM = 'write one line {"accept_rate": 0.5} for each prompt'
+
+
 def read_pool(path: Path, spread: Spread, seed: int) -> Pool:
     """The prompts in a file. Gradients are drawn at random if they are not given.
 
@@ -33,12 +43,14 @@ def read_pool(path: Path, spread: Spread, seed: int) -> Pool:
         ValueError: the file cannot be read, is empty, or has an invalid line.
     """
     try:
-        texts = path.read_text(encoding="utf-8-sig").splitlines()
-    except (OSError, UnicodeDecodeError) as error:
-        raise ValueError(f"--rates {path}: cannot be read ({error}); give a file of JSON lines") from error
-    lines = {number: _line(path, number, text) for number, text in enumerate(texts, start=1) if text.strip()}
+        with _open(path) as file:
+            lines = {number: _line(number, text) for number, text in numbered_lines(file) if text.strip()}
+    except (OSError, UnicodeError) as error:
+        raise ValueError(f"--rates {path}: cannot be read ({error}); give a file of JSON lines in UTF-8") from error
+    except ValueError as error:
+        raise ValueError(f"--rates {path}: {error}") from error
     if not lines:
-        raise ValueError(f'--rates {path}: is empty; write one line {{"accept_rate": 0.5}} for each prompt')
+        raise ValueError(f"--rates {path}: is empty; {_FORM}")
     for field in ("grad_norm", "tokens", "id"):
         missing = [number for number, line in lines.items() if getattr(line, field) is None]
         if missing and len(missing) < len(lines):
@@ -58,12 +70,28 @@ def _check_ids(path: Path, lines: Mapping[int, RateLine]) -> None:
             )
 
 
-def _line(path: Path, number: int, text: str) -> RateLine:
+def _open(path: Path) -> io.TextIOWrapper:
+    file = path.open("rb")
+    is_wide = file.peek(2)[:2] in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)  # as Windows PowerShell writes it
+    return io.TextIOWrapper(file, encoding="utf-16" if is_wide else "utf-8-sig")
+
+
+def _line(number: int, text: str) -> RateLine:
     try:
-        return RateLine.model_validate_json(text)
+        value = parse_json(text, line=number)
+    except json.JSONDecodeError as error:
+        raise ValueError(
+            f"line {number}: {one_line(text.strip(), 60)!r} is not valid; invalid JSON; {_FORM}"
+        ) from error
+    if not isinstance(value, dict):
+        raise ValueError(f"line {number}: is not a JSON object; {_FORM}")
+    try:
+        return RateLine.model_validate(
+            {_FIELDS.get(re.sub(r"[\s_-]", "", key.lower()), key): each for key, each in value.items()}
+        )
     except ValidationError as error:
         fault = describe_problem(RateLine, dict(error.errors(include_url=False)[0]))
-        raise ValueError(f"--rates {path}: line {number}: {fault}") from error
+        raise ValueError(f"line {number}: {fault}") from error
 
 
 def _pool(lines: list[RateLine], spread: Spread, seed: int) -> Pool:

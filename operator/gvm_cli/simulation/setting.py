@@ -3,8 +3,11 @@
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
+from gvm_api.spec import DataSpec, JobSpec
+from gvm_api.summary import counted
 from gvm_cli.records.run import Run
 from gvm_cli.simulation.experiment import Replayed, Setting, Synthetic
 from gvm_cli.simulation.rates_file import read_pool
@@ -28,8 +31,10 @@ _BOUNDS: Mapping[str, tuple[float, float, str]] = {
 }
 
 
-def synthetic(options: Options, prompts_per_iteration: int, seeds: Sequence[int]) -> Synthetic:
-    """Synthetic prompts, a new population for each seed.
+def synthetic(
+    options: Options, prompts_per_iteration: int, seeds: Sequence[int], job: JobSpec | None = None
+) -> Synthetic:
+    """Synthetic prompts, a new population for each seed. A `job` limits their number and the responses' length.
 
     Raises:
         ValueError: an option is invalid.
@@ -44,6 +49,8 @@ def synthetic(options: Options, prompts_per_iteration: int, seeds: Sequence[int]
         )
     spread = Spread(**_given({"noise": options["noise"], "between_prompts": options["noise-spread"]}))
     size = options["pool"] or _BLOCKS_OF_A_POOL * prompts_per_iteration
+    if job is not None and not options["pool"] and options["rates"] is None:
+        size = max(_num_rows(job.dataset, most=size), prompts_per_iteration)
     pools = tuple(_pool(options, spread, size, seed) for seed in seeds)
     if prompts_per_iteration > pools[0].rates.size:
         raise ValueError(
@@ -52,7 +59,34 @@ def synthetic(options: Options, prompts_per_iteration: int, seeds: Sequence[int]
             + (", or add lines to the file" if options["rates"] is not None else ", or raise --pool")
         )
     names = ("learning_rate", "similarity", "response_tokens", "length_growth", "prediction_quality")
-    return Synthetic(pools=pools, nature=Nature(**_given({name: options[name.replace("_", "-")] for name in names})))
+    nature = Nature(**_given({name: options[name.replace("_", "-")] for name in names}))
+    if job is not None:
+        most = job.rollout.max_response_tokens
+        fitting = max(1.0, min(nature.response_tokens, most / max(nature.length_growth, 1.0)))
+        nature = replace(nature, response_tokens=options["response-tokens"] or fitting, most_tokens=most)
+    return Synthetic(pools=pools, nature=nature, is_from_file=options["rates"] is not None)
+
+
+def _num_rows(data: DataSpec, *, most: int) -> int:
+    """Rows of a data set, counted up to `most`. Only those on this machine are counted, so nothing is downloaded."""
+    from gvm_trainer.prompts.rows import read_rows  # here, because pyarrow is slow to load
+
+    most = min(most, data.limit or most)
+    if not Path(data.path).expanduser().exists():
+        return most
+    try:
+        return len(read_rows(data.model_copy(update={"limit": most}), field="spec.dataset").rows)
+    except ValueError:  # a simulation needs no data, and says how many prompts it assumed
+        return most
+
+
+def headline(setting: Setting) -> str:
+    """What the figures are, to be said before them."""
+    if isinstance(setting, Replayed):
+        return "Simulated from the prompts of a recorded run. Only the counts in the row 'recorded' were measured."
+    if setting.is_from_file:
+        return "Simulated with the acceptance rates of --rates. Results, gradients and learning are made up."
+    return "Simulated on made-up prompts: rates and lengths are not those of your model or data."
 
 
 def replayed(run: Run, options: Options, widths: Sequence[int], *, most_iterations: int | None = None) -> Replayed:
@@ -82,7 +116,7 @@ def describe(setting: Setting) -> list[str]:
         blocks, known = setting.record.blocks, setting.record.known
         num_predicted = sum(bool(block.believed) for block in blocks)
         num_measured = sum(block.square is not None for block in blocks)
-        predicts = f"the run's own in the {num_predicted} iterations that used them"
+        predicts = f"the run's own in the {counted(num_predicted, 'iteration')} that used them"
         if setting.prediction_quality is not None:
             predicts = f"simulated log odds with a correlation of {setting.prediction_quality:g} to the true ones"
         noise = [
@@ -91,11 +125,12 @@ def describe(setting: Setting) -> list[str]:
         ]
         return [
             *(noise if setting.record.is_noise_assumed else []),
-            f"Estimated: each prompt's acceptance rate in each of {len(blocks)} iterations, from its results "
+            f"Estimated: each prompt's acceptance rate in {counted(len(blocks), 'iteration')}, from its results "
             f"then and later and from the run's own estimate (worth {known.strength:.1f} samples; "
             f"{known.hopeless:.0%} of failures come from hopeless prompts); one draw for each seed.",
-            f"Gradient norms: the run's estimates, averaged over prompts with a similar rate, in the {num_measured} "
-            "iterations in which they differ; otherwise all gradients are assumed to be alike.",
+            f"Gradient norms: the run's estimates, averaged over prompts with a similar rate, in the "
+            f"{counted(num_measured, 'iteration')} in which they differ; "
+            "otherwise all gradients are assumed to be alike.",
             f"Predictions, for policies that use them: {predicts}.",
             "Unknown: what the model would have learned from other samples (rates change as they did in the run), and "
             "the rates of prompts that were never sampled (the run's estimate is used).",
@@ -103,9 +138,14 @@ def describe(setting: Setting) -> list[str]:
     nature, pool = setting.nature, setting.pools[0]
     learns = f"an exact gradient moves log odds by {nature.learning_rate:g} per iteration"
     predicts = f"predicted log odds have a correlation of {nature.prediction_quality:g} to the true ones"
+    ends = (nature.response_tokens, nature.response_tokens * nature.length_growth)
+    solved, hopeless = (f"{min(tokens, nature.most_tokens):,.0f}" for tokens in ends)
+    lengths = f"responses of {solved} (solved) to {hopeless} (hopeless) tokens; " if pool.tokens is None else ""
     return [
-        f"{pool.rates.size:,} prompts, mean p {pool.rates.mean():.2f} at the start, σ²/‖δ‖² {pool.noise.mean():.2g}, "
-        f"cosine {nature.similarity:g} between gradients; {learns if nature.learning_rate else 'no learning'}; "
+        f"Assumed: {counted(pool.rates.size, 'prompt')}, mean p {pool.rates.mean():.2f} at the start, "
+        f"σ²/‖δ‖² {pool.noise.mean():.2g}, "
+        f"cosine {nature.similarity:g} between gradients; {lengths}"
+        f"{learns if nature.learning_rate else 'no learning'}; "
         f"{predicts if nature.prediction_quality else 'no predictions'}."
     ]
 

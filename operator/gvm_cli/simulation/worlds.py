@@ -128,6 +128,9 @@ class Nature:
     length_growth: float = 3.0
     """How many times longer responses to a hopeless prompt are. In between, lengths depend on p geometrically."""
 
+    most_tokens: float = np.inf
+    """The job's maxResponseTokens."""
+
     prediction_quality: float = 0.7
     """Correlation of predicted and true log odds from the second iteration on. 0: no predictions."""
 
@@ -193,7 +196,9 @@ class SyntheticWorld:
             rates=rates,
             square=self.pool.square[at],
             noise=self.pool.noise[at],
-            tokens=by_difficulty if self.pool.tokens is None else self.pool.tokens[at],
+            tokens=np.minimum(
+                by_difficulty if self.pool.tokens is None else self.pool.tokens[at], self.nature.most_tokens
+            ),
             predicted=self._predicted(at) if iteration > 1 else (),
         )
 

@@ -20,6 +20,7 @@ from cluster_in_memory import new_job
 from typer.testing import CliRunner
 
 from gvm_api import yaml_format
+from gvm_api.limits import MAX_LINE_LENGTH
 from gvm_api.load import validate_job
 from gvm_api.spec import JobSpec
 from gvm_api.wire import ObserveRequest, PromptOutcome, Rules, RulesRequest
@@ -28,6 +29,7 @@ from gvm_cli.records.run import read_run
 from gvm_cli.simulation import run as run_module
 from gvm_cli.simulation.allocator import InMemoryAllocator
 from gvm_cli.simulation.figures import hopeless_share, samples_by_difficulty
+from gvm_cli.simulation.rates_file import read_pool
 from gvm_cli.simulation.record import read_record
 from gvm_cli.simulation.recorded_world import RecordedWorld, recorded_outcomes
 from gvm_cli.simulation.run import Outcome, simulate
@@ -223,6 +225,8 @@ BAD_RATES = [
         '{"accept_rate": 0.5}\n{"accept_rate": 1.5}',
         "line 2: accept_rate: 1.5 is not valid; input should be less than or",
     ),
+    ("[0.5]", "line 1: is not a JSON object; write one line"),
+    pytest.param('{"accept_rate": 1}\n{"id": ' + "[" * 100_000, "line 2: lists and objects are nested", id="deep"),
     ('{"p": 0.5}', "line 1: accept_rate: is missing; add accept_rate"),
     (
         '{"accept_rate": 0.5, "tokens": 9}\n{"accept_rate": 1}',
@@ -251,6 +255,49 @@ def test_a_bad_file_of_rates_is_named_by_line_and_field(tmp_path: Path, text: st
     (line,) = err.splitlines()
     assert line.startswith(f"gvm: --rates {tmp_path / 'r.jsonl'}: "), line
     assert part in line, line
+
+
+def test_a_line_of_rates_beyond_the_limit_is_refused_by_its_number(tmp_path: Path) -> None:
+    with (tmp_path / "r.jsonl").open("w") as file:
+        file.write('{"accept_rate": 1}\n')
+        file.truncate(4 * MAX_LINE_LENGTH)
+    code, _, err = gvm(*SMALL, "--rates", str(tmp_path / "r.jsonl"))
+    assert code == 2
+    assert "r.jsonl: line 2: is longer than 64 MiB" in err
+
+
+@pytest.mark.parametrize(
+    ("text", "encoding"),
+    [
+        ('{"accept_rate": 0.25, "tokens": 9, "id": "7"}\r\n\r\n', "utf-16"),
+        ('{"Accept Rate": "0.25", "Tokens": 9, "ID": 7}', "utf-8-sig"),
+        ('{"acceptRate": 0.25, "tokens": 9, "id": "7", "note": "a\u2028b"}\r', "utf-8"),
+    ],
+)
+def test_rates_are_read_as_people_save_them(tmp_path: Path, text: str, encoding: str) -> None:
+    (tmp_path / "r.jsonl").write_bytes(text.encode(encoding))
+    pool = read_pool(tmp_path / "r.jsonl", Spread(), 0)
+    assert (pool.rates.tolist(), pool.tokens.tolist(), pool.ids) == ([0.25], [9], ("7",))
+
+
+def test_made_up_prompts_are_called_so_first_and_keep_to_the_job_s_rows_and_length(tmp_path: Path) -> None:
+    (tmp_path / "train.csv").write_text("prompt,answer\n" + "".join(f"{n}+1,{n + 1}\n" for n in range(40)))
+    manifest = new_job(
+        dataset={"path": str(tmp_path / "train.csv")},
+        algorithm={"promptsPerIteration": 36, "maxIterations": 2},
+        allocation={"samplesPerPrompt": 2},
+        rollout={"maxResponseTokens": 32},
+    )
+    (tmp_path / "job.yaml").write_text(yaml_format.dump(manifest))
+    code, out, _ = gvm(str(tmp_path / "job.yaml"))
+    assert code == 0
+    assert out.startswith("Simulated on made-up prompts")
+    assert "Assumed: 40 prompts" in out
+    assert "responses of 11 (solved) to 32 (hopeless) tokens" in out
+    found = json.loads(gvm(str(tmp_path / "job.yaml"), "--json")[1])
+    assert found["remarks"][0].startswith("Simulated on made-up prompts")
+    for figures in (policy["figures"] for policy in found["policies"]):
+        assert 11 < figures["num_tokens"]["mean"] / figures["num_samples"]["mean"] < 32
 
 
 def write_job(path: Path, algorithm: dict[str, Any], allocation: dict[str, Any]) -> JobSpec:
@@ -473,4 +520,5 @@ def test_what_if_with_the_run_s_own_policy_shows_it_once(recorded: Recorded) -> 
 
 
 def test_a_folder_without_a_run_is_refused(tmp_path: Path) -> None:
-    assert gvm(str(tmp_path))[0] == 2
+    said = f"gvm: {tmp_path}: is not a run directory (it has no job.yaml); give the directory that gvm run printed\n"
+    assert gvm(str(tmp_path)) == (2, "", said)

@@ -1,5 +1,6 @@
 """The simulation: the allocator's own rules, verdicts drawn as they say, errors that equal their closed forms."""
 
+import os
 from collections.abc import Sequence
 from math import comb
 from pathlib import Path
@@ -16,7 +17,7 @@ from gvm_api.load import validate_job
 from gvm_api.spec import JobSpec
 from gvm_api.stopping import StoppingRule
 from gvm_api.wire import GradientsRequest, ObserveRequest, Plan, PlanRequest, Rules, RulesRequest
-from gvm_cli.simulation import figures
+from gvm_cli.simulation import experiment, figures
 from gvm_cli.simulation.allocator import InMemoryAllocator
 from gvm_cli.simulation.drawing import accepted_after, follow
 from gvm_cli.simulation.errors import estimate, even_errors, squared_errors
@@ -258,17 +259,18 @@ def test_a_seed_decides_everything_and_another_one_something_else() -> None:
     assert [a.num_tokens for a in once] != [a.num_tokens for a in other]
 
 
-def test_several_processes_find_what_one_does() -> None:
-    spec = uniform(4096, 1).model_copy()
-    pools = tuple(draw_pool(POPULATIONS["late"], 4096, Spread(), seed) for seed in (0, 1))
-    jobs = [SimulatedJob(label="uniform", spec=spec.model_copy(update={"algorithm": several(spec)}))]
-    (policy,) = play(Synthetic(pools=pools, nature=STILL), jobs, (0, 1))
-    alone = run(spec, SyntheticWorld(pool=pools[1], nature=STILL, seed=1), 4, 1)
-    assert [each.error for each in policy.runs[1]] == [each.error for each in alone]
-
-
-def several(spec: JobSpec) -> Any:
-    return spec.algorithm.model_copy(update={"max_iterations": 4})
+def test_several_processes_find_what_one_does(monkeypatch: pytest.MonkeyPatch) -> None:
+    spec = uniform(256, 1)
+    spec = spec.model_copy(update={"algorithm": spec.algorithm.model_copy(update={"max_iterations": 4})})
+    pools = tuple(draw_pool(POPULATIONS["late"], 256, Spread(), seed) for seed in (0, 1))
+    alone = [run(spec, SyntheticWorld(pool=pools[seed], nature=STILL, seed=seed), 4, seed) for seed in (0, 1)]
+    monkeypatch.setattr(os, "cpu_count", lambda: 2)
+    monkeypatch.setattr(experiment, "_WORTH_A_PROCESS", 0)
+    # Workers import the module anew, so only this process loses the function.
+    monkeypatch.setattr(experiment, "_run", lambda _: pytest.fail("a run was simulated in the test's own process"))
+    (policy,) = play(Synthetic(pools=pools, nature=STILL), [SimulatedJob(label="uniform", spec=spec)], (0, 1))
+    assert [[each.error for each in one] for one in policy.runs] == [[each.error for each in one] for one in alone]
+    assert policy.runs[0][0].error != policy.runs[1][0].error
 
 
 def test_policies_meet_the_same_verdicts() -> None:
