@@ -69,7 +69,7 @@ def _write(groups: tuple[Group, ...], output: Path, baseline: str | None, differ
 
     comparison = compare_groups(groups, baseline)
     drawn = page.comparison_plots(groups, comparison)
-    remarks = differences + tables.remarks(groups, DEFAULT_TOKEN_TOLERANCE)
+    remarks = differences + tables.remarks(groups, DEFAULT_TOKEN_TOLERANCE) + tables.coarse_remarks(groups, comparison)
     replace_file(output, page.render(groups, comparison, drawn, remarks))
     pictures = [output.with_suffix(".png"), *(output.with_name(f"{output.stem}_{p.name}.png") for p in drawn[1:])]
     for path, plot in zip(pictures, drawn, strict=True):

@@ -53,6 +53,9 @@ class Result:
     accuracy: Interval
     """Accuracy at the last point of the grid of tokens."""
 
+    is_interpolated: bool
+    """Whether one of its runs was not evaluated at that point."""
+
     tokens_to_best: float
     """Tokens to the baseline's best mean accuracy; NaN if it is not reached within the compared tokens."""
 
@@ -81,6 +84,10 @@ class Comparison:
     results: tuple[Result, ...]
     by_tokens: Overlay
 
+    def is_difference_interpolated(self, result: Result) -> bool:
+        """Whether the accuracy of this group or that of the baseline is."""
+        return any(each.is_interpolated for each in self.results if each.label in (result.label, self.baseline))
+
 
 @dataclass(frozen=True, slots=True)
 class _Side:
@@ -88,6 +95,7 @@ class _Side:
     curves: Curves
     accuracy: FloatArray
     """Of each run, after the tokens that all runs have generated."""
+    is_interpolated: bool
 
 
 def compare_groups(groups: Sequence[Group], baseline: str | None = None) -> Comparison:
@@ -103,7 +111,12 @@ def compare_groups(groups: Sequence[Group], baseline: str | None = None) -> Comp
     name, tokens = _evaluation_set(groups), float(by_tokens.x[-1])
     first = max(_curve(run, name, iterations)[0][0] for group in groups for run in group.runs)
     sides = [
-        _Side(group, _by_evaluation(group, name, first, tokens), curves[:, -1])
+        _Side(
+            group,
+            _by_evaluation(group, name, first, tokens),
+            curves[:, -1],
+            any(is_interpolated(run, name, tokens) for run in group.runs),
+        )
         for group, curves in zip(groups, by_tokens.curves, strict=True)
     ]
     base = sides[labels.index(baseline or ("uniform" if "uniform" in labels else labels[0]))]
@@ -115,6 +128,11 @@ def compare_groups(groups: Sequence[Group], baseline: str | None = None) -> Comp
         results=tuple(_result(side, base) for side in sides),
         by_tokens=by_tokens,
     )
+
+
+def is_interpolated(run: Run, name: str, tokens: float) -> bool:
+    """Whether a run has no evaluation on a set after exactly this number of tokens."""
+    return tokens not in _curve(run, name, total_tokens)[0]
 
 
 def overlay(groups: Sequence[Group], cost: Cost) -> Overlay:
@@ -199,6 +217,7 @@ def _result(side: _Side, base: _Side) -> Result:
         policy=side.group.runs[0].job.spec.allocation.policy,
         num_seeds=len(side.curves),
         accuracy=mean_interval(side.accuracy),
+        is_interpolated=side.is_interpolated,
         tokens_to_best=side.curves.mean.cost_of(base.curves.mean.best).item(),
     )
     if side is base:

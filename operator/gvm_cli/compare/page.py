@@ -22,7 +22,7 @@ _JUST_BEYOND = 1.02
 
 def comparison_plots(groups: Sequence[Group], comparison: Comparison) -> list[Plot]:
     """Accuracy by tokens, samples, iterations and wall time."""
-    about = "Mean over seeds with a 95% Student-t interval. Dots are the evaluations of single runs."
+    about = "Mean over seeds with a 95% Student-t interval, interpolated between the runs' evaluations (dots)."
     by_time = overlay_by_time(groups)
     return finished(
         (

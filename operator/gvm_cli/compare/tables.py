@@ -3,7 +3,7 @@
 import math
 from collections.abc import Sequence
 
-from gvm_cli.compare.comparison import Comparison, Result
+from gvm_cli.compare.comparison import Comparison, Result, is_interpolated
 from gvm_cli.compare.differences import steps_remark, token_excess, token_means
 from gvm_cli.compare.groups import Group
 from gvm_cli.compare.seed_statistics import Interval
@@ -12,6 +12,8 @@ from gvm_cli.records.figures import Table, total_samples, total_tokens
 from gvm_cli.records.run import Run
 
 _FEW_SEEDS = 3
+_NEAR = 0.9
+"""Share of an evaluation's tokens from which an interpolated accuracy is close to the measured one."""
 
 METHOD = (
     (
@@ -70,6 +72,20 @@ def remarks(groups: Sequence[Group], token_tolerance: float) -> list[str]:
     return found + [remark for group in groups for run in group.runs if (remark := _about_end(run))]
 
 
+def coarse_remarks(groups: Sequence[Group], comparison: Comparison) -> list[str]:
+    """A remark on each run whose accuracy is read off the line from its first evaluation to a much later second."""
+    found = []
+    for run in (run for group in groups for run in group.runs):
+        tokens = [total_tokens(line) for line, _, _ in run.curve(comparison.evaluation_set)[:2]]
+        if tokens[0] < comparison.tokens < _NEAR * tokens[-1]:
+            found.append(
+                f"{run.directory} was not evaluated between {tokens[0]:,} and {tokens[-1]:,} tokens. Accuracy rarely "
+                "rises in a straight line, so its interpolated value may be far off; lower "
+                "spec.evaluation.everyIterations."
+            )
+    return found
+
+
 def _about_end(run: Run) -> str:
     """A remark if the run is incomplete, otherwise empty."""
     place = f"iteration {run.lines[-1].iteration} of {run.job.spec.algorithm.max_iterations}"
@@ -101,8 +117,10 @@ def result_table(comparison: Comparison) -> Table:
             result.label,
             result.policy,
             str(result.num_seeds),
-            _percent(result.accuracy),
-            "baseline" if result.difference is None else _points(result.difference),
+            _mark(result.is_interpolated) + _percent(result.accuracy),
+            "baseline"
+            if result.difference is None
+            else _mark(comparison.is_difference_interpolated(result)) + _points(result.difference),
             _reached(comparison, result.tokens_to_best),
             _ratio(result),
         )
@@ -113,7 +131,8 @@ def result_table(comparison: Comparison) -> Table:
 def caption(comparison: Comparison) -> str:
     """The text below the table."""
     return (
-        f"Accuracy on {comparison.evaluation_set}. ± and intervals: 95%, Student's t over seeds. "
+        f"Accuracy on {comparison.evaluation_set}. ~ marks what is interpolated between two evaluations, not measured. "
+        "Tokens to an accuracy and their ratio always are. ± and intervals: 95%, Student's t over seeds. "
         f"{comparison.best:.1%} is {comparison.baseline}'s best mean accuracy. Fewer tokens: how many times "
         "as many the baseline needed, with a 95% bootstrap interval and, if seeds are paired, the smallest and "
         f"largest pair in brackets. None: not within {comparison.tokens:,.0f} tokens."
@@ -127,19 +146,19 @@ def run_table(groups: Sequence[Group], comparison: Comparison) -> Table:
     ]
     for group, curves in zip(groups, comparison.by_tokens.curves, strict=True):
         for run, seed, accuracy in zip(group.runs, group.seeds, curves[:, -1], strict=True):
-            rows.append(_run_row(run, group.label, seed, float(accuracy), comparison.evaluation_set))
+            rows.append(_run_row(run, group.label, seed, float(accuracy), comparison))
     return rows
 
 
-def _run_row(run: Run, label: str, seed: int, accuracy: float, name: str) -> tuple[str, ...]:
-    last = run.lines[-1]
+def _run_row(run: Run, label: str, seed: int, accuracy: float, comparison: Comparison) -> tuple[str, ...]:
+    last, name = run.lines[-1], comparison.evaluation_set
     at_end = run.curve(name)[-1][2]
     return (
         str(run.directory),
         label,
         run.job.spec.allocation.policy,
         str(seed),
-        f"{accuracy:.1%}",
+        f"{_mark(is_interpolated(run, name, comparison.tokens))}{accuracy:.1%}",
         f"{at_end:.1%}",
         f"{last.iteration:,}",
         f"{total_samples(last):,}",
@@ -147,10 +166,14 @@ def _run_row(run: Run, label: str, seed: int, accuracy: float, name: str) -> tup
     )
 
 
+def _mark(is_between: bool) -> str:
+    return "~" if is_between else ""
+
+
 def _reached(comparison: Comparison, tokens: float) -> str:
     if math.isnan(tokens):
         return f"not within {comparison.tokens:,.0f}"
-    return f"{tokens:,.0f}" if tokens > 0 else "from the start"
+    return f"~{tokens:,.0f}" if tokens > 0 else "from the start"
 
 
 def _percent(interval: Interval) -> str:

@@ -22,6 +22,7 @@ def _verdict(comparison: Comparison, result: Result) -> list[str]:
 def _about_accuracy(comparison: Comparison, result: Result, difference: Interval) -> str:
     base, place = comparison.baseline, f"At {comparison.tokens:,.0f} generated tokens"
     points = f"{100 * difference.mean:+.1f} points"
+    points += " (interpolated)" if comparison.is_difference_interpolated(result) else ""
     if math.isnan(difference.half):
         return (
             f"{place} {result.label} and {base} differ by {points}, but one seed has no spread: "

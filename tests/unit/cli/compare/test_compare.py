@@ -15,7 +15,7 @@ from gvm_api.status import JobStatus
 from gvm_cli.compare.comparison import Comparison, compare_groups, iterations, overlay, pairs
 from gvm_cli.compare.groups import Group, read_groups
 from gvm_cli.compare.page import comparison_plots, render
-from gvm_cli.compare.tables import caption, remarks, result_table, run_table
+from gvm_cli.compare.tables import caption, coarse_remarks, remarks, result_table, run_table
 from gvm_cli.compare.verdicts import verdicts
 from gvm_cli.records.figures import total_samples, total_tokens
 
@@ -131,14 +131,27 @@ def test_the_table_has_accuracy_difference_and_tokens_with_their_intervals(twice
         "fewer tokens",
     )
     # sd .02, t(2) 4.303: ± 4.303·.02/√3; paired differences 0, −.01, .02
-    assert uniform == ("uniform", "uniform", "3", "60.0% ± 5.0", "baseline", "4,000", "–")
+    assert uniform == ("uniform", "uniform", "3", "60.0% ± 5.0", "baseline", "~4,000", "–")
     assert gvm[:5] == ("gvm", "gvm", "3", "60.3% ± 1.4", "+0.3 points (-3.5 to +4.1)")
     # The mean of gvm's three curves is at .6 where .4035 + .2 x/4000 = .6 …
-    assert float(gvm[5].replace(",", "")) == pytest.approx(3900, abs=2)
+    assert float(gvm[5].removeprefix("~").replace(",", "")) == pytest.approx(3900, abs=2)
     # … but seed 1's own best, .62, is not reached, seed 2's after 3,800 of 4,000 tokens
     assert re.fullmatch(r"1\.03x \(none to 2\.00\) \[none to 2\.00\]", gvm[6])
     assert "Accuracy on held-out." in caption(comparison)
     assert caption(comparison).endswith("None: not within 4,000 tokens.")
+
+
+def test_an_accuracy_between_two_evaluations_is_marked_wherever_it_or_its_difference_stands(tmp_path: Path) -> None:
+    groups = groups_of(tmp_path, uniform=[[(0, 0.5), (14_000, 0.78)]], gvm=[[(0, 0.5), (28_000, 0.9)]])
+    comparison = compare_groups(groups)
+    _, uniform, gvm = result_table(comparison)
+    assert (uniform[3], gvm[3], gvm[4]) == ("78.0%", "~70.0%", "~-8.0 points")
+    assert [row[4] for row in run_table(groups, comparison)[1:]] == ["78.0%", "~70.0%"]
+    assert "differ by -8.0 points (interpolated)" in verdicts(comparison)[0]
+    assert "~ marks what is interpolated" in caption(comparison)
+    (remark,) = coarse_remarks(groups, comparison)
+    assert remark.startswith(f"{groups[1].runs[0].directory} was not evaluated between 0 and 28,000 tokens.")
+    assert result_table(compare_groups(groups, "gvm"))[1][3:5] == ("78.0%", "~+8.0 points")
 
 
 def test_each_verdict_says_no_more_than_its_interval(tmp_path: Path) -> None:
