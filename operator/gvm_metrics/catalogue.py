@@ -75,7 +75,7 @@ LEARNER = (
     _job("gvm_reward_mean", "gauge", "1", "Mean reward of the judged samples."),
     _job("gvm_loss", "gauge", "1", "Training loss, averaged over the updates."),
     _job("gvm_policy_kl_nats", "gauge", "nats", "KL(π_old, π) per token, averaged over the updates."),
-    _job("gvm_reference_kl_nats", "gauge", "nats", "KL(π, π_ref) per token; 0 if klCoefficient is 0."),
+    _job("gvm_reference_kl_nats", "gauge", "nats", "KL(π, π_ref) per token; absent if klCoefficient is 0."),
     _job("gvm_entropy_nats", "gauge", "nats", "Entropy of the policy per token."),
     _job("gvm_clip_fraction", "gauge", "1", "Share of tokens whose importance ratio was clipped."),
     _job(
@@ -238,17 +238,18 @@ LEARNER = (
         "gvm_variance_ratio",
         "gauge",
         "1",
-        "Variance of the gradient relative to equal sample sizes; below 1 the allocation helps. The label kind is "
-        "predicted or realised.",
+        "Variance of the gradient divided by that of equal sample sizes in the last iteration alone, which scatters "
+        "widely. The label kind is predicted or realised. The variance ratio that is shown elsewhere is "
+        "1 − gvm_variance_saved.",
         "kind",
     ),
     _job(
         "gvm_variance_saved",
         "gauge",
         "1",
-        "Share of the gradient's variance saved compared with equal sample sizes, over the last 10 iterations. Kind "
-        "realised is measured and also shown in the status; kind predicted is what the allocator expected. If "
-        "responses vary a lot, skipping prompts raises it even if they are chosen at random.",
+        "1 − the variance ratio: the variance of the gradient divided by that of equal sample sizes, each summed over "
+        "the last 10 iterations. Kind realised is measured and also shown in the status; kind predicted is what the "
+        "allocator expected. Skipping prompts can raise it even if they are chosen at random.",
         "kind",
     ),
     # Cost.

@@ -192,8 +192,8 @@ def test_a_line_of_nulls_and_unknown_keys_is_shown_without_harm(run: Run, open_p
         assert table_of(page, "loss") == [["iteration", "loss"], ["1", "−0.3"], ["2", "–"]]
 
 
-def test_the_variance_saved_is_that_of_the_recent_iterations_together(run: Run, open_page: Open) -> None:
-    # Twelve iterations: the first two, which lost, are too old; the last alone would say −75 %.
+def test_the_variance_ratio_is_that_of_the_recent_iterations_together(run: Run, open_page: Open) -> None:
+    # Twelve iterations: the first two, which lost, are too old; the last alone would say 1.75.
     realised = [0.4, 0.4, *[0.01] * 9, 0.07]
     (run.folder / "metrics.jsonl").write_text(
         "".join(
@@ -203,9 +203,30 @@ def test_the_variance_saved_is_that_of_the_recent_iterations_together(run: Run, 
     )
     with run.served():
         page = open_page()
-        card = "#numbers .card:has-text('Variance saved')"
-        expect(page, card, "60 %")  # 1 − (9·0.01 + 0.07) / (10·0.04)
-        expect(page, card, "realised, last 10 iterations; predicted 50 %")
+        card = "#numbers .card:has-text('Variance ratio')"
+        expect(page, card, "0.40")  # (9·0.01 + 0.07) / (10·0.04)
+        expect(page, card, "to uniform sampling, last 10 iterations; predicted 0.50")
+        assert table_of(page, "variance")[-1] == ["12", "0.4", "0.5"]
+        assert "saved" not in page.locator("#numbers").inner_text()
+
+
+def test_the_distance_from_the_reference_is_drawn_only_if_it_was_measured(run: Run, open_page: Open) -> None:
+    run.fill(1)
+    with run.served():
+        page = open_page()
+        expect(page, "#kl-plot", "nats")
+        assert table_of(page, "kl") == [["iteration", "nats / token"], ["1", "0.005"]]
+        assert "eference" not in page.locator("#kl-chart").inner_text()
+        with (run.folder / "metrics.jsonl").open("a") as file:
+            file.write(json.dumps(metrics_line(2) | {"reference_kl": 0.02}) + "\n")
+        expect(page, "#kl-chart", "Reference is its distance from the initial policy")
+
+
+def test_a_run_that_ends_without_an_update_does_not_promise_a_trained_model(run: Run, open_page: Open) -> None:
+    (run.folder / "metrics.jsonl").write_text(json.dumps(metrics_line(1) | {"step": 0}) + "\n")
+    with run.served(), Learner(run) as learner:
+        learner.say(phase="Succeeded", iteration=1)
+        expect(open_page(), "#stage-help", "no update was made; the model is unchanged")
 
 
 def priced_line(iteration: int) -> dict[str, Any]:
@@ -227,9 +248,9 @@ def test_a_run_under_a_price_shows_whom_it_left_out_and_nothing_that_it_has_not(
         learner.say(stage="plan", iteration=2)
         page = open_page()
         expect(page, "#stage-help", "which prompts are worth sampling")
-        expect(page, "#numbers .card:has-text('Variance saved')", "predicted, last 2 iterations")
+        expect(page, "#numbers .card:has-text('Variance ratio')", "not measured; predicted 0.50")
         assert table_of(page, "variance") == [
-            ["iteration", "predicted variance ÷ uniform’s"],
+            ["iteration", "predicted variance ratio"],
             ["1", "0.5"],
             ["2", "0.5"],
         ]
@@ -245,7 +266,7 @@ def test_a_run_under_a_price_shows_whom_it_left_out_and_nothing_that_it_has_not(
         assert ["45.0 %", "50.0 %", "–"] in table_of(page, "reliability")
         assert table_of(page, "replay")[-1] == ["2", "60"]
         assert table_of(page, "histogram")[1:4] == [["0", "96"], ["1", "30"], ["2", "1"]]
-        assert {"pilot", "grad norms", "score"}.isdisjoint(table_of(page, "stages")[0])
+        assert {"pilot sampling", "gradient norms", "scoring"}.isdisjoint(table_of(page, "stages")[0])
         assert "NaN" not in page.locator("main").inner_text()
 
 

@@ -4,7 +4,6 @@ A poll without news costs a few stats. This never takes the lock of the allocato
 other versions may lack some of the files.
 """
 
-import re
 import threading
 from bisect import bisect_right
 from collections.abc import Mapping, Sequence
@@ -17,14 +16,14 @@ from gvm_allocator.live.metrics_file import Line, MetricsFile, thinned
 from gvm_allocator.live.plan_points import view_plan
 from gvm_allocator.live.views import RunFacts, SamplesView
 from gvm_api.iteration import read_object
-from gvm_api.load import parse_job
+from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
+from gvm_api.summary import RECENT_ITERATIONS
 
 MOST_LINES = 2000
 """Largest number of records in one answer."""
 
 _MOST_SAMPLES, _MOST_CHARACTERS = 48, 8000
-_PLAN_NAME = re.compile(r"([0-9]{6,})\.json")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -44,10 +43,10 @@ class RunRecord:
     """One run directory, which need not exist yet. Safe to call from several threads."""
 
     def __init__(self, run_dir: Path) -> None:
-        self._run_dir = run_dir
+        self._directory = RunDirectory(run_dir)
         self._lock = threading.Lock()
-        self._metrics = MetricsFile(run_dir / "metrics.jsonl")
-        self._job_file = KeptFile(_read_job)
+        self._metrics = MetricsFile(self._directory.metrics)
+        self._job_file = KeptFile(lambda _: self._directory.read_job())
         self._plan_file = KeptFile(_read_plan)
         self._samples_file = KeptFile(_read_samples)
         self._plans: tuple[int, list[int]] = (0, [])
@@ -60,7 +59,7 @@ class RunRecord:
 
     def belongs_to(self, job: str) -> bool:
         """Whether this is the run directory of `job`. Without a job file, the directory's name decides."""
-        return job == (self.job or self._run_dir.name)
+        return job == (self.job or self._directory.path.name)
 
     def facts(self) -> RunFacts:
         """The job's settings from its job file, if it exists."""
@@ -82,21 +81,23 @@ class RunRecord:
     def excerpt(self, *, after: int, revision: str) -> Excerpt:
         """The lines after an iteration, or all lines if `revision` is outdated.
 
-        More than MOST_LINES lines are thinned out, but the first, the last and those with evaluations are kept.
+        More than MOST_LINES lines are thinned out, but the first, those with evaluations and the last
+        ones, over which the variance ratio is summed, are kept.
         """
         with self._lock:
             self._metrics.refresh()
             is_whole = after < 0 or revision not in ("", self._metrics.revision)
             lines = self._metrics.lines
             first = 0 if is_whole else bisect_right(lines, after, key=lambda line: line.iteration)
+            recent = max(first, len(lines) - RECENT_ITERATIONS)
             return Excerpt(
-                lines=thinned(lines[first:], MOST_LINES),
+                lines=[*thinned(lines[first:recent], MOST_LINES - RECENT_ITERATIONS), *lines[recent:]],
                 is_whole=is_whole,
                 revision=self._metrics.revision,
                 num_recorded=len(self._metrics.lines),
                 num_unreadable=self._metrics.num_unreadable,
                 plan_version=version_of(self._newest_plan()),
-                samples_version=version_of(self._samples_path),
+                samples_version=version_of(self._directory.latest_samples),
             )
 
     def plan(self) -> tuple[str, bytes] | None:
@@ -109,35 +110,26 @@ class RunRecord:
     def samples(self) -> tuple[str, bytes] | None:
         """Version and JSON (a SamplesView) of the latest samples, or None if there are no readable ones."""
         with self._lock:
-            return _versioned(self._samples_path, self._samples_file.of(self._samples_path))
-
-    @property
-    def _samples_path(self) -> Path:
-        return self._run_dir / "latest_samples.json"
+            return _versioned(self._directory.latest_samples, self._samples_file.of(self._directory.latest_samples))
 
     def _read_job_file(self) -> GVMTrainingJob | None:
         with self._lock:
-            return self._job_file.of(self._run_dir / "job.yaml")
+            return self._job_file.of(self._directory.job)
 
     def _newest_plan(self) -> Path:
         """The plan of the current or last iteration. There may be later plans from before the learner resumed."""
-        folder = self._run_dir / "plans"
+        folder = self._directory.plans
         changed = folder.stat().st_mtime_ns if folder.is_dir() else 0
         if changed != self._plans[0]:
-            matches = (_PLAN_NAME.fullmatch(path.name) for path in folder.iterdir()) if changed else ()
-            self._plans = changed, sorted(int(match[1]) for match in matches if match)
+            self._plans = changed, list(self._directory.find_plans())
         done = self._metrics.lines[-1].iteration if self._metrics.lines else 0
         newest = max((iteration for iteration in self._plans[1] if iteration <= done + 1), default=0)
-        return folder / f"{newest:06}.json"
+        return self._directory.plan_file(newest)
 
 
 def _versioned(path: Path, body: bytes | None) -> tuple[str, bytes] | None:
     version = version_of(path)
     return None if version is None or body is None else (version, body)
-
-
-def _read_job(content: bytes) -> GVMTrainingJob:
-    return parse_job(content.decode(), source="job.yaml", is_recorded=True)
 
 
 def _read_plan(content: bytes) -> bytes:

@@ -20,7 +20,7 @@ Manifest = dict[str, Any]
 
 _ROOM_FOR_MESSAGES = 150
 """Terminal width from which the table includes messages."""
-_ROOM_FOR_ALL, _LEFT_OUT = 120, ("ACCEPT", "VAR CUT", "ALLOC", "RESTARTS")
+_ROOM_FOR_ALL, _LEFT_OUT = 120, ("ACCEPT", "VAR RATIO", "ALLOC", "RESTARTS")
 """Terminal width below which some facts are only shown in the detailed view."""
 _PHASE_STYLES = {"Running": "green", "Succeeded": "green", "Failed": "red"}
 _NUM_EVENTS = 10
@@ -118,7 +118,7 @@ def _row(job: Manifest, status: JobStatus, now: datetime) -> dict[str, Text]:
         "ITER": Text(_iterations(status)),
         "ACCURACY": Text(_number(status.progress.accuracy, ".3f")),
         "ACCEPT": Text(_number(status.progress.accept_rate, ".3f")),
-        "VAR CUT": Text(_number(status.progress.realised_variance_reduction, ".0%")),
+        "VAR RATIO": Text(_variance_ratio(status)),
         "ROLLOUT": Text(status.role(names.ROLLOUT).summary or _UNKNOWN),
         "ALLOC": Text(status.role(names.ALLOCATOR).summary or _UNKNOWN),
         "LEARNER": Text(status.role(names.LEARNER).summary or _UNKNOWN),
@@ -137,7 +137,7 @@ def _head(job: Manifest, status: JobStatus, now: datetime) -> list[Text]:
         "iteration": _iterations(status),
         "accuracy": _number(status.progress.accuracy, ".3f"),
         "accept rate": _number(status.progress.accept_rate, ".3f"),
-        "variance cut": _number(status.progress.realised_variance_reduction, ".0%"),
+        "variance ratio": _variance_ratio(status),
         "samples/s": _number(status.progress.samples_per_second, ".0f"),
         "restarts": str(status.restarts),
     }
@@ -204,6 +204,12 @@ def _phase(status: JobStatus) -> Text:
 
 def _iterations(status: JobStatus) -> str:
     return status.progress.summary or _UNKNOWN
+
+
+def _variance_ratio(status: JobStatus) -> str:
+    """From the field that the operators of all releases with a measured ratio publish."""
+    reduction = status.progress.realised_variance_reduction
+    return _number(None if reduction is None else 1 - reduction, ".2f")
 
 
 def _number(value: float | None, form: str) -> str:

@@ -3,7 +3,7 @@
 import math
 from collections.abc import Sequence
 
-from gvm_api.iteration import EvaluationScore, IterationRecord, VarianceKind
+from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_cli.records.run import Read, Run, or_nan
 
 Table = list[tuple[str, ...]]
@@ -57,13 +57,9 @@ def total(lines: Sequence[IterationRecord], read: Read) -> float:
     return sum(read(line) or 0 for line in lines)
 
 
-def variance_ratio(lines: Sequence[IterationRecord], which: VarianceKind) -> tuple[float, int]:
-    """Variance relative to the uniform plan, from sums over iterations, and their number. NaN if never measured."""
-    pairs = [line.variances(which) for line in lines]
-    known = [(value, uniform) for value, uniform in pairs if value is not None and uniform is not None and uniform > 0]
-    if not known:
-        return math.nan, 0
-    return sum(value for value, _ in known) / sum(uniform for _, uniform in known), len(known)
+def skips_prompts(lines: Sequence[IterationRecord]) -> bool:
+    """Whether some prompts were considered and got no sample."""
+    return any(line.num_sampled < (line.num_prompts or 0) for line in lines if line.num_sampled is not None)
 
 
 def duration(seconds: float) -> str:

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from gvm_api.iteration import EvaluationScore, IterationRecord, read_object, read_record
-from gvm_api.load import load_job
+from gvm_api.iteration import EvaluationScore, IterationRecord, read_object
+from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus
 from gvm_cli.records import run_directory
@@ -97,23 +97,37 @@ def read_run(run_dir: Path) -> Run:
     Raises:
         ValueError: it is not a run directory, or the run has not completed an iteration yet.
     """
-    job_file = run_dir / run_directory.JOB_FILE
-    if not job_file.is_file():
+    directory = open_run(run_dir)
+    metrics = directory.read_metrics()
+    if not metrics.records:
+        raise ValueError(f"{run_dir}: has no iteration yet (metrics.jsonl); wait for the first one, or see its logs")
+    # If an iteration was repeated after a restart, its last record counts.
+    by_iteration = {line.iteration: line for line in metrics.records}
+    last = max(by_iteration)
+    # Later plans belong to iterations that are unfinished or were undone.
+    plans = [read_plan(path) for iteration, path in directory.find_plans().items() if iteration <= last]
+    return Run(
+        directory=run_dir,
+        job=directory.read_job(),
+        status=run_directory.read_status(run_dir) if directory.status.exists() else None,
+        lines=tuple(by_iteration[iteration] for iteration in sorted(by_iteration)),
+        plans=tuple(plan for plan in plans if plan is not None and plan.prompt_ids),  # an empty one shows nothing
+        num_unreadable=metrics.num_unreadable + plans.count(None),
+    )
+
+
+def open_run(run_dir: Path) -> RunDirectory:
+    """The directory of a run that a user has named.
+
+    Raises:
+        ValueError: it is not a run directory.
+    """
+    directory = RunDirectory(run_dir)
+    if not directory.job.is_file():
         raise ValueError(
             f"{run_dir}: is not a run directory (it has no job.yaml); give the directory that gvm run printed"
         )
-    lines, num_torn_lines = _read_lines(run_dir / "metrics.jsonl")
-    if not lines:
-        raise ValueError(f"{run_dir}: has no iteration yet (metrics.jsonl); wait for the first one, or see its logs")
-    plans, num_torn_plans = _read_plans(run_dir / "plans", last=lines[-1].iteration)
-    return Run(
-        directory=run_dir,
-        job=load_job(job_file, is_recorded=True),
-        status=run_directory.read_status(run_dir) if (run_dir / run_directory.STATUS_FILE).exists() else None,
-        lines=lines,
-        plans=plans,
-        num_unreadable=num_torn_lines + num_torn_plans,
-    )
+    return directory
 
 
 def or_nan(value: float | None) -> float:
@@ -140,20 +154,3 @@ def read_plan(path: Path) -> RecordedPlan | None:
         first_judged=tuple(firsts[0]) if is_priced else None,
         first_accepted=tuple(firsts[1]) if is_priced else None,
     )
-
-
-def _read_lines(path: Path) -> tuple[tuple[IterationRecord, ...], int]:
-    texts = path.read_text(encoding="utf-8", errors="replace").split("\n") if path.is_file() else []
-    lines = [read_record(text) for text in texts if text.strip()]
-    whole = [line for line in lines if line is not None]
-    # If an iteration was repeated after a restart, its last record counts.
-    by_iteration = {line.iteration: line for line in whole}
-    return tuple(by_iteration[i] for i in sorted(by_iteration)), len(lines) - len(whole)
-
-
-def _read_plans(folder: Path, last: int) -> tuple[tuple[RecordedPlan, ...], int]:
-    """Plans up to an iteration. Later ones belong to iterations that are unfinished or were undone."""
-    files = sorted(path for path in folder.glob("*.json") if path.stem.isdecimal() and int(path.stem) <= last)
-    plans = [read_plan(file) for file in files]
-    # An empty plan has nothing to show.
-    return tuple(plan for plan in plans if plan is not None and plan.prompt_ids), plans.count(None)

@@ -6,8 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Literal
 
-from gvm_api.load import load_job
-from gvm_cli.records import run_directory
+from gvm_cli.records.run import open_run
 
 Row = dict[str, Any]
 Outcome = Literal["accepted", "rejected", "timeout", "error"]
@@ -65,15 +64,10 @@ def sample_files(run_dir: Path) -> dict[int, Path]:
     Raises:
         ValueError: `run_dir` does not contain a run, or the run has no samples.
     """
-    job_file = run_dir / run_directory.JOB_FILE
-    if not job_file.is_file():
-        raise ValueError(
-            f"{run_dir}: is not a run directory (it has no job.yaml); give the directory that gvm run printed"
-        )
-    files = {int(path.stem): path for path in (run_dir / "samples").glob("*.parquet") if path.stem.isdecimal()}
-    if files:
-        return dict(sorted(files.items()))
-    if not load_job(job_file, is_recorded=True).spec.storage.save_samples:
+    directory = open_run(run_dir)
+    if files := directory.find_samples():
+        return files
+    if not directory.read_job().spec.storage.save_samples:
         raise ValueError(
             f"{run_dir}: has no samples, because spec.storage.saveSamples is false; set it to true and run the job "
             "again"

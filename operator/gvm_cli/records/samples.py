@@ -12,6 +12,7 @@ from operator import and_
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from gvm_api.run_directory import RunDirectory
 from gvm_cli.records.run import RecordedPlan, read_plan
 from gvm_cli.records.sample_query import COLUMNS, Query, Row, SortKey
 
@@ -103,7 +104,7 @@ class _File:
         with _readable(path):
             source = ds.dataset(path, format="parquet")
         is_whole = set(_OF_PLANS) <= set(source.schema.names)
-        plan = None if is_whole else read_plan(run_dir / "plans" / f"{iteration:06}.json")
+        plan = None if is_whole else read_plan(RunDirectory(run_dir).plan_file(iteration))
         return cls(iteration=iteration, path=path, source=source, plan=plan, columns=columns)
 
     def count(self, query: Query) -> int:

@@ -6,6 +6,7 @@ from typing import Annotated
 
 import typer
 
+from gvm_api.run_directory import RunDirectory
 from gvm_cli.files import check_page_name, replace_file
 from gvm_cli.records.run import read_run
 from gvm_cli.terminal import exit_on_problems
@@ -59,7 +60,7 @@ def write_report(run_dir: Path, output: Path | None = None) -> Path:
         "time": plots.time_plots(run),
         "problems": plots.failure_plots(run),
     }
-    path = output or run_dir / "report.html"
+    path = output or RunDirectory(run_dir).report
     # With --output nothing is written to the run directory, which may be read-only.
     folder = run_dir / "plots" if output is None else path.with_name(f"{path.stem}-plots")
     replace_file(path, page.render(run, drawn, samples))

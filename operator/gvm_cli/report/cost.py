@@ -4,7 +4,7 @@ import math
 from collections.abc import Sequence
 
 from gvm_api.iteration import EvaluationScore, IterationRecord, VarianceKind
-from gvm_api.summary import percent
+from gvm_api.summary import counted, percent, stage_name, variance_basis, variance_ratio
 from gvm_cli.records.figures import (
     Table,
     duration,
@@ -13,7 +13,6 @@ from gvm_cli.records.figures import (
     total,
     total_samples,
     total_tokens,
-    variance_ratio,
 )
 from gvm_cli.records.run import Read, Run, or_nan
 
@@ -63,7 +62,7 @@ def cost_table(run: Run) -> Table:
     rates = [line.accept_rate for line in lines if line.accept_rate is not None]
     return [
         ("iterations", f"{len(lines):,}", f"of {run.job.spec.algorithm.max_iterations:,}"),
-        ("optimiser steps", f"{last.step or 0:,.0f}", ""),
+        ("optimiser steps", "not recorded" if last.step is None else f"{last.step:,}", ""),
         ("wall time", duration(or_nan(last.elapsed_seconds)), "including repeated iterations"),
         *(row for role in _IDLE for row in _machines(run, role)),
         ("accept rate", f"{rates[0]:.1%} to {rates[-1]:.1%}" if rates else "not measured", "first, last iteration"),
@@ -117,18 +116,15 @@ def stage_table(run: Run) -> Table:
     totals = [(line, seconds) for line, seconds in totals if not math.isnan(seconds)]
     stages = stage_seconds([line for line, _ in totals])
     in_all = sum(seconds for _, seconds in totals)
-    rows = [
-        (name.replace("_", " "), duration(sum(seconds)), f"{sum(seconds) / in_all:.1%}")
-        for name, seconds in stages.items()
-    ]
+    rows = [(name, duration(sum(seconds)), f"{sum(seconds) / in_all:.1%}") for name, seconds in stages.items()]
     return [("stage", "time", "share"), *rows] if rows and in_all else []
 
 
 def stage_seconds(lines: Sequence[IterationRecord]) -> dict[str, list[float]]:
-    """Seconds of each stage, one entry per record. `other` is the remaining time."""
+    """Seconds of each stage by `stage_name`, one entry per record. `other` is the remaining time."""
     seconds = [line.seconds or {} for line in lines]
     names = dict.fromkeys(name for each in seconds for name in each if name != "total")
-    stages = {name: [each.get(name) or 0.0 for each in seconds] for name in names}
+    stages = {stage_name(name): [each.get(name) or 0.0 for each in seconds] for name in names}
     accounted = [sum(spent) for spent in zip(*stages.values(), strict=True)]
     totals = [each.get("total") or 0.0 for each in seconds]
     other = [max(0.0, whole - known) for whole, known in zip(totals, accounted, strict=False)]
@@ -148,7 +144,8 @@ def _machines(run: Run, role: str) -> Table:
     rows: Table = []
     if gpus:
         hours = gpus * or_nan(run.lines[-1].elapsed_seconds) / 3600
-        rows.append((f"GPU-hours, {role}", f"{hours:,.2f}", f"{gpus:,} GPUs during the whole run"))
+        shown = "not measured" if math.isnan(hours) else "less than 0.01" if hours < 0.005 else f"{hours:,.2f}"
+        rows.append((f"GPU-hours, {role}", shown, f"{counted(gpus, 'GPU')} during the whole run"))
     if not math.isnan(idle):
         rows.append((f"idle, {role}", f"{idle:.0%}", "of the iterations' time"))
     return rows
@@ -164,21 +161,23 @@ def _signal(lines: Sequence[IterationRecord]) -> tuple[str, str, str]:
     if signal < _LEAST_SIGNAL:
         return "gradient signal", f"below {_LEAST_SIGNAL:.0%}", "more samples per iteration would help"
     enough = num_samples * (1.0 - signal) / signal
-    return "gradient signal", f"{signal:.0%}", f"half of it at about {max(enough, 1.0):,.0f} samples per iteration"
+    return (
+        "gradient signal",
+        f"{signal:.0%}",
+        f"half of it at about {counted(max(enough, 1.0), 'sample')} per iteration",
+    )
 
 
 def _variance(lines: Sequence[IterationRecord], which: VarianceKind) -> tuple[str, str, str]:
-    ratio, num_iterations = variance_ratio(lines, which)
-    if not num_iterations:
-        return f"variance, {which}", "not measured", ""
-    return f"variance, {which}", f"{ratio:.2f} of uniform's", f"sums over {num_iterations:,} iterations"
+    name, ratio = f"variance ratio, {which}", variance_ratio(lines, which)
+    return (name, "not measured", "") if ratio is None else (name, f"{ratio:.2f}", variance_basis(lines))
 
 
 def _evaluation_cost(score: EvaluationScore) -> tuple[float, float, float]:
     """Samples, prompt tokens and generated tokens of one evaluation. NaN if not recorded."""
     num_samples = or_nan(score.num_prompts) * or_nan(score.samples)
     generated = or_nan(score.tokens_generated)
-    if math.isnan(generated):
+    if math.isnan(generated):  # the mean was taken over all samples, so this is exact
         generated = num_samples * or_nan(score.response_tokens_mean)
     return num_samples, or_nan(score.tokens_prompt), generated
 

@@ -34,15 +34,16 @@ TERMS = (
         "Equally many samples for every prompt at the same cost. The allocation is compared with this.",
     ),
     (
-        "gradient variance, predicted",
-        "What the allocator expects, relative to uniform sampling. Below 1 is better. Under schedule sequential it "
-        "is the mean squared error of the gradient, including the prompts that are skipped. A skipped prompt adds no "
-        "noise, so if responses vary a lot, skipping prompts lowers this figure even if they are chosen at random.",
+        "variance ratio",
+        "Variance of the gradient divided by that of uniform sampling, each summed over the last 10 iterations. Under "
+        "schedule sequential it is the mean squared error, including the prompts that are skipped. A skipped prompt "
+        "adds no noise, so if responses vary a lot, skipping prompts lowers the ratio even if they are chosen at "
+        "random. It is not a saving of tokens or time.",
     ),
     (
-        "gradient variance, realised",
-        "The same, measured from the samples. Values of single iterations are noisy, so look at sums over many. Under "
-        "two_stage the estimate is biased low: uniform sampling itself measures 0.8 to 0.9, and less on hard prompts.",
+        "predicted, realised",
+        "What the allocator expects, and what is measured from the samples. Under two_stage the measurement is biased "
+        "low: uniform sampling itself measures 0.8 to 0.9, and less on hard prompts.",
     ),
     (
         "prompts without gradient",
@@ -56,9 +57,9 @@ TERMS = (
     ("idle", "Share of the time in which the servers or the learner waited for the other."),
     (
         "stages of the loop",
-        "main and pilot: sampling. grad norms: gradient norms of accepted pilot samples. plan: the allocator. score: "
-        "hidden states, old log-probabilities, norms and the realised variance. train: the updates. sync: sending new "
-        "weights to the servers. evaluate: held-out accuracy. records and checkpoint: writing to disk.",
+        "Scoring computes hidden states, old log-probabilities and the realised variance. Allocation is the time that "
+        "the allocator takes. Gradient norms are those of accepted pilot samples. Weight sync sends the new weights "
+        "to the servers.",
     ),
 )
 """Pairs of a term and its explanation."""

@@ -4,6 +4,7 @@ import shlex
 from collections.abc import Mapping, Sequence
 
 from gvm_api.status import TERMINAL
+from gvm_api.summary import unchanged_message
 from gvm_cli.drawing.html import (
     beside,
     cards,
@@ -89,7 +90,14 @@ def _remarks(run: Run) -> list[str]:
 def _accuracy(run: Run, drawn: Plots) -> list[str]:
     if not run.evaluation_sets:
         return []
-    note = "± is the standard error over the prompts of the set, √(a(1 − a)/prompts), in percentage points."
+    scores = [score for name in run.evaluation_sets for _, score, _ in run.curve(name)]
+    note = "± is one standard error, in points: the standard deviation of the prompts' accuracies over √prompts."
+    if all(score.standard_error is None for score in scores):
+        note = "± is √(a(1 − a)/prompts) in points, an upper bound for the standard error, which was not recorded."
+    elif any(score.standard_error is None for score in scores):
+        note += " Where that was not recorded it is √(a(1 − a)/prompts), an upper bound."
+    if unchanged_message(run.lines):
+        note += " The model is unchanged, so differences between evaluations are chance."
     return [
         table(summary.accuracy_table(run), kind="numbers"),
         paragraph(note, kind="note"),

@@ -21,7 +21,8 @@ def accuracy_plots(run: Run) -> list[Plot]:
         (
             "accuracy_by_iteration",
             "Accuracy by iteration",
-            "Share of correct responses on held-out prompts. The band is one standard error over the prompts.",
+            "Share of correct responses on held-out prompts. "
+            "Lines join the evaluations, and the band is one standard error over the prompts.",
             _accuracy(run, by_tokens=False),
         ),
         (
@@ -129,8 +130,7 @@ def health_plots(run: Run) -> list[Plot]:
 
 def time_plots(run: Run) -> list[Plot]:
     """Seconds by stage of the loop, by iteration."""
-    stages = {name.replace("_", " "): seconds for name, seconds in stage_seconds(run.trained).items()}
-    figure = stacked_chart(_iterations(run), stages, y="seconds")
+    figure = stacked_chart(_iterations(run), stage_seconds(run.trained), y="seconds")
     return finished(("stage_times", "Time of each stage", "Duration of each iteration, by stage.", figure))
 
 

@@ -7,14 +7,14 @@ from collections.abc import Sequence
 import numpy as np
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
-from matplotlib.ticker import FixedLocator, FuncFormatter, NullLocator
+from matplotlib.ticker import FixedLocator, FuncFormatter, MaxNLocator, NullLocator
 
 from gvm_api.iteration import IterationRecord
-from gvm_api.summary import RECENT_ITERATIONS, VARIANCES
+from gvm_api.summary import RECENT_ITERATIONS, VARIANCE_CAVEAT, VARIANCES, variance_ratio
 from gvm_cli.drawing.charts import bar_edges, in_percent, line_chart, scale_axes, stacked_chart, whole_numbers
 from gvm_cli.drawing.plots import CLASSES, INK, MUTED, SERIES, Plot, add_legend, finished, new_figure
 from gvm_cli.records.allocation import class_name, reliability, share_at, shares_by_difficulty
-from gvm_cli.records.figures import is_estimated_low, is_priced, is_uniform, variance_ratio
+from gvm_cli.records.figures import is_estimated_low, is_priced, is_uniform, skips_prompts
 from gvm_cli.records.run import Read, RecordedPlan, Run, or_nan
 from gvm_cli.report.plots import by_iteration
 from gvm_cli.report.summary import READ_AGAINST
@@ -117,10 +117,12 @@ def _price_plots(run: Run) -> list[Plot]:
 def _belief_plots(run: Run) -> list[Plot]:
     """How accurate the estimates were. None with two_stage, where plans already know the pilot."""
     plans = run.plans[-RECENT_ITERATIONS:]
+    first, last = plans[0].iteration, plans[-1].iteration
     return finished(
         (
             "reliability",
-            f"Estimated and actual acceptance, iterations {plans[0].iteration}–{plans[-1].iteration}",
+            "Estimated and actual acceptance, "
+            + (f"iterations {first}–{last}" if first < last else f"iteration {last}"),
             "Sampled prompts by their estimated acceptance rate, in steps of 0.1: accepted share of their first "
             "rounds, with 95 % intervals over prompts. The area of a dot is the number of "
             "samples. On the dashed line the estimates are right.",
@@ -167,16 +169,18 @@ def _replay_plots(run: Run) -> list[Plot]:
 
 def variance_plots(run: Run) -> list[Plot]:
     """Variance of the gradient relative to the uniform plan's."""
-    against = f": {READ_AGAINST}" if is_estimated_low(run) else ""
-    realised = (
-        " Realised: measured from the samples, noisy in single iterations; the grey line is the ratio of the sums so "
-        f"far{against}."
+    caption = (
+        f"Variance of the gradient divided by that of equal sample sizes, each summed over {RECENT_ITERATIONS} "
+        "iterations; logarithmic. Predicted is what the allocator expects."
     )
-    caption = "" if is_uniform(run) else "Below the dashed line the allocation is better than uniform sampling. "
-    caption += "Predicted: what the allocator expects."
-    caption += realised if variance_ratio(run.trained, "realised")[1] else ""
-    title = "Gradient variance relative to uniform sampling"
-    return finished(("gradient_variance", title, f"{caption} Logarithmic.", _variance(run.trained)))
+    if variance_ratio(run.trained, "realised") is not None:
+        against = f"; {READ_AGAINST}" if is_estimated_low(run) else ""
+        caption += f" Realised is measured from the samples, and the dots are single iterations{against}."
+    if not is_uniform(run):
+        caption += (
+            f" Below 1 is better, but {VARIANCE_CAVEAT}." if skips_prompts(run.trained) else " Below 1 is better."
+        )
+    return finished(("gradient_variance", "Variance ratio", caption, _variance(run.trained)))
 
 
 def _sample_sizes(plans: Sequence[RecordedPlan]) -> Figure:
@@ -255,19 +259,23 @@ def _doubling(place: int) -> str:
 
 def _variance(lines: Sequence[IterationRecord]) -> Figure | None:
     # A ratio of 0 cannot be shown on a logarithmic scale.
+    windows = [lines[max(0, end - RECENT_ITERATIONS) : end] for end in range(1, len(lines) + 1)]
     series: dict[str, list[float]] = {
-        which: [variance_ratio([line], which)[0] or math.nan for line in lines] for which in reversed(VARIANCES)
+        which: [variance_ratio(window, which) or math.nan for window in windows] for which in VARIANCES
     }
-    figure = line_chart([line.iteration for line in lines], series, y="variance / uniform's")
+    iterations = [line.iteration for line in lines]
+    figure = line_chart(iterations, series, y="variance ratio")
     if figure is None:
         return None
     axes = figure.axes[0]
-    so_far = [variance_ratio(lines[: place + 1], "realised")[0] or math.nan for place in range(len(lines))]
-    if not np.isnan(so_far).all():
-        iterations = [line.iteration for line in lines]
-        axes.plot(iterations, so_far, color=MUTED, linewidth=2.6, alpha=0.6, label="realised, so far", zorder=1)
+    single = [variance_ratio([line], "realised") or math.nan for line in lines]
+    if not np.isnan(single).all():
+        axes.scatter(iterations, single, s=9, color=MUTED, linewidths=0, label="single iterations", zorder=1)
     axes.axhline(1, color=INK, linewidth=1, linestyle="--")
     axes.set_yscale("log", base=2)
+    low, high = axes.get_ylim()
+    if high < 4 * low:  # powers of 2 would leave hardly any ticks
+        axes.yaxis.set_major_locator(MaxNLocator(6, steps=[1, 2, 5, 10]))
     axes.yaxis.set_major_formatter(FuncFormatter(lambda value, _: f"{value:g}"))
     axes.yaxis.set_minor_locator(NullLocator())
     add_legend(axes)

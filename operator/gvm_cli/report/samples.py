@@ -1,9 +1,10 @@
 """Selects some samples for the report: every kind of result, from hard to easy prompts."""
 
-import json
 from collections.abc import Sequence
 from pathlib import Path
 
+from gvm_api.iteration import read_object
+from gvm_api.run_directory import RunDirectory
 from gvm_cli.drawing.html import Card
 from gvm_cli.records.sample_query import Query, Row
 from gvm_cli.records.samples import find
@@ -17,13 +18,14 @@ _VERDICTS = {"accepted": "good", "rejected": "bad"}
 
 def newest_samples(run_dir: Path) -> tuple[list[Row], int]:
     """Samples of the newest iteration that has any, and the number of newer files that are incomplete."""
-    latest = _latest(run_dir / "latest_samples.json")
+    directory = RunDirectory(run_dir)
+    latest = _latest(directory.latest_samples)
     if latest:
         return latest, 0
-    files = sorted(path for path in (run_dir / "samples").glob("*.parquet") if path.stem.isdecimal())
-    for num_torn, path in enumerate(reversed(files)):
+    files = directory.find_samples()
+    for num_torn, (iteration, path) in enumerate(reversed(files.items())):
         try:
-            return list(find(run_dir, {int(path.stem): path}, Query())), num_torn
+            return list(find(run_dir, {iteration: path}, Query())), num_torn
         except ValueError:  # incomplete after a kill; the previous one is used, and the caller reports it
             continue
     return [], len(files)
@@ -64,10 +66,10 @@ _NUMBERS = (("p", "accept_rate"), ("G", "grad_norm"), ("n_i", "sample_size"))
 def _latest(path: Path) -> list[Row]:
     """The samples in latest_samples.json. Empty if it is missing or incomplete."""
     try:
-        content = json.loads(path.read_text(encoding="utf-8"))
-    except (OSError, ValueError):
+        content = read_object(path.read_bytes()) or {}
+    except OSError:
         return []
-    rows = content.get("samples") if isinstance(content, dict) else None
+    rows = content.get("samples")
     return [row | {"iteration": content.get("iteration")} for row in rows or [] if isinstance(row, dict)]
 
 

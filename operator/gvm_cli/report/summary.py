@@ -4,7 +4,7 @@ import math
 from collections.abc import Sequence
 
 from gvm_api.iteration import EvaluationScore, IterationRecord
-from gvm_api.summary import VARIANCES
+from gvm_api.summary import VARIANCE_CAVEAT, counted, unchanged_message, variance_basis, variance_ratio
 from gvm_cli.records.figures import (
     Table,
     compact,
@@ -13,11 +13,11 @@ from gvm_cli.records.figures import (
     is_estimated_low,
     is_uniform,
     share,
+    skips_prompts,
     standard_error,
     total,
     total_samples,
     total_tokens,
-    variance_ratio,
 )
 from gvm_cli.records.run import Run, or_nan
 
@@ -30,7 +30,9 @@ _MOST_EVALUATIONS = 24
 
 
 def headline(run: Run) -> str:
-    """The run in one sentence."""
+    """What the run achieved. Without an update, a change of accuracy is chance, and so it is not told."""
+    if unchanged := unchanged_message(run.lines):
+        return f"{unchanged[0].upper()}{unchanged[1:]}. The run took {_cost(run.lines[-1])}."
     cost = _cost(run.lines[-1])
     if not run.evaluation_sets:
         return f"{cost}. Accuracy was not measured; add spec.evaluation.datasets to the job."
@@ -46,8 +48,8 @@ def headline(run: Run) -> str:
 
 def _cost(line: IterationRecord) -> str:
     """Cost of the run up to and including this record."""
-    num_iterations, seconds = line.iteration, or_nan(line.elapsed_seconds)
-    text = f"{num_iterations:,} iteration{'' if num_iterations == 1 else 's'}, {total_samples(line):,} samples"
+    seconds = or_nan(line.elapsed_seconds)
+    text = f"{counted(line.iteration, 'iteration')}, {counted(total_samples(line), 'sample')}"
     return text if math.isnan(seconds) else f"{text} and {duration(seconds)}"
 
 
@@ -65,7 +67,9 @@ def tiles(run: Run) -> list[tuple[str, str, str]]:
     if lines:
         shown += [*_spent(last, lines), _variance_tile(run)]
     wall = duration(or_nan(last.elapsed_seconds))
-    shown.append(("wall time", wall, f"{len(lines):,} of {run.job.spec.algorithm.max_iterations:,} iterations"))
+    shown.append(
+        ("wall time", wall, f"{len(lines):,} of {counted(run.job.spec.algorithm.max_iterations, 'iteration')}")
+    )
     return shown
 
 
@@ -90,19 +94,25 @@ def _spent(last: IterationRecord, lines: Sequence[IterationRecord]) -> list[tupl
 def _sampled_share(lines: Sequence[IterationRecord]) -> float:
     """Share of the considered prompts that got a sample. 1 if that was not recorded."""
     considered = total(lines, lambda line: line.num_prompts)
-    return total(lines, lambda line: line.num_sampled) / considered if considered else 1.0
+    return total(lines, lambda line: line.num_sampled) / considered if skips_prompts(lines) else 1.0
 
 
 def _variance_tile(run: Run) -> tuple[str, str, str]:
-    realised, predicted = (variance_ratio(run.trained, which)[0] for which in VARIANCES)
-    gain = "this run samples uniformly" if is_uniform(run) else "below 1 is better"
-    if not is_uniform(run) and not has_pilot(run.trained) and _sampled_share(run.trained) < 1:
-        gain = "skipping prompts can lower this without any gain, so judge the run by its accuracy"
-    foretold = "" if math.isnan(predicted) else f"; predicted {predicted:.2f}"
-    if not math.isnan(realised):
-        against = f"; {READ_AGAINST}" if is_estimated_low(run) else ""
-        return "gradient variance / uniform's", f"{realised:.2f}", f"{gain}{against}{foretold}"
-    return "gradient variance / uniform's", "not measured", foretold.removeprefix("; ")
+    lines = run.trained
+    realised, predicted = variance_ratio(lines, "realised"), variance_ratio(lines, "predicted")
+    foretold = [] if predicted is None else [f"predicted {predicted:.2f}"]
+    if realised is None:
+        return "variance ratio", "not measured", "".join(foretold)
+    remarks = [f"{variance_basis(lines)}, relative to equal sample sizes", *foretold]
+    if is_uniform(run):
+        remarks.append("this run samples uniformly")
+    elif skips_prompts(lines):
+        remarks.append(VARIANCE_CAVEAT)
+    return (
+        "variance ratio",
+        f"{realised:.2f}",
+        "; ".join([*remarks, *([READ_AGAINST] if is_estimated_low(run) else [])]),
+    )
 
 
 def accuracy_table(run: Run) -> Table:

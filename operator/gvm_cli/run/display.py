@@ -12,6 +12,7 @@ from rich.text import Text
 
 from gvm_allocator.live.kept_file import version_of
 from gvm_api.iteration import EvaluationScore, IterationRecord
+from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import JobSpec
 from gvm_api.status import JobStatus
 from gvm_api.summary import (
@@ -31,8 +32,7 @@ from gvm_api.summary import (
 )
 from gvm_api.wire import Progress as LearnerProgress
 from gvm_api.wire import Waiting
-from gvm_cli.records import run_directory
-from gvm_cli.records.figures import duration, total
+from gvm_cli.records.figures import duration, skips_prompts, total
 from gvm_cli.terminal import printable
 
 _REMINDER_SECONDS = 30.0
@@ -79,7 +79,7 @@ class Display:
         self._printed_at = self.clock()
 
     def __enter__(self) -> "Display":
-        self._seen = len(run_directory.read_metrics(self.run_dir))
+        self._seen = len(self._read_lines())
         if self.spec is not None and not self.quiet:
             self._print(_loading(self.spec))
         if self._is_interactive and not self.as_json and not self.quiet:
@@ -123,9 +123,10 @@ class Display:
 
     def _read_lines(self) -> list[IterationRecord]:
         """The run's records. The file is only read if it has changed, because a long run has thousands of lines."""
-        version = version_of(self.run_dir / run_directory.METRICS_FILE)
+        directory = RunDirectory(self.run_dir)
+        version = version_of(directory.metrics)
         if version != self._version:
-            self._version, self._lines = version, run_directory.read_metrics(self.run_dir)
+            self._version, self._lines = version, directory.read_metrics().records
         return self._lines
 
     def _show_waiting(self, waiting: Waiting | None) -> None:
@@ -266,8 +267,7 @@ def _variance(lines: Sequence[IterationRecord]) -> str:
     ratios = [f"{ratio:.2f} {kind}" for kind in VARIANCES if (ratio := variance_ratio(lines, kind)) is not None]
     if not ratios:
         return "not measured"
-    skips = any((line.num_sampled or 0) < (line.num_prompts or 0) for line in lines if line.num_sampled is not None)
-    caveat = f"\n{VARIANCE_CAVEAT}" if skips else ""
+    caveat = f"\n{VARIANCE_CAVEAT}" if skips_prompts(lines) else ""
     return f"{', '.join(ratios)} ({variance_basis(lines)}; equal sample sizes have 1){caveat}"
 
 

@@ -19,10 +19,10 @@ const CHARTS = [
   {
     id: "variance",
     section: "allocation",
-    title: "Gradient variance relative to uniform sampling",
+    title: "Variance ratio",
     caption:
-      "Below 1 is better: 0.5 means half the variance for the same number of samples. Predicted is what the " +
-      "allocator expects. Realised is measured from each iteration’s samples, and therefore noisy.",
+      "Variance of the gradient divided by that of equal sample sizes, each summed over 10 iterations. Predicted is " +
+      "what the allocator expects, and realised is measured from the samples.",
     read: varianceRatio,
   },
   {
@@ -96,7 +96,7 @@ const CHARTS = [
     isWide: true,
     title: "Time by stage",
     caption:
-      "Duration of each iteration, by stage. Most of it should be sampling (main) and training.",
+      "Duration of each iteration, by stage. Most of it should be sampling and training.",
     read: stageSeconds,
   },
   {
@@ -110,10 +110,8 @@ const CHARTS = [
     id: "kl",
     section: "health",
     title: "KL divergence",
-    caption:
-      "How far an iteration moves the policy (update), and how far it is from the initial one (reference). It should be " +
-      "small, without jumps.",
-    read: plain("nats / token", "number", ["kl", "update"], ["reference_kl", "reference", "dot"]),
+    caption: "How far an iteration’s updates move the policy. It should be small, without jumps.",
+    read: divergence,
   },
   {
     id: "entropy",

@@ -8,6 +8,7 @@ const COMPACT = new Intl.NumberFormat("en", { notation: "compact", maximumFracti
 const SHORT = new Intl.NumberFormat("en", { maximumSignificantDigits: 3 });
 
 const count = (value) => (isNumber(value) ? COUNT.format(Math.round(value)) : DASH);
+const counted = (value, noun) => `${count(value)} ${noun}${Math.round(value) === 1 ? "" : "s"}`;
 const compact = (value) => (isNumber(value) ? COMPACT.format(value) : DASH);
 
 /** Three digits: 0.0312, 1,380, 2.5e-7. */

@@ -21,7 +21,7 @@ function numbers(state) {
   const accuracies = evaluationSets(state)
     .slice(0, 2)
     .map((name) => accuracyNumber(state, name));
-  return lines.length ? [...accuracies, acceptNumber(lines), savedNumber(lines), ...speedNumbers(lines)] : accuracies;
+  return lines.length ? [...accuracies, acceptNumber(lines), ratioNumber(lines), ...speedNumbers(lines)] : accuracies;
 }
 
 function accuracyNumber(state, name) {
@@ -29,7 +29,8 @@ function accuracyNumber(state, name) {
     .map((line) => line.eval[name]?.accuracy)
     .filter(isNumber);
   const newest = curve[curve.length - 1];
-  const more = curve.length > 1 ? `from ${percent(curve[0])}: ${points(newest - curve[0])}` : "before training";
+  const once = evaluated(state)[0].iteration === 0 ? "before training" : "measured once";
+  const more = curve.length > 1 ? `from ${percent(curve[0])}: ${points(newest - curve[0])}` : once;
   return { name: `Accuracy, ${name}`, value: percent(newest), more, curve };
 }
 
@@ -42,29 +43,21 @@ function acceptNumber(lines) {
   };
 }
 
-const RECENT = 10; // iterations: one alone, measured on one draw of random halves, scatters widely
-
-/** 1 − the variance over the uniform plan's, of sums over the recent iterations: as realised, where it is measured. */
-function savedNumber(lines) {
-  const course = (kind) => lines.map((_, at) => savedOver(lines.slice(Math.max(0, at + 1 - RECENT), at + 1), kind));
-  const [realised, predicted] = [course("realised"), course("predicted")];
-  const isMeasured = isNumber(last(realised));
-  const curve = isMeasured ? realised : predicted;
-  const of = lines.length > 1 ? `last ${Math.min(RECENT, lines.length)} iterations` : "one iteration";
+/** As realised. A prediction is only a remark, also where nothing was measured. */
+function ratioNumber(lines) {
+  const curve = lines.map((_, at) => ratioAt(lines, at, "realised"));
+  const [realised, predicted] = [curve.at(-1), ratioAt(lines, lines.length - 1, "predicted")];
+  const of = lines.length > 1 ? `last ${Math.min(RECENT, lines.length)} iterations` : "last iteration";
+  const foretold = isNumber(predicted) ? `; predicted ${predicted.toFixed(2)}` : "";
+  const skips = lines.some((line) => isNumber(line.num_sampled) && line.num_sampled < line.num_prompts);
+  if (!isNumber(realised)) return { name: "Variance ratio", value: DASH, more: `not measured${foretold}` };
   return {
-    name: "Variance saved",
-    value: percent(last(curve), 0),
-    more: isMeasured ? `realised, ${of}; predicted ${percent(last(predicted), 0)}` : `predicted, ${of}`,
-    caveat: "Skipping any prompts can raise it, so judge by accuracy.",
+    name: "Variance ratio",
+    value: realised.toFixed(2),
+    more: `to uniform sampling, ${of}${foretold}`,
+    caveat: skips ? "Skipping prompts can lower it without any gain, so judge by accuracy." : "",
     curve,
   };
-}
-
-function savedOver(lines, kind) {
-  const known = lines.filter((line) => isNumber(ratio(line, kind)));
-  const sum = (at) => known.reduce((total, line) => total + variances(line, kind)[at], 0);
-  const share = divided(sum(0), sum(1));
-  return share === null ? null : 1 - share;
 }
 
 function speedNumbers(lines) {
@@ -73,7 +66,7 @@ function speedNumbers(lines) {
     {
       name: "Samples / s",
       value: short(newest.samples_per_second),
-      more: `${count(newest.samples_total)} samples so far`,
+      more: `${counted(newest.samples_total, "sample")} so far`,
       curve: lines.map(key("samples_per_second")),
     },
     {

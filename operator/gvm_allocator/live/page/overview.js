@@ -46,14 +46,16 @@ const factsText = (facts) =>
     facts.model && `model ${facts.model}`,
     facts.algorithm,
     facts.policy && `allocation ${facts.policy}`,
-    facts.samplesPerPrompt && `${facts.samplesPerPrompt} samples per prompt`,
-    facts.promptsPerIteration && `${count(facts.promptsPerIteration)} prompts per iteration`,
+    facts.samplesPerPrompt && `${facts.samplesPerPrompt} sample${facts.samplesPerPrompt === 1 ? "" : "s"} per prompt`,
+    facts.promptsPerIteration && `${counted(facts.promptsPerIteration, "prompt")} per iteration`,
     facts.namespace && `namespace ${facts.namespace}`,
   ]
     .filter(Boolean)
     .join(" · ");
 
 function stageText({ progress, lines }) {
+  if (progress.phase === "Succeeded" && last(lines).step === 0)
+    return ["Done, without an update", "The run has finished, but no update was made; the model is unchanged."];
   if (progress.phase === "Succeeded") return ["Done", "The run has finished, and the trained model is saved."];
   if (progress.phase === "Failed")
     return ["Failed", "The run has ended without a trained model. The learner’s log says why."];
@@ -109,7 +111,7 @@ function messageText(state) {
       "The learner has not reported since the allocator started. This page shows what it reported before.",
     silent &&
       `The learner has not reported for ${duration(age)}. If it restarts, it continues from its last checkpoint.`,
-    state.numUnreadable && `${count(state.numUnreadable)} incomplete records were ignored.`,
+    state.numUnreadable && `Ignored: ${counted(state.numUnreadable, "incomplete record")}.`,
   ];
   return parts
     .filter(Boolean)
@@ -128,11 +130,12 @@ function notesText(state) {
   const parts = [
     synced &&
       `Servers and learner differ by ${short(synced.parity_mean_abs)} nats per token after the last weight sync`,
-    whole && `samples not judged: ${count(sum("num_timeouts"))} timeouts, ${count(sum("num_errors"))} errors`,
-    isNumber(newest.num_prompts_dropped) && `${count(newest.num_prompts_dropped)} training prompts dropped as too long`,
+    whole && `samples not judged: ${counted(sum("num_timeouts"), "timeout")}, ${counted(sum("num_errors"), "error")}`,
+    isNumber(newest.num_prompts_dropped) &&
+      `${counted(newest.num_prompts_dropped, "training prompt")} dropped as too long`,
     whole &&
       isNumber(newest.num_retries_rollout) &&
-      `${count(sum("num_retries_rollout") + sum("num_retries_allocator"))} repeated requests`,
+      counted(sum("num_retries_rollout") + sum("num_retries_allocator"), "repeated request"),
   ];
   return `${parts.filter(Boolean).join(" · ")}.`;
 }

@@ -151,7 +151,7 @@ function detailOfSample(sample, facts) {
     ["G", short(sample.grad_norm)],
     ["reward", short(sample.reward)],
     ["stage", sample.stage ?? DASH],
-    ["length", isNumber(sample.num_tokens) ? `${count(sample.num_tokens)} tokens` : DASH],
+    ["length", isNumber(sample.num_tokens) ? counted(sample.num_tokens, "token") : DASH],
     ["ended by", sample.finish_reason ?? DASH],
     ["policy version", count(sample.policy_version)],
   ];

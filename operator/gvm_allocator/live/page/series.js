@@ -22,7 +22,17 @@ const variances = (line, kind) => {
   const name = kind === "predicted" && isNumber(line.predicted_error) ? "predicted_error" : `${kind}_variance`;
   return [line[name], line[`${name}_uniform`]];
 };
-const ratio = (line, kind) => divided(...variances(line, kind));
+const RECENT = 10; // iterations: one alone scatters widely
+
+/** The variance ratio at a line, as gvm_api.summary defines it: of sums over the recent iterations. */
+function ratioAt(lines, at, kind) {
+  const known = lines
+    .slice(Math.max(0, at + 1 - RECENT), at + 1)
+    .filter((line) => line.iteration > lines[at].iteration - RECENT)
+    .map((line) => variances(line, kind))
+    .filter((pair) => isNumber(divided(...pair)));
+  return divided(...[0, 1].map((side) => known.reduce((sum, pair) => sum + pair[side], 0)));
+}
 const divided = (value, by) => (isNumber(value) && isNumber(by) && by > 0 ? value / by : null);
 
 /** The evaluation sets, the job's first one first. */
@@ -66,10 +76,10 @@ function acceptance(state) {
 
 function varianceRatio(state) {
   const keys = [
-    { name: "realised", colour: 0, read: (line) => ratio(line, "realised") },
-    { name: "predicted", colour: 1, dash: "dot", read: (line) => ratio(line, "predicted") },
+    { name: "realised", colour: 0, read: (_, at, lines) => ratioAt(lines, at, "realised") },
+    { name: "predicted", colour: 1, dash: "dot", read: (_, at, lines) => ratioAt(lines, at, "predicted") },
   ];
-  const y = { title: "variance ÷ uniform’s", kind: "number", isLog: true };
+  const y = { title: "variance ratio", kind: "number", isLog: true };
   const chart = curves(trained(state), BY.iteration, keys, y);
   if (!chart) return null;
   // One curve has no legend, so that the axis has to say which it is.
@@ -92,7 +102,7 @@ function sizesByDifficulty(state) {
     y: { title: "samples per prompt, n", kind: "count", fromZero: true, step: wholeStep(Math.max(...y)) },
     traces: [{ name: "n", colour: 0, x, y, shade, labels, shadeTitle: "G" }],
     reference: { at: plan.meanSize, text: `mean of all prompts, ${short(plan.meanSize)}` },
-    summary: `${count(y.length)} prompts; n from ${count(Math.min(...y))} to ${count(Math.max(...y))}.`,
+    summary: `${counted(y.length, "prompt")}; n from ${count(Math.min(...y))} to ${count(Math.max(...y))}.`,
     remark: y.length < plan.numPrompts ? `Shown: ${count(y.length)} of ${count(plan.numPrompts)} prompts.` : "",
   };
 }
@@ -144,7 +154,7 @@ function reliability(state) {
       { name: "accepted", colour: 0, x: bins.map((bin) => bin.believed), y: bins.map((bin) => bin.realised) },
       { name: "as estimated", colour: OTHER, dash: "dash", x: [0, 1], y: [0, 1] },
     ],
-    remark: `${count(numJudged)} samples in tenths of p.`,
+    remark: `${counted(numJudged, "sample")} in tenths of p.`,
   };
 }
 
@@ -163,17 +173,26 @@ const perSecond = (name, colour, title) => (state) => {
 /** The palette's last colour, for what has no name of its own. */
 const OTHER = 9;
 
-/** Stages in the loop's order, and their colours; what is short or unnamed is `other`. */
-const STAGE_COLOURS = { pilot: 5, grad_norms: 3, plan: 7, main: 0, score: 1, train: 2, sync: 6, evaluate: 4 };
+/** Stages in the loop's order, with their names and colours; what is short or unnamed is `other`. */
+const TIMED_STAGES = {
+  pilot: ["pilot sampling", 5],
+  grad_norms: ["gradient norms", 3],
+  plan: ["allocation", 7],
+  main: ["sampling", 0],
+  score: ["scoring", 1],
+  train: ["training", 2],
+  sync: ["weight sync", 6],
+  evaluate: ["evaluation", 4],
+};
 
 function stageSeconds(state) {
   const lines = state.lines.filter((line) => line.seconds);
   if (!lines.length) return null;
-  const named = Object.entries(STAGE_COLOURS).map(([name, colour]) => ({
-    name: words(name),
+  const named = Object.entries(TIMED_STAGES).map(([stage, [name, colour]]) => ({
+    name,
     colour,
     x: lines.map((line) => line.iteration),
-    y: lines.map((line) => line.seconds[name] ?? 0),
+    y: lines.map((line) => line.seconds[stage] ?? 0),
   }));
   const rest = lines.map((line, at) =>
     Math.max(0, (line.seconds.total ?? 0) - named.reduce((sum, s) => sum + s.y[at], 0)),
@@ -197,6 +216,14 @@ function idleShares(state) {
     kind: "percent",
     range: [0, 1],
   });
+}
+
+/** Releases before 0.3.0 recorded 0 for the distance from the initial policy if they did not measure it. */
+function divergence(state) {
+  const reference = trained(state).some((line) => line.reference_kl) ? [["reference_kl", "reference", "dot"]] : [];
+  const chart = plain("nats / token", "number", ["kl", "update"], ...reference)(state);
+  const remark = reference.length ? "Reference is its distance from the initial policy." : "";
+  return chart && { ...chart, remark };
 }
 
 /** A chart of some keys by iteration. */

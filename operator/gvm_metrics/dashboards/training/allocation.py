@@ -279,13 +279,15 @@ def _variance() -> tuple[panels.Lines, ...]:
         with_line_at(
             lines(
                 Frame(
-                    "Variance relative to equal sample sizes",
-                    "Below the line the allocation helps: at 0.7, uniform sampling would need 1/0.7 as many samples "
-                    "for the same variance. Judge realised values by their trend, because single points are noisy.",
+                    "Variance ratio over time",
+                    "Variance of the gradient divided by that of equal sample sizes, each summed over 10 iterations. "
+                    "Normal: at or below the line. It is not a saving of tokens, because skipping prompts can lower "
+                    "it without any gain.",
                     "none",
                     width=6,
                 ),
-                Query(JOB.newest("gvm_variance_ratio", "kind"), "{{kind}}"),
+                Query(f"1 - {JOB.newest('gvm_variance_saved', 'kind')}", "{{kind}}"),
+                Query(JOB.newest("gvm_variance_ratio", where=('kind="realised"',)), "realised, single iteration"),
                 is_log=True,
             ),
             1,

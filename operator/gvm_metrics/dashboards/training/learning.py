@@ -77,16 +77,15 @@ def _standing() -> tuple[panels.Number, ...]:
         ),
         number(
             small(
-                "Variance saved",
-                "How much the allocation reduces the variance of the gradient compared with equal sample sizes, over "
-                "the last 10 iterations. Realised is measured from the samples, predicted is what the allocator "
-                "expects. Normal: above 0. If responses vary a lot, skipping prompts raises it even if they are "
-                "chosen at random, so judge a job by its accuracy.",
-                panels.SHARE,
+                "Variance ratio",
+                "Variance of the gradient divided by that of equal sample sizes, each summed over the last 10 "
+                "iterations. Realised is measured from the samples, predicted is what the allocator expects. Normal: "
+                "at most 1. Skipping prompts can lower it without any gain, so judge a job by its accuracy.",
+                "none",
             ),
-            Query(JOB.newest("gvm_variance_saved", where=_REALISED), "realised"),
-            Query(JOB.newest("gvm_variance_saved", where=_PREDICTED), "predicted"),
-            steps=((None, "red"), (-0.01, "yellow"), (0.05, "green")),
+            Query(f"1 - {JOB.newest('gvm_variance_saved', where=_REALISED)}", "realised"),
+            Query(f"1 - {JOB.newest('gvm_variance_saved', where=_PREDICTED)}", "predicted"),
+            steps=((None, "text"), (1.01, "yellow"), (1.1, "red")),
         ),
         number(
             small(
@@ -148,11 +147,12 @@ def _updates() -> tuple[panels.Lines, ...]:
             quarter(
                 "KL divergence",
                 "Nats per token: how far an iteration's updates moved the policy from the one that sampled, and how "
-                "far it is from the reference (0 if klCoefficient is 0). Normal: the first is below 0.1.",
+                "far it is from the reference (measured if klCoefficient is above 0). Normal: the first is below 0.1.",
                 panels.NATS,
             ),
             Query(JOB.newest("gvm_policy_kl_nats"), "from the sampling policy"),
-            Query(JOB.newest("gvm_reference_kl_nats"), "from the reference"),
+            # Learners before 0.3.0 expose 0 if they do not measure it.
+            Query(f"{JOB.newest('gvm_reference_kl_nats')} != 0", "from the reference"),
         ),
         lines(
             quarter(

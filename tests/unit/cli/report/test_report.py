@@ -3,6 +3,7 @@
 import json
 import math
 import re
+from collections import defaultdict
 from dataclasses import replace
 from importlib.metadata import version
 from pathlib import Path
@@ -18,13 +19,16 @@ from cluster_in_memory import new_job
 
 from gvm_api.iteration import IterationRecord
 from gvm_api.status import JobStatus
+from gvm_api.summary import variance_saved
 from gvm_cli.records.allocation import difficulty_table, reliability, share_at, shares_by_difficulty
 from gvm_cli.records.figures import compact, duration
 from gvm_cli.records.run import RecordedPlan, Run, read_run
 from gvm_cli.report.command import write_report
 from gvm_cli.report.cost import cost_table, idle_share, problem_table, sampling_table, stage_table
+from gvm_cli.report.page import render
 from gvm_cli.report.samples import newest_samples, varied
 from gvm_cli.report.summary import READ_AGAINST, accuracy_table, evaluation_table, headline, tiles
+from gvm_cli.run.display import final_table
 
 FloatArray = npt.NDArray[np.float64]
 
@@ -253,7 +257,11 @@ def test_the_summary_counts_the_pilot(run: Run) -> None:
         ("accuracy, held-out", "10.0% → 40.0%", change),
         ("samples", "768", "of these pilot 288 (38%)"),
         ("tokens generated", "6,000", "pilot 1,800 (30%)"),
-        ("gradient variance / uniform's", "0.80", f"below 1 is better; {READ_AGAINST}; predicted 0.60"),
+        (
+            "variance ratio",
+            "0.80",
+            f"last 6 iterations, relative to equal sample sizes; predicted 0.60; {READ_AGAINST}",
+        ),
         ("wall time", "48.0 s", "6 of 6 iterations"),
     ]
 
@@ -293,7 +301,7 @@ def test_a_run_under_a_price_shows_whom_it_sampled_and_speaks_of_no_pilot(stream
     assert tiles(run)[1:4] == [
         ("samples", "768", "25% of the considered prompts sampled"),
         ("tokens generated", "6,000", "8 per sample"),
-        ("gradient variance / uniform's", "not measured", "predicted 0.60"),
+        ("variance ratio", "not measured", "predicted 0.60"),
     ]
     assert sampling_table(run) == [
         ("", "training", "evaluation"),
@@ -301,14 +309,14 @@ def test_a_run_under_a_price_shows_whom_it_sampled_and_speaks_of_no_pilot(stream
         ("prompt tokens", "900", "–"),
         ("tokens generated", "6,000", "–"),
     ]
-    assert [row[0] for row in stage_table(run)[1:]] == ["main", "train"]
-    assert ("variance, realised", "not measured", "") in cost_table(run)
+    assert [row[0] for row in stage_table(run)[1:]] == ["sampling", "training"]
+    assert ("variance ratio, realised", "not measured", "") in cost_table(run)
     html = write_report(streamed).read_text(encoding="utf-8")
     body = re.sub(r"<style>.*?</style>|<svg.*?</svg>", "", html, flags=re.DOTALL)
     before_glossary, _, _ = body.partition("Glossary</h2>")
     assert "pilot" not in before_glossary.partition("How to reproduce</h2>")[0].lower()
     assert "nan" not in re.sub(r"<[^>]*>", " ", body).lower().split()
-    assert "Realised: measured from the samples" not in body
+    assert "Realised is measured from the samples" not in body
     written = {path.stem for path in (streamed / "plots").glob("*.png")}
     assert {"prompts_sampled", "price", "replayed_responses", "sample_size_histogram"} <= written
     assert "floor_and_cap" not in written
@@ -319,10 +327,13 @@ def test_only_the_two_stage_estimate_is_said_to_be_low(streamed: Path, price: fl
     measured = {"price": price, "realised_variance": 0.9, "realised_variance_uniform": 1.2}
     lines = [each | (measured if each["iteration"] else {}) for each in map(json.loads, open_lines(streamed))]
     (streamed / "metrics.jsonl").write_text("".join(json.dumps(each) + "\n" for each in lines))
-    remark = "skipping prompts can lower this without any gain, so judge the run by its accuracy; predicted 0.60"
-    assert ("gradient variance / uniform's", "0.75", remark) in tiles(read_run(streamed))
+    remark = (
+        "last 6 iterations, relative to equal sample sizes; predicted 0.60; "
+        "skipping prompts can lower it without any gain, so judge the run by its accuracy"
+    )
+    assert ("variance ratio", "0.75", remark) in tiles(read_run(streamed))
     html = write_report(streamed).read_text(encoding="utf-8")
-    assert "the grey line is the ratio of the sums so far." in html
+    assert "the dots are single iterations." in html
     assert html.count(READ_AGAINST) == 1, "of two_stage, in the glossary"
 
 
@@ -438,7 +449,41 @@ def test_the_cost_counts_gpu_hours_where_the_job_asks_for_gpus(tmp_path: Path, r
     assert rows["idle, rollout"][0] == "50%"
     assert rows["wall time"] == ("1 h 30 min", "including repeated iterations")
     assert rows["accept rate"][0] == "10.0% to 20.0%"
-    assert rows["variance, realised"] == ("0.80 of uniform's", "sums over 1 iterations")
+    assert rows["variance ratio, realised"] == ("0.80", "last 2 iterations")
+
+
+def test_one_gpu_for_a_few_seconds_is_neither_plural_nor_free(tmp_path: Path) -> None:
+    manifest = job(learner={"resources": {"limits": {"nvidia.com/gpu": 1}}})
+    rows = cost_table(read_run(write_run(tmp_path / "gpu", [line(1)], manifest=manifest)))
+    assert ("GPU-hours, learner", "less than 0.01", "1 GPU during the whole run") in rows
+
+
+def test_report_final_table_and_status_have_the_same_variance_ratio(tmp_path: Path) -> None:
+    early = {"realised_variance": 100.0, "realised_variance_uniform": 100.0}
+    run = read_run(write_run(tmp_path / "run", [line(n, **early if n < 4 else {}) for n in range(1, 14)]))
+    assert ("variance ratio, realised", "0.80", "last 10 iterations") in cost_table(run)
+    assert {name: value for name, value, _ in tiles(run)}["variance ratio"] == "0.80"
+    assert any(str(cell).startswith("0.80 realised") for cell in final_table(run.lines, {}).columns[1].cells)
+    assert variance_saved(run.lines, "realised") == pytest.approx(0.2)
+
+
+def test_the_headline_of_a_run_without_an_update_says_that_and_claims_no_gain(tmp_path: Path) -> None:
+    nothing = {"step": 0, "accept_rate": 0.0, "truncated_fraction": 0.75, "loss": None}
+    run = read_run(write_run(tmp_path / "run", [each | nothing if each["iteration"] else each for each in WHOLE]))
+    assert headline(run) == (
+        "No update was made; the model is unchanged: none of 768 responses was accepted; 75 % were cut off at "
+        "spec.rollout.maxResponseTokens. The run took 6 iterations, 768 samples and 48.0 s."
+    )
+    assert "differences between evaluations are chance" in render(run, defaultdict(list), [])
+
+
+@pytest.mark.parametrize(("error", "note"), [(None, "± is √(a(1 − a)/prompts)"), (0.02, "± is one standard error")])
+def test_the_note_on_errors_names_the_formula_that_was_used(tmp_path: Path, error: float | None, note: str) -> None:
+    scores = {"held-out": {"accuracy": 0.5, "num_prompts": 100, "samples": 2, "standard_error": error}}
+    html = render(read_run(write_run(tmp_path / "run", [line(1, eval=scores)])), defaultdict(list), [])
+    assert note in html
+    assert ("√(a(1 − a)" in html) == (error is None)
+    assert ("50.0% ± 5.0" if error is None else "50.0% ± 2.0") in html
 
 
 def test_idle_shares_are_weighed_by_time_and_missing_ones_left_out() -> None:
@@ -462,7 +507,7 @@ def test_failures_are_counted_and_told_from_what_was_not_recorded(whole: Path, r
 def test_stage_shares_are_of_the_iterations_time_and_name_the_rest(run: Run) -> None:
     rows = stage_table(run)
     assert rows[0] == ("stage", "time", "share")
-    assert ("train", "18.0 s", "37.5%") in rows
+    assert ("training", "18.0 s", "37.5%") in rows
     assert ("other", "6.0 s", "12.5%") in rows
 
 
@@ -595,7 +640,7 @@ def test_a_sum_of_what_some_lines_lack_is_not_named(tmp_path: Path) -> None:
 def test_stage_shares_are_of_the_lines_with_a_total(tmp_path: Path) -> None:
     half = {key: seconds for key, seconds in line(2)["seconds"].items() if key != "total"}
     run = read_run(write_run(tmp_path / "run", [line(1), line(2, seconds=half)]))
-    assert ("train", "3.0 s", "37.5%") in stage_table(run)
+    assert ("training", "3.0 s", "37.5%") in stage_table(run)
 
 
 def test_a_set_without_a_score_and_a_plan_without_prompts_are_passed_over(tmp_path: Path) -> None:
@@ -620,10 +665,12 @@ def test_a_torn_file_of_samples_is_left_out_and_said(tmp_path: Path) -> None:
 
 def test_a_uniform_run_is_not_said_to_gain_by_allocation(tmp_path: Path) -> None:
     run_dir = write_run(tmp_path / "run", [line(1), line(2)], manifest=job("uniform"))
-    (tile,) = (each for each in tiles(read_run(run_dir)) if each[0].startswith("gradient variance"))
-    assert tile[2] == f"this run samples uniformly; {READ_AGAINST}; predicted 0.60"
+    (tile,) = (each for each in tiles(read_run(run_dir)) if each[0].startswith("variance"))
+    assert tile[2] == (
+        f"last 2 iterations, relative to equal sample sizes; predicted 0.60; this run samples uniformly; {READ_AGAINST}"
+    )
     html = write_report(run_dir).read_text()
-    assert "below 1 is better" not in html
+    assert "below 1 is better" not in html.lower()
     assert html.count(READ_AGAINST) == 3, "tile, caption and glossary"
 
 
