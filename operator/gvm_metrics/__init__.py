@@ -1,1 +1,1 @@
-"""The names and meanings of all metrics, and the dashboards that show them."""
+"""The names and meanings of all metrics, and the registry in which a process keeps them."""

@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import Any
 
 import helm_python
+from tools.dashboards.substitution import Target, View
 
 from gvm_api import yaml_format
-from gvm_metrics.dashboards.substitution import Target, View
 
 CHART = Path(__file__).parents[2] / "charts/gvm-operator"
 

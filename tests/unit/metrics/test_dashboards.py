@@ -19,12 +19,12 @@ from typing import Any
 import pytest
 import yaml
 from needed import HAS_PROMETHEUS, NO_PROMETHEUS
+from tools import metrics_reference as reference
+from tools.dashboards import __main__ as command
+from tools.dashboards.promql import Scope, hours
+from tools.dashboards.substitution import View, panels, targets
 
-from gvm_metrics import reference
 from gvm_metrics.catalogue import ALLOCATOR, BY_PROCESS, LEARNER, OPERATOR
-from gvm_metrics.dashboards import __main__ as command
-from gvm_metrics.dashboards.promql import Scope, hours
-from gvm_metrics.dashboards.substitution import View, panels, targets
 
 ROOT = Path(__file__).parents[3]
 FOLDER = ROOT / "charts/gvm-operator/dashboards"
@@ -86,18 +86,15 @@ def test_the_command_writes_all_files_and_refuses_what_is_no_folder(tmp_path: Pa
 
 
 def test_processes_do_not_load_what_only_the_dashboards_need() -> None:
-    code = (
-        "import sys, gvm_metrics.registry, gvm_metrics.reference, gvm_metrics.dashboards;"
-        "print([m for m in sys.modules if m.startswith('grafana')])"
-    )
+    code = "import sys, gvm_metrics.registry;print([m for m in sys.modules if m.startswith(('grafana', 'tools'))])"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert done.stdout == "[]\n"
     importers = {
-        path.relative_to(ROOT / "operator").parts[:2]
+        path
         for path in [*(ROOT / "operator").rglob("*.py"), *(ROOT / "trainer").rglob("*.py")]
         if "grafana_foundation_sdk" in path.read_text()
     }
-    assert importers == {("gvm_metrics", "dashboards")}
+    assert importers == set()
 
 
 # --- shape ------------------------------------------------------------------------------------------------------

@@ -1,10 +1,10 @@
 """Panels on throughput, cost and time."""
 
-from gvm_metrics.dashboards import panels
-from gvm_metrics.dashboards.boards import Row
-from gvm_metrics.dashboards.panels import Frame, Query, bars, lines, stacked, states
-from gvm_metrics.dashboards.promql import ONE_JOB as JOB
-from gvm_metrics.dashboards.promql import RANGE
+from tools.dashboards import panels
+from tools.dashboards.boards import Row
+from tools.dashboards.panels import Frame, Query, bars, lines, stacked, states
+from tools.dashboards.promql import ONE_JOB as JOB
+from tools.dashboards.promql import RANGE
 
 
 def rows() -> tuple[Row, Row]:

@@ -2,11 +2,11 @@
 
 from functools import partial
 
-from gvm_metrics.dashboards import panels
-from gvm_metrics.dashboards.boards import Row
-from gvm_metrics.dashboards.panels import Frame, Query, lines, number, stacked
-from gvm_metrics.dashboards.promql import ONE_JOB as JOB
-from gvm_metrics.dashboards.promql import SCRAPES
+from tools.dashboards import panels
+from tools.dashboards.boards import Row
+from tools.dashboards.panels import Frame, Query, lines, number, stacked
+from tools.dashboards.promql import ONE_JOB as JOB
+from tools.dashboards.promql import SCRAPES
 
 _QUANTILES = ((0.5, "p50"), (0.95, "p95"), (0.99, "p99"))
 

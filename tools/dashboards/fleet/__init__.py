@@ -1,8 +1,8 @@
 """The dashboard of all jobs: which are running, waiting or failed, and which GPUs they hold."""
 
-from gvm_metrics.dashboards.boards import FLEET, Annotation, Board, Row, any_of, datasource, label_values
-from gvm_metrics.dashboards.fleet import capacity, jobs
-from gvm_metrics.dashboards.promql import CHOSEN_NAMESPACES as JOBS
+from tools.dashboards.boards import FLEET, Annotation, Board, Row, any_of, datasource, label_values
+from tools.dashboards.fleet import capacity, jobs
+from tools.dashboards.promql import CHOSEN_NAMESPACES as JOBS
 
 
 def board() -> Board:

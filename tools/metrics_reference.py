@@ -1,6 +1,6 @@
-"""Generates docs/metrics.md, the page with every metric: `python -m gvm_metrics.reference`.
+"""Generates docs/metrics.md, the page with every metric: `python -m tools.metrics_reference`.
 
-The descriptions come from `catalogue`. Only vLLM's own metrics are described here.
+The descriptions come from `gvm_metrics.catalogue`. Only vLLM's own metrics are described here.
 """
 
 from collections.abc import Sequence
@@ -32,15 +32,15 @@ _HEAD = """\
 # Metrics
 
 Every metric of the operator, the allocators and the learners, and how to collect them. `make generate` writes this page
-from `operator/gvm_metrics/`. The [dashboards](monitoring.md#grafana-and-prometheus) and [alerts](alerts.md) use these
+from `gvm_metrics.catalogue`. The [dashboards](monitoring.md#grafana-and-prometheus) and [alerts](alerts.md) use these
 names.
 
 All processes serve Prometheus' text format at `/metrics`, without authentication. Names begin with `gvm_`, times are in
 seconds, and shares range from 0 to 1. `namespace` and `job` identify the training job. A job has fewer than 500 series,
 whatever its size, not counting vLLM's own.
 
-- Gauges that describe an iteration, such as loss or accuracy, keep their value until the next one. NaN means that a
-  value was not measured, or is not finite.
+- Gauges that describe an iteration, such as loss or accuracy, keep their value until the next one. A value that
+  was not measured has no series, and NaN is one that is not finite.
 - The learner's counters change once per iteration, so take their rate over a longer time. Counters start at 0 when a
   process restarts.
 - The learner exits after its last iteration, often before Prometheus has seen it. `metrics.jsonl` has all iterations,
@@ -73,18 +73,6 @@ Then add http://127.0.0.1:9090 to Grafana and import `charts/gvm-operator/dashbo
 all series, including vLLM's, the labels `namespace`, `job` and `role`. Set `settings.monitoringNamespace` to
 Prometheus' namespace, so that NetworkPolicies let it in. [Installation](install.md#monitoring) has an example."""
 
-_DASHBOARDS = """\
-## Dashboards
-
-This is *GVM training* for a run of the [arithmetic example](../examples/arithmetic/README.md) on two CPU cores:
-
-![At a glance, convergence, sample budgets, variance](images/dashboard-training.png)
-
-![Throughput and cost, time, weight sync, health, vLLM servers](images/dashboard-cost.png)
-
-`docs/images/render_dashboard.py` draws these pictures from the dashboard's JSON and Prometheus' answers; they are not
-screenshots of Grafana."""
-
 _VLLM = """\
 ## vLLM
 
@@ -95,7 +83,7 @@ dashboards use these:"""
 def text() -> str:
     """The whole page as Markdown."""
     sections = (_section(process, families) for process, families in BY_PROCESS.items())
-    return "\n\n".join((_HEAD, *sections, _vllm(), _SCRAPING, _DASHBOARDS)) + "\n"
+    return "\n\n".join((_HEAD, *sections, _vllm(), _SCRAPING)) + "\n"
 
 
 def _section(process: str, families: Sequence[Family]) -> str:

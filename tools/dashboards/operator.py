@@ -2,12 +2,12 @@
 
 from functools import partial
 
-from gvm_metrics.dashboards import panels
-from gvm_metrics.dashboards.boards import OPERATOR, Board, Row, any_of, datasource, label_values
-from gvm_metrics.dashboards.fleet.jobs import OPEN, by_phase, counts
-from gvm_metrics.dashboards.panels import NO_OPERATOR, Frame, Query, column, lines, number, rows
-from gvm_metrics.dashboards.promql import CHOSEN_NAMESPACES as JOBS
-from gvm_metrics.dashboards.promql import SCRAPES
+from tools.dashboards import panels
+from tools.dashboards.boards import OPERATOR, Board, Row, any_of, datasource, label_values
+from tools.dashboards.fleet.jobs import OPEN, by_phase, counts
+from tools.dashboards.panels import NO_OPERATOR, Frame, Query, column, lines, number, rows
+from tools.dashboards.promql import CHOSEN_NAMESPACES as JOBS
+from tools.dashboards.promql import SCRAPES
 
 
 def board() -> Board:

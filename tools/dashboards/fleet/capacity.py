@@ -2,10 +2,10 @@
 
 from functools import partial
 
-from gvm_metrics.dashboards import panels
-from gvm_metrics.dashboards.panels import NO_OPERATOR, Frame, Query, bars, lines, number, stacked
-from gvm_metrics.dashboards.promql import CHOSEN_NAMESPACES as JOBS
-from gvm_metrics.dashboards.promql import EACH_JOB, JOB_NAME, hours
+from tools.dashboards import panels
+from tools.dashboards.panels import NO_OPERATOR, Frame, Query, bars, lines, number, stacked
+from tools.dashboards.promql import CHOSEN_NAMESPACES as JOBS
+from tools.dashboards.promql import EACH_JOB, JOB_NAME, hours
 
 _GPUS = JOBS.newest("gvm_job_gpus", *EACH_JOB, "role")
 

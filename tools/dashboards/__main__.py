@@ -1,9 +1,11 @@
-"""Writes the dashboards: `python -m gvm_metrics.dashboards DIR`."""
+"""Writes the dashboards: `python -m tools.dashboards DIR`."""
 
 import sys
 from pathlib import Path
 
-from gvm_metrics.dashboards import fleet, operator, training
+from tools.dashboards import fleet, operator, training
+
+from gvm_api.run_directory import replace_file
 
 BOARDS = {"training": training.board, "fleet": fleet.board, "operator": operator.board}
 
@@ -16,13 +18,10 @@ def files() -> dict[str, str]:
 def main(arguments: list[str]) -> int:
     """Write all files into a directory, each one atomically."""
     if len(arguments) != 1 or not Path(arguments[0]).is_dir():
-        print("usage: python -m gvm_metrics.dashboards DIR (an existing folder)", file=sys.stderr)
+        print("usage: python -m tools.dashboards DIR (an existing folder)", file=sys.stderr)
         return 2
     for name, text in files().items():
-        path = Path(arguments[0]) / name
-        temporary = path.with_suffix(".json.new")
-        temporary.write_text(text)
-        temporary.replace(path)
+        replace_file(Path(arguments[0]) / name, text)
     return 0
 
 

@@ -1,8 +1,8 @@
 """Panels on phases, restarts and progress of the jobs."""
 
-from gvm_metrics.dashboards import panels
-from gvm_metrics.dashboards.boards import TRAINING, url
-from gvm_metrics.dashboards.panels import (
+from tools.dashboards import panels
+from tools.dashboards.boards import TRAINING, url
+from tools.dashboards.panels import (
     NO_OPERATOR,
     PHASE_COLORS,
     Frame,
@@ -14,8 +14,8 @@ from gvm_metrics.dashboards.panels import (
     stacked,
     states,
 )
-from gvm_metrics.dashboards.promql import CHOSEN_NAMESPACES as JOBS
-from gvm_metrics.dashboards.promql import EACH_JOB, JOB_NAME
+from tools.dashboards.promql import CHOSEN_NAMESPACES as JOBS
+from tools.dashboards.promql import EACH_JOB, JOB_NAME
 
 OPEN = ("Open the training dashboard", url(TRAINING, job=True))
 """Link of a job's name in a table."""

@@ -1,8 +1,8 @@
 """The dashboard of one job: does it learn, what does the allocation gain, what does it cost, is it healthy?"""
 
-from gvm_metrics.dashboards.boards import TRAINING, Annotation, Board, datasource, label_values, window
-from gvm_metrics.dashboards.promql import ONE_JOB
-from gvm_metrics.dashboards.training import allocation, cost, learning, servers
+from tools.dashboards.boards import TRAINING, Annotation, Board, datasource, label_values, window
+from tools.dashboards.promql import ONE_JOB
+from tools.dashboards.training import allocation, cost, learning, servers
 
 _KNOWN = '{__name__=~"gvm_iteration|gvm_job_phase"}'
 """Jobs that are training or waiting in the cluster."""

@@ -2,11 +2,11 @@
 
 from functools import partial
 
-from gvm_metrics.dashboards import panels
-from gvm_metrics.dashboards.boards import Row
-from gvm_metrics.dashboards.panels import PHASE_COLORS, Frame, Query, lines, number, word
-from gvm_metrics.dashboards.promql import ONE_JOB as JOB
-from gvm_metrics.dashboards.promql import WINDOW
+from tools.dashboards import panels
+from tools.dashboards.boards import Row
+from tools.dashboards.panels import PHASE_COLORS, Frame, Query, lines, number, word
+from tools.dashboards.promql import ONE_JOB as JOB
+from tools.dashboards.promql import WINDOW
 
 _ITERATIONS_LEFT = f"({JOB.newest('gvm_max_iterations')} - {JOB.newest('gvm_iteration')})"
 _REALISED, _PREDICTED = ('kind="realised"',), ('kind="predicted"',)

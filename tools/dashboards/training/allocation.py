@@ -2,10 +2,10 @@
 
 from functools import partial
 
-from gvm_metrics.dashboards import panels
-from gvm_metrics.dashboards.boards import Row
-from gvm_metrics.dashboards.panels import Frame, Query, buckets, lines, number, stacked, with_line_at
-from gvm_metrics.dashboards.promql import ONE_JOB as JOB
+from tools.dashboards import panels
+from tools.dashboards.boards import Row
+from tools.dashboards.panels import Frame, Query, buckets, lines, number, stacked, with_line_at
+from tools.dashboards.promql import ONE_JOB as JOB
 
 _QUANTILES = ((0.1, "p10"), (0.5, "p50"), (0.9, "p90"), (0.99, "p99"))
 _PLANNED = JOB.increase("gvm_allocation_sample_size_count")

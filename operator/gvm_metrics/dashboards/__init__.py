@@ -1,1 +1,0 @@
-"""Grafana's dashboards as code. `python -m gvm_metrics.dashboards DIR` writes them; nothing else imports the SDK."""
