@@ -32,8 +32,8 @@ _OUT_OF_MEMORY = "it used more memory than spec.{role}.resources.limits.memory: 
 _HINTS = {
     "InvalidSpec": "correct the field and apply the file again; gvm validate FILE checks it first",
     "ImmutableField": "change it back and apply the file again, or create a job with another name",
-    "OperatorNamespace": "kubectl delete gvmjob -n {namespace} {name}, then apply it in another namespace that the "
-    "operator serves",
+    "OperatorNamespace": "kubectl delete gvmjob -n {namespace} {name}, then apply it without the field that the "
+    "message names, or in another namespace that the operator serves",
     "InvalidQueue": "correct the label: kubectl label gvmjob -n {namespace} {name} --overwrite …",
     "FailedCreate": "change spec.{role} as the message says and create the job again, or ask for more quota: "
     "kubectl describe quota -n {namespace}",

@@ -7,9 +7,10 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from gvm_api.load import load_job
+from gvm_api.load import load_with_warnings
 from gvm_api.spec import AlgorithmName
 from gvm_cli.files import check_page_name, replace_file
+from gvm_cli.job_checks import warn
 from gvm_cli.terminal import exit_on_problems, new_console, print_table
 
 if TYPE_CHECKING:
@@ -206,7 +207,8 @@ def _made_up(
     from gvm_cli.simulation.jobs import base_manifest, default_jobs, simulated_jobs
     from gvm_cli.simulation.setting import describe, headline, synthetic
 
-    given = None if file is None else load_job(file)
+    given, warnings = (None, []) if file is None else load_with_warnings(file)
+    warn(warnings)
     manifest = base_manifest(given, budget)
     jobs = simulated_jobs(manifest, texts) if texts else default_jobs(manifest)
     spec = jobs[0].spec
