@@ -1,6 +1,6 @@
 """A run of an earlier release, interrupted after some iterations, is resumed by this one and finishes.
 
-The samplers are those of `benchmarks.chaos.server`; all other processes are the real ones.
+The run of 0.1.0 samples with vLLM, later ones with `benchmarks.chaos.server`. All other processes are the real ones.
 """
 
 import json
@@ -14,8 +14,11 @@ from typing import Any
 
 import pytest
 import yaml
-from earlier_releases import ADVICE, ARCHIVES, NEWEST, ROOT, release_of, unpack
+from earlier_releases import ADVICE, ARCHIVES, FIRST, NEWEST, ROOT, release_of, unpack
 from safetensors import safe_open
+
+from gvm_api.run_directory import RunDirectory
+from gvm_trainer.checkpoints import FORMAT
 
 pytestmark = pytest.mark.servers
 
@@ -24,6 +27,7 @@ def resume(folder: Path, *, max_iterations: int) -> None:
     file = folder / "job.yaml"
     job = yaml.safe_load(file.read_text())
     job["spec"]["algorithm"]["maxIterations"] = max_iterations
+    job["spec"]["learner"]["processesPerNode"] = 1  # the run of 0.1.0 had two
     file.write_text(yaml.safe_dump(job))
     command = [sys.executable, "-m", "gvm_cli.main", "run", "job.yaml", "--run-dir", "run"]
     variables = {**os.environ, "PYTHONPATH": os.pathsep.join([str(ROOT), *sys.path])}
@@ -54,7 +58,9 @@ def test_a_run_of_an_earlier_release_is_resumed_and_finishes(archive: Path, tmp_
     run_dir = unpack(archive, tmp_path) / "run"
     before = records(run_dir)
     newest = max((run_dir / "checkpoints").iterdir())
-    recorded, done = shape(newest), int(newest.name.removeprefix("iteration-"))
+    done, used = int(newest.name.removeprefix("iteration-")), RunDirectory(run_dir).read_job().spec
+    has_this_format = json.loads((newest / "loop.json").read_text()).get("format") == FORMAT
+    recorded = shape(newest) if archive == NEWEST and has_this_format else None
     resume(tmp_path, max_iterations=done + 3)
 
     after = records(run_dir)
@@ -62,9 +68,20 @@ def test_a_run_of_an_earlier_release_is_resumed_and_finishes(archive: Path, tmp_
     assert after[:done] == before[:done]
     with closing(sqlite3.connect(run_dir / "allocator.sqlite")) as db:
         totals = json.loads(db.execute("SELECT totals FROM jobs").fetchone()[0])
-    assert (totals["numMain"], totals["numTokens"]) == (after[-1]["samples_total"], after[-1]["tokens_total"])
+    counted = (totals["numPilot"] + totals["numMain"], totals["numTokens"])
+    assert counted == (after[-1]["samples_total"], after[-1]["tokens_total"])
+    now = RunDirectory(run_dir).read_job().spec
+    assert now.allocation == used.allocation
+    assert now.algorithm == used.algorithm.model_copy(update={"max_iterations": done + 3})
+    if archive == FIRST:
+        assert {line["num_samples_pilot"] + line["num_samples_main"] for line in after[1:]} == {16 * 8}
+        # It had done this iteration before it was interrupted.
+        for key in ("step", "accept_rate", "tokens_total", "predicted_variance", "loss", "grad_norm"):
+            assert after[done + 1][key] == pytest.approx(before[done + 1][key], rel=1e-3), key
+    else:
+        assert after[done + 1]["staleness"] == 1, "it trained on the samples that were drawn ahead"
     assert json.loads((run_dir / "status.json").read_text())["phase"] == "Succeeded"
     assert (run_dir / "checkpoints/final/model.safetensors").exists()
-    if archive == NEWEST:
+    if recorded is not None:
         advice = "a checkpoint's files changed: " + ADVICE.format(module="gvm_trainer.checkpoints")
         assert shape(run_dir / f"checkpoints/iteration-{done + 2:06}") == recorded, advice

@@ -6,7 +6,9 @@ Writes tests/golden/releases/VERSION.tar.gz, with
 - cluster.yaml: a running job in a cluster, its status, and everything that operator and controllers created for it;
 - chart.yaml: the values of an installation, and its objects.
 
-Only the archive of the current version is replaced. Those of published releases stay as they are.
+Only the archive of the current version is replaced. Those of published releases stay as their own code wrote them.
+That of 0.1.0 also has requests.jsonl, an exchange with its allocator, and states/, its learner's checkpoints with
+various settings of DeepSpeed. DeepSpeed's conversion scripts are left out of these.
 """
 
 import json

@@ -1,6 +1,6 @@
 """What earlier releases left behind is read by this one; docs/api-policy.md promises it.
 
-| from the release before | here |
+| from any earlier release | here |
 |---|---|
 | a run directory | every command and every route that reads one accepts it |
 | allocator.sqlite | brought up to date; that of a later release is refused |
@@ -18,7 +18,7 @@ from typing import Any
 import pytest
 from app_requests import request
 from cluster_in_memory import FakeCluster, FakeOperator
-from earlier_releases import ADVICE, ARCHIVES, NEWEST, release_of, unpack
+from earlier_releases import ADVICE, ARCHIVES, FIRST, NEWEST, release_of, unpack
 from job_lives import DONE, fail_gang, told
 from rendered_chart import objects
 from typer.testing import CliRunner
@@ -26,7 +26,9 @@ from typer.testing import CliRunner
 from gvm_allocator.app import create_app
 from gvm_allocator.service.store import FORMAT, NewerError, Store
 from gvm_api import yaml_format
-from gvm_api.load import load_job
+from gvm_api.load import load_job, parse_job
+from gvm_api.run_directory import RunDirectory
+from gvm_api.spec import GVMTrainingJob
 from gvm_cli.main import app
 from gvm_cli.records import run_directory
 
@@ -96,7 +98,7 @@ def test_gvm_run_would_resume_an_earlier_run(archive: Path, tmp_path: Path, monk
     job = load_job(Path("job.yaml"))
     choice = run_directory.choose(Path("run"), job=job, fresh=False)
     assert (choice.path, choice.resumes) == (Path("run"), True)
-    run_directory.check_same_job(job, Path("run"))
+    assert run_directory.check_same_job(job, Path("run")).spec == RunDirectory(Path("run")).read_job().spec
 
 
 @RELEASES
@@ -126,10 +128,13 @@ def test_a_job_that_an_earlier_operator_started_goes_on(archive: Path, tmp_path:
     assert set(told(operator.refresh().look())) <= {"Patch ConfigMap a-job"}
     assert cluster.status()["phase"] == "Running"
     assert cluster.condition("Accepted")["status"] == "True"
+    method = started_job(cluster).spec.allocation
+    assert method.schedule == ("two_stage" if archive == FIRST else "sequential")
     fail_gang(cluster, operator)
     cluster.wait(10)
     operator.run(3)
     assert cluster.names("Job") == ["a-learner-0", "a-learner-1"]
+    assert started_job(cluster).spec.allocation == method
     cluster.end("learner")
     operator.progress = DONE
     operator.run(3)
@@ -145,6 +150,12 @@ def test_an_earlier_installation_can_be_upgraded(archive: Path, tmp_path: Path) 
         for kind, path in FIXED.items():
             if before["kind"] == kind:
                 assert at(now[identity(before)], path) == at(before, path), f"Helm cannot change this in a {kind}"
+
+
+def started_job(cluster: FakeCluster) -> GVMTrainingJob:
+    """The job that the learner reads."""
+    text = cluster.get("ConfigMap", "default", "a-job")["data"]["job.yaml"]
+    return parse_job(text, source="a-job", is_recorded=True)
 
 
 def identity(found: dict[str, Any]) -> tuple[str, str, str]:

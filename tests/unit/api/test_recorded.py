@@ -1,0 +1,126 @@
+"""A run continues with the settings that it recorded, whether `gvm run` or a learner in a cluster resumes it."""
+
+from pathlib import Path
+
+import pytest
+import yaml
+from earlier_releases import ARCHIVES, FIRST, release_of, unpack
+from typer.testing import CliRunner
+
+from gvm_api.load import InvalidJobError, load_job
+from gvm_api.run_directory import RunDirectory
+from gvm_cli.main import app
+from gvm_cli.records import run_directory
+from gvm_operator.children import manifests
+from gvm_trainer.records.run_directory import Records, job_to_run
+
+RUN, JOB = Path("run"), Path("job.yaml")
+USED = ("gvm_paper", "two_stage", 8, 0.8, "visit", "fixed", "learner", 0, False)
+
+
+def method(job):
+    allocation, algorithm = job.spec.allocation, job.spec.algorithm
+    return (
+        *(allocation.policy, allocation.schedule, allocation.samples_per_prompt),
+        *(allocation.discount, allocation.discount_per, allocation.prior.source),
+        *(algorithm.old_logprobs, algorithm.importance_cap, job.spec.replays),
+    )
+
+
+def edit(file, **sections):
+    job = yaml.safe_load(file.read_text())
+    for section, fields in sections.items():
+        job["spec"][section] |= fields
+    file.write_text(yaml.safe_dump(job))
+
+
+def files():
+    return {path: path.read_bytes() for path in RUN.rglob("*") if path.is_file() and path.name != ".lock"}
+
+
+@pytest.fixture
+def first(tmp_path, monkeypatch):
+    monkeypatch.chdir(unpack(FIRST, tmp_path))
+
+
+@pytest.mark.usefixtures("first")
+def test_the_job_file_of_0_1_0_resumes_its_run_with_that_release_s_meaning_every_time():
+    assert method(load_job(JOB))[:3] == ("gvm", "sequential", 0.5), "a new run has today's meaning"
+    for length in (7, 9):
+        edit(JOB, algorithm={"maxIterations": length})
+        before = (RUN / "job.yaml").read_bytes()
+        run_directory.write_job(RUN, run_directory.check_same_job(load_job(JOB), RUN))
+        assert (RUN / "job.yaml").read_bytes() == before, "until the learner has loaded the checkpoint"
+        assert method(job_to_run(run_directory.job_file(RUN), RUN)) == USED
+        Records(RUN, saves_samples=True).keep_job(run_directory.job_file(RUN))
+        recorded = RunDirectory(RUN).read_job()
+        assert (method(recorded), recorded.spec.algorithm.max_iterations) == (USED, length)
+        (RUN / "checkpoints/iteration-000004/ranks.pt").unlink(missing_ok=True)  # as with newer checkpoints
+
+
+@pytest.mark.usefixtures("first")
+def test_a_job_that_is_created_again_on_the_run_s_volume_gets_the_recorded_settings():
+    mounted = Path("mounted.yaml")
+    mounted.write_text(manifests.job_file(load_job(JOB)))  # with today's defaults written out
+    for _ in range(2):
+        assert method(job_to_run(mounted, RUN)) == USED
+        Records(RUN, saves_samples=True).keep_job(mounted)
+    assert method(job_to_run(mounted, Path("empty"))) == method(load_job(JOB))
+
+
+@pytest.mark.usefixtures("first")
+def test_a_run_whose_job_file_release_0_2_0_rewrote_is_read_as_it_ran():
+    edit(JOB, algorithm={"oldLogprobs": "learner"}, allocation={"discount": 0.8, "samplesPerPrompt": 8})
+    (RUN / "job.yaml").write_text(manifests.job_file(load_job(JOB)))
+    assert method(RunDirectory(RUN).read_job()) == USED
+    assert method(run_directory.check_same_job(load_job(JOB), RUN)) == USED
+
+
+@pytest.mark.usefixtures("first")
+@pytest.mark.parametrize(
+    "written",
+    [
+        {"allocation": {"policy": "uniform"}},
+        {"allocation": {"parity": "reference"}},
+        {"algorithm": {"weights": "token_mean"}},
+        {"algorithm": {"name": "grpo"}, "allocation": {"pilotReuse": "fixed"}},
+        {"learner": {"deepspeed": {"optimizer": {"type": "Adam"}}}},
+        {"rollout": {"engineArgs": {"enable-lora": True}}},
+        {"storage": {"accessModes": ["ReadWriteOncePod"]}},
+    ],
+)
+def test_runs_with_other_settings_of_0_1_0_resume_as_they_were(written):
+    for file in (JOB, RUN / "job.yaml"):
+        edit(file, **written)
+    resumed = run_directory.check_same_job(load_job(JOB), RUN)
+    assert resumed.spec.allocation == RunDirectory(RUN).read_job().spec.allocation
+    assert (method(resumed)[1:], resumed.spec.allocation.min_samples) == (USED[1:], 1)
+
+
+@pytest.mark.usefixtures("first")
+@pytest.mark.parametrize(
+    ("section", "field", "value"),
+    [
+        ("allocation", "discount", 0.98),
+        ("allocation", "policy", "uniform"),
+        ("allocation", "samplesPerPrompt", 0.5),
+        ("algorithm", "oldLogprobs", "rollout"),
+        ("algorithm", "importanceCap", 3.0),
+    ],
+)
+def test_a_changed_method_is_still_refused(section, field, value):
+    edit(JOB, **{section: {field: value}})
+    with pytest.raises(InvalidJobError, match=rf"spec\.{section}\.{field}: {value!r} differs from"):
+        run_directory.check_same_job(load_job(JOB), RUN)
+
+
+@pytest.mark.parametrize("archive", ARCHIVES, ids=release_of)
+@pytest.mark.parametrize("damaged", ["loop.json", "state/*.pt"])
+def test_a_run_whose_checkpoints_do_not_load_is_refused_and_left_as_it_was(archive, damaged, tmp_path, monkeypatch):
+    monkeypatch.chdir(unpack(archive, tmp_path))
+    for file in RUN.glob(f"checkpoints/*/{damaged}"):
+        file.write_bytes(file.read_bytes()[:-100])
+    before = files()
+    done = CliRunner().invoke(app, ["run", "job.yaml", "--run-dir", "run"])
+    assert (done.exit_code, "iteration-000004" in done.stderr, "damaged" in done.stderr) == (2, True, True), done.output
+    assert files() == before
