@@ -94,7 +94,7 @@ def _allocation(spec: JobSpec) -> Iterator[_Unused]:
         yield unused(names, f"with policy {policy}, only with gvm_paper")
     if not facts.uses_rates and policy != "gvm_paper":
         yield unused("maxSamples" if _is_never_capped(spec) else "", f"with policy {policy}, whose sizes are fixed")
-        if policy != "greso" or allocation.tokens_per_prompt is None:
+        if allocation.tokens_per_prompt is None:  # otherwise earlier results predict the lengths
             yield unused(
                 "prior discount discountPer memory", f"on the sizes of policy {policy}, which uses no acceptance rates"
             )
@@ -133,7 +133,14 @@ def _algorithm(spec: JobSpec) -> Iterator[_Unused]:
     if algorithm.name == "raft":
         yield _Unused("algorithm", "clipLow clipHigh dualClip", "with raft, which does not clip", "use name: raftpp")
     if algorithm.name == "raftpp":
-        yield _Unused("algorithm", "dualClip", "with raftpp, which has no negative advantages")
+        yield _Unused("algorithm", "clipLow dualClip", "with raftpp, which has no negative advantages")
+    if algorithm.name == "raft" and not algorithm.importance_cap:
+        yield _Unused("algorithm", "oldLogprobs", "with raft and importanceCap 0, which use no importance ratio")
+    if algorithm.name != "raft" and algorithm.old_logprobs == "rollout" and algorithm.importance_cap:
+        why = (
+            f"with oldLogprobs rollout, because the clipped ratio of {algorithm.name} already corrects for the servers"
+        )
+        yield _Unused("algorithm", "importanceCap", why, "remove it, or set oldLogprobs: learner")
     if not spec.replays:
         yield _Unused("algorithm", "replay.maxAge", "without replay", "set replay.responsesPerIteration above 0")
     if not spec.evaluation.datasets:
