@@ -25,7 +25,7 @@ class Condition(Contract):
     reason: str
     """The cause in one word, for scripts, e.g. ImagePullBackOff."""
 
-    message: str
+    message: str = ""
     """The cause in a sentence, for people."""
 
     last_transition_time: Annotated[str, Field(json_schema_extra={"format": "date-time"})]

@@ -12,11 +12,6 @@ from gvm_api.spec import GVMTrainingJob
 JobFile = Annotated[Path, typer.Argument(help="A job file, e.g. arithmetic.yaml.")]
 
 
-def load_here(file: Path) -> GVMTrainingJob:
-    """The job of `read_here`."""
-    return read_here(file)[0]
-
-
 def read_here(file: Path) -> tuple[GVMTrainingJob, list[str]]:
     """Read a job and the warnings about its file, and check that its policy is installed on this machine.
 

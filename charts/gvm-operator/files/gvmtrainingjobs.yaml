@@ -2424,7 +2424,6 @@ spec:
                   - type
                   - status
                   - reason
-                  - message
                   - lastTransitionTime
                 x-kubernetes-list-type: map
                 x-kubernetes-list-map-keys:

@@ -1,6 +1,6 @@
 """The GVMTrainingJob: its metadata, and a spec whose sections must fit together."""
 
-from typing import Annotated, Any, Literal, Self
+from typing import Annotated, Any, Literal
 
 from pydantic import ConfigDict, Field, field_validator
 
@@ -287,14 +287,3 @@ class GVMTrainingJob(Contract):
     spec: JobSpec
     status: dict[str, Any] | None = None
     """Written by the operator, ignored on input."""
-
-    def sized_like(self, started: Self) -> Self:
-        """This job with the `samplesPerPrompt` of `started`, unless it is set here.
-
-        Its default depends on the policy and may change with a release, but not for a job that has started.
-        """
-        if "samples_per_prompt" in self.spec.allocation.model_fields_set:
-            return self
-        size = {"samples_per_prompt": started.spec.allocation.samples_per_prompt}
-        allocation = self.spec.allocation.model_copy(update=size)
-        return self.model_copy(update={"spec": self.spec.model_copy(update={"allocation": allocation})})
