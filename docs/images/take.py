@@ -1,4 +1,4 @@
-"""Takes the pictures of a run: `python docs/images/take.py RUN_DIR` writes live-page*.png and report.png.
+"""Takes the pictures of a run: `python docs/images/take.py RUN_DIR` writes live-page.png and report.png.
 
 The run directory is served by the allocator, from a copy of its database, so that nothing in RUN_DIR changes. The
 report is the one that `gvm run` wrote. Needs Chromium and Playwright.
@@ -21,11 +21,6 @@ from gvm_allocator.app import create_app
 from gvm_allocator.service.store import Store
 
 TOKEN = "picture"
-PICTURES = (
-    # Name, width, height, pixels per point, colour scheme.
-    ("live-page.png", 1280, 1560, 1, "light"),
-    ("live-page-phone.png", 390, 1300, 1.5, "dark"),
-)
 DRAWN = """() => [...document.querySelectorAll(".plot")].every(
     (plot) => plot.clientWidth === 0 || plot.querySelector(".main-svg")
 )"""
@@ -41,8 +36,7 @@ def main() -> int:
         return 2
     with served(Path(sys.argv[1]).absolute()) as url, sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=chromium, args=["--no-sandbox"])
-        for name, width, height, scale, scheme in PICTURES:
-            take(browser, url, Path(__file__).with_name(name), width=width, height=height, scale=scale, scheme=scheme)
+        take(browser, url, Path(__file__).with_name("live-page.png"))
         take_report(browser, Path(sys.argv[1]) / "report.html", Path(__file__).with_name("report.png"))
         browser.close()
     return 0
@@ -68,14 +62,9 @@ def served(run_dir: Path) -> Iterator[str]:
                 thread.join()
 
 
-def take(browser: Browser, url: str, file: Path, *, width: int, height: int, scale: float, scheme: str) -> None:
+def take(browser: Browser, url: str, file: Path) -> None:
     """One picture of the top of the page, after charts were drawn."""
-    page = browser.new_page(
-        viewport={"width": width, "height": height},
-        device_scale_factor=scale,
-        color_scheme="dark" if scheme == "dark" else "light",
-        reduced_motion="reduce",
-    )
+    page = browser.new_page(viewport={"width": 1280, "height": 1560}, color_scheme="light", reduced_motion="reduce")
     page.goto(url)
     page.wait_for_selector("#accuracy-plot .main-svg")
     page.wait_for_function(DRAWN)

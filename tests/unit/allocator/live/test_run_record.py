@@ -205,6 +205,12 @@ def test_long_records_are_thinned_and_keep_first_last_and_evaluated_lines() -> N
     assert kept == sorted(set(kept))
 
 
+def test_a_thinned_record_keeps_the_iterations_of_the_variance_ratio(run_dir: Path) -> None:
+    (run_dir / "metrics.jsonl").write_text(lines(*range(3000)))
+    kept = [each.iteration for each in RunRecord(run_dir).excerpt(after=-1, revision="").lines]
+    assert (len(kept), kept[0], kept[-10:]) == (2000, 0, list(range(2990, 3000)))
+
+
 def test_evaluated_lines_are_thinned_too_where_they_alone_are_too_many() -> None:
     many = [Line(iteration=i, is_evaluated=True, text="") for i in range(5000)]
     kept = [line.iteration for line in thinned(many, 2000)]

@@ -5,6 +5,7 @@ import math
 import re
 from collections import defaultdict
 from dataclasses import replace
+from html import unescape
 from importlib.metadata import version
 from pathlib import Path
 from typing import Any
@@ -16,8 +17,10 @@ import pyarrow.parquet as pq
 import pytest
 import yaml
 from cluster_in_memory import new_job
+from earlier_releases import ARCHIVES, release_of, unpack
 
 from gvm_api.iteration import IterationRecord
+from gvm_api.load import parse_job
 from gvm_api.status import JobStatus
 from gvm_api.summary import variance_saved
 from gvm_cli.records.allocation import difficulty_table, reliability, share_at, shares_by_difficulty
@@ -739,3 +742,18 @@ def test_durations_read_as_a_person_writes_them(seconds: float, text: str) -> No
 )
 def test_counts_are_short(count: float, text: str) -> None:
     assert compact(count) == text
+
+
+@pytest.mark.parametrize("archive", ARCHIVES, ids=release_of)
+def test_the_job_under_how_to_reproduce_is_what_the_run_of_any_release_used(tmp_path: Path, archive: Path) -> None:
+    run = read_run(unpack(archive, tmp_path) / "run")
+    html = render(run, defaultdict(list), []).partition("How to reproduce</h2>")[2]
+    _, *texts = re.findall(r"<pre[^>]*>(?:<code>)?(.*?)(?:</code>)?</pre>", html, flags=re.DOTALL)
+    short, whole = (parse_job(unescape(text), source="report").spec for text in texts)
+    used = run.job.spec
+    assert (
+        (short.algorithm, short.allocation) == (whole.algorithm, whole.allocation) == (used.algorithm, used.allocation)
+    )
+    if release_of(archive) == "0.1.0":
+        assert (short.allocation.schedule, short.allocation.prior.source) == ("two_stage", "fixed")
+        assert (short.algorithm.importance_cap, short.replays) == (0.0, False)
