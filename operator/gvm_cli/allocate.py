@@ -42,8 +42,8 @@ class PromptLine(msgspec.Struct, gc=False):
     id: str | int
     accept_rate: Annotated[float, msgspec.Meta(ge=0, le=1)]
     grad_norm: Annotated[float, msgspec.Meta(ge=0, le=1e100)]
-    num_pilot: Annotated[int, msgspec.Meta(ge=0)] | None = None
-    """Number of judged samples behind `accept_rate`. Needed with a prior."""
+    num_pilot: Annotated[float, msgspec.Meta(ge=0, multiple_of=1)] | None = None
+    """Number of judged samples behind `accept_rate`. Needed with a prior. pandas writes 8.0 for 8."""
     tokens: Annotated[float, msgspec.Meta(ge=0)] | None = None
     """Mean number of response tokens. Validated, but not used by any policy."""
 
@@ -208,7 +208,10 @@ def _explain(text: bytes, error: Exception) -> str:
         return "is not a JSON object, but an array; write one object per line, for example with jq -c '.[]'"
     if isinstance(error, UnicodeDecodeError):
         return "is not a JSON object, because it is not UTF-8 text; save the file as UTF-8"
-    return f"is not a JSON object ({message}); write one object per line"
+    if number := re.search(rb'"(\w+)":\s*(NaN|-?Infinity)\b', text):
+        return f"is not a JSON object, because {number[1].decode()} is {number[2].decode()}; give a finite number"
+    start = text.strip()[:20].decode(errors="replace")
+    return f"is not a JSON object (it starts with {start!r}; {message}); write one object per line, and nothing else"
 
 
 def _statistics(lines: list[PromptLine], pseudo_counts: tuple[float, float] | None) -> tuple[FloatArray, FloatArray]:

@@ -102,6 +102,8 @@ def test_blank_lines_other_fields_and_a_missing_last_newline_are_no_matter() -> 
         (json.dumps([EASY, HARD], indent=2), [], "line 1: is not a JSON object, but an array; write one object per"),
         pytest.param(lines(EASY) + nested(64), [], "line 2: lists and objects are nested more than 64", id="deep"),
         pytest.param(lines(EASY) * 9000 + nested(10**5), [], "line 9001: lists and objects are nested", id="deeper"),
+        (lines({**EASY, "grad_norm": float("nan")}), [], "because grad_norm is NaN; give a finite number"),
+        ("# stats\n" + lines(EASY), [], "line 1: is not a JSON object (it starts with '# stats'; "),
         ("", [], "standard input is empty"),
         (lines(HARD, EASY), ["--prior", "1,1"], "line 2: num_pilot: is missing; add num_pilot"),
         (lines(HARD), ["--prior", "1"], "--prior '1' is not valid; give two numbers above 0"),
@@ -185,3 +187,8 @@ def test_encodings_and_line_ends_give_the_same_sizes(encoding: str, end: str) ->
 def test_files_with_byte_order_marks_can_be_joined() -> None:
     text = "\ufeff" + lines(EASY) + "\ufeff" + lines(HARD)
     assert sizes(run(text, "--budget", "10", "--alpha", "0")) == [("easy", 2), ("hard", 8)]
+
+
+def test_a_pilot_count_may_be_written_with_a_point() -> None:
+    found = [sizes(run(lines({**EASY, "num_pilot": n}, HARD), "--budget", "40", "--prior", "1,1")) for n in (1, 1.0)]
+    assert found[0] == found[1]
