@@ -68,7 +68,7 @@ def test_the_page_about_architecture_names_every_package_and_its_folders() -> No
     packages = [path for side in ("operator", "trainer") for path in (ROOT / side).glob("gvm_*")]
     folders = [path for package in packages for path in package.iterdir() if any(path.glob("*.py"))]
     assert [path.name for path in packages if f"/{path.name}`" not in page] == []
-    assert {path.name for path in folders if f"`{path.name}/`" not in page} <= {"spec", "dashboards"}
+    assert {path.name for path in folders if f"`{path.name}/`" not in page} == {"spec"}
 
 
 def test_the_page_about_commands_has_every_command() -> None:
