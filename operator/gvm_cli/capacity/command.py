@@ -1,29 +1,36 @@
 """`gvm plan`: calculates the memory and time of a job from its file and the model's configuration."""
 
 import json
+import shutil
 from pathlib import Path
 from typing import Annotated
 
+import psutil
 import typer
 
-from gvm_api.load import load_job
+from gvm_api.load import load_with_warnings
 from gvm_api.spec import JobSpec, ModelSpec
 from gvm_cli.capacity import tables
+from gvm_cli.capacity.cpus import Room, cpu_faults, estimate_on_cpus
 from gvm_cli.capacity.duration import Assumptions
 from gvm_cli.capacity.estimate import check_gpus, estimate
 from gvm_cli.capacity.gpus import GPUS, gpu_named
-from gvm_cli.capacity.model_shape import model_shape
+from gvm_cli.capacity.model_shape import ModelShape, model_shape
 from gvm_cli.capacity.remedies import faults
+from gvm_cli.job_checks import warn
 from gvm_cli.model_configuration import read_configuration
 from gvm_cli.terminal import exit_on_problems, new_console, print_table
 
 _ASSUMED = "Assumptions"
+_DEFAULT_GPU = "A100-80"
 
 
 @exit_on_problems()
 def plan(
     file: Annotated[Path, typer.Argument(help="A job file, e.g. examples/qwen2.5-math-1.5b.yaml.")],
-    gpu: Annotated[str, typer.Option(help=f"GPU of servers and learner: {', '.join(GPUS)}.")] = "A100-80",
+    gpu: Annotated[
+        str | None, typer.Option(help=f"GPU of servers and learner: {', '.join(GPUS)}. Default: {_DEFAULT_GPU}.")
+    ] = None,
     model: Annotated[
         str | None, typer.Option(help="Another model: a hub ID, or a folder with its config.json.")
     ] = None,
@@ -60,13 +67,23 @@ def plan(
     started, and no weights are read. If the job does not fit, the command names the
     field that would make it fit, and exits with 2.
 
+    For a job that requests no GPUs, it estimates memory and disk space on CPUs, and
+    compares them with this machine's.
+
     Example: gvm plan examples/qwen2.5-math-1.5b.yaml --gpu H100
     """
-    job, chosen = load_job(file), gpu_named(gpu)
-    check_gpus(job.spec)
+    job, warnings = load_with_warnings(file)
+    warn(warnings)
+    chosen = gpu_named(gpu or _DEFAULT_GPU)
+    is_on_cpus = not (gpu or job.spec.rollout.resources.num_gpus or job.spec.learner.resources.num_gpus)
+    if not is_on_cpus:
+        check_gpus(job.spec)
     shape = model_shape(read_configuration(job.spec.model if model is None else ModelSpec(path=model)))
     _check_lengths(job.spec, prompt_tokens, response_tokens)
     spec = job.spec
+    if is_on_cpus:
+        _plan_on_cpus(spec, shape, as_json=as_json)
+        return
     assumed = Assumptions(
         prompt_tokens=prompt_tokens or max(1, spec.dataset.max_prompt_tokens // 2),
         response_tokens=response_tokens or max(1, spec.rollout.max_response_tokens // 2),
@@ -90,6 +107,37 @@ def plan(
         console.print(tables.assumptions(assumed), soft_wrap=False)
     if problems:
         raise ValueError("\n".join(problems))
+
+
+def _plan_on_cpus(spec: JobSpec, shape: ModelShape, *, as_json: bool) -> None:
+    found, room = estimate_on_cpus(spec, shape), Room(memory=_memory_here(), disk=shutil.disk_usage(".").free)
+    problems = cpu_faults(spec, shape, room)
+    if as_json:
+        typer.echo(json.dumps(tables.cpu_object(shape, found, room, problems)))
+    else:
+        console = new_console()
+        console.print(
+            f"The job requests no GPUs, so it runs on CPUs. The policy ({shape.architecture}) has "
+            f"{shape.num_parameters:,} parameters.",
+            soft_wrap=False,
+        )
+        print_table(console, "peak memory", tables.cpu_table(found.memory, room.memory))
+        print_table(console, "disk space", tables.cpu_table(found.disk, room.disk))
+        console.print(
+            "These are estimates for sequences of full length; shorter ones need less memory. Not counted: the data, "
+            "saved samples, the model's download. Time on CPUs is not estimated.",
+            soft_wrap=False,
+        )
+    if problems:
+        raise ValueError("\n".join(problems))
+
+
+def _memory_here() -> int:
+    """Bytes of this machine's memory, or of a container's limit if that is lower."""
+    file = Path("/sys/fs/cgroup/memory.max")
+    limit = file.read_text().strip() if file.is_file() else "max"
+    total = psutil.virtual_memory().total
+    return min(total, int(limit)) if limit.isdecimal() else total
 
 
 def _check_lengths(spec: JobSpec, prompt_tokens: int | None, response_tokens: int | None) -> None:

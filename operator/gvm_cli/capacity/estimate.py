@@ -105,10 +105,10 @@ def estimate(job: GVMTrainingJob, shape: ModelShape, gpu: str, assumed: Assumpti
 
 
 def check_gpus(spec: JobSpec) -> None:
-    """Raise ValueError if servers or learner request no GPU, because then there is nothing to plan."""
+    """Raise ValueError if servers or learner request no GPU."""
     for role, given in (("rollout", spec.rollout), ("learner", spec.learner)):
         if not given.resources.num_gpus:
             raise ValueError(
-                f"spec.{role}.resources: requests no GPU, so there is nothing to plan; "
+                f"spec.{role}.resources: requests no GPU, so it cannot be planned on one; "
                 f"set {role}.resources.limits {{nvidia.com/gpu: 1}}"
             )

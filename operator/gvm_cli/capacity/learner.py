@@ -79,11 +79,15 @@ def learner_memory(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> Lea
     )
 
 
-def checkpoint_bytes(spec: JobSpec, shape: ModelShape) -> int:
+def checkpoint_bytes(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> int:
     """Bytes of a checkpoint: the model or its adapter, and the optimiser's moments and float32 weights."""
-    trained, lora = num_trained(spec, shape), spec.model.lora
-    exported = trained if lora is not None and lora.export == "adapter" else shape.num_parameters
-    return (4 if spec.model.dtype == "float32" else 2) * exported + 12 * trained
+    return model_bytes(spec, shape, value_bytes=value_bytes) + 12 * num_trained(spec, shape)
+
+
+def model_bytes(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> int:
+    """Bytes of the model or its adapter, as it is exported."""
+    is_adapter = spec.model.lora is not None and spec.model.lora.export == "adapter"
+    return value_bytes * (num_trained(spec, shape) if is_adapter else shape.num_parameters)
 
 
 def num_trained(spec: JobSpec, shape: ModelShape) -> int:

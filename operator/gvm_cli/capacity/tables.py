@@ -8,6 +8,8 @@ from typing import Any
 from kubernetes.utils.quantity import parse_quantity
 
 from gvm_api.spec import JobSpec
+from gvm_api.summary import counted
+from gvm_cli.capacity.cpus import CpuEstimate, Room
 from gvm_cli.capacity.duration import Assumptions
 from gvm_cli.capacity.estimate import Estimate
 from gvm_cli.capacity.gpus import GB, GPUS
@@ -43,7 +45,7 @@ def gpu_table(estimates: Sequence[Estimate], num_iterations: int) -> Table:
     for each in estimates:
         run = each.seconds * num_iterations
         fits = each.learner_fits and each.servers_fit
-        hours = f"{run / 3600 * each.num_gpus:,.0f}"
+        hours = _hours(run / 3600 * each.num_gpus)
         times = (seconds(each.seconds), seconds(run), hours) if fits else ("–", "–", "–")
         rows.append((each.gpu, _fits(each.learner_fits), _fits(each.servers_fit), *times))
     return rows
@@ -56,7 +58,7 @@ def facts(shape: ModelShape, found: Estimate, spec: JobSpec) -> list[str]:
     room = "" if at_once >= concurrency else waiting
     apart = f"{found.num_learner_gpus} for the learner, {found.num_server_gpus} for servers"
     return [
-        f"{found.num_gpus} GPUs: {'learner and servers take turns' if found.is_shared else apart}. "
+        f"{counted(found.num_gpus, 'GPU')}: {'learner and servers take turns' if found.is_shared else apart}. "
         f"The policy ({shape.architecture}) has {shape.num_parameters:,} parameters.",
         f"An iteration draws {work.num_samples:,} samples, generates {work.tokens_generated:,} tokens and trains on "
         f"at most {work.tokens_trained:,}. A weight sync sends {_gigabytes(work.bytes_per_sync)} GB to the servers.",
@@ -67,7 +69,10 @@ def facts(shape: ModelShape, found: Estimate, spec: JobSpec) -> list[str]:
 
 def _storage(shape: ModelShape, spec: JobSpec) -> str:
     """The size of checkpoints, and whether the claim that a cluster creates has room for them."""
-    storage, bytes_each = spec.storage, checkpoint_bytes(spec, shape)
+    storage, bytes_each = (
+        spec.storage,
+        checkpoint_bytes(spec, shape, value_bytes=4 if spec.model.dtype == "float32" else 2),
+    )
     most = storage.keep_last + storage.keep_best + 1  # the oldest is deleted when the newest is complete
     text = f"A checkpoint takes {_gigabytes(bytes_each)} GB, and up to {most} exist at once."
     if storage.existing_claim is not None or storage.volume or parse_quantity(storage.size) >= most * bytes_each:
@@ -102,11 +107,34 @@ def as_object(shape: ModelShape, found: Estimate, assumed: Assumptions, problems
     }
 
 
+def cpu_table(parts: Mapping[str, int], available: int) -> Table:
+    """A row for each part of the memory or the disk space of a job without GPUs."""
+    sizes = {**parts, "all": sum(parts.values()), "available here": available}
+    return [("part", "GB"), *((name, f"{size / GB:.2f}") for name, size in sizes.items())]
+
+
+def cpu_object(shape: ModelShape, found: CpuEstimate, room: Room, problems: Sequence[str]) -> Mapping[str, Any]:
+    """The estimate of a job without GPUs for programs. Sizes are in bytes."""
+    return {
+        "gpu": None,
+        "num_gpus": {"learner": 0, "servers": 0, "all": 0},
+        "model": asdict(shape),
+        "memory": {**found.memory, "peak": found.needs.memory, "available": room.memory},
+        "disk": {**found.disk, "peak": found.needs.disk, "available": room.disk},
+        "problems": list(problems),
+    }
+
+
 def seconds(value: float) -> str:
     """A time with a suitable unit."""
     if value < 120:
         return f"{value:.0f} s"
     return f"{value / 60:.0f} min" if value < 7200 else f"{value / 3600:.1f} h"
+
+
+def _hours(value: float) -> str:
+    """At least two significant digits."""
+    return f"{value:,.0f}" if value >= 10 else f"{value:.2g}"
 
 
 def _gigabytes(size: float | None) -> str:

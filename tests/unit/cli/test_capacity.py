@@ -14,9 +14,10 @@ import yaml
 from transformers import AutoConfig, AutoModelForCausalLM
 from typer.testing import CliRunner
 
-from gvm_api.load import load_job
+from gvm_api.load import load_job, validate_job
 from gvm_api.spec import LoraSpec
 from gvm_cli.capacity.activations import kept_per_token
+from gvm_cli.capacity.cpus import Room, cpu_faults, estimate_on_cpus
 from gvm_cli.capacity.duration import Assumptions
 from gvm_cli.capacity.estimate import estimate
 from gvm_cli.capacity.gpus import GPUS, gpu_named
@@ -339,11 +340,72 @@ def test_a_model_of_the_hub_that_cannot_be_reached_is_one_line_with_the_fix(monk
 def test_bad_input_gets_one_line_with_the_fix(tmp_path: Path) -> None:
     file = write_job(tmp_path)
     assert f"--gpu 'V100' is not known; give one of {', '.join(GPUS)}" in planned(str(file), "--gpu", "V100").output
-    assert "spec.rollout.resources: requests no GPU" in planned(str(ROOT / "examples/arithmetic.yaml")).output
+    without = str(ROOT / "examples/arithmetic.yaml")
+    assert "spec.rollout.resources: requests no GPU" in planned(without, "--gpu", "H100").output
     (tmp_path / "config.json").write_text('{"model_type": "falcon_h1"}')
     assert "model_type 'falcon_h1' is not known to gvm plan" in planned(str(file)).output
     (tmp_path / "config.json").write_text('{"model_type": "llama"}')
     assert "config.json has no hidden_size" in planned(str(file)).output
+
+
+SMOLLM2 = {
+    "model_type": "llama",
+    "vocab_size": 49_152,
+    "hidden_size": 576,
+    "intermediate_size": 1536,
+    "num_hidden_layers": 30,
+    "num_attention_heads": 9,
+    "num_key_value_heads": 3,
+    "tie_word_embeddings": True,
+}
+
+
+def word_problems(**changes: dict[str, Any]) -> Any:
+    job = yaml.safe_load((ROOT / "examples/word-problems.yaml").read_text())
+    for part, fields in changes.items():
+        job["spec"][part] |= fields
+    return validate_job(job).spec
+
+
+def test_a_job_without_gpus_gets_its_memory_and_disk_space(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(ROOT)
+    result = planned("examples/arithmetic.yaml")
+    assert result.exit_code == 0, result.output
+    assert "peak memory" in result.stdout
+    assert "disk space" in result.stdout
+    found = json.loads(planned("examples/arithmetic.yaml", "--json").stdout)
+    assert 3.2 <= found["memory"]["peak"] / 2**30 <= 4.2, "runs took 3.2 GiB, and 3.9 with torch's CUDA build"
+    weights = (ROOT / "examples/arithmetic/policy/model.safetensors").stat().st_size
+    assert found["disk"]["final model"] == pytest.approx(weights, rel=0.01)
+
+
+def test_estimates_on_cpus_are_near_what_runs_of_smollm2_took() -> None:
+    shape = model_shape(SMOLLM2)
+    assert estimate_on_cpus(word_problems(), shape).needs.memory == pytest.approx(14 * 2**30, rel=0.1)
+    once = word_problems(algorithm={"maxIterations": 1}, model={"dtype": "auto"})
+    assert estimate_on_cpus(once, shape).needs.disk == pytest.approx(2.6e9, rel=0.05)
+
+
+def test_a_job_that_is_too_large_for_the_machine_is_told_a_change_that_makes_it_fit() -> None:
+    shape, room = model_shape(SMOLLM2), Room(memory=12 * 10**9, disk=10**10)
+    (fault,) = cpu_faults(word_problems(), shape, room)
+    assert fault.endswith("but this machine has 12.0 GB; set learner.microBatchTokens: 1024")
+    assert cpu_faults(word_problems(learner={"microBatchTokens": 1024}), shape, room) == []
+    memory, disk = cpu_faults(word_problems(), shape, Room(memory=4 * 10**9, disk=10**9))
+    assert memory.endswith("train an adapter (model.lora) or a smaller model")
+    assert "needs 4.8 GB of disk space, but this folder has 1.0 GB free" in disk
+
+
+def test_one_gpu_and_a_short_run_are_written_as_they_are(tmp_path: Path) -> None:
+    job = yaml.safe_load((file := write_job(tmp_path)).read_text())
+    job["spec"]["algorithm"] = {"maxIterations": 1, "promptsPerIteration": 64}
+    job["spec"]["rollout"] |= {"replicas": 1, "colocate": True}
+    job["spec"]["learner"] |= ONE_GPU
+    file.write_text(yaml.safe_dump(job))
+    said = planned(str(file)).stdout
+    assert said.startswith("1 GPU: ")
+    (row,) = (line for line in said.splitlines() if "H100" in line)
+    assert 0 < float(row.split()[-2]) < 1
 
 
 def test_gpus_are_found_however_they_are_written() -> None:
