@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from gvm_api.iteration import IterationRecord
+from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
 from gvm_trainer.storage import replace_text
 
@@ -89,6 +90,13 @@ def open_trackers(job: GVMTrainingJob, run_dir: Path, *, first_iteration: int = 
     return Trackers(sinks)
 
 
+def _not_installed(package: str) -> ValueError:
+    return ValueError(
+        f"spec.learner.reportTo: {package} is not installed where the learner runs; run gvm setup, or in a cluster add "
+        "it to the learner's image (docs/images.md)"
+    )
+
+
 class TensorBoard:
     """Event files in RUN_DIR/tensorboard."""
 
@@ -96,12 +104,9 @@ class TensorBoard:
         try:
             from torch.utils.tensorboard import SummaryWriter
         except ImportError as error:
-            raise ValueError(
-                "spec.learner.reportTo: tensorboard is not installed where the learner runs; install it with "
-                'pip install "gvm-operator[tracking]"'
-            ) from error
+            raise _not_installed("tensorboard") from error
         self._writer = SummaryWriter(
-            run_dir / "tensorboard",
+            RunDirectory(run_dir).tensorboard,
             flush_secs=10,
             purge_step=first_iteration or None,  # replaces the values of repeated iterations
         )
@@ -128,10 +133,7 @@ class WeightsAndBiases:
         try:
             import wandb
         except ImportError as error:
-            raise ValueError(
-                "spec.learner.reportTo: wandb is not installed where the learner runs; install it with "
-                'pip install "gvm-operator[tracking]"'
-            ) from error
+            raise _not_installed("wandb") from error
         settings = wandb.Settings(init_timeout=_WANDB_INIT_SECONDS, console="off", silent=True)
         try:
             self._run = wandb.init(

@@ -176,5 +176,5 @@ def test_a_sink_that_is_not_installed_is_named_with_the_extra_that_has_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, module: str
 ) -> None:
     monkeypatch.setitem(sys.modules, module, None)  # importing it fails
-    with pytest.raises(ValueError, match=rf"{name} is not installed .* pip install \"gvm-operator\[tracking\]\""):
+    with pytest.raises(ValueError, match=rf"{name} is not installed .* run gvm setup"):
         open_trackers(job(name), tmp_path)
