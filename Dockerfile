@@ -83,10 +83,10 @@ ARG PIP_EXTRA_INDEX_URL
 WORKDIR /opt/gvm
 ARG TORCH_REQUIREMENTS
 ARG TORCH_INDEX
-COPY requirements/torch.sh requirements/torch-cpu.txt requirements/torch-cuda.txt requirements/
-RUN [ -z "${TORCH_REQUIREMENTS}" ] || sh requirements/torch.sh python3 "${TORCH_INDEX}"
+COPY operator/gvm_cli/setup installer/gvm_cli/setup
+COPY requirements/torch-cpu.txt requirements/torch-cuda.txt requirements/
 COPY ${TORCH_REQUIREMENTS:-requirements/none.txt} requirements/torch.txt
-RUN python3 -m pip install --no-deps -r requirements/torch.txt
+RUN PYTHONPATH=installer python3 -m gvm_cli.setup --torch-index="${TORCH_INDEX}" requirements torch
 ARG TRAINER_REQUIREMENTS
 COPY ${TRAINER_REQUIREMENTS} requirements/trainer.txt
 RUN python3 -m pip install --no-deps -r requirements/trainer.txt
@@ -114,10 +114,10 @@ ARG PIP_EXTRA_INDEX_URL
 WORKDIR /opt/gvm
 ARG TORCH_REQUIREMENTS
 ARG TORCH_INDEX
-COPY requirements/torch.sh requirements/torch-cpu.txt requirements/torch-cuda.txt requirements/
-RUN [ -z "${TORCH_REQUIREMENTS}" ] || sh requirements/torch.sh python3 "${TORCH_INDEX}"
+COPY operator/gvm_cli/setup installer/gvm_cli/setup
+COPY requirements/torch-cpu.txt requirements/torch-cuda.txt requirements/
 COPY ${TORCH_REQUIREMENTS:-requirements/none.txt} requirements/torch.txt
-RUN python3 -m pip install --no-deps -r requirements/torch.txt
+RUN PYTHONPATH=installer python3 -m gvm_cli.setup --torch-index="${TORCH_INDEX}" requirements torch
 # Only vLLM's build for CPUs links libnuma.
 ARG ROLLOUT_REQUIREMENTS
 RUN [ -z "${ROLLOUT_REQUIREMENTS}" ] || \
@@ -147,6 +147,9 @@ COPY requirements/trainer.txt requirements/cli.txt requirements/
 RUN python3 -m pip install --no-deps -r requirements/trainer.txt -r requirements/cli.txt && \
     rm -r "$(python3 -c 'import kubernetes; print(kubernetes.__path__[0])')/aio" && \
     install --directory --owner 1000 --group 1000 runs
+# The images' wheel is built without examples and pins, which operator and allocator have no use for.
+COPY requirements/cpu.txt requirements/cuda.txt requirements/
+RUN ln -s /opt/gvm "$(python3 -c 'import gvm_cli; print(gvm_cli.__path__[0])')/bundled"
 LABEL org.opencontainers.image.title="gvm-quickstart" \
       org.opencontainers.image.description="The gvm command with all that it starts"
 USER 1000:1000

@@ -17,6 +17,8 @@ import typer
 from typer.core import TyperCommand, TyperGroup
 
 COMMANDS = {
+    "setup": ("setup.command:setup", "Install the learner and vLLM for this machine."),
+    "example": ("example:example", "Write an example job into the current folder."),
     "run": ("run.command:run", "Run a job on this machine."),
     "init": ("new_job:init", "Create a job file for your model and data."),
     "validate": ("job_file:validate", "Check a job file."),
@@ -96,7 +98,10 @@ app = typer.Typer(
     name="gvm",
     cls=_Commands,
     help="Train language models to reason, with samples where they help most.",
-    epilog="Start with gvm run examples/arithmetic.yaml. Exit codes: 0 success, 1 the run failed, 2 invalid input.",
+    epilog=(
+        "First steps: gvm setup, then gvm example arithmetic, then gvm run arithmetic.yaml.\n\n"
+        "Exit codes: 0 success, 1 the run failed, 2 invalid input."
+    ),
     no_args_is_help=True,
     pretty_exceptions_enable=False,
     rich_markup_mode=None,  # the list of commands needs no boxes, whose imports would double the time it takes

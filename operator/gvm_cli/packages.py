@@ -1,14 +1,21 @@
-"""Checks for the packages that only servers and learner use. `gvm setup` installs them."""
+"""What is installed beside the command: the files in its wheel, and the packages that `gvm setup` adds."""
 
 import shutil
 from importlib.metadata import PackageNotFoundError, version
 from importlib.util import find_spec
+from pathlib import Path
 
 import typer
 
 from gvm_api.spec import JobSpec
 
 _FOR_A_RUN = ("vllm", "torch", "deepspeed", "transformers", "pebble")
+
+
+def bundled(name: str) -> Path:
+    """The repository's folder `examples` or `requirements`: the wheel's copy, or the folder itself in a clone."""
+    package = Path(__file__).parent
+    return package / "bundled" / name if (package / "bundled").is_dir() else package.parents[1] / name
 
 
 def missing_package(name: str) -> str:

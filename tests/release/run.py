@@ -1,8 +1,8 @@
 """The release as its users get it: `make release-check`, or `python tests/release/run.py [FOLDER]`.
 
 Builds wheel, source distribution and chart package into dist/, with a bill of materials for each image and a list of
-checksums. Then installs the wheel with its pins into an empty environment and uses its `gvm` from outside the checkout,
-unpacks the source distribution and builds the same wheel from it, and lints and renders the chart package.
+checksums. Then unpacks the source distribution and builds the same wheel from it, installs the wheel with its pins into
+an empty environment and trains the first example in an empty folder, and lints and renders the chart package.
 """
 
 import hashlib
@@ -41,6 +41,7 @@ def main() -> None:
         check_source(source, wheel, folder / "source")
         environment = folder / "environment"
         check_wheel(wheel, version, environment)
+        check_first_steps(environment / "bin/gvm", folder / "elsewhere")
         run(*pip(environment), "--require-hashes", "--requirement", ROOT / "requirements/release.txt")
         for image, lists in IMAGES.items():
             write_materials(dist / f"{image}.cdx.json", lists, environment)
@@ -51,14 +52,14 @@ def main() -> None:
     print(f"{sums}{dist}: wheel, source, chart and bills of materials are good")
 
 
-def run(*command: object, cwd: Path | None = None) -> str:
-    """What a command prints. It sees neither this checkout nor this environment."""
+def run(*command: object, cwd: Path | None = None, code: int = 0) -> str:
+    """What a command prints, or its errors if it is to fail with `code`. It sees nothing of this checkout."""
     ours = ("PYTHONPATH", "VIRTUAL_ENV", "KUBECONFIG")
     environment = {name: value for name, value in os.environ.items() if name not in ours}
     done = subprocess.run([str(part) for part in command], cwd=cwd, env=environment, capture_output=True, text=True)
-    if done.returncode:
+    if done.returncode != code:
         raise SystemExit(f"{' '.join(map(str, command))}\n{done.stdout}{done.stderr}")
-    return done.stdout
+    return done.stderr if code else done.stdout
 
 
 def build(dist: Path, source: Path, *options: str) -> None:
@@ -86,10 +87,26 @@ def check_wheel(wheel: Path, version: str, environment: Path) -> None:
     run(sys.executable, "-m", "venv", environment)
     run(*pip(environment), "--require-hashes", "--requirement", ROOT / "requirements/cli.txt")
     run(*pip(environment), wheel)
-    gvm, job = environment / "bin/gvm", ROOT / "examples/arithmetic.yaml"
+    gvm, job = environment / "bin/gvm", "arithmetic.yaml"
     assert run(gvm, "--version", cwd=environment) == f"gvm {version}\n"
+    run(gvm, "example", "arithmetic", cwd=environment)
     assert "OK (arithmetic)" in run(gvm, "validate", job, cwd=environment)
     assert "kind: Deployment" in run(gvm, "render", job, cwd=environment)
+    assert "run gvm setup" in run(gvm, "run", job, cwd=environment, code=1)
+    assert not (environment / "runs").exists(), "a run that cannot start has left a directory"
+
+
+def check_first_steps(gvm: Path, folder: Path) -> None:
+    """The three commands that `gvm --help` names train a model."""
+    folder.mkdir()
+    run(gvm, "setup", cwd=folder)
+    run(gvm, "example", "arithmetic", cwd=folder)
+    run(gvm, "run", "arithmetic.yaml", cwd=folder)
+    trained, initial = folder / "runs/arithmetic/checkpoints/final", folder / "examples/arithmetic/policy"
+    lines = [json.loads(line) for line in (folder / "runs/arithmetic/metrics.jsonl").read_text().splitlines()]
+    first, *_, last = (line["eval"]["heldout"]["accuracy"] for line in lines if line.get("eval"))
+    assert last > first + 0.2, f"the accuracy went from {first} to {last}"
+    assert digest(trained / "model.safetensors") != digest(initial / "model.safetensors")
 
 
 def pip(environment: Path) -> tuple[object, ...]:

@@ -178,12 +178,26 @@ def test_help_names_the_commands_the_exit_codes_and_where_to_start() -> None:
     text = " ".join(result.stdout.split())
     for part in ("run", "validate", "render", "allocate", "score", "report", "compare", "samples", "simulate", "plan"):
         assert f" {part} " in text
-    assert "gvm run examples/arithmetic.yaml" in text
+    assert "gvm setup, then gvm example arithmetic, then gvm run arithmetic.yaml" in text
     assert "2 invalid input" in text
 
 
 @pytest.mark.parametrize(
-    "command", ["run", "init", "validate", "render", "score", "report", "compare", "samples", "simulate", "plan"]
+    "command",
+    [
+        "setup",
+        "example",
+        "run",
+        "init",
+        "validate",
+        "render",
+        "score",
+        "report",
+        "compare",
+        "samples",
+        "simulate",
+        "plan",
+    ],
 )
 def test_the_help_of_a_command_has_an_example(command: str) -> None:
     result = CliRunner().invoke(app, [command, "--help"])

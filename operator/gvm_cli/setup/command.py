@@ -1,0 +1,86 @@
+"""`gvm setup`: installs the learner and vLLM beside the command."""
+
+import os
+import signal
+import sys
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Annotated, Literal
+
+import typer
+
+from gvm_cli.packages import bundled
+from gvm_cli.setup import pins, pip
+from gvm_cli.setup.system import SetupError, System, check_driver, nvidia_driver
+
+
+def setup(
+    device: Annotated[
+        Literal["auto", "cpu", "cuda"], typer.Option(help="What to train on. auto: cuda if there is an NVIDIA GPU.")
+    ] = "auto",
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="List the changes, and install nothing.")] = False,
+    system: Annotated[bool, typer.Option("--system", help="Install even outside a virtual environment.")] = False,
+    torch_index: Annotated[
+        str, typer.Option(help="Index of torch's CPU wheels, asked if pip's indexes have none. Empty for none.")
+    ] = pins.TORCH_INDEX,
+) -> None:
+    """Install the learner and vLLM for this machine.
+
+    Installs the pinned versions of torch, DeepSpeed, vLLM and all that they need
+    into the environment of this command, with pip and its configured indexes.
+    Other versions of these packages are replaced. If it is interrupted, the same
+    command continues.
+
+    Example: gvm setup --device cpu
+    """
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # so that pip ends too
+    try:
+        System.here().check()
+        chosen = _detect_device() if device == "auto" else device
+        folder = bundled("requirements")
+        wanted, present = pins.read(folder, [chosen]), pip.installed()
+        changes = _changes(wanted, present)
+        what = f"the learner and vLLM for {'CPUs' if chosen == 'cpu' else 'NVIDIA GPUs'} in {sys.prefix}"
+        if dry_run:
+            typer.echo("\n".join([f"changes for {what}:" if changes else f"nothing to change for {what}", *changes]))
+            return
+        if changes:
+            _check_environment(is_system_allowed=system)
+            typer.echo(f"installing {what}; this takes some minutes")
+        pins.install(folder, [chosen], torch_index=torch_index)
+    except SetupError as error:
+        typer.echo(f"gvm: {error}", err=True)
+        raise typer.Exit(1) from error
+    except KeyboardInterrupt as error:
+        typer.echo("gvm: interrupted; run the same command to continue", err=True)
+        raise typer.Exit(130) from error
+    typer.echo(f"ready: {what}\nnext: gvm example arithmetic, or gvm init for your own model and data")
+
+
+def _detect_device() -> str:
+    driver = None if os.environ.get("CUDA_VISIBLE_DEVICES") == "" else nvidia_driver()
+    if driver is None:
+        return "cpu"
+    check_driver(driver)
+    return "cuda"
+
+
+def _changes(wanted: Mapping[str, str], present: Mapping[str, str]) -> list[str]:
+    """A line for each package that is removed, replaced or added."""
+    removed = pins.in_the_way(wanted, present)
+    kept = {name: version for name, version in present.items() if name not in removed}
+    return [f"remove {name} {present[name]}" for name in removed] + [
+        f"replace {name} {kept[name]} with {version}" if name in kept else f"add {name} {version}"
+        for name, version in pins.missing(wanted, kept).items()
+    ]
+
+
+def _check_environment(*, is_system_allowed: bool) -> None:
+    """Refuse to replace packages that other programs may depend on. Conda's base environment is such a place."""
+    prefix = Path(sys.prefix)
+    is_conda = (prefix / "conda-meta").is_dir() and not (prefix / "condabin").is_dir()
+    if sys.prefix == sys.base_prefix and not is_conda and not is_system_allowed:
+        raise SetupError(
+            f"{prefix} is not a virtual environment, and other programs may need the packages that would be replaced "
+            "(--dry-run lists them); install gvm in one (python3 -m venv .venv), or use --system"
+        )

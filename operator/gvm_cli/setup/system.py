@@ -1,0 +1,97 @@
+"""The systems that the pins have files for, and what this one is."""
+
+import ctypes
+import platform
+import shutil
+import subprocess
+import sysconfig
+from dataclasses import dataclass
+
+PYTHONS = ("3.11", "3.12", "3.13")
+MACHINES = ("x86_64", "aarch64")
+GLIBC = "2.31"
+"""The oldest version of the C library for which all pins have wheels."""
+DRIVER = "580"
+"""The oldest NVIDIA driver that runs CUDA 13, for which PyPI's torch and vLLM are built."""
+
+_IMAGE = (
+    "Use the image instead; in a clone of the repository: docker build --target quickstart --tag gvm-quickstart . && "
+    "docker run --rm --network host gvm-quickstart"
+)
+
+
+class SetupError(Exception):
+    """The packages cannot be installed. The message says why, and what to do."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class System:
+    """What decides whether the pins can be installed."""
+
+    name: str
+    machine: str
+    glibc: str
+    """Empty with another C library, such as Alpine's."""
+    python: str
+    """Such as 3.12. Builds that take other wheels than CPython's usual one are named, such as `3.11 (PyPy)`."""
+
+    @classmethod
+    def here(cls) -> "System":
+        """This machine, and the running Python."""
+        library, version = platform.libc_ver()
+        build = "free-threaded" if sysconfig.get_config_var("Py_GIL_DISABLED") else platform.python_implementation()
+        python = ".".join(platform.python_version_tuple()[:2])
+        return cls(
+            name=platform.system(),
+            machine=platform.machine(),
+            glibc=version if library == "glibc" else "",
+            python=python if build == "CPython" else f"{python} ({build})",
+        )
+
+    def check(self) -> None:
+        """Raise SetupError unless the pins have files for this system."""
+        if self.name != "Linux":
+            needed, found = "Linux", "macOS" if self.name == "Darwin" else self.name
+        elif self.machine not in MACHINES:
+            needed, found = " or ".join(MACHINES), self.machine
+        elif not self.glibc or _numbers(self.glibc) < _numbers(GLIBC):
+            needed, found = f"glibc {GLIBC} or newer", f"glibc {self.glibc}" if self.glibc else "another C library"
+        elif self.python not in PYTHONS:
+            needed, found = f"Python {', '.join(PYTHONS[:-1])} or {PYTHONS[-1]}", f"Python {self.python}"
+        else:
+            return
+        raise SetupError(f"training needs {needed}, and this is {found}. {_IMAGE}")
+
+
+def nvidia_driver() -> str | None:
+    """The driver's version, or None if no NVIDIA GPU can be used here."""
+    if not shutil.which("nvidia-smi"):
+        return None
+    command = ["nvidia-smi", "--query-gpu=driver_version", "--format=csv,noheader"]
+    try:
+        done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
+    except subprocess.TimeoutExpired as error:
+        raise SetupError("nvidia-smi did not answer within a minute; choose with --device cpu or cuda") from error
+    return done.stdout.split()[0] if done.returncode == 0 and done.stdout.strip() else None
+
+
+def check_driver(version: str) -> None:
+    """Raise SetupError if this NVIDIA driver cannot run the pins for GPUs."""
+    if _numbers(version) < _numbers(DRIVER):
+        raise SetupError(
+            f"torch and vLLM are built for CUDA 13, which needs NVIDIA driver {DRIVER} or newer, and this one is "
+            f"{version}; update it, or use --device cpu. With CUDA's forward compatibility package, use --device cuda"
+        )
+
+
+def has_libnuma() -> bool:
+    """Whether the system has the library that vLLM's build for CPUs links, and that no wheel brings."""
+    try:
+        ctypes.CDLL("libnuma.so.1")
+    except OSError:
+        return False
+    return True
+
+
+def _numbers(version: str) -> list[int]:
+    return [int(part) for part in version.split(".") if part.isdecimal()]

@@ -1,0 +1,133 @@
+"""`gvm setup` and `make setup` decide before they download: the system, the Python, the device, the environment."""
+
+import os
+import shutil
+import subprocess
+import sys
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from gvm_cli.setup.system import SetupError, System
+
+ROOT = Path(__file__).parents[4]
+SUPPORTED = System(name="Linux", machine="x86_64", glibc="2.36", python="3.11")
+IMAGE = "docker build --target quickstart"
+
+
+def program(folder: Path, name: str, script: str) -> None:
+    (folder / name).write_text(f"#!/bin/sh\n{script}\n")
+    (folder / name).chmod(0o755)
+
+
+@pytest.mark.parametrize(
+    ("change", "expected"),
+    [
+        ({"name": "Darwin", "machine": "arm64", "glibc": ""}, "needs Linux, and this is macOS"),
+        ({"name": "Windows"}, "needs Linux, and this is Windows"),
+        ({"machine": "ppc64le"}, "needs x86_64 or aarch64, and this is ppc64le"),
+        ({"glibc": ""}, "and this is another C library"),
+        ({"glibc": "2.17"}, "and this is glibc 2.17"),
+        ({"glibc": "2.5"}, "and this is glibc 2.5"),
+        ({"python": "3.14"}, "needs Python 3.11, 3.12 or 3.13, and this is Python 3.14"),
+        ({"python": "3.13 (free-threaded)"}, "and this is Python 3.13 (free-threaded)"),
+    ],
+)
+def test_an_unsupported_system_is_told_why_and_about_the_image(change: dict[str, str], expected: str) -> None:
+    with pytest.raises(SetupError, match=IMAGE) as raised:
+        replace(SUPPORTED, **change).check()
+    assert expected in str(raised.value)
+
+
+def gvm_setup(path: Path, *options: str, before: str = "") -> subprocess.CompletedProcess[str]:
+    """With only the programs in `path`, and a pip that could not install anything."""
+    command = [sys.executable, "-c", f"{before}\nfrom gvm_cli.main import app; app()", "setup", *options]
+    variables = {name: value for name, value in os.environ.items() if name != "CUDA_VISIBLE_DEVICES"}
+    variables |= {"PATH": str(path), "PIP_DRY_RUN": "1", "PIP_NO_INDEX": "1", "PIP_REQUIRE_HASHES": "1"}
+    return subprocess.run(command, env=variables, capture_output=True, text=True, check=False)
+
+
+@pytest.mark.parametrize(
+    ("smi", "options", "expected"),
+    [
+        (None, [], "CPUs"),
+        ("echo No devices were found; exit 6", [], "CPUs"),
+        ("echo 580.82.07; echo 580.82.07", [], "NVIDIA GPUs"),
+        ("echo 580.82.07", ["--device", "cpu"], "CPUs"),
+        (None, ["--device", "cuda"], "NVIDIA GPUs"),
+    ],
+)
+def test_the_device_is_the_machines_unless_it_is_named(
+    tmp_path: Path, smi: str | None, options: list[str], expected: str
+) -> None:
+    if smi:
+        program(tmp_path, "nvidia-smi", smi)
+    done = gvm_setup(tmp_path, "--dry-run", *options)
+    assert done.returncode == 0, done.stderr
+    assert f"vLLM for {expected} in {sys.prefix}" in done.stdout.splitlines()[0]
+
+
+def test_a_driver_that_is_too_old_is_named_with_the_ways_out(tmp_path: Path) -> None:
+    program(tmp_path, "nvidia-smi", "echo 535.104.05")
+    done = gvm_setup(tmp_path, "--dry-run")
+    assert done.returncode == 1
+    assert "driver 580 or newer, and this one is 535.104.05; update it, or use --device cpu" in done.stderr
+
+
+def test_the_packages_of_a_python_that_is_no_virtual_environment_are_left_alone(tmp_path: Path) -> None:
+    elsewhere = (
+        "import sys, sysconfig; paths = sysconfig.get_config_vars()\n"
+        f"paths['base'] = paths['platbase'] = sys.prefix = sys.base_prefix = {str(tmp_path)!r}"
+    )
+    done = gvm_setup(tmp_path, before=elsewhere)
+    assert (done.returncode, done.stdout) == (1, "")
+    assert f"gvm: {tmp_path} is not a virtual environment" in done.stderr
+
+
+def make(folder: Path, *arguments: str, system: str = "Linux", **pythons: str) -> subprocess.CompletedProcess[str]:
+    """`make setup` on a machine whose Pythons claim these versions, or fail to start like a version manager's."""
+    for name in ("Makefile", "pyproject.toml", "requirements"):
+        (folder / name).symlink_to(ROOT / name)
+    path = folder / "bin"
+    path.mkdir()
+    program(path, "uname", f"echo {system}")
+    for name, version in pythons.items():
+        claim = f"import sys; sys.version_info = ({version.replace('.', ', ')}, 0)"
+        run = f'[ "$1" = -c ] && exec {sys.executable} -S -c "{claim}; $2"; echo "made by $0"; exit 1'
+        program(path, name.replace("_", "."), run if version else "exit 127")
+    command = [shutil.which("make"), "setup", *arguments]
+    return subprocess.run(command, cwd=folder, env={"PATH": str(path)}, capture_output=True, text=True, check=False)
+
+
+@pytest.mark.parametrize(
+    ("pythons", "expected"),
+    [
+        ({"python3_11": "3.11", "python3_13": "3.13", "python3": "3.13"}, "python3.11"),
+        ({"python3_11": "", "python3_12": "", "python3_13": "3.13"}, "python3.13"),
+        ({"python3": "3.12"}, "python3"),
+        ({"python3": "3.9", "python": "3.13"}, "python"),
+    ],
+)
+def test_make_takes_the_first_supported_python_that_starts(
+    tmp_path: Path, pythons: dict[str, str], expected: str
+) -> None:
+    assert make(tmp_path, **pythons).stdout.splitlines()[-1] == f"made by {tmp_path / 'bin' / expected}"
+
+
+@pytest.mark.parametrize(
+    ("arguments", "machine", "expected"),
+    [
+        ([], {}, "found no Python 3.11, 3.12 or 3.13"),
+        ([], {"python3": "3.14", "python": "3.10"}, "found no Python 3.11, 3.12 or 3.13"),
+        (["PYTHON=python3"], {"python3": "3.10", "python3_11": "3.11"}, "found no Python 3.11, 3.12 or 3.13"),
+        ([], {"system": "Darwin", "python3": "3.12"}, "training needs Linux, and this is Darwin"),
+    ],
+)
+def test_make_stops_at_once_where_it_cannot_work_and_names_the_image(
+    tmp_path: Path, arguments: list[str], machine: dict[str, str], expected: str
+) -> None:
+    done = make(tmp_path, *arguments, **machine)
+    assert (done.returncode, done.stdout) == (2, "")
+    assert expected in done.stderr
+    assert IMAGE in done.stderr
