@@ -18,6 +18,7 @@ import psutil
 from benchmarks.chaos.points import FIRST_SYNC, RUNNER, SAVING, Point
 from benchmarks.chaos.victims import family, strike
 
+from gvm_api.run_directory import RunDirectory
 from gvm_cli.records import run_directory
 from gvm_cli.run import shared_memory
 
@@ -138,14 +139,14 @@ class DisturbedRun:
 
     def _num_done(self) -> int:
         """The newest recorded iteration, −1 before any."""
-        file = self.run_dir / run_directory.METRICS_FILE
+        file = RunDirectory(self.run_dir).metrics
         lines = file.read_text().split("\n")[:-1] if file.exists() else []
         return int(json.loads(lines[-1])["iteration"]) if lines else -1
 
     def _place(self) -> Place:
         """The current stage according to the learner's metrics."""
         with suppress(OSError, ValueError, StopIteration, HTTPException):
-            groups = json.loads((self.run_dir / run_directory.TARGETS_FILE).read_text())
+            groups = json.loads(RunDirectory(self.run_dir).targets.read_text())
             address = next(group["targets"][0] for group in groups if group["labels"]["process"] == "learner-0")
             with urlopen(f"http://{address}/metrics", timeout=1.0) as answer:
                 text = answer.read().decode()

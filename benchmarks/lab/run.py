@@ -28,10 +28,10 @@ from gvm_trainer.allocation.client import AllocatorClient
 from gvm_trainer.engine.collective import open_collective
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.gang import Gang
+from gvm_trainer.leader import Peers, lead
 from gvm_trainer.prompts.prompt_set import load_prompts
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.train import Peers, lead
 from gvm_trainer.weight_sync.contract import SyncResult, Weights
 
 _SAMPLER, _ALLOCATOR = "http://sampler:80", "http://allocator:80"

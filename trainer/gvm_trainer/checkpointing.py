@@ -11,9 +11,8 @@ from transformers import PreTrainedTokenizerBase
 from gvm_api.iteration import IterationRecord
 from gvm_api.spec import JobSpec
 from gvm_api.summary import RECENT_ITERATIONS
-from gvm_trainer import model_files
 from gvm_trainer.allocation.client import AllocatorClient
-from gvm_trainer.checkpoints import Checkpoints, LoopState, write_final
+from gvm_trainer.checkpoints import Checkpoints, LoopState, model_files, write_final
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.estimator.replay import ReplayBuffer
 from gvm_trainer.prompts.order import PromptOrder

@@ -30,6 +30,7 @@ class CrashError(Exception):
 
 def loop_state(iteration: int, *, best: int | None = None) -> LoopState:
     return LoopState(
+        format=FORMAT,
         iteration=iteration,
         step=4 * iteration,
         samples_total=64 * iteration,

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from transformers import CONFIG_MAPPING, AutoConfig, GenerationConfig, LlamaConfig
 
-from gvm_trainer.model_files import complete
+from gvm_trainer.checkpoints.model_files import complete
 
 SCALED = {
     "rope_type": "llama3",

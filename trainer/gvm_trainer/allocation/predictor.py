@@ -84,7 +84,7 @@ class Predictor:
         """Learn from an iteration's results. If that fails, everything learned so far is forgotten.
 
         Args:
-            features: features of the whole block, shape (m, D). Those of the first block determine centre and scale.
+            features: of all prompts of an iteration, shape (m, D). The first ones determine centre and scale.
             judged: number of judged samples of each prompt, 0 if it was not sampled, shape (m,). It must not depend on
                 the results: prompts with similar features still differ, and if failures led to more samples, the harder
                 ones would count for more.

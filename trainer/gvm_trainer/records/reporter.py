@@ -184,6 +184,7 @@ class Reporter:
                 "samples_per_second": line.samples_per_second,
                 "unjudged_fraction": unjudged_fraction(line),
                 "unjudged_message": line.unjudged_message or "",
+                "variance_reduction": saved["predicted"],
                 "realised_variance_reduction": saved["realised"],
                 **accuracy,
             }

@@ -23,7 +23,7 @@ def write_parquet(path: Path, rows: Sequence[Row]) -> None:
 
 
 def sample_rows(iteration: int, groups: Sequence[Group]) -> list[Row]:
-    """One row per sample, in the order of the prompts. `run_directory` explains the columns."""
+    """One row per sample, in the order of the prompts. docs/run-directory.md lists the columns."""
     return [
         {
             "iteration": iteration,

@@ -16,8 +16,8 @@ from gvm_api.base import Contract
 from gvm_api.iteration import IterationRecord
 from gvm_api.run_directory import RunDirectory, flush
 from gvm_api.wire import Snapshot
+from gvm_trainer.checkpoints.saved_batch import SavedBatch
 from gvm_trainer.checksums import damage, write_sums
-from gvm_trainer.saved_batch import SavedBatch
 from gvm_trainer.storage import folder_bytes, writing
 from gvm_trainer.termination import InvalidInputError
 
@@ -31,8 +31,8 @@ _LOOP, _DAMAGED = "loop.json", ".damaged"
 class LoopState(Contract):
     """The state of the loop after an iteration."""
 
-    format: Annotated[int, Field(le=FORMAT)] = FORMAT
-    """Version of the whole checkpoint."""
+    format: Annotated[int, Field(le=FORMAT)] = 0
+    """Version of the whole checkpoint, which `Checkpoints.save` sets. Release 0.1.0 wrote none."""
     iteration: int
     step: int
     samples_total: int
@@ -155,7 +155,7 @@ class Checkpoints:
 
         def write_all(directory: Path) -> None:
             write(directory)
-            (directory / _LOOP).write_text(state.model_dump_json())
+            (directory / _LOOP).write_text(state.model_copy(update={"format": FORMAT}).model_dump_json())
             write_sums(directory)
 
         latest = self.latest()
