@@ -14,8 +14,7 @@ from typing import Any
 
 import pytest
 from dashboards import Watched, board, rules
-
-from gvm_metrics.dashboards.substitution import targets
+from tools.dashboards.substitution import targets
 
 ROOT = Path(__file__).parents[2]
 GPUS = {
