@@ -1,118 +1,127 @@
-r"""Finds the final answer in a text: \boxed{...}, "#### ..." or "the answer is ...".
+r"""Finds the answer that a reply declares: \boxed{...}, "#### ...", "the answer is ..." or <answer>...</answer>.
 
-What the answer means is decided in `notation` and `math`. A response that declares no answer has none, unless it is a
-single short line, so a correct intermediate result does not count. Nor does anything inside <think>...</think>.
+A reply that declares no answer has none, unless it is a single short line, so a correct intermediate result does not
+count. `statements` separates an answer from the words around it, and `equality` decides what it means.
 """
 
 import re
+from collections.abc import Iterator
+from dataclasses import dataclass
 
-_BOX = re.compile(r"\\(?:f?boxed|fbox)(?![a-zA-Z])\s*")
-# Text that may separate boxes that form one answer, as in "x = \boxed{1} and x = \boxed{2}".
-_BETWEEN_BOXES = re.compile(
-    r"(?:[\s$,;]|\\[,;! ()\[\]]|\\q?quad\b|\\text\{\s*(?:and|or)\s*\}|\b(?:and|or)\b|\b[a-z](?:_\{?\d\}?)?\s*=)*"
-)
-_HASHES = re.compile(r"####[ \t]*")
+from gvm_trainer.rewards import markdown, statements
+from gvm_trainer.rewards.boxes import Boxes, last_boxes
+
 _ANSWER_IS = re.compile(
-    r"\b(?:answer|(?:correct|right) (?:option|choice))\b[^.\n:=]{0,60}?(?:\bis\b|:|=)(?:[:\s*]|(?:\$\$|\\\[)[ \t]*\n)*"
-    r"|^[#*\s]*(?:final )?answer[*\s]*\n\s*"  # a heading of its own
-    r"|答案(?:是|为|[:：])[*\s]*",
-    re.IGNORECASE | re.MULTILINE,
+    r"""
+    \b(?:answer|(?:correct|right)\ (?:option|choice))\b
+    (?:  # "answer to the question is", but not "answer makes sense because 9 + 8 is"
+        (?:\ ?[,(]|\ (?:to|for|in|of|here|we|I|you|that|which|choice|option|value|rounded|expressed|then|thus|now
+            |therefore|overall|really|actually)\b)
+        [^.\n:=]{0,60}?(?=\bis\b|[:：])
+    )?
+    [ \t*]*
+    (?:\bis\b(?:,?\ (?:therefore|thus|then|indeed|simply|actually|still|exactly|equal\ to)\b,?)?|(?P<label>[:：=]))
+    | (?P<heading>^[^\w\n]{0,12}(?:(?:step\ )?\d+[.):]\ )?(?:final\ )?answer[^\w\n]*$)
+    | 答案(?:是|为|[:：])
+    """,
+    re.IGNORECASE | re.MULTILINE | re.VERBOSE,
 )
-_SENTENCE_END = re.compile(r"\.(?:\s|$)|。")
-# What follows the answer in "42, which is even", "42 because 6 * 7 = 42" and "42! Let me know if you have questions".
-_REMARK = re.compile(r",? (?:because|since)\b|, (?:which|as(?! well))\b|(?<=\d)!(?:\s+[A-Z]|\s*$)")
+_BEFORE_VALUE = re.compile(r"(?:[:：\s*]|(?:\$\$|\\\[|```\w*)[ \t]*\n)*")
+# "If the answer is 5" and "a common wrong answer is 5" declare nothing, and nor does "Check the answer: 17 - 8 = 9".
+_SUPPOSED = re.compile(
+    r"\b(?:(?:if|whether|suppose|assume|assuming)(?: that)? \w+( final)?|wrong|incorrect|to) $", re.I
+)
+_CHECKED = re.compile(r"\b(?:check|verify|confirm|test)(?:ing)?(?: of)? (?:\w+ )?(?:final )?$", re.IGNORECASE)
+_FIRST_STEP = re.compile(r"1[.)] +\S")
+_SECOND_STEP = re.compile(r"(?:^|[.:] )\W*2[.)] ", re.MULTILINE)
+_INTEGER_OR_LETTER = re.compile(r"\W*?(?:(-?\d+)|([A-J]))[\s$)\\]*")
 _LONGEST_BARE = 200  # characters; a longer single line is prose
-_MOST_WORDS = 8  # a longer answer is a sentence that contains it, such as "There are 3 boxes, so she has 15 coins."
+_MOST_WORDS = 8  # a longer line is a sentence, such as "There are 3 boxes, so she has 15 coins."
+_MOST_DECLARATIONS = 20  # only the last ones are read, because a model that repeats itself writes thousands
 
 
-def final_answer(completion: str) -> str | None:
-    """The final answer of a response. None if there is none, or if the text ends inside its thoughts or last box."""
-    text = completion.rpartition("</think>")[2]
-    if "<think>" in text:
-        return None
-    text = text.rpartition("<answer>")[2].partition("</answer>")[0]
-    if _BOX.search(text):
-        return last_boxed(text)
-    return _announced(text) or _bare(text)
+@dataclass(frozen=True, slots=True)
+class _Declaration:
+    start: int
+    """Where its answer begins."""
+    is_label: bool = False
+    """Whether a whole sentence can follow, as after "Answer:"."""
+    is_final: bool = False
 
 
-def declares_answer(completion: str) -> bool:
-    """Whether a response says which part of it is the answer, or is nothing but a short answer."""
-    answer = final_answer(completion)
-    return answer is not None and len(answer.split()) <= _MOST_WORDS
+def readings(reply: str) -> list[str]:
+    """The ways to read the declared answer, such as with and without a remark. Empty if there is none."""
+    _, tag, tagged = reply.replace("\r\n", "\n").rpartition("<answer>")
+    text = tagged.partition("</answer>")[0]
+    if boxes := last_boxes(text):
+        return _corrected(boxes, text) or boxes.readings
+    if (declared := _declared(text)) is not None:
+        return declared
+    line = markdown.plain(text).text.strip()
+    if not line or "\n" in line or len(line) > _LONGEST_BARE or line.startswith("#"):
+        return []
+    if tag:
+        return _declared(f"Final answer: {text}") or []
+    return statements.without_remark(line)
+
+
+def declares_answer(reply: str) -> bool:
+    """Whether a reply says which part of it is the answer, or is nothing but a short answer."""
+    return any(len(reading.split()) <= _MOST_WORDS for reading in readings(reply))
 
 
 def expected_answer(answer: str) -> str:
     """The answer in a data set's answer field, which may contain a whole solution ("... #### 42")."""
-    if _BOX.search(answer):
-        return last_boxed(answer) or answer
-    return after_hashes(answer)
+    boxes = last_boxes(answer)
+    return boxes.readings[0] if boxes and boxes.readings else after_hashes(answer)
 
 
 def after_hashes(answer: str) -> str:
     """What a solution in the form of GSM8K ("... #### 42") gives as its answer. Other answers stay as they are."""
-    hashes = list(_HASHES.finditer(answer))
-    return _line_from(answer, hashes[-1].end()).strip() if hashes else answer
+    starts = markdown.after_answer_hashes(answer)
+    return answer[starts[-1] :].partition("\n")[0].strip() if starts else answer
 
 
-def readings(completion: str) -> list[str]:
-    """The final answer, if there is one, and without what the same sentence goes on to say about it.
-
-    "The answer is 8!" can mean 40320 or, as an exclamation, 8. A box contains nothing but the answer.
-    """
-    answer = final_answer(completion)
-    if answer is None:
-        return []
-    remark = None if _BOX.search(completion) else _REMARK.search(answer)
-    return [answer, answer[: remark.start()]] if remark else [answer]
+def _corrected(boxes: Boxes, text: str) -> list[str]:
+    r"""The readings of "the answer is 6" after \boxed{5}. Other forms may only restate the box, as 0.33 does 1/3."""
+    later = _declared(text[boxes.end :]) or []
+    boxed = _INTEGER_OR_LETTER.fullmatch(boxes.readings[0]) if boxes.readings else None
+    said = next(filter(None, map(_INTEGER_OR_LETTER.fullmatch, later)), None)
+    is_other = boxed and said and boxed.lastindex == said.lastindex and boxed.groups() != said.groups()
+    return later if is_other else []
 
 
-def last_boxed(text: str) -> str | None:
-    r"""The content of the last box; adjacent boxes ("\boxed{1}, \boxed{2}") are joined by commas.
-
-    Returns:
-        None if there is no box, or if the last one is never closed.
-    """
-    contents: list[str] = []
-    start_of_next = None
-    for box in reversed(list(_BOX.finditer(text))):
-        content, end = _box_content(text, box.end())
-        if content is None:
-            break
-        if start_of_next is not None and not _BETWEEN_BOXES.fullmatch(text, end, start_of_next):
-            break
-        contents.insert(0, content)
-        start_of_next = box.start()
-    return ", ".join(contents) or None
-
-
-def _box_content(text: str, start: int) -> tuple[str | None, int]:
-    """The content of the braces at `start`, and the index after them. Without braces, which TeX allows, one token."""
-    if not text.startswith("{", start):
-        token = re.compile(r"[^\s$.,]+").match(text, start)
-        return (token[0], token.end()) if token else (None, start)
-    depth = 0
-    for match in re.compile(r"\\.|[{}]", re.DOTALL).finditer(text, start):
-        depth += {"{": 1, "}": -1}.get(match[0], 0)
-        if depth == 0:
-            return text[start + 1 : match.start()], match.end()
-    return None, start
+def _declared(marked_up: str) -> list[str] | None:
+    """The readings of the last declaration that is more than a comment on an earlier one. None without any."""
+    plain = markdown.plain(marked_up)
+    text, found, earlier = plain.text, None, ""
+    for declaration in sorted(_declarations(text), key=lambda each: each.start)[-_MOST_DECLARATIONS:]:
+        statement, rest = statements.first_sentence(text[declaration.start :])
+        if not statement or (earlier and statements.is_comment(statement, on=earlier)):
+            continue
+        earlier, found = statement, statements.without_remark(statement)
+        emphasised = plain.emphasised_at(declaration.start)
+        # "Answer: Tom has 5 apples. He buys" begins a solution.
+        is_conclusion = declaration.is_final or not declaration.is_label or statements.ends_without_numbers(rest)
+        if declaration.is_label or statements.begins_with_value(statement):
+            found += statements.value_in_sentence(statement, emphasised, needs_emphasis=not is_conclusion)
+        if statements.is_retraction(rest):
+            found = []
+    return found
 
 
-def _announced(text: str) -> str | None:
-    found = [*_HASHES.finditer(text), *_ANSWER_IS.finditer(text)]
-    if not found:
-        return None
-    # The last announcement by its end, because "#### The answer is 42" contains two.
-    rest = _line_from(text, max(match.end() for match in found))
-    end = _SENTENCE_END.search(rest)
-    return rest[: end.start()] if end else rest
-
-
-def _line_from(text: str, start: int) -> str:
-    return text[start:].partition("\n")[0]
-
-
-def _bare(text: str) -> str | None:
-    line = text.strip()
-    return line if line and "\n" not in line and len(line) <= _LONGEST_BARE else None
+def _declarations(text: str) -> Iterator[_Declaration]:
+    for start in markdown.after_answer_hashes(text):
+        if not _ANSWER_IS.search(text[start:].partition("\n")[0]):  # "#### The answer is 42" is one declaration
+            yield _Declaration(start)
+    for match in _ANSWER_IS.finditer(text):
+        before = text[max(0, match.start() - 40) : match.start()]
+        if _SUPPOSED.search(before) or (_CHECKED.search(before) and match[0].lower() != "answer is"):
+            continue
+        gap = _BEFORE_VALUE.match(text, match.end())
+        assert gap is not None
+        if _FIRST_STEP.match(text, gap.end()) and ("\n" in gap[0] or _SECOND_STEP.search(text, gap.end())):
+            continue
+        if not text.startswith("#", gap.end()):
+            is_label = bool(match["label"] or match["heading"]) or ":" in gap[0]
+            yield _Declaration(gap.end(), is_label, is_final="final" in (before[-6:] + match[0]).lower())

@@ -11,7 +11,7 @@ from typing import Any
 from gvm_api.spec import RewardSpec
 from gvm_trainer.rewards import thinking
 from gvm_trainer.rewards.answers import after_hashes, declares_answer
-from gvm_trainer.rewards.references import references
+from gvm_trainer.rewards.built_in import references
 
 LAST_NUMBER = r"(-?\d+(?:,\d{3})*(?:\.\d+)?)\D*$"
 _MOST = 0.5
@@ -51,8 +51,11 @@ def diagnose(responses: Sequence[JudgedResponse], reward: RewardSpec, run_dir: P
             return None
         sentences = [f"{len(rejected)} of {len(judged)} responses were rejected", *found]
     else:
-        sentences = [*_threshold(rejected, reward), *found] or [_contained(rejected)]
-        sentences.insert(0, f"all {len(judged)} responses were rejected")
+        threshold = _threshold(rejected, reward)
+        sentences = [
+            f"all {len(judged)} responses were rejected" + ("" if threshold else ", so there is nothing to train on"),
+            *([*threshold, *found] or [_contained(rejected)]),
+        ]
     return ". ".join([*sentences, f"`gvm samples {shlex.quote(str(run_dir))} --outcome rejected` shows them"])
 
 
@@ -80,14 +83,18 @@ def _removed_tags(response: JudgedResponse, reward: RewardSpec) -> list[str]:
 def _why_no_answer(response: JudgedResponse, reward: RewardSpec) -> str | None:
     if reward.type == "python":
         return None
-    text = thinking.reply(response.text)
+    text = response.text if thinking.is_included(reward) else thinking.reply(response.text)
     if text is None:
         return "they never close their thoughts"
     if reward.pattern is not None:
-        is_found = re.search(reward.pattern.replace("{answer}", ".+?"), text)
+        is_found = re.search(reward.pattern.replace("{answer}", ".{1,100}?"), text)
         return None if is_found else "reward.pattern does not match them; correct it, or ask for that format"
     if reward.type == "exact":
-        return "without reward.pattern, the whole response has to equal it" if _contains_answer(response) else None
+        return (
+            "without reward.pattern, the whole response has to equal the reference"
+            if _contains_answer(response)
+            else None
+        )
     if declares_answer(text):
         return None
     return rf"ask for \boxed{{}} in dataset.systemPrompt, or take the last number with reward.pattern '{LAST_NUMBER}'"

@@ -4,15 +4,15 @@ import unicodedata
 from dataclasses import dataclass
 
 from gvm_trainer.rewards.answers import after_hashes
+from gvm_trainer.rewards.built_in import BuiltInReward
 from gvm_trainer.rewards.pattern import AnswerPattern
 
 
-@dataclass(frozen=True, slots=True)
-class ExactReward:
-    r"""1.0 if the extracted text equals the answer, otherwise 0.0. See `as_text` for what does not matter.
+@dataclass(frozen=True)
+class ExactReward(BuiltInReward):
+    r"""Accepts if the extracted text equals the answer. See `as_text` for what does not matter.
 
-    Without a `pattern` the text is the whole completion, and without a match there is no answer. Of an expected answer
-    with a whole solution ("... #### 42") only the end counts.
+    Without a `pattern` the text is the whole reply, and without a match there is no answer.
 
     Example:
         ExactReward(AnswerPattern(r"#(\d+)$"))("7+5+0=12;12+510=522;#522", "522") is 1.0
@@ -20,12 +20,15 @@ class ExactReward:
 
     pattern: AnswerPattern | None = None
 
-    def __call__(self, completion: str, answer: str) -> float:
-        """Score one completion."""
-        if self.pattern is None:
-            return float(as_text(completion) == as_text(answer))
-        found = self.pattern.find(completion)
-        return float(found is not None and as_text(found) == as_text(after_hashes(answer)))
+    def accepts(self, text: str, reference: str) -> bool:
+        """Whether the text gives this answer."""
+        found = text if self.pattern is None else self.pattern.find(text)
+        return found is not None and as_text(found) in expected_texts(reference)
+
+
+def expected_texts(reference: str) -> set[str]:
+    """The reference and, if it is a whole solution ("... #### 42"), its answer."""
+    return {as_text(reference), as_text(after_hashes(reference))}
 
 
 def as_text(text: str) -> str:

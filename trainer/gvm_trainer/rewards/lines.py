@@ -1,15 +1,40 @@
 """Judges JSON lines and returns the results as JSON lines, for `gvm score`."""
 
+import codecs
+import io
 import json
+import re
+import reprlib
 from collections import deque
 from collections.abc import Iterable, Iterator
 from concurrent.futures import Future
+from typing import IO, Any
 
-from gvm_trainer import verbatim_json
+from gvm_api.limits import numbered_lines, parse_json
+from gvm_trainer.prompts.cells import WrittenFloat, WrittenInt, as_answer, value_of
 from gvm_trainer.rewards.verifier import Verdict, Verifier
 
-_KEYS = ("completion", "answer")
 _MOST_IN_FLIGHT = 1024  # lines, so that endless input needs limited memory
+_UNDECODED = re.compile("[\udc80-\udcff\0]")
+_ONE_PER_LINE = 'write one object {"completion": ..., "answer": ...} per line'
+_DECODER = json.JSONDecoder(
+    parse_int=WrittenInt, parse_float=WrittenFloat.of, parse_constant=lambda _: None, strict=False
+)
+
+
+def read_lines(stream: IO[bytes]) -> Iterator[str]:
+    """The lines of UTF-8 text, or of UTF-16 as PowerShell writes it, with any line ends.
+
+    Raises:
+        ValueError: a line is too long, or in another encoding. The message names its number.
+    """
+    buffered = io.BufferedReader(stream)  # type: ignore[type-var]  # it only needs readinto
+    is_wide = buffered.peek(2).startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    encoding, errors = ("utf-16", "replace") if is_wide else ("utf-8", "surrogateescape")
+    for number, line in numbered_lines(io.TextIOWrapper(buffered, encoding=encoding, errors=errors)):
+        if _UNDECODED.search(line):
+            raise ValueError(f"line {number}: is not UTF-8 text; save the file as UTF-8, or decompress it")
+        yield line
 
 
 def score_lines(lines: Iterable[str], verifier: Verifier) -> Iterator[str]:
@@ -23,8 +48,9 @@ def score_lines(lines: Iterable[str], verifier: Verifier) -> Iterator[str]:
     """
     waiting: deque[Future[Verdict]] = deque()
     try:
-        for completion, answer in _read_pairs(lines):
-            waiting.append(verifier.submit(completion, answer))
+        for number, line in enumerate(lines, start=1):
+            if text := line.lstrip("\ufeff").strip():  # each of several joined files can start with a byte-order mark
+                waiting.append(verifier.submit(*_read_pair(number, text)))
             if len(waiting) >= _MOST_IN_FLIGHT:
                 yield _as_line(waiting.popleft().result())
     except ValueError:
@@ -33,27 +59,27 @@ def score_lines(lines: Iterable[str], verifier: Verifier) -> Iterator[str]:
     yield from (_as_line(future.result()) for future in waiting)
 
 
-def _read_pairs(lines: Iterable[str]) -> Iterator[tuple[str, str]]:
-    for number, line in enumerate(lines, start=1):
-        if line.strip():
-            completion, answer = _read_pair(number, line)
-            yield completion, answer
-
-
-def _read_pair(number: int, line: str) -> tuple[str, str]:
+def _read_pair(number: int, line: str) -> tuple[str, Any]:
     try:
-        record = verbatim_json.parse(line.removeprefix("\ufeff"))  # a file can start with a byte-order mark
+        record = parse_json(line, line=number, decoder=_DECODER)
     except json.JSONDecodeError as error:
-        raise ValueError(f"line {number}: not JSON ({error}); write one object per line") from error
+        raise ValueError(f"line {number}: not JSON ({error.msg}: column {error.colno}); {_ONE_PER_LINE}") from error
     if not isinstance(record, dict):
-        raise ValueError(
-            f'line {number}: {line.strip()[:40]!r} is not an object; write {{"completion": ..., "answer": ...}}'
-        )
-    for key in _KEYS:
-        if not isinstance(record.get(key), str):
-            given = f"is {record[key]!r}" if key in record else "is missing"
-            raise ValueError(f'line {number}: key "{key}" {given}; write it as a string')
-    return record["completion"], record["answer"]
+        raise ValueError(f"line {number}: {line[:40]!r} is not an object; {_ONE_PER_LINE}")
+    completion, answer = value_of(record, "completion"), value_of(record, "answer")
+    if not isinstance(completion, str):
+        raise ValueError(f'line {number}: key "completion" {_given(completion)}; write it as a string')
+    if answer is None:
+        raise ValueError(f'line {number}: key "answer" is missing; write the correct answer')
+    try:
+        expected = as_answer(answer)  # as in a data set
+    except ValueError as error:
+        raise ValueError(f'line {number}: key "answer" {error}') from error
+    return str(completion), "" if expected is None else expected
+
+
+def _given(value: Any) -> str:
+    return "is missing" if value is None else f"is {reprlib.repr(value)}"
 
 
 def _as_line(verdict: Verdict) -> str:

@@ -3,17 +3,20 @@
 import re
 import unicodedata
 from dataclasses import dataclass
+from string import ascii_letters
 
-from gvm_trainer.rewards.exact import as_text
+from gvm_trainer.rewards.built_in import BuiltInReward
+from gvm_trainer.rewards.exact import expected_texts
 
 PLACEHOLDER = "{answer}"
 
 
-@dataclass(frozen=True, slots=True)
-class RegexReward:
-    r"""1.0 if `pattern` is found anywhere in the completion, otherwise 0.0.
+@dataclass(frozen=True)
+class RegexReward(BuiltInReward):
+    r"""Accepts if `pattern` is found anywhere in the reply.
 
     `{answer}` in the pattern stands for the prompt's answer, taken literally (escaped) and without outer whitespace.
+    At either end of the pattern it has to be a whole number or word: "#### {answer}" does not find 42 in "#### 421".
 
     Example:
         RegexReward(r"= {answer}\b")("so 2+3 = 5.", "5") is 1.0
@@ -34,8 +37,27 @@ class RegexReward:
                 f"reward.pattern: {self.pattern!r} is not a regular expression ({error}); correct it"
             ) from error
 
-    def __call__(self, completion: str, answer: str) -> float:
-        """Score one completion."""
+    def accepts(self, text: str, reference: str) -> bool:
+        """Whether the text gives this answer."""
+        text = unicodedata.normalize("NFC", text)
+        return any(re.search(self._with(answer), text) for answer in expected_texts(reference))
+
+    def _with(self, answer: str) -> str:
         assert self.pattern is not None
-        pattern = self.pattern.replace(PLACEHOLDER, re.escape(as_text(answer)))
-        return float(re.search(pattern, unicodedata.normalize("NFC", completion)) is not None)
+        before = _start_of(answer) if self.pattern.startswith(PLACEHOLDER) else ""
+        after = _end_of(answer) if self.pattern.endswith(PLACEHOLDER) else ""
+        return before + self.pattern.replace(PLACEHOLDER, re.escape(answer)) + after
+
+
+def _start_of(answer: str) -> str:
+    if answer[0].isdigit():
+        return r"(?<!\d)(?<!\d[.,/])(?<!\W-)(?<!^-)"
+    return "(?<![A-Za-z])" if answer[0] in ascii_letters else ""
+
+
+def _end_of(answer: str) -> str:
+    if re.search(r"\.\d+$", answer):
+        return "(?!0*[1-9])"
+    if answer[-1].isdigit():
+        return r"(?![,/]?\d|\.0*[1-9])"
+    return "(?![A-Za-z])" if answer[-1] in ascii_letters else ""

@@ -1,15 +1,17 @@
 """Creates the reward that the spec asks for."""
 
 from collections.abc import Callable
-from typing import assert_never
+from typing import Any, assert_never
 
 from gvm_api.spec import RewardSpec
+from gvm_trainer.rewards import thinking
 from gvm_trainer.rewards.exact import ExactReward
+from gvm_trainer.rewards.math import MathReward
 from gvm_trainer.rewards.pattern import AnswerPattern
 from gvm_trainer.rewards.python import PythonReward
 from gvm_trainer.rewards.regex import RegexReward
 
-Reward = Callable[[str, str], object]
+Reward = Callable[[str, Any], object]
 """reward(completion, answer) → a float or a bool. Must be picklable, because it is sent to the workers."""
 
 
@@ -20,17 +22,17 @@ def build_reward(spec: RewardSpec) -> Reward:
         ValueError: a pattern or function cannot be used. The message names field, value and fix.
     """
     pattern = AnswerPattern(spec.pattern) if spec.pattern is not None and spec.type in ("math", "exact") else None
+    include_thinking = thinking.is_included(spec)
     match spec.type:
         case "math":
-            # Imported here, because it loads sympy, which the other rewards do not need.
-            from gvm_trainer.rewards.math import MathReward
-
-            return MathReward(pattern)
+            return MathReward(pattern, include_thinking=include_thinking)
         case "exact":
-            return ExactReward(pattern)
+            return ExactReward(pattern, include_thinking=include_thinking)
         case "regex":
-            return RegexReward(spec.pattern)
+            return RegexReward(spec.pattern, include_thinking=include_thinking)
         case "python":
-            return PythonReward(spec.function)
+            reward = PythonReward(spec.function, include_thinking)
+            reward.check_signature()
+            return reward
         case _:
             assert_never(spec.type)

@@ -2,6 +2,8 @@
 
 import re
 
+from gvm_api.spec import RewardSpec
+
 TAGS = {
     "<think>": "</think>",
     "<thinking>": "</thinking>",
@@ -31,7 +33,9 @@ def opened_by(prompt: str) -> str:
     return next((tag for tag in TAGS if text.endswith(tag)), "")
 
 
-def names_a_tag(pattern: str) -> bool:
-    """Whether a regular expression looks for the tags themselves, as one that checks the format does."""
-    plain = pattern.replace("\\", "").replace("/?", "/")
-    return bool(_OPENING.search(plain) or _CLOSING.search(plain))
+def is_included(reward: RewardSpec) -> bool:
+    """Whether a reward sees the thoughts. Users' functions and patterns with a tag do, as they may check the format."""
+    if reward.include_thinking is not None:
+        return reward.include_thinking
+    plain = (reward.pattern or "").replace("\\", "").replace("/?", "/")
+    return reward.type == "python" or bool(_OPENING.search(plain) or _CLOSING.search(plain))

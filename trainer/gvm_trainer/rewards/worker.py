@@ -8,20 +8,23 @@ import signal
 import sys
 from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
+from gvm_trainer.rewards.math import MathReward
 from gvm_trainer.rewards.registry import Reward
 
 _LONGEST_MESSAGE = 300  # characters; an exception may quote the whole completion
 
 
 def prepare(reward: Reward, memory_bytes: int | None) -> None:
-    """Initialise a worker. Receiving `reward` imports what it needs, outside of any sample's time limit.
+    """Initialise a worker, and import what `reward` needs outside of any sample's time limit.
 
     `memory_bytes` limits the worker's address space, so that an answer such as 9^9^9^9 cannot use up the machine's
     memory before its time limit. None sets no limit. If memory runs out, the system then ends the worker first, and not
     the learner.
     """
-    assert callable(reward)
+    if isinstance(reward, MathReward):
+        reward.load()
     os.dup2(2, 1)  # what a function prints belongs into the log, and not among the results of `gvm score`
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(line_buffering=True)  # a worker is killed in the end, and its buffer is lost
@@ -41,7 +44,7 @@ def resident_bytes(pid: int) -> int:
     return 0
 
 
-def judge(reward: Reward, completion: str, answer: str) -> tuple[float | None, str]:
+def judge(reward: Reward, completion: str, answer: Any) -> tuple[float | None, str]:
     """Judge one response: (reward, "") or, if the reward function failed, (None, an explanation).
 
     Exceptions are converted to one line of text here, because a user's exception class may not be picklable, and its

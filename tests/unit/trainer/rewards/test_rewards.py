@@ -3,6 +3,7 @@
 import pickle
 import sys
 from pathlib import Path
+from typing import Any
 from zipfile import ZipFile
 
 import pytest
@@ -13,6 +14,7 @@ from gvm_trainer.rewards.pattern import AnswerPattern
 from gvm_trainer.rewards.python import PythonReward
 from gvm_trainer.rewards.regex import RegexReward
 from gvm_trainer.rewards.registry import build_reward
+from gvm_trainer.rewards.thinking import TAGS
 
 
 def test_exact_compares_the_whole_stripped_completion() -> None:
@@ -59,7 +61,155 @@ def test_text_is_compared_as_it_is_seen() -> None:
 
 
 def test_regex_without_the_placeholder_is_a_format_reward() -> None:
-    assert RegexReward(r"</think>\s*\d+$")("<think>a</think> 4", "ignored") == 1.0
+    assert build_reward(RewardSpec(type="regex", pattern=r"</think>\s*\d+$"))("<think>a</think> 4", "ignored") == 1.0
+
+
+@pytest.mark.parametrize(
+    ("pattern", "answer", "right", "wrong"),
+    [
+        ("#### {answer}", "42", ["#### 42.", "#### 42.0", "#### 42 eggs"], ["#### 421", "#### 42.5", "#### 42,000"]),
+        ("#### {answer}", "6*7=42\n#### 42", ["#### 42"], ["#### 4", "#### 42/5"]),
+        ("#### {answer}", "2.5", ["#### 2.50"], ["#### 2.51", "#### 2.501"]),
+        ("{answer}$", "42", ["=42", "42"], ["142", "0.42", "is -42", "-42"]),
+        ("Answer: {answer}", "A", ["Answer: A)"], ["Answer: Apple"]),
+        ("= 0*{answer}0*$", "4.2", ["= 04.20"], ["= 4.21"]),
+    ],
+)
+def test_regex_finds_the_whole_answer(pattern: str, answer: str, right: list[str], wrong: list[str]) -> None:
+    assert [text for text in [*right, *wrong] if RegexReward(pattern)(text, answer)] == right
+
+
+BUILT_IN = [
+    RewardSpec(type="math"),
+    RewardSpec(type="math", pattern="Answer: (.+)"),
+    RewardSpec(type="exact", pattern=r"Answer: (\S+)"),
+    RewardSpec(type="regex", pattern="Answer: {answer}"),
+]
+CONTAINS = RewardSpec(type="python", function="operator:contains")
+
+
+@pytest.mark.parametrize("spec", [*BUILT_IN, CONTAINS.model_copy(update={"include_thinking": False})])
+@pytest.mark.parametrize(("begin", "end"), TAGS.items())
+def test_no_reward_takes_an_answer_from_the_thoughts(spec: RewardSpec, begin: str, end: str) -> None:
+    reward = pickle.loads(pickle.dumps(build_reward(spec)))
+    assert reward(f"{begin}Answer: 41\nNo.{end}\nAnswer: 42", "42") == 1
+    assert reward(f"Answer: 41\nNo.{end}\nAnswer: 42", "42") == 1
+    assert reward(f"{begin}Answer: 42\nHmm", "42") == 0
+    assert reward(f"{begin}Answer: 42\n{end}\nI give up.", "42") == 0
+    assert reward(f"{begin}Hmm{end}{begin}Answer: 42", "42") == 0
+
+
+@pytest.mark.parametrize("spec", [*(each.model_copy(update={"include_thinking": True}) for each in BUILT_IN), CONTAINS])
+def test_a_function_sees_the_thoughts_and_other_rewards_on_request(spec: RewardSpec) -> None:
+    assert build_reward(spec)("<think>Answer: 42\nHmm", "42") == 1
+
+
+def test_exact_without_a_pattern_compares_what_follows_the_thoughts() -> None:
+    assert ExactReward()("<think>6*7</think>\n\n42", "6*7=42\n#### 42") == 1.0
+
+
+def test_a_drawing_is_no_gsm8k_solution() -> None:
+    assert [ExactReward()(text, "####\n#..#") for text in ("####\n#..#", "", "#..#")] == [1.0, 0.0, 0.0]
+
+
+@pytest.mark.parametrize("spec", BUILT_IN)
+@pytest.mark.parametrize(
+    ("answer", "right", "wrong"),
+    [
+        (["42"], ["42"], ["4"]),
+        (["7", 42, None, "", [3.0, 0.5]], ["7", "42", "3", "0.5"], ["1", "None"]),
+        (True, ["true", "True"], ["false", "1"]),
+        ([], [], ["42", ""]),
+    ],
+)
+def test_a_list_means_any_of_its_answers(spec: RewardSpec, answer: object, right: list[str], wrong: list[str]) -> None:
+    reward = build_reward(spec)
+    assert [text for text in [*right, *wrong] if reward(f"Answer: {text}", answer)] == right
+
+
+@pytest.mark.parametrize("spec", BUILT_IN)
+def test_an_object_needs_a_function_of_the_user(spec: RewardSpec) -> None:
+    with pytest.raises(TypeError, match=r"keys target, numbers; name one of them in dataset\.answerField"):
+        build_reward(spec)("Answer: 10", {"target": 10, "numbers": [2, 5]})
+
+
+SIGNATURES = """
+import functools
+
+def verl(data_source, solution_str, ground_truth, extra_info=None):
+    return float(ground_truth in solution_str)
+def verl_with_defaults(data_source, solution_str, ground_truth="", **kwargs):
+    return float(ground_truth in solution_str)
+def trl(completions, **kwargs):
+    return [float("42" in each) for each in completions]
+def trl_with_columns(prompts, completions, solution, **kwargs):
+    return [float(right in each) for each, right in zip(completions, solution)]
+def trl_with_two(completions, answer, **kwargs):
+    return [float(right in each) for each, right in zip(completions, answer)]
+@functools.wraps(verl)
+def decorated(*args, **kwargs):
+    return verl(*args, **kwargs)
+def one(completion): ...
+def three(completion, answer, prompt): ...
+def keyword(completion, *, answer): ...
+
+def other_names(solution_str, ground_truth, method="strict"): return 1
+def plural(completions, answers): return 1
+def anything(*args): return 1
+@functools.wraps(verl)
+def adapted(completion, answer): return 1
+partial = functools.partial(verl, "gsm8k")
+"""
+
+
+@pytest.fixture
+def signatures(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "signatures.py").write_text(SIGNATURES)
+    monkeypatch.syspath_prepend(tmp_path)
+
+
+@pytest.mark.usefixtures("signatures")
+@pytest.mark.parametrize("name", ["verl", "verl_with_defaults", "decorated", "trl", "trl_with_columns", "trl_with_two"])
+def test_a_function_for_another_trainer_is_refused_with_a_wrapper_that_works(name: str) -> None:
+    with pytest.raises(ValueError, match="TRL's signature" if "trl" in name else "verl's signature") as caught:
+        build_reward(RewardSpec(type="python", function=f"signatures:{name}"))
+    module = dict(vars(sys.modules["signatures"]))
+    exec(str(caught.value).rpartition("instead: ")[2], module)
+    assert (module["reward"]("It is 42.", "42"), module["reward"]("It is 7.", "42")) == (1.0, 0.0)
+
+
+@pytest.mark.usefixtures("signatures")
+@pytest.mark.parametrize("name", ["one", "three", "keyword"])
+def test_a_function_that_takes_other_arguments_is_refused(name: str) -> None:
+    with pytest.raises(
+        ValueError, match=rf"reward\.function: .* takes \(completion.*write def {name}\(completion, answer"
+    ):
+        build_reward(RewardSpec(type="python", function=f"signatures:{name}"))
+
+
+@pytest.mark.usefixtures("signatures")
+@pytest.mark.parametrize("name", ["other_names", "plural", "anything", "adapted", "partial"])
+def test_any_function_that_takes_two_arguments_is_called(name: str) -> None:
+    assert build_reward(RewardSpec(type="python", function=f"signatures:{name}"))("42", "42") == 1
+
+
+@pytest.mark.parametrize(
+    ("completion", "answer", "is_accepted"),
+    [
+        ("It weighs 3.14 kg.", "3.15", True),
+        ("That makes 1,000.", "1000", True),
+        ("About 0.87", "7/8", True),
+        ("So 7/8 of it", "0.875", True),
+        ("That makes 1,000.", "1", False),
+        ("It is 1/0.", "7/8", False),
+        ("No idea", "7/8", False),
+    ],
+)
+def test_the_function_of_the_tutorial(completion: str, answer: str, is_accepted: bool) -> None:
+    tutorial = (Path(__file__).parents[4] / "docs/tutorials/own-reward.md").read_text()
+    module: dict[str, Any] = {}
+    exec(tutorial.split("```python\n")[1].partition("```")[0], module)
+    assert module["within_one_percent"](completion, answer) is is_accepted
 
 
 def test_python_calls_the_function_with_completion_and_answer() -> None:

@@ -1,27 +1,72 @@
 """JSON lines through the verifier, as the command line scores them."""
 
+import gzip
+import io
 import json
+from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
+from gvm_api.limits import MAX_LINE_LENGTH
 from gvm_api.spec import RewardSpec
-from gvm_trainer.rewards import Verifier, score_lines
+from gvm_trainer.rewards import Verifier, read_lines, score_lines
+
+GOOD = '{"completion": "#é", "answer": "é"}'
 
 
-def test_lines_are_scored_in_order_and_blank_ones_skipped() -> None:
+@pytest.fixture(scope="module")
+def verifier() -> Iterator[Verifier]:
+    with Verifier(RewardSpec(type="exact", pattern=r"#(\S+)", workers=1)) as shared:
+        yield shared
+
+
+def rewards_of(data: bytes, verifier: Verifier) -> list[float]:
+    return [json.loads(line)["reward"] for line in score_lines(read_lines(io.BytesIO(data)), verifier)]
+
+
+def test_lines_are_scored_in_order_and_blank_ones_skipped(verifier: Verifier) -> None:
     lines = [json.dumps({"completion": f"#{i}", "answer": 3.0, "id": i}) + "\n" for i in range(5)] + ["\n"]
-    lines[0] = "\ufeff" + lines[0]  # as Windows marks files
-    with Verifier(RewardSpec(type="exact", pattern=r"#(\d+)", workers=1)) as verifier:
-        scored = [json.loads(line) for line in score_lines(lines, verifier)]
+    scored = [json.loads(line) for line in score_lines(lines, verifier)]
     rejected = {"reward": 0.0, "outcome": "rejected"}
     assert scored == [rejected, rejected, rejected, {"reward": 1.0, "outcome": "accepted"}, rejected]
 
 
-def test_more_lines_than_may_be_in_flight_are_all_scored() -> None:
-    lines = (json.dumps({"completion": str(i % 2), "answer": "1"}) for i in range(2500))
-    with Verifier(RewardSpec(type="exact")) as verifier:
-        rewards = [json.loads(line)["reward"] for line in score_lines(lines, verifier)]
-    assert rewards == [0.0, 1.0] * 1250
+def test_more_lines_than_may_be_in_flight_are_all_scored(verifier: Verifier) -> None:
+    lines = (json.dumps({"completion": f"#{i % 2}", "answer": "1"}) for i in range(2500))
+    assert [json.loads(line)["reward"] for line in score_lines(lines, verifier)] == [0.0, 1.0] * 1250
+
+
+@pytest.mark.parametrize(
+    "data",
+    [
+        f"{GOOD}\r\n{GOOD}\r\n".encode(),
+        f"{GOOD}\r{GOOD}".encode(),
+        f"\n  {GOOD} \n \n{GOOD}".encode(),
+        f"{GOOD}\n".encode("utf-8-sig") * 2,
+        f"{GOOD}\r\n{GOOD}\r\n".encode("utf-16"),
+        f"\ufeff{GOOD}\n{GOOD}".encode("utf-16-be"),
+        b'{"Completion": "a\tb\xe2\x80\xa8#1", "ANSWER ": 1}\n' * 2,
+    ],
+)
+def test_ordinary_variants_of_a_file_are_read_alike(data: bytes, verifier: Verifier) -> None:
+    assert rewards_of(data, verifier) == [1.0, 1.0]
+
+
+def test_a_function_gets_the_answer_as_from_a_data_set(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "shown_answer.py").write_text("def f(completion, answer):\n    return completion == repr(answer)\n")
+    monkeypatch.syspath_prepend(tmp_path)
+    seen = {
+        "0.50": "0.50",
+        "6.02e+23": "6.02e+23",
+        '""': "",
+        "false": False,
+        '["42", 7]': ["42", 7],
+        '{"target": 10, "numbers": [2, 0.5]}': {"target": 10, "numbers": [2, 0.5]},
+    }
+    lines = [f'{{"completion": {json.dumps(repr(value))}, "answer": {written}}}' for written, value in seen.items()]
+    with Verifier(RewardSpec(type="python", function="shown_answer:f", workers=1)) as own:
+        assert rewards_of("\n".join(lines).encode(), own) == [1.0] * len(seen)
 
 
 def test_a_line_without_a_verdict_says_why() -> None:
@@ -39,17 +84,25 @@ def test_a_line_without_a_verdict_says_why() -> None:
 @pytest.mark.parametrize(
     ("line", "message"),
     [
-        ("{", "line 2: not JSON"),
-        ("[1]", r"line 2: '\[1\]' is not an object"),
-        ('{"completion": "5"}', 'line 2: key "answer" is missing; write it as a string'),
-        ('{"completion": "5", "answer": true}', 'line 2: key "answer" is True; write it as a string'),
-        ('{"answer": "5"}', 'line 2: key "completion" is missing'),
+        (b"{", "line 2: not JSON"),
+        (b"[1]", r"line 2: '\[1\]' is not an object"),
+        (b'{"completion": "5"}', 'line 2: key "answer" is missing; write the correct answer'),
+        (b'{"completion": true, "answer": "5"}', 'line 2: key "completion" is True; write it as a string'),
+        (b'{"answer": "5"}', 'line 2: key "completion" is missing'),
+        (GOOD.encode("cp1252"), "line 2: is not UTF-8 text"),
+        (gzip.compress(GOOD.encode(), mtime=0), "line 2: is not UTF-8 text; .* decompress"),
+        pytest.param(b'{"x": ' + b"[" * 100_000 + b"]" * 100_000 + b"}", "line 2: .* levels deep", id="deep"),
     ],
 )
-def test_a_bad_line_names_its_number_key_and_fix_after_the_lines_before_it(line: str, message: str) -> None:
-    good = '{"completion": "5", "answer": "5"}'
-    with Verifier(RewardSpec(type="exact", workers=1)) as verifier:
-        scored = score_lines([good, line, good], verifier)
-        assert json.loads(next(scored))["outcome"] == "accepted"
-        with pytest.raises(ValueError, match=message):
-            next(scored)
+def test_a_bad_line_names_its_number_and_fix_after_the_lines_before_it(
+    line: bytes, message: str, verifier: Verifier
+) -> None:
+    scored = score_lines(read_lines(io.BytesIO(b"\n".join([GOOD.encode(), line, GOOD.encode()]))), verifier)
+    assert json.loads(next(scored))["outcome"] == "accepted"
+    with pytest.raises(ValueError, match=message):
+        next(scored)
+
+
+def test_a_line_that_is_too_long_is_refused(verifier: Verifier) -> None:
+    with pytest.raises(ValueError, match="line 2: is longer than"):
+        rewards_of(b"\n" + b"x" * (MAX_LINE_LENGTH + 1), verifier)

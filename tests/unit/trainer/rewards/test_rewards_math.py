@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from gvm_trainer.rewards.answers import expected_answer, final_answer
+from gvm_trainer.rewards.answers import expected_answer, readings
+from gvm_trainer.rewards.diagnosis import LAST_NUMBER
 from gvm_trainer.rewards.math import MathReward
 from gvm_trainer.rewards.pattern import AnswerPattern
-from gvm_trainer.rewards.verdicts import LAST_NUMBER
 
 ACCEPTED = [
     ("(1,2]", "(1, 2]"),
@@ -430,8 +430,8 @@ def test_the_gold_answer_leads_and_may_be_a_chain_of_names() -> None:
 
 
 def test_extraction_tells_no_answer_from_an_empty_one() -> None:
-    assert final_answer("nothing\ndeclared") is None
-    assert final_answer(r"a \boxed{\text{b}} c") == r"\text{b}"
+    assert readings("nothing\ndeclared") == []
+    assert readings(r"a \boxed{\text{b}} c") == [r"\text{b}"]
     assert expected_answer("3 + 4 = 7\n#### 7") == "7"
 
 

@@ -67,12 +67,21 @@ def judge(completion, answer):
 """
 
 
-@pytest.fixture
-def functions(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
-    (tmp_path / "reward_functions.py").write_text(FUNCTIONS)
-    monkeypatch.syspath_prepend(tmp_path)
-    yield "reward_functions:judge"
+@pytest.fixture(scope="module")
+def functions(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    folder = tmp_path_factory.mktemp("functions")
+    (folder / "reward_functions.py").write_text(FUNCTIONS)
+    with pytest.MonkeyPatch.context() as monkeypatch:
+        monkeypatch.syspath_prepend(folder)
+        yield "reward_functions:judge"
     sys.modules.pop("reward_functions", None)
+
+
+@pytest.fixture(scope="module")
+def verifier(functions: str) -> Iterator[Verifier]:
+    """One pool for all tests that need no settings of their own. It has to outlive what each of them does to it."""
+    with Verifier(RewardSpec(type="python", function=functions, timeout_seconds=SECONDS, workers=1)) as shared:
+        yield shared
 
 
 def test_score_keeps_the_order_of_its_pairs() -> None:
@@ -101,11 +110,9 @@ def test_a_pattern_that_backtracks_for_ever_is_timed_out() -> None:
     assert [verdict.outcome for verdict in verdicts] == ["timeout", "accepted"]
 
 
-def test_a_crash_an_exception_and_nonsense_are_errors_and_the_pool_goes_on(functions: str) -> None:
-    spec = RewardSpec(type="python", function=functions, timeout_seconds=30, workers=1)
+def test_a_crash_an_exception_and_nonsense_are_errors_and_the_pool_goes_on(verifier: Verifier) -> None:
     completions = ["exit", "segfault", "raise", "return None", "return nan", "return text"]
-    with Verifier(spec) as verifier:
-        verdicts = verifier.score([(completion, "5") for completion in [*completions, "5", "6"]])
+    verdicts = verifier.score([(completion, "5") for completion in [*completions, "5", "6"]])
     *failed, right, wrong = verdicts
     assert (right, wrong) == (ACCEPTED, REJECTED)
     assert {(verdict.outcome, verdict.reward) for verdict in failed} == {("error", None)}
@@ -121,10 +128,8 @@ def test_a_crash_an_exception_and_nonsense_are_errors_and_the_pool_goes_on(funct
         assert message in verdict.message
 
 
-def test_what_a_function_says_is_one_line_of_text_that_shows_and_not_for_ever(functions: str) -> None:
-    spec = RewardSpec(type="python", function=functions, timeout_seconds=30, workers=1)
-    with Verifier(spec) as verifier:
-        (verdict,) = verifier.score([("quote", "\x1b[2Ja\nb\ud800" + "x" * 1000)])
+def test_what_a_function_says_is_one_line_of_text_that_shows_and_not_for_ever(verifier: Verifier) -> None:
+    (verdict,) = verifier.score([("quote", "\x1b[2Ja\nb\ud800" + "x" * 1000)])
     begin = "reward_functions:judge raised ValueError: [2Ja b xxx"
     assert verdict.message.startswith(begin)
     assert verdict.message.endswith("xxx…")
@@ -141,9 +146,8 @@ def test_an_exception_of_megabytes_is_told_and_is_no_timeout(functions: str) -> 
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
-def test_where_memory_runs_out_the_worker_goes_first(functions: str) -> None:
-    with Verifier(RewardSpec(type="python", function=functions, workers=1)) as verifier:
-        assert verifier.score([("oom score", "")])[0].reward == 1000
+def test_where_memory_runs_out_the_worker_goes_first(verifier: Verifier) -> None:
+    assert verifier.score([("oom score", "")])[0].reward == 1000
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
@@ -155,22 +159,20 @@ def test_a_function_that_takes_memory_without_end_is_stopped_and_the_others_are_
     assert verdicts == [ACCEPTED, Verdict(reward=None, outcome="error", message=message), REJECTED]
 
 
-def test_a_sample_whose_worker_was_killed_is_judged_by_another(functions: str, tmp_path: Path) -> None:
-    with Verifier(RewardSpec(type="python", function=functions, workers=1, timeout_seconds=SECONDS)) as verifier:
-        assert verifier.score([("be killed once", str(tmp_path / "was here")), ("6", "5")]) == [ACCEPTED, REJECTED]
+def test_a_sample_whose_worker_was_killed_is_judged_by_another(verifier: Verifier, tmp_path: Path) -> None:
+    assert verifier.score([("be killed once", str(tmp_path / "was here")), ("6", "5")]) == [ACCEPTED, REJECTED]
 
 
-def test_a_function_that_forks_is_judged_once_and_leaves_no_second_worker(functions: str, tmp_path: Path) -> None:
+def test_a_function_that_forks_is_judged_once_and_leaves_no_second_worker(verifier: Verifier, tmp_path: Path) -> None:
     child = tmp_path / "child"
-    with Verifier(RewardSpec(type="python", function=functions, workers=1, timeout_seconds=SECONDS)) as verifier:
-        assert verifier.score([("fork", str(child)), *[("5", "5"), ("6", "5")] * 20]) == [
-            ACCEPTED,
-            *[ACCEPTED, REJECTED] * 20,
-        ]
-        deadline = time.monotonic() + SECONDS
-        while not child.exists() or _is_running(child.read_text()):
-            assert time.monotonic() < deadline, "the forked process lives on"
-            time.sleep(0.01)
+    assert verifier.score([("fork", str(child)), *[("5", "5"), ("6", "5")] * 20]) == [
+        ACCEPTED,
+        *[ACCEPTED, REJECTED] * 20,
+    ]
+    deadline = time.monotonic() + SECONDS
+    while not child.exists() or _is_running(child.read_text()):
+        assert time.monotonic() < deadline, "the forked process lives on"
+        time.sleep(0.01)
 
 
 def _is_running(process: str) -> bool:
@@ -204,12 +206,11 @@ def test_waiting_in_the_queue_is_not_charged(functions: str) -> None:
         assert verifier.score([("nap", "")] * 4) == [ACCEPTED] * 4  # 2.4 s in all
 
 
-def test_a_worker_that_dies_between_samples_is_replaced(functions: str) -> None:
-    with Verifier(RewardSpec(type="python", function=functions, workers=1)) as verifier:
-        for _ in range(2):
-            assert verifier.submit("die later", "").result(SECONDS) == ACCEPTED
-            time.sleep(0.5)  # it dies idle, which breaks the process pool
-            assert verifier.submit("5", "5").result(SECONDS) == ACCEPTED
+def test_a_worker_that_dies_between_samples_is_replaced(verifier: Verifier) -> None:
+    for _ in range(2):
+        assert verifier.submit("die later", "").result(SECONDS) == ACCEPTED
+        time.sleep(0.5)  # it dies idle, which breaks the process pool
+        assert verifier.submit("5", "5").result(SECONDS) == ACCEPTED
 
 
 def test_workers_that_cannot_start_are_an_error_and_no_endless_wait(
@@ -267,10 +268,18 @@ def test_a_worker_cannot_take_more_memory_than_it_may(tmp_path: Path) -> None:
 
 def test_importing_the_rewards_loads_no_heavy_package(tmp_path: Path) -> None:
     code = (
-        "import sys, gvm_trainer.rewards, gvm_trainer.rewards.math; "
+        "import sys, gvm_trainer.rewards, gvm_trainer.rewards.equality, gvm_trainer.rewards.response_text; "
         "print(sorted({'torch', 'transformers', 'vllm', 'deepspeed', 'datasets'} & set(sys.modules)))"
     )
     assert _run_python("-c", code, cwd=tmp_path) == "[]"
+
+
+def test_only_the_workers_load_sympy(tmp_path: Path) -> None:
+    code = (
+        "import sys; from gvm_api.spec import RewardSpec; from gvm_trainer.rewards.registry import build_reward; "
+        "build_reward(RewardSpec(type='math')); print('sympy' in sys.modules)"
+    )
+    assert _run_python("-c", code, cwd=tmp_path) == "False"
 
 
 def test_a_worker_does_not_import_what_the_main_program_has(tmp_path: Path) -> None:

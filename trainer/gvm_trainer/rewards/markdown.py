@@ -1,0 +1,88 @@
+"""Reads the Markdown in a reply: removes emphasis, and tells headings from the "#### 42" that ends a GSM8K solution."""
+
+import re
+from dataclasses import dataclass
+
+# Markers inside a word or a formula are none: 2*3*4, x_1 + y_2.
+_EMPHASIS = re.compile(
+    r"(?<![A-Za-z0-9*_)}^\\])(\*{1,3}|_{1,3}|`)(?![\s*_`{])(?P<marked>.{1,300}?)(?<![\s^])\1(?![A-Za-z0-9({]|\1)"
+    r"|<(b|strong|em|i|u|mark)>(?P<tagged>.{1,300}?)</\3>"
+)
+_HASHES = re.compile(r"(?<!#)####(?!#)[ \t]*(?=[^#\n]*\w)([^#\n]*)(?: #+ *)?$", re.MULTILINE)
+_NUMBERED_TITLE = re.compile(
+    r"\(?\d+(?:\.\d+)*(?:[.):]+\s+\S|[.):、]+\s*[^\W\d]|\s+[-–—]\s+[A-Z][a-z]|(?P<word>\s+[A-Z][a-z]+\b))"
+)
+_CAPITALISED_UNITS = re.compile(r"\s+(?:Hz|Pa|Wh|Kelvin|Celsius|Fahrenheit|[A-Z][a-z]+s)\W*$")
+_ANSWER_AND_SENTENCE = re.compile(r"(?!1\.)\d+\. \w+(?: \S+){2,}[.!]")  # "17. I hope this helps."
+_SECTION = re.compile(r"^(?:#|\W*1[.)] )", re.MULTILINE)
+_LETTERED_TITLE = re.compile(r"\(?(?:[A-Za-z]|[IVX]+)[.):]\s+\S")
+_TITLE = re.compile(
+    r"(?!(?:Yes|No|True|False)\W*$)[^\w$\\]*"
+    r"(?:[A-Z][a-z]|[A-Z]{4}|[A-Z] (?!because|since)[a-z]{2}|[^\W\x00-\u052f]{2}|[А-Я])"
+)
+_COUNTER = re.compile(r"\(?(\d+|[A-Z])([.):]?)")
+_VISIBLE = re.compile(r"\S")
+
+
+@dataclass(frozen=True, slots=True)
+class Plain:
+    """A text without the markers of emphasis, and what they emphasised in each line."""
+
+    text: str
+    emphasised: list[list[str]]
+
+    def emphasised_at(self, index: int) -> list[str]:
+        """The emphasised parts of the line that contains an index."""
+        return self.emphasised[self.text.count("\n", 0, index)]
+
+
+def plain(text: str) -> Plain:
+    """Remove the markers of bold, italics and code."""
+    lines, emphasised = [], []
+    for marked_up in text.split("\n"):
+        line, parts = marked_up, []
+        for _ in range(2):  # emphasis can be nested
+            parts += [match["marked"] or match["tagged"] for match in _EMPHASIS.finditer(line)]
+            line = _EMPHASIS.sub(r"\g<marked>\g<tagged>", line)
+        lines.append(line)
+        emphasised.append(parts)
+    return Plain("\n".join(lines), emphasised)
+
+
+def after_answer_hashes(text: str) -> list[int]:
+    """The indices at which an answer follows "####", which is also how a heading of the fourth level starts."""
+    found = list(_HASHES.finditer(text))
+    counted = _counted_sections(found)
+    return [match.start(1) for match in found if match not in counted and not _is_heading(match, match is found[0])]
+
+
+def _is_heading(match: re.Match[str], is_first: bool) -> bool:
+    title = match[1].strip()
+    if match.string[match.string.rfind("\n", 0, match.start()) + 1 : match.start()].strip(" \t>"):
+        return False  # it does not start its line
+    if _ANSWER_AND_SENTENCE.fullmatch(title) and not (
+        _has_body(match) or _SECTION.search(match.string, 0, match.start())
+    ):
+        return False
+    if numbered := _NUMBERED_TITLE.match(title):
+        is_unit = numbered["word"] and _CAPITALISED_UNITS.match(title, numbered.start("word"))
+        return not is_unit or _has_body(match)
+    # "#### Paris" and "#### B) Paris" can be answers, if they end a text that has no such headings.
+    return bool(_LETTERED_TITLE.match(title) or _TITLE.match(title)) and (_has_body(match) or not is_first)
+
+
+def _counted_sections(found: list[re.Match[str]]) -> list[re.Match[str]]:
+    """Headings that only count: "#### 1", "#### 2", or a first one like "#### 1." that has text below it."""
+    sections: list[re.Match[str]] = []
+    is_punctuated = False
+    for match in found:
+        counter = _COUNTER.fullmatch(match[1].strip())
+        is_next = counter and counter[1] in (str(len(sections) + 1), chr(ord("A") + len(sections) % 26))
+        if counter and is_next and (_has_body(match) or (is_punctuated and counter[2])):
+            sections.append(match)
+            is_punctuated |= bool(counter[2])
+    return sections if is_punctuated or len(sections) > 1 else []
+
+
+def _has_body(match: re.Match[str]) -> bool:
+    return _VISIBLE.search(match.string, match.end()) is not None

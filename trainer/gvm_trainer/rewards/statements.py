@@ -1,0 +1,149 @@
+"""Separates a declared answer from the words around it: "17, since 9 + 8 = 17", "The club has 61 members".
+
+Words that could change the value, or offer a second one, are never dropped.
+"""
+
+import re
+import unicodedata
+from collections.abc import Sequence
+
+from gvm_trainer.rewards.units import CHANGES_VALUE
+
+_SENTENCE_END = re.compile(r"\.(?:\s|$)|。|$", re.MULTILINE)
+_SEPARATOR = re.compile(
+    r"[,;:] |，| [-–] | ?— ?| (?=because\b|since\b|as\b|and\b|[(\[（])|(?<=[\w$%)])!(?: (?=[A-Z])|$)"
+)
+_REASON = re.compile(r"\W*(?:because|since|which|as(?! well)|given|i\.e|that is|rounded|not \W*\d|因为)", re.IGNORECASE)
+_DOUBT = re.compile(
+    r"\b(?:or|maybe|perhaps|possibly|but|no|not|wait|actually|other|also|as well|unless|if|wrong|incorrect)\b|\?",
+    re.IGNORECASE,
+)
+_NUMBER_WORD = (
+    r"\b(?:zero|one|two|three|four|five|six|seven|eight|nine|ten|eleven|twelve|\w+teen|(?:twen|thir|for|fif|six|seven"
+    r"|eigh|nine)ty|hundred|thousand|million)\b"
+)
+_VALUE = re.compile(
+    r"(?<![\w^.])(?:\$[^$\s][^$]*?(?<!\s)\$(?!\d)|\\\(.+?\\\)|-?(?:\\?\$|[€£])?-?"
+    r"(?:\d+ (?=\d+/\d))?\.?\d(?:[\d,.:/]*\d)?(?: ?\\?%|°[CF]?)?)"
+)
+_ANY_VALUE = re.compile(rf"\d|\\[a-z]|{_NUMBER_WORD}|\b[A-HJ]\b")
+_OPENS_WITH_VALUE = re.compile(r"[^\w\\]*(?:\d|\\|[A-Za-z]\b(?! [a-z]{2}))")
+_APPROVAL = re.compile(
+    r"(?:\w+ly |indeed |also |still )?(?:correct|right|consistent|reasonable|plausible|valid|verified|confirmed"
+    r"|accurate|complete|unique|in line|the same|as expected)\b"
+)
+_DENIAL = re.compile(
+    r"\b(?:no|not|none|nothing|neither|wrong|incorrect|invalid|false|different|unknown|undefined|impossible|infinit\w+"
+    r"|actually|something)\b|n't",
+    re.IGNORECASE,
+)
+_WRONG = r"(?:which|that|this)(?: is|'s| was) (?:wrong|incorrect|not (?:right|correct))"
+_RETRACTION = re.compile(
+    rf"[\s.,]*(?:(?:wait|actually|hmm|oops|sorry|but)\W+)*(?:no[,.!]"
+    rf"|or,? (?:maybe |perhaps )?\W?(?:\d|[A-J]\b)|{_WRONG})",
+    re.IGNORECASE,
+)
+# In a sentence, these words and all signs make a number a bound, an operand or a label.
+_QUALIFIER = re.compile(
+    r"\b(?:never|cannot|least|most|between|over|under|up to|except|twice|double|negative|multiple|factor|divisible"
+    r"|step|equation|part|case|question|problem|square of|cube of|first|let|need to)\b|n't| [-/] |[^\w\s,.;:'’()!/—-]",
+    re.IGNORECASE,
+)
+_LISTED = re.compile(r"(?:,| and| to) $|(?:,|,? and| to) \W*\d")
+_LONGEST_SENTENCE = 1000  # characters
+
+
+def first_sentence(text: str) -> tuple[str, str]:
+    """The text up to its first full stop or line break, and the rest."""
+    end = _SENTENCE_END.search(text)
+    assert end is not None
+    return text[: end.start()].strip(), text[end.start() :]
+
+
+def without_remark(statement: str) -> list[str]:
+    """The statement itself and, if it goes on with a remark, what comes before that.
+
+    "8!" can mean 40320 or, as an exclamation, 8.
+    """
+    if len(statement) > _LONGEST_SENTENCE:
+        return [statement]
+    found = [statement, statement := _without_decoration(statement)]
+    for separator in _SEPARATOR.finditer(statement):
+        answer, remark = statement[: separator.start()], statement[separator.end() :]
+        if not is_retraction(remark) if separator[0].startswith("!") else _is_remark(remark, answer):
+            found.append(_without_decoration(answer))
+        elif restated := re.fullmatch(r"\((?:or )?([^()]*\d[^()]*)\)", remark):
+            found.append(f"{answer} = {restated[1]}")  # "0.5 (or 1/2)" is right if both are
+    return list(dict.fromkeys(found))
+
+
+def value_in_sentence(sentence: str, emphasised: Sequence[str], *, needs_emphasis: bool) -> list[str]:
+    """The only value of a sentence, or its only emphasised one, with the word after it. Empty if there is any doubt."""
+    if len(sentence) > _LONGEST_SENTENCE:
+        return []
+    values = list(_VALUE.finditer(sentence))
+    words = _VALUE.sub("0", _without_decoration(sentence))
+    if _DOUBT.search(words) or _QUALIFIER.search(words) or CHANGES_VALUE.search(words):
+        return []
+    marked = [found[0] for part in emphasised if len(found := _VALUE.findall(part)) == 1]
+    if len(values) != 1 or needs_emphasis or re.search(_NUMBER_WORD, words):
+        values = [value for value in values if value[0] in marked]
+    if len({value[0] for value in values}) != 1:
+        return []
+    before, after = sentence[: values[0].start()], sentence[values[0].end() :]
+    if _LISTED.match(after) or (_LISTED.search(before[-5:]) and _VALUE.search(before)):
+        return []
+    return [values[0][0] + _unit_at_start(after)] if not re.match(r"\w|-\d| ?\((?!\w{2})", after) else []
+
+
+def is_comment(statement: str, *, on: str) -> bool:
+    """Whether "the answer is <statement>" only says something about an earlier answer, as "correct" or "even" do."""
+    if not statement.isascii() and not _OPENS_WITH_VALUE.match(on):
+        return False
+    if _APPROVAL.match(statement):
+        return bool(begins_with_value(on) or not _APPROVAL.search(on))
+    is_prose = not (_ANY_VALUE.search(statement) or begins_with_value(statement) or _DENIAL.search(statement))
+    return is_prose and statement.isascii() and bool(_ANY_VALUE.search(on))
+
+
+def begins_with_value(statement: str) -> bool:
+    """Whether it starts with a number, a formula or a single letter, and not with a word."""
+    return _OPENS_WITH_VALUE.match(statement) is not None
+
+
+def is_retraction(rest: str) -> bool:
+    """Whether the text after an answer begins by taking it back: "No, wait", "Or maybe 6"."""
+    return _RETRACTION.match(rest) is not None
+
+
+def ends_without_numbers(rest: str) -> bool:
+    """Whether the text after a sentence calculates nothing more, and is not cut off."""
+    return not re.search(r"\d|\w\s*\Z", rest)
+
+
+def _is_remark(remark: str, answer: str) -> bool:
+    if not answer or answer.count("(") > answer.count(")") + answer.count("]") or re.match(_WRONG, remark):
+        return False
+    if not remark or _REASON.match(remark):
+        return True
+    is_bracketed = remark[0] in "([（" and remark[-1] in ")]）"
+    if _DOUBT.search(remark) or CHANGES_VALUE.search(remark) or not re.search(r"[^\W\d_]{3}", remark):
+        return False
+    if is_bracketed:
+        return not remark[1:].startswith(("and ", "\\"))
+    others = _ANY_VALUE.search(_VALUE.sub(lambda value: "" if value[0] in _VALUE.findall(answer) else "0", remark))
+    # After words, as in "red, green and blue", more words are more of the answer.
+    return begins_with_value(answer) and not others and len(remark.removeprefix("and ").split()) > 1
+
+
+def _unit_at_start(text: str) -> str:
+    """The words that may be a unit, so that "5 minutes" is not taken for 5 hours."""
+    unit = re.match(r" (?:square |cubic )?[^\W\d_][\w/^]*(?: per \w+)?", text)
+    return unit[0] if unit and not re.match(r" (?:in|of|to|at|on|as|by|a|an|is|the|for|and) ", text) else ""
+
+
+def _without_decoration(text: str) -> str:
+    """Without the emoji and check marks at its ends, and without quotation marks around it."""
+    symbols = {c for c in text if c >= "\u2190" and unicodedata.category(c) in ("So", "Mn", "Cf")} - {*"❌✗✘℃℉"}
+    text = text.strip("".join(symbols) + " ∎").removesuffix(" ####")
+    return text[1:-1] if len(text) > 2 and text[0] + text[-1] in ('""', "''", "“”") else text
