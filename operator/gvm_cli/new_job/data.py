@@ -8,7 +8,7 @@ from pathlib import Path
 from gvm_api.spec import DatasetSpec, EvaluationDataset
 from gvm_cli.new_job.columns import TemplateBuilder, choose_columns
 from gvm_cli.new_job.plan import ANSWERS, QUESTIONS, DataPlan
-from gvm_trainer.prompts.problems import VARIABLES_COLUMN, Problem, Problems, evaluation_problems
+from gvm_trainer.prompts.problems import VARIABLES_COLUMN, Problems, evaluation_problems
 from gvm_trainer.prompts.rows import check_path, open_rows
 from gvm_trainer.prompts.template import find_placeholders
 
@@ -46,7 +46,7 @@ def plan_data(path: str, config: str, *, question: str, answer: str, most_held_o
         plan,
         template=template,
         says_how_to_answer=any(map(_ASKS_FOR_A_FORM.search, first.texts)),
-        notes=[*_notes_on_columns(training, first), *builder.notes, *plan.notes, *warnings],
+        notes=[*_notes_on_columns(training), *builder.notes, *plan.notes, *warnings],
     )
 
 
@@ -88,7 +88,7 @@ def _lengths(problems: Problems) -> list[int]:
     return sorted(sum(map(len, problem.texts)) for problem in problems)
 
 
-def _notes_on_columns(training: Problems, first: Problem) -> Iterator[str]:
+def _notes_on_columns(training: Problems) -> Iterator[str]:
     data, used = training.data, [each.column for each in training.placeholders]
     if used:
         yield f"The prompt also contains: {', '.join(used)}."
@@ -98,5 +98,5 @@ def _notes_on_columns(training: Problems, first: Problem) -> Iterator[str]:
             f"The model does not see these columns: {', '.join(unused)}. If one is part of the question, add it to "
             "promptTemplate in braces."
         )
-    if isinstance(first.answer, dict):
+    if training.first_object:
         yield "The answers are objects, which only a reward of your own can judge; set reward.type: python."

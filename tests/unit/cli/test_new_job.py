@@ -1,5 +1,6 @@
 """`gvm init`: the job is valid and fits machine, model and data; what cannot be used is named."""
 
+import json
 from pathlib import Path
 from typing import Any
 
@@ -8,7 +9,9 @@ from datasets import Dataset
 from typer.testing import CliRunner
 
 from gvm_api.load import load_job
+from gvm_api.spec import JobSpec
 from gvm_cli.main import app
+from gvm_trainer.prompts.file_checks import check_files
 
 
 def init(folder: Path, *options: str, stdin: str | None = None) -> tuple[int, str]:
@@ -161,3 +164,77 @@ def test_init_joins_the_two_columns_of_alpaca_s_questions(tmp_path: Path) -> Non
     code, said = init(tmp_path, "--dataset", str(data), "--model", "org/model", "--gpus", "0", "--force")
     assert code == 2
     assert "--prompt-field is required here" in said
+
+
+def init_for(folder: Path, rows: list[dict[str, Any]], *options: str) -> tuple[JobSpec, str]:
+    """The job for these rows, which `gvm validate` would accept without a warning, and what was said."""
+    (folder / "a.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows))
+    code, said = init(folder, "--dataset", str(folder / "a.jsonl"), "--model", "org/model", "--gpus", "0", *options)
+    assert code == 0, said
+    spec = load_job(folder / "job.yaml").spec
+    assert check_files(spec) == []
+    return spec, said
+
+
+LETTER, NUMBER = (f"\n\nAnswer with the {kind} of the correct choice." for kind in ("letter", "number"))
+
+
+@pytest.mark.parametrize(
+    ("columns", "template"),
+    [
+        ({"Body": "Ida has 9.", "answer": 9}, "{Body}\n\n{prompt}"),
+        ({"passage": "P", "options": ["(A) x", "(B) y"], "label": "B"}, "{passage}\n\n{prompt}\n\n{options}" + LETTER),
+        ({"choices": ["x", "y"], "answer": "B"}, "{prompt}\n\n{choices:A}" + LETTER),
+        ({"choices": ["4", "7"], "answer": 1}, "{prompt}\n\n{choices:0}" + NUMBER),
+        ({"choices": ["4", "7"], "answer": 2}, "{prompt}\n\n{choices:1}" + NUMBER),
+        ({"choices": ["4", "7"], "answer": 7}, "{prompt}\n\n{choices}"),
+        ({"choices": {"text": ["x"], "label": ["A"]}, "answerKey": "A"}, "{prompt}\n\n{choices}"),
+        ({"A": "x", "B": "z", "answer": "B"}, "{prompt}\n\nA. {A}\nB. {B}"),
+        ({"context": "many", "a": "How", "b": "?", "answer": 1}, "{prompt}"),
+    ],
+)
+def test_init_uses_the_other_parts_of_a_question(tmp_path: Path, columns: dict[str, Any], template: str) -> None:
+    spec, _ = init_for(tmp_path, [{"Question": "How many?", **columns}])
+    assert spec.dataset.prompt_template == template
+
+
+def test_init_names_the_columns_that_the_model_does_not_see(tmp_path: Path) -> None:
+    row = {"question": "How many?", "answer": 1, "facts": "Ida has 9.", "table": ""}
+    spec, said = init_for(tmp_path, [row, {**row, "table": "9"}])
+    assert spec.dataset.prompt_template == "{prompt}"
+    assert "The model does not see these columns: facts, table." in said
+    assert "The column table looks like part of the question, but is empty in 1 of 2 rows" in said
+
+
+def test_init_finds_verl_s_layout(tmp_path: Path) -> None:
+    prompt = [{"role": "user", "content": '1+1? Output the final answer after "####".'}]
+    row = {"problem": "1+1?", "prompt": prompt, "solution": "Add.", "reward_model": {"ground_truth": ["2"]}}
+    dataset = init_for(tmp_path, [row])[0].dataset
+    assert (dataset.prompt_field, dataset.answer_field) == ("prompt", "reward_model.ground_truth")
+    assert dataset.system_prompt is None, "the rows say how to answer"
+
+
+@pytest.mark.parametrize(
+    ("num_rows", "num_different", "num_held_out"), [(9, 9, 0), (10, 10, 1), (40, 40, 4), (999, 999, 64), (40, 2, 0)]
+)
+def test_init_holds_out_rows_if_enough_remain(
+    tmp_path: Path, num_rows: int, num_different: int, num_held_out: int
+) -> None:
+    spec, said = init_for(tmp_path, [{"prompt": f"{at % num_different}+0", "answer": 1} for at in range(num_rows)])
+    assert [each.hold_out for each in spec.evaluation.datasets] == ([num_held_out] if num_held_out else [])
+    assert ("accuracy is not measured" in said) == (not num_held_out)
+
+
+def test_init_evaluates_on_the_test_split_of_a_folder(tmp_path: Path) -> None:
+    (tmp_path / "data").mkdir()
+    (tmp_path / "data/train.csv").write_text("Sums\n\nquestion,answer\n1+1,2\n2+2,4\n")
+    (tmp_path / "data/test.csv").write_text("question,answer\n3+3,6\n")
+    code, said = init(tmp_path, "--model", "m", "--gpus", "0", "--dataset", str(tmp_path / "data"))
+    assert (code, "Evaluation uses 1 row of the split test" in said, "left out" in said) == (0, True, False), said
+    spec = load_job(tmp_path / "job.yaml").spec
+    assert (spec.evaluation.datasets[0].split, check_files(spec)) == ("test", [])
+
+
+def test_init_makes_room_for_long_questions(tmp_path: Path) -> None:
+    spec, _ = init_for(tmp_path, [{"prompt": f"{at} " + "word " * 400, "answer": 1} for at in range(5)])
+    assert (spec.dataset.max_prompt_tokens, spec.algorithm.prompts_per_iteration) == (1024, 5)

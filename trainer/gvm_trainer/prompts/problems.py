@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
-from gvm_api.spec import DatasetSpec, DataSpec, EvaluationDataset, JobSpec
+from gvm_api.spec import DataSpec, EvaluationDataset, JobSpec
 from gvm_trainer.prompts.cells import Message, as_answer, as_variables
 from gvm_trainer.prompts.rows import Rows, open_rows
 from gvm_trainer.prompts.template import Placeholder, find_placeholders, remarks_on_braces
@@ -50,6 +50,8 @@ class Problems:
     num_unanswered: int = field(default=0, init=False)
     first_unanswered: int = field(default=0, init=False)
     num_held_out: int = field(default=0, init=False)
+    first_object: int = field(default=0, init=False)
+    """The first row whose answer is an object, or a list with one. 0: none."""
 
     def __post_init__(self) -> None:
         self._has_variables = VARIABLES_COLUMN in self.rows.columns
@@ -70,6 +72,8 @@ class Problems:
             elif problem.texts in self.held_out:
                 self.num_held_out += 1
             else:
+                if not isinstance(problem.answer, str) and not self.first_object and _has_object(problem.answer):
+                    self.first_object = number
                 yield problem
         if 2 * self.num_unanswered > len(numbers):
             raise ValueError(
@@ -133,7 +137,7 @@ class Problems:
 class JobProblems:
     """The problems of a job: those to train on, and those of each evaluation set by its name."""
 
-    dataset: DatasetSpec
+    spec: JobSpec
     training: Problems
     evaluation: Mapping[str, Problems]
 
@@ -141,11 +145,21 @@ class JobProblems:
         """What the user should know about files, rows and template, after all problems have been iterated."""
         sets = [self.training, *self.evaluation.values()]
         known = {file.resolve() for each in sets for file, _ in each.rows.files}
-        found = list(remarks_on_braces(self.dataset, self.training.placeholders))
+        found = list(remarks_on_braces(self.spec.dataset, self.training.placeholders))
         for each in sets:
             found += [*each.rows.remarks_on_files(field=each.field_name, known=known), *each.remarks()]
             known |= {file.resolve() for file in each.rows.left_out}
+            if each.first_object and self.spec.reward.type != "python":
+                found.append(
+                    f"{each.field_name}.answerField: the reward {self.spec.reward.type} cannot judge an answer that is "
+                    f"an object, as in {each.rows.where(each.first_object)}; name one of its entries, like "
+                    f"{each.data.answer_field}.NAME, or set spec.reward.type: python"
+                )
         return found
+
+
+def _has_object(answer: Any) -> bool:
+    return isinstance(answer, dict) or (isinstance(answer, list) and any(map(_has_object, answer)))
 
 
 def read_problems(spec: JobSpec, *, is_wanted: Callable[[DataSpec], bool] = lambda _: True) -> JobProblems:
@@ -173,7 +187,7 @@ def read_problems(spec: JobSpec, *, is_wanted: Callable[[DataSpec], bool] = lamb
             problems.chosen = sorted(chosen.values()) or None  # without any, iterating says why
             training.held_out |= frozenset(chosen)
         evaluation[data.name] = problems
-    return JobProblems(dataset=spec.dataset, training=training, evaluation=evaluation)
+    return JobProblems(spec=spec, training=training, evaluation=evaluation)
 
 
 def evaluation_problems(training: Problems, data: EvaluationDataset, *, field_name: str) -> Problems:

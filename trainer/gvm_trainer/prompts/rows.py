@@ -22,6 +22,7 @@ from gvm_trainer.prompts.packed import PackedRows
 logger = logging.getLogger(__name__)
 
 T = TypeVar("T")
+_FOR_TESTS = re.compile(r"(?!.*[Tt]rain).*((?<![A-Za-z])(test|eval|valid)|Test|Eval|Valid)")
 _PART_OF_SPLIT = re.compile(r"\s*([^\[\]]+?)(?:\[(-?\d+%?)?:(-?\d+%?)?\])?\s*")
 
 
@@ -94,10 +95,23 @@ class Rows:
         return f"{file}: row {number - first + 1}"
 
     def remarks_on_files(self, *, field: str, known: Collection[Path] = ()) -> list[str]:
-        """Names the files of the folder that are left out, unless they are among the `known` ones."""
-        files = [file for file in self.left_out if file.resolve() not in known]
-        folder = Path(self.source).expanduser()
-        return [f"{field}.path: left out of {self.source!r}: {listed(files, folder)}; {_WHY_LEFT_OUT}"] if files else []
+        """Names the files of the folder that are left out, unless they are `known`, and any that perhaps should be."""
+        folder, found = Path(self.source).expanduser(), []
+        if left_out := [file for file in self.left_out if file.resolve() not in known]:
+            first = self.files[0][0]
+            is_related = any(format_of(file) and file.name.startswith(first.stem) for file in left_out)
+            fix = f"; to read them too, rename {first.name} to {first.stem}-0{first.suffix}"
+            found.append(
+                f"{field}.path: files of {self.source!r} that are left out: {listed(left_out, folder)}"
+                + (fix if is_related and len(self.files) == 1 and first.stem.isalpha() else "")
+            )
+        for_tests = [file for file, _ in self.files if _FOR_TESTS.match(str(file.relative_to(folder)))]
+        if 0 < len(for_tests) < len(self.files):
+            found.append(
+                f"{field}.path: {listed(for_tests, folder)} is read with the other files of {self.source!r}; if it is "
+                "another split, name it like test.jsonl"
+            )
+        return found
 
     def _require_unique(self, column: str, *, field: str) -> None:
         hashes = np.fromiter((hash(self.text(number, column)) for number in self.numbers), np.int64, len(self.rows))
@@ -110,9 +124,6 @@ class Rows:
                     f"{field}: rows {first[row_id]} and {number} of {self.source} both have the ID {row_id!r} in "
                     f"column {column!r}; make it unique, or choose another column"
                 )
-
-
-_WHY_LEFT_OUT = "for a split of several files, name them like train-1.jsonl and train-2.jsonl, with no train.jsonl"
 
 
 def read_rows(data: DataSpec, *, field: str) -> Rows:

@@ -9,15 +9,23 @@ parquet  | text, int64, double, float, decimal | shortest digits
 folder   | train.jsonl, saved, data files    | as their files
 """
 
+import bz2
+import gzip
 import json
+import lzma
+import zipfile
 from decimal import Decimal
 from pathlib import Path
+from typing import Any
 
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
 from gvm_api.spec import DataSpec
+from gvm_trainer.prompts.cells import as_answer, as_question
+from gvm_trainer.prompts.files import json_text
+from gvm_trainer.prompts.packed import PackedRows
 from gvm_trainer.prompts.rows import Rows, read_rows
 
 BIG = "123456789012345678901234567890"
@@ -145,7 +153,7 @@ def test_folders_saved_by_datasets_are_read(tmp_path: Path) -> None:
 
 
 @pytest.mark.usefixtures("datasets_offline")
-def test_folders_of_data_files_are_read_by_datasets(tmp_path: Path) -> None:
+def test_the_shards_of_a_folder_are_read_in_order(tmp_path: Path) -> None:
     folder = tmp_path / "data"
     folder.mkdir()
     pq.write_table(pa.table({"answer": [5, 6]}), folder / "train-00000-of-00002.parquet")
@@ -263,3 +271,160 @@ def test_messages_that_a_table_contains_as_text_are_messages(text: str) -> None:
 def test_messages_that_cannot_be_used_are_refused(text: str, says: str) -> None:
     with pytest.raises(ValueError, match=rf"a.csv: row 1, column 'q' {says}"):
         Rows(source="a.csv", columns=("q",), rows=[{"q": text}]).question(1, "q")
+
+
+def cell(path: Path, column: str, meaning: Any) -> Any:
+    return read_rows(DataSpec(path=str(path)), field="spec.dataset").cell(1, column, meaning)
+
+
+@pytest.mark.parametrize(
+    ("written", "answer"),
+    [
+        ('["1", 2, 0.50, 12.0, null]', ["1", 2, 0.5, 12.0, None]),
+        ('{"target": 10, "numbers": [2, 5]}', {"target": 10, "numbers": [2, 5]}),
+        (f"[{BIG}, 1e400, 0.1234567890123456789012]", [int(BIG), "1e400", "0.1234567890123456789012"]),
+        ("false", False),
+        ("0", "0"),
+        *[(empty, None) for empty in ('" "', "null", "NaN", "[]", "{}", '[""]')],
+    ],
+)
+def test_lists_objects_and_booleans_stay_what_they_are(tmp_path: Path, written: str, answer: Any) -> None:
+    found = cell(write(tmp_path / "a.jsonl", f'{{"answer": {written}}}'), "answer", as_answer)
+    assert (repr(found), type(found)) == (repr(answer), type(answer))
+
+
+@pytest.mark.parametrize(
+    ("value", "kind", "answer"),
+    [
+        (6.02e23, pa.float64(), "6.02e+23"),
+        (1e10, pa.float32(), "10000000000"),
+        (0.1, pa.float16(), "0.1"),
+        ([0.1, None], pa.large_list(pa.float32()), [0.1, None]),
+        ([0.1], pa.list_(pa.float32(), 1), [0.1]),
+        ({"a": [{"b": 0.3}]}, pa.struct({"a": pa.list_(pa.struct({"b": pa.float32()}))}), {"a": [{"b": 0.3}]}),
+        ({"a": 0.7}, pa.map_(pa.string(), pa.float32()), {"a": 0.7}),
+        ([Decimal("1.5")], pa.list_(pa.decimal128(2, 1)), [1.5]),
+    ],
+)
+def test_floats_keep_their_shortest_form_at_any_depth(tmp_path: Path, value: Any, kind: Any, answer: Any) -> None:
+    pq.write_table(pa.table({"a": pa.array([{"b": value}], pa.struct({"b": kind}))}), tmp_path / "a.parquet")
+    assert cell(tmp_path / "a.parquet", "a.b", as_answer) == answer
+
+
+def test_class_labels_are_their_names_from_any_source(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    import datasets
+
+    label = datasets.ClassLabel(names=["no", "yes"])
+    features = datasets.Features({"answer": label, "more": {"all": datasets.List(label)}})
+    saved = datasets.Dataset.from_dict({"answer": [1, -1], "more": [{"all": [0, 1]}] * 2}, features)
+    saved.save_to_disk(tmp_path / "saved")
+    saved.to_parquet(tmp_path / "a.parquet")
+    monkeypatch.setattr(datasets, "load_dataset", lambda *_, **__: saved)
+    for path in (tmp_path / "saved", tmp_path / "a.parquet", "org/name"):
+        rows = read_rows(DataSpec(path=str(path)), field="spec.dataset").rows
+        assert list(rows) == [{"answer": answer, "more": {"all": ["no", "yes"]}} for answer in ("yes", None)]
+
+
+@pytest.mark.parametrize("name", ["a.jsonl", "a.csv"])
+@pytest.mark.parametrize(
+    ("extension", "compress"),
+    [
+        (".gz", gzip.compress),
+        (".bz2", bz2.compress),
+        (".xz", lzma.compress),
+        (".zst", lambda content: pa.compress(content, "zstd", asbytes=True)),
+    ],
+)
+def test_compressed_files_are_read_unless_cut_off(tmp_path: Path, name: str, extension: str, compress: Any) -> None:
+    path = tmp_path / f"{name}{extension}"
+    path.write_bytes(compress(b"answer\n007\n" if name == "a.csv" else b'{"answer": "007"}\n'))
+    assert answers(path) == ["007"]
+    path.write_bytes(path.read_bytes()[:-9])
+    assert fault(path).startswith(f"spec.dataset.path: '{path}' cannot be read: ")
+
+
+def test_an_archive_with_one_data_file_is_read(tmp_path: Path) -> None:
+    with zipfile.ZipFile(tmp_path / "train.zip", "w") as archive:
+        archive.writestr("a.csv", "answer\n007\n")
+    assert answers(tmp_path) == ["007"]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Sums, for class 5\n\nprompt,answer\n1+1,2\n",
+        "Sums;;\nVersion;2;\n;;\nPROMPT; Answer ;\n1+1;2;;\n",
+        "prompt|answer\r1+1|2\r",
+    ],
+)
+def test_the_header_is_found_below_titles_and_in_any_case(tmp_path: Path, text: str) -> None:
+    assert answers(write(tmp_path / "a.csv", text)) == ["2"]
+
+
+@pytest.mark.parametrize(
+    ("lines", "texts"),
+    [
+        ('1\t"Level" is one\n2\t"Noon"\n', ['"Level" is one', '"Noon"']),
+        ('1\t"Opened\n2\tand closed"\n', ['"Opened', 'and closed"']),
+        ('1\t"two\nlines"\n2\t"a ""b"""\n', ["two\nlines", 'a "b"']),
+        ('1\t"a\tb"\n', ["a\tb"]),
+    ],
+)
+def test_tsv_is_read_with_or_without_quoting(tmp_path: Path, lines: str, texts: list[str]) -> None:
+    assert answers(write(tmp_path / "a.tsv", f"prompt\tanswer\n{lines}")) == texts
+
+
+def test_a_cell_may_be_long(tmp_path: Path) -> None:
+    assert answers(write(tmp_path / "a.csv", f'prompt,answer\n1,"{"x," * 100_000}"\n')) == ["x," * 100_000]
+
+
+@pytest.mark.parametrize("indent", [None, 1])
+def test_a_json_list_is_read_in_parts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, indent: int | None) -> None:
+    monkeypatch.setattr(json_text, "_PART", 7)
+    monkeypatch.setattr(json_text, "MAX_LINE_LENGTH", 200)
+    rows = [{"answer": f'"]é{index}', "more": [True, None, -1.5]} for index in range(99)]
+    text = json.dumps(rows, indent=indent)
+    assert answers(write(tmp_path / "a.json", text)) == [row["answer"] for row in rows]
+    assert ": a row is longer than" in fault(write(tmp_path / "a.json", text.replace("e977", "e9" + "7" * 999)))
+    place = "line 9, column 3" if indent is None else "line 804, column 3"
+    assert place in fault(write(tmp_path / "a.json", text + "\n" * (8 if indent is None else 10) + "  x"))
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "message"),
+    [
+        ("a.jsonl", '{"answer": 1}\n{"answer": ' + "[" * 99_999, "line 2: lists and objects are nested more than"),
+        ("a.json", '[{},\n{"a": ' + "[" * 99 + "]" * 99 + "}]", "line 2: lists and objects are nested more than"),
+        ("a.json", "[{},\n\n" + "[" * 99_999, "line 3: lists and objects are nested more than"),
+        ("a.json", '[{"answer": 1},\n]', "line 2, column 1 is not valid JSON: no value follows the comma"),
+        ("a.jsonl", '```json\n{"answer": 1}\n```', "it is a Markdown fence"),
+        ("a.jsonl", "{'answer': 1}", "JSON has no single quotes"),
+        ("a.jsonl", r'{"answer": "\sqrt{2}"}', r"write \\ for a backslash"),
+        ("a.csv", "version https://git-lfs.github.com/spec/v1\n", "run git lfs pull"),
+    ],
+    ids=range(8),
+)
+def test_the_cause_of_a_refusal_is_named(tmp_path: Path, name: str, text: str, message: str) -> None:
+    assert message in fault(write(tmp_path / name, text))
+
+
+@pytest.mark.parametrize("name", ["a.jsonl.gz", "a.csv.gz"])
+def test_a_line_beyond_the_limit_is_refused(tmp_path: Path, name: str) -> None:
+    start = b"answer\n" if "csv" in name else b"{}\n"
+    (tmp_path / name).write_bytes(gzip.compress(start) + gzip.compress(b"x" * 2**20) * 65)
+    assert "line 2: is longer than 64 MiB" in fault(tmp_path / name)
+
+
+def test_text_parts_of_a_message_are_joined_and_others_refused() -> None:
+    parts = [{"type": "text", "text": "Add."}, {"type": "text", "text": "1+1", "image": None}]
+    assert as_question([{"role": "user", "content": parts}]) == [{"role": "user", "content": "Add.\n1+1"}]
+    with pytest.raises(ValueError, match="only text is supported"):
+        as_question([{"role": "user", "content": [{"type": "image"}]}])
+
+
+def test_packed_rows_behave_like_a_list() -> None:
+    rows = [{"n": index} for index in range(200)]
+    packed = PackedRows(rows)
+    assert (list(packed), packed[-1], packed[60:140:9]) == (rows, rows[-1], rows[60:140:9])
+    with pytest.raises(IndexError):
+        packed[200]

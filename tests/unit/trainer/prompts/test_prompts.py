@@ -6,10 +6,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tokenizers import Regex, Tokenizer, models, pre_tokenizers, processors
+from tokenizers import Regex, Tokenizer, models, normalizers, pre_tokenizers, processors
 from transformers import PreTrainedTokenizerFast
 
-from gvm_api.spec import JobSpec
+from gvm_api.spec import DatasetSpec, JobSpec
+from gvm_trainer.prompts.file_checks import check_files
+from gvm_trainer.prompts.order import PromptOrder
 from gvm_trainer.prompts.prompt_set import PromptSet, check_tokens, load_prompts, overlap, remarks
 from gvm_trainer.prompts.template import substitute
 
@@ -377,3 +379,197 @@ def test_a_misspelt_column_in_the_template_is_refused(tokenizer: PreTrainedToken
     row = {"prompt": "1+1", "source": "book", "answer": 2}
     with pytest.raises(ValueError, match=r"promptTemplate: \{sorce\} is not a column of .*; write \{source\}$"):
         render(tokenizer, job(tmp_path, row, useChatTemplate=False, promptTemplate="{prompt} ({sorce})"))
+
+
+def changed(spec: JobSpec, **model: Any) -> JobSpec:
+    return spec.model_copy(update={"model": spec.model.model_copy(update=model)})
+
+
+def test_ids_order_and_checksum_are_those_of_release_0_2_0(tokenizer: PreTrainedTokenizerFast, tmp_path: Path) -> None:
+    """The values were computed by that release. The first rows are all too long, and later ones near the limit."""
+    rows = [
+        {"prompt": f"{index}é" + "x" * (99 if index < 300 else index % 60), "topic": index / 4, "answer": index / 2}
+        for index in range(900)
+    ]
+    rows[400]["prompt"] = [{"role": "user", "content": "a<s>", "weight": 1}]
+    prompts = render(tokenizer, job(tmp_path, *rows, promptTemplate="{topic}: {prompt}", maxPromptTokens=70))
+    drawn = PromptOrder(num_prompts=len(prompts.prompts), seed=1).draw(4)
+    assert (prompts.num_dropped, [prompts.prompts[at].id for at in drawn]) == (487, ["624", "566", "302", "701"])
+    assert prompts.checksum == (
+        "204fad0220b9f99b15adceda851c786299e630fe94efbe9f326219606866c2f2"
+        "8c6fffc9bbb99b787473f38e98d51cb72fb7ea58828a73acda73ae7c7d127eed"
+    )
+
+
+def test_a_run_of_an_earlier_release_continues_with_answers_that_it_misread(
+    tokenizer: PreTrainedTokenizerFast, tmp_path: Path
+) -> None:
+    def loaded(path: Path, **row: str) -> PromptSet:
+        spec = job(tmp_path, {**ROW, **row})
+        return render(tokenizer, spec.model_copy(update={"dataset": DatasetSpec(path=str(path))}))
+
+    recorded = loaded(tmp_path, answer="110").checksum
+    assert loaded(tmp_path, answer="110").continues(recorded)
+    assert loaded(tmp_path, answer="0110").continues(recorded, is_earlier_release=True)
+    assert not loaded(tmp_path, answer="0110").continues(recorded)
+    assert not loaded(tmp_path, answer="0110", prompt="Other").continues(recorded, is_earlier_release=True)
+    assert not loaded(tmp_path / "train.jsonl", answer="0110").continues(recorded, is_earlier_release=True)
+
+
+@pytest.fixture
+def tokenised(tokenizer: PreTrainedTokenizerFast, monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """The texts that the tokenizer gets."""
+    texts, call = [], type(tokenizer).__call__
+
+    def counting(self: Any, text: Any, **options: Any) -> Any:
+        texts.extend([text] if isinstance(text, str) else text)
+        return call(self, text, **options)
+
+    monkeypatch.setattr(type(tokenizer), "__call__", counting)
+    return texts
+
+
+def test_short_prompts_are_only_tokenised_when_they_are_drawn(
+    tokenizer: PreTrainedTokenizerFast, tmp_path: Path, tokenised: list[str]
+) -> None:
+    spec = job(tmp_path, *({"prompt": f"{index}+1=", "answer": index + 1} for index in range(1000)))
+    prompts = render(tokenizer, spec)
+    check_tokens([prompts], tokenizer, num_vocab=len(tokenizer))
+    assert (remarks(prompts, {}), len(prompts.checksum), len(tokenised)) == ([], 128, 1)
+    assert [prompt.answer for prompt in (*prompts.prompts[7:9], prompts.prompts[-1])] == ["8", "9", "1000"]
+    assert len(tokenised) == 4
+
+
+def test_a_huge_prompt_is_dropped_after_its_start(
+    tokenizer: PreTrainedTokenizerFast, tmp_path: Path, tokenised: list[str]
+) -> None:
+    prompts = render(tokenizer, job(tmp_path, {**ROW, "prompt": "word " * 10**6}, ROW, maxPromptTokens=100))
+    assert (prompts.num_dropped, [prompt.id for prompt in prompts.prompts]) == (1, ["2"])
+    assert sum(map(len, tokenised)) < 10_000
+
+
+@pytest.mark.parametrize(
+    "template", [CHAT, "{{ messages[-1].content * 3 }}", "{{ messages[-1].content | tojson(ensure_ascii=true) }}"]
+)
+def test_exactly_the_prompts_within_the_limit_are_kept(
+    tokenizer: PreTrainedTokenizerFast, tmp_path: Path, template: str
+) -> None:
+    tokenizer.backend_tokenizer.normalizer = normalizers.NFKC()
+    questions = [word * count for word in ("a ", '"', "\ufdfa", "<s>", "12 ") for count in range(1, 40)]
+    rows = [{"prompt": question, "answer": 1} for question in questions]
+    rows += [{**row, "prompt": [{"role": "user", "content": row["prompt"]}] * 2} for row in rows]
+    whole, kept = (
+        render(tokenizer, job(tmp_path, *rows, chat_template=template, maxPromptTokens=limit)) for limit in (9999, 70)
+    )
+    assert list(kept.prompts) == [prompt for prompt in whole.prompts if len(prompt.token_ids) <= 70]
+
+
+def test_a_token_that_the_model_does_not_know_is_found_in_any_row(
+    tokenizer: PreTrainedTokenizerFast, tmp_path: Path
+) -> None:
+    tokenizer.add_tokens(["<tool>"])
+    check_tokens([render(tokenizer, job(tmp_path, ROW, ROW))], tokenizer, num_vocab=len(tokenizer) - 1)
+    prompts = render(tokenizer, job(tmp_path, ROW, ROW, {**ROW, "prompt": "a<tool>"}))
+    with pytest.raises(ValueError, match="the token '<tool>'"):
+        check_tokens([prompts], tokenizer, num_vocab=len(tokenizer) - 1)
+
+
+def test_a_prompt_has_its_row_and_source(tokenizer: PreTrainedTokenizerFast, tmp_path: Path) -> None:
+    row = {**ROW, "answer": {"target": 10, "numbers": [2, 5]}, "level": 3}
+    spec = job(tmp_path, row)
+    training, evaluation = load_prompts(with_evaluation(spec, spec.dataset.path), tokenizer)
+    assert (training.prompts[0].answer, training.prompts[0].row) == (row["answer"], row)
+    assert (training.prompts[0].source, evaluation["held-out"].prompts[0].source) == ("", "held-out")
+    assert "the reward math cannot judge an answer that is an object" in remarks(training, {})[0]
+
+
+def test_a_few_empty_answers_are_left_out_and_counted(tokenizer: PreTrainedTokenizerFast, tmp_path: Path) -> None:
+    spec = job(tmp_path, ROW, {**ROW, "answer": None}, {**ROW, "answer": False}, {"prompt": "", "answer": []})
+    prompts = render(tokenizer, spec)
+    assert [(prompt.id, prompt.answer) for prompt in prompts.prompts] == [("1", "21"), ("3", False)]
+    said = (
+        f"spec.dataset.answerField: 2 rows are left out because the answer is empty, first {spec.dataset.path}: row 2"
+    )
+    assert remarks(prompts, {}) == check_files(spec) == [said]
+    mostly = job(tmp_path, ROW, {**ROW, "answer": ""}, {**ROW, "answer": None})
+    assert "PATH: row 2, column 'answer' is empty, as in 2 of 3 rows" in fault(tokenizer, mostly)
+
+
+def test_held_out_questions_are_not_trained_on(tokenizer: PreTrainedTokenizerFast, tmp_path: Path) -> None:
+    spec = job(tmp_path, *[{"prompt": f"{index}+1=", "answer": index + 1} for index in range(50)] * 2)
+    training, evaluation = load_prompts(with_evaluation(spec, spec.dataset.path, holdOut=10), tokenizer)
+    held_out, trained = ({prompt.text for prompt in each.prompts} for each in (evaluation["held-out"], training))
+    assert (len(held_out), len(trained), len(training.prompts), held_out & trained) == (10, 40, 80, set())
+    numbers = [int(prompt.id) for prompt in evaluation["held-out"].prompts]
+    assert numbers == [6, 16, 22, 39, 43, 54, 64, 80, 90, 98], "runs depend on this choice"
+    assert remarks(training, evaluation) == []
+    with pytest.raises(ValueError, match=r"0 prompts of .*\(100 more are held out\); lower holdOut"):
+        check_files(with_evaluation(spec, spec.dataset.path, holdOut=100))
+
+
+@pytest.mark.parametrize(
+    ("placeholder", "value", "shown"),
+    [
+        ("{c}", [r"\pi", "7"], "\\pi\n7"),
+        ("{c}", [2, 5.5], "[2, 5.5]"),
+        ("{c:A}", ["x", 7], "A. x\nB. 7"),
+        ("{c:0}", ["x", "y"], "0. x\n1. y"),
+        ("{c:1}", ["x", "y"], "1. x\n2. y"),
+        ("{c}", {"text": ["x", "y"], "label": ["A", "B"]}, "A. x\nB. y"),
+        ("{c}", {"n": 1}, '{"n": 1}'),
+    ],
+)
+def test_templates_take_lists(
+    tokenizer: PreTrainedTokenizerFast, tmp_path: Path, placeholder: str, value: Any, shown: str
+) -> None:
+    spec = job(tmp_path, {**ROW, "c": value}, useChatTemplate=False, promptTemplate=placeholder)
+    assert render(tokenizer, spec).prompts[0].text == shown
+
+
+def test_a_template_does_not_reveal_the_object_with_the_answer(
+    tokenizer: PreTrainedTokenizerFast, tmp_path: Path
+) -> None:
+    spec = job(tmp_path, {"prompt": "1", "r": {"truth": 1}}, answerField="r.truth", promptTemplate="{prompt}{r}")
+    assert "reveals the answer; remove {r}" in fault(tokenizer, spec)
+
+
+@pytest.mark.parametrize("is_chat", [True, False])
+@pytest.mark.parametrize("system", [None, "Add.", "<s>Add."])
+@pytest.mark.parametrize("template", ["{prompt}", "<s>{prompt}"])
+def test_a_prompt_has_one_bos_whoever_writes_it(
+    tokenizer: PreTrainedTokenizerFast, tmp_path: Path, is_chat: bool, system: str | None, template: str
+) -> None:
+    spec = job(tmp_path, ROW, useChatTemplate=is_chat, systemPrompt=system, promptTemplate=template)
+    assert [at for at, token in enumerate(render(tokenizer, spec).prompts[0].token_ids) if token == 1] == [0]
+
+
+@pytest.mark.parametrize(
+    ("dataset", "says"),
+    [
+        ({"promptTemplate": r"{prompt} \boxed{{}}"}, "promptTemplate: {{}} has doubled braces"),
+        ({"systemPrompt": r"\boxed{{answer}}"}, "systemPrompt: {{answer}} has doubled braces"),
+        ({"promptTemplate": "{context} {prompt}"}, "{context} is not a column of"),
+        ({"promptTemplate": r"{prompt} \boxed{\frac{one}{two^{big}}}"}, None),
+    ],
+)
+def test_braces_that_would_reach_the_model_are_warned_about(
+    tokenizer: PreTrainedTokenizerFast, tmp_path: Path, dataset: dict[str, str], says: str | None
+) -> None:
+    spec = job(tmp_path, ROW, **dataset)
+    assert remarks(render(tokenizer, spec), {}) == check_files(spec)
+    assert [says in warning for warning in check_files(spec)] == ([True] if says else [])
+
+
+def test_variables_of_the_job_and_of_a_row_reach_the_chat_template(
+    tokenizer: PreTrainedTokenizerFast, tmp_path: Path
+) -> None:
+    own = [{**ROW, "chat_template_kwargs": each} for each in ({"enable_thinking": True}, '{"enable_thinking": 7}')]
+    spec = job(tmp_path, ROW, *own, chat_template="{{ messages[-1].content }}{{ enable_thinking }}")
+    prompts = render(tokenizer, changed(spec, chat_template_kwargs={"enable_thinking": False, "thinks": False}))
+    assert [prompt.text for prompt in prompts.prompts] == ["12+9=False", "12+9=True", "12+9=7"]
+    assert remarks(prompts, {}) == [
+        "spec.model.chatTemplateKwargs: thinks has no effect, because the chat template does not use it"
+    ]
+    assert "tokenize is not a variable" in fault(tokenizer, changed(spec, chat_template_kwargs={"tokenize": True}))
+    (warning,) = check_files(job(tmp_path, {**ROW, "enable_thinking": False}))
+    assert "set spec.model.chatTemplateKwargs" in warning

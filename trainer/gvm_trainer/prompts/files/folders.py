@@ -17,7 +17,7 @@ _KEYWORDS = {
     "validation": ("validation", "valid", "dev", "val"),
     "test": ("test", "testing", "eval", "evaluation"),
 }
-_GAP = "[-._ 0-9]"
+_GAP = "[-._ 0-9=]"
 _IN_FOLDER_NAME = ("{}/.*", "{}" + _GAP + "[^/]*/.*", "[^/]*" + _GAP + "{}/.*", f"[^/]*{_GAP}{{}}{_GAP}[^/]*/.*")
 _IN_FILE_NAME = ("{}" + _GAP + "[^/]*", f"[^/]*{_GAP}{{}}{_GAP}[^/]*")
 _SHARD = re.compile(r"data/(\w[\w.]*)-\d{5}-of-\d{5}[^/]*")

@@ -13,6 +13,13 @@ from gvm_trainer.prompts.files.text import Opener, open_text
 _DECODER = json.JSONDecoder(parse_int=WrittenInt, parse_float=WrittenFloat.of, parse_constant=lambda _: None)
 _SPANS_LINES = re.compile(r"\s*(\[|\{\s*\n)")
 _SPACE = re.compile(r"\s*")
+_CAUSES = {
+    "```": "it is a Markdown fence; remove it",
+    "//": "JSON has no comments; remove it",
+    "/*": "JSON has no comments; remove it",
+    "#": "JSON has no comments; remove it",
+    "'": "JSON has no single quotes; write the file with json.dumps",
+}
 _PART = 2**20
 """Characters that are read at once."""
 
@@ -40,11 +47,21 @@ def _lines(text: IO[str]) -> Iterator[Any]:
             try:
                 yield parse_json(line, line=number, decoder=_DECODER)
             except json.JSONDecodeError as error:
-                raise _invalid(number, min(error.pos, len(line.rstrip("\n"))) + 1, error.msg) from error
+                raise _invalid(number, min(error.pos, len(line.rstrip("\n"))) + 1, _reason(error)) from error
 
 
 def _invalid(line: int, column: int, reason: str) -> ValueError:
     return ValueError(f"line {line}, column {column} is not valid JSON: {reason}")
+
+
+def _reason(error: json.JSONDecodeError) -> str:
+    """Python's message, or the cause if it is a usual one."""
+    before, rest = error.doc[max(error.pos - 200, 0) : error.pos].rstrip(), error.doc[error.pos : error.pos + 200]
+    if error.msg.startswith(("Invalid \\", "Invalid control", "Unterminated")):
+        return f"{error.msg.removesuffix(' at')}; in text, write \\\\ for a backslash and \\n for a line break"
+    if re.match(r",\s*([\]}]|$)", rest) or (before.endswith(",") and rest.startswith(("]", "}"))):
+        return "no value follows the comma; remove it"
+    return next((cause for start, cause in _CAUSES.items() if rest.startswith(start)), error.msg)
 
 
 class _Document:
@@ -81,15 +98,15 @@ class _Document:
             except json.JSONDecodeError as error:
                 # No token of JSON contains a line break, so what follows one cannot mend an error before it.
                 if self._part.find("\n", error.pos) >= 0:
-                    raise _invalid(*self._place(error.pos), error.msg) from error
-                place = self._place(error.pos)
+                    raise _invalid(*self._place(error.pos), _reason(error)) from error
+                place, reason = self._place(error.pos), _reason(error)
                 if len(self._part) - self._at > MAX_LINE_LENGTH:
                     raise ValueError(
                         f"line {self._place(self._at)[0]}: a row is longer than {MAX_LINE_LENGTH // 2**20} MiB, or is "
                         f"not valid JSON at line {place[0]}, column {place[1]}; shorten or remove it"
                     ) from error
                 if not self._read_more():
-                    raise _invalid(*place, error.msg) from error
+                    raise _invalid(*place, reason) from error
             else:
                 if is_too_deep(value):
                     break
