@@ -3,8 +3,7 @@ machine."""
 
 from typing import Annotated, Any, Literal
 
-from pydantic import Field, computed_field, model_validator
-from pydantic.alias_generators import to_camel
+from pydantic import Field, SerializerFunctionWrapHandler, model_serializer, model_validator
 
 from gvm_api import names
 from gvm_api.base import Contract
@@ -107,24 +106,8 @@ class JobProgress(Contract):
         return changed.model_copy(update={"summary": summary, "variance_ratio": ratio})
 
 
-_FLAT_FIGURES = (
-    "iteration", "max_iterations", "step", "accuracy", "accept_rate", "samples_per_second", "variance_reduction",
-)  # fmt: skip
+FLAT_FIGURES = ("iteration", "maxIterations", "step", "accuracy", "acceptRate", "samplesPerSecond", "varianceReduction")
 """Fields of `progress` that release 0.1.0 had at the top of the status, next to one field for each role."""
-
-
-def _copy_of_figure(name: str) -> Any:
-    return computed_field(
-        lambda status: getattr(status.progress, name),
-        return_type=JobProgress.model_fields[name].annotation,
-        description=f"The same as progress.{to_camel(name)}.",
-    )
-
-
-def _copy_of_role(name: str) -> Any:
-    return computed_field(
-        lambda status: status.role(name), return_type=RoleStatus, description=f"The entry {name} of roles."
-    )
 
 
 class JobStatus(Contract):
@@ -167,16 +150,12 @@ class JobStatus(Contract):
     message: str = ""
     """What the job is doing or waiting for, in one line."""
 
-    iteration = _copy_of_figure("iteration")
-    max_iterations = _copy_of_figure("max_iterations")
-    step = _copy_of_figure("step")
-    accuracy = _copy_of_figure("accuracy")
-    accept_rate = _copy_of_figure("accept_rate")
-    samples_per_second = _copy_of_figure("samples_per_second")
-    variance_reduction = _copy_of_figure("variance_reduction")
-    rollout = _copy_of_role(names.ROLLOUT)
-    allocator = _copy_of_role(names.ALLOCATOR)
-    learner = _copy_of_role(names.LEARNER)
+    @model_serializer(mode="wrap")
+    def _with_copies(self, dump: SerializerFunctionWrapHandler) -> dict[str, Any]:
+        """Programs written for release 0.1.0 find its fields where they were."""
+        status: dict[str, Any] = dump(self)
+        figures = {name: value for name, value in status.get("progress", {}).items() if name in FLAT_FIGURES}
+        return status | figures | {name: self.role(name).model_dump() for name in names.ROLES}
 
     @model_validator(mode="before")
     @classmethod
@@ -185,7 +164,7 @@ class JobStatus(Contract):
         if not isinstance(written, dict):
             return written
         status = dict(written)
-        figures = {name: status.pop(name) for name in map(to_camel, _FLAT_FIGURES) if name in status}
+        figures = {name: status.pop(name) for name in FLAT_FIGURES if name in status}
         roles = {name: status.pop(name) for name in names.ROLES if name in status}
         if figures and "progress" not in status:
             most = figures.get("maxIterations")

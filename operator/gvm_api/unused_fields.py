@@ -144,9 +144,9 @@ def _algorithm(spec: JobSpec) -> Iterator[_Unused]:
     if not spec.replays:
         yield _Unused("algorithm", "replay.maxAge", "without replay", "set replay.responsesPerIteration above 0")
     if not spec.evaluation.datasets:
-        why = ("without an evaluation set", "add one to evaluation.datasets")
-        yield _Unused("evaluation", "everyIterations", *why)
-        yield _Unused("storage", "keepBest" if spec.storage.keep_best else "", *why)
+        no_set = ("without an evaluation set", "add one to evaluation.datasets")
+        yield _Unused("evaluation", "everyIterations", *no_set)
+        yield _Unused("storage", "keepBest" if spec.storage.keep_best else "", *no_set)
     for index, data in enumerate(spec.evaluation.datasets):
         if data.temperature == 0:
             yield _Unused(f"evaluation.datasets.{index}", "topP", "at temperature 0", "set a temperature above 0")

@@ -12,6 +12,9 @@ from gvm_api import limits
 
 _TAG = "tag:yaml.org,2002:"
 _JSON_TAGS = {_TAG + name for name in ("null", "bool", "int", "float", "str", "seq", "map")}
+_NUMBER_TAGS, _LONGEST_NUMBER = (_TAG + "int", _TAG + "float"), 400
+_FALSE_SPACE = re.compile(r"^[ -]*(?:[\w./-]+:)?[\xa0\u2000-\u200b\u202f\u3000]", re.MULTILINE)
+"""A space that is none to YAML, as in text copied from a web page, in a line's indentation or after its key."""
 _TABS = re.compile(r"\t[\t ]*")
 _EXPONENT = re.compile(r"[-+]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)[eE][-+]?[0-9]+$")
 
@@ -58,6 +61,8 @@ class _Loader(yaml.SafeLoader):
         self._depth += levels
         node = super().compose_node(parent, index)
         self._depth -= levels
+        if node is not None and node.tag in _NUMBER_TAGS and len(node.value) > _LONGEST_NUMBER:
+            raise _error(f"the number has more than {_LONGEST_NUMBER} digits; write it in quotes if it is text", event)
         if event.anchor is not None:
             size = _Size(self._values - values, self._characters - characters, self._deepest - self._depth)
             self._anchored[event.anchor] = size
@@ -79,12 +84,12 @@ class _Loader(yaml.SafeLoader):
 
     def scan_to_next_token(self) -> None:
         # YAML forbids tabs only for indenting, PyYAML also after a colon, before a comment and in JSON.
-        super().scan_to_next_token()  # type: ignore[no-untyped-call]
+        super().scan_to_next_token()
         while blank := _TABS.match(self.buffer, self.pointer):
             if self.allow_simple_key and not self.flow_level and self.buffer[blank.end()] not in "#\r\n\0":
-                raise yaml.MarkedYAMLError(problem="is indented with a tab; use spaces", problem_mark=self.get_mark())  # type: ignore[no-untyped-call]
-            self.forward(len(blank[0]))  # type: ignore[no-untyped-call]
-            super().scan_to_next_token()  # type: ignore[no-untyped-call]
+                raise yaml.MarkedYAMLError(problem="is indented with a tab; use spaces", problem_mark=self.get_mark())
+            self.forward(len(blank[0]))
+            super().scan_to_next_token()
 
     def compose_mapping_node(self, anchor: Any) -> yaml.MappingNode:
         # Checked here, because the constructor only sees a mapping after its merge keys (<<) were resolved.
@@ -96,6 +101,8 @@ class _Loader(yaml.SafeLoader):
             name = key.value if isinstance(key, yaml.ScalarNode) else key.id
             if key.tag != _TAG + "str":
                 raise _error(f"key {name!r} is not a string; write it in quotes", key)
+            if key.style is None and _FALSE_SPACE.match(name):
+                raise _error(f"key {name!r} is not valid", key)
             if name in seen:
                 raise _error(f"key {name!r} is given twice; remove one", key)
             seen.add(name)
@@ -118,7 +125,7 @@ _Loader.add_implicit_resolver(_TAG + "float", _EXPONENT, list("-+.0123456789"))
 _Dumper.add_implicit_resolver(_TAG + "float", _EXPONENT, list("-+.0123456789"))
 
 
-def _error(problem: str, node: yaml.Node | yaml.Event) -> yaml.MarkedYAMLError:
+def _error(problem: str, node: Any) -> yaml.MarkedYAMLError:
     return yaml.MarkedYAMLError(problem=problem, problem_mark=node.start_mark)
 
 
@@ -132,12 +139,15 @@ def load_all(text: str, *, max_values: int = limits.MAX_JOB_VALUES) -> list[Any]
     try:
         loader, documents = _Loader(text, max_values=max_values), []
         while loader.check_data():  # type: ignore[no-untyped-call]
-            documents.append(loader.get_data())  # type: ignore[no-untyped-call]
+            documents.append(loader.get_data())
         return [document for document in documents if document is not None]
     except yaml.MarkedYAMLError as error:
+        if space := _FALSE_SPACE.search(text, endpos=error.problem_mark.index + 200 if error.problem_mark else 0):
+            number, code = 1 + text.count("\n", 0, space.start()), f"U+{ord(space[0][-1]):04X}"
+            raise ValueError(f"line {number}: has a special space ({code}); replace it by a plain one") from error
         line = f"line {error.problem_mark.line + 1}: " if error.problem_mark else ""
         raise ValueError(f"{line}{error.problem}") from error
-    except (yaml.YAMLError, LookupError, ValueError) as error:  # the last two: `!!int x`, or too many digits
+    except (yaml.YAMLError, LookupError, ValueError) as error:  # the last two: `!!bool x`, `!!int x`
         raise ValueError(f"is not valid YAML ({' '.join(str(error).split())})") from error
 
 

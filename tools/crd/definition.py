@@ -6,7 +6,7 @@ Owns names, printed columns and everything around the schema. The validation rul
 from gvm_api import names
 from gvm_api.earlier_releases import DEADLINES
 from gvm_api.spec import API_VERSION, KIND, JobSpec
-from gvm_api.status import JobStatus
+from gvm_api.status import FLAT_FIGURES, JobStatus
 from tools.crd.rules import rules
 from tools.crd.structural import Schema, structural, without_defaults
 
@@ -68,7 +68,7 @@ def definition() -> Schema:
 
 def schema() -> Schema:
     """The structural schema of a job, rules included."""
-    status = structural(JobStatus.model_json_schema(mode="serialization"))
+    status = structural(JobStatus.model_json_schema())
     job: Schema = {
         "type": "object",
         "description": "One training run: vLLM servers, an allocator and a torchrun learner.",
@@ -82,7 +82,7 @@ def schema() -> Schema:
 
 
 def _admit_earlier_releases(job: Schema) -> None:
-    """Widen the schema by what `gvm_api.earlier_releases` translates, and by the status that 0.1.0 stored."""
+    """Widen the schema by what `gvm_api.earlier_releases` translates, and by the status fields of 0.1.0."""
     policy = at(job, "spec.runPolicy")["properties"]
     policy["suspend"] = {
         "type": "boolean",
@@ -93,8 +93,11 @@ def _admit_earlier_releases(job: Schema) -> None:
     modes = at(job, "spec.storage.accessModes")
     modes["maxItems"] = 3
     modes["items"]["enum"] = [*modes["items"]["enum"], "ReadWriteOncePod"]
-    for path in ("status", *(f"status.{role}" for role in names.ROLES)):
-        del at(job, path)["required"]
+    status = at(job, "status")["properties"]
+    for name in FLAT_FIGURES:
+        status[name] = at(job, f"status.progress.{name}") | {"description": f"The same as progress.{name}."}
+    role = {key: value for key, value in at(job, "status.roles[]").items() if key != "required"}
+    status |= {name: role | {"description": f"The entry {name} of roles."} for name in names.ROLES}
 
 
 def at(schema: Schema, path: str) -> Schema:

@@ -41,7 +41,10 @@ BAD_FILES: list[tuple[str, bytes, str]] = [
     ("an object of Python's", b"a: !!python/object:os.system x\n", "line 1: could not determine a constructor"),
     ("a set", b"a: !!set {b}\n", "line 1: could not determine a constructor"),
     ("a tag on what does not fit", b"a: !!int x\n", "is not valid YAML (invalid literal for int()"),
-    ("an absurd number", b"a: " + b"9" * 5000, "is not valid YAML (Exceeds the limit"),
+    ("an absurd number", b"a: " + b"9" * 5000, "line 1: the number has more than 400 digits"),
+    ("an absurd number in base 60", b"a: 1" + b":1" * 5000, "line 1: the number has more than 400 digits"),
+    ("no-break spaces as indentation", JOB.replace("  ", "\xa0" * 2).encode(), "line 5: has a special space (U+00A0)"),
+    ("a no-break space after a key", JOB.replace("kind: ", "kind:\xa0").encode(), "line 2: has a special space"),
     ("nested too deeply", b"[" * 5_000, "line 1: lists and objects are nested more than 64 levels deep"),
     ("enormous", b"a: " + b"x" * 2**20, "is larger than 1048576 bytes at line 1; give the path of a job file"),
 ]
