@@ -1,16 +1,19 @@
 """Checks the data sets of a job that are on this machine before anything is started."""
 
+from importlib.util import find_spec
 from pathlib import Path
 
-from gvm_api.spec import DataSpec, JobSpec
-from gvm_trainer.prompts.problems import Problems, check_number, read_problems
+from gvm_api.spec import DataSpec, JobSpec, ModelSpec
+from gvm_trainer.prompts.files.formats import one_line
+from gvm_trainer.prompts.problems import JobProblems, Problems, check_number, read_problems
 from gvm_trainer.prompts.rows import by_field, open_rows
 
 
-def check_files(spec: JobSpec) -> list[str]:
+def check_files(spec: JobSpec, *, renders: bool = False) -> list[str]:
     """Check format, columns, IDs, questions, answers, prompt template and number of rows. Returns warnings.
 
-    Hub IDs are left to the learner, because downloading them can take minutes.
+    Hub IDs are left to the learner, because downloading them can take minutes. With `renders`, chat template and
+    lengths are checked too if the model is a folder, which takes seconds to import transformers.
 
     Raises:
         ValueError: the first problem, with field, value and fix.
@@ -18,9 +21,36 @@ def check_files(spec: JobSpec) -> list[str]:
     if not _is_here(spec.dataset):
         return [remark for field, data in by_field(spec).items() if _is_here(data) for remark in _alone(data, field)]
     problems = read_problems(spec, is_wanted=_is_here)
-    num_prompts, *_ = [sum(1 for _ in each) for each in (problems.training, *problems.evaluation.values())]
+    if renders and _has_tokenizer(spec.model):
+        return _rendered(problems)
+    num_prompts, *_ = [_count(each, spec) for each in (problems.training, *problems.evaluation.values())]
     check_number(spec, problems.training, num_prompts)
     return problems.remarks()
+
+
+def _count(problems: Problems, spec: JobSpec) -> int:
+    if not spec.dataset.use_chat_template:
+        problems.require_text(problems)
+    return sum(1 for _ in problems)
+
+
+def _has_tokenizer(model: ModelSpec) -> bool:
+    """Whether it is here, and can be loaded without running the model's code."""
+    is_here = Path(model.path, "tokenizer.json").is_file()
+    return is_here and not model.trust_remote_code and find_spec("transformers") is not None
+
+
+def _rendered(problems: JobProblems) -> list[str]:
+    from gvm_trainer.prompts.prompt_set import prompts_of, remarks
+    from gvm_trainer.tokenizer import load_tokenizer
+
+    try:
+        tokenizer = load_tokenizer(problems.spec.model)
+    except Exception as error:  # `tokenizers` raises this very class for a damaged file
+        raise ValueError(
+            f"spec.model.path: its tokenizer cannot be loaded ({one_line(error)}); save it again"
+        ) from error
+    return remarks(*prompts_of(problems, tokenizer))
 
 
 def _is_here(data: DataSpec) -> bool:
@@ -32,6 +62,6 @@ def _alone(data: DataSpec, field: str) -> list[str]:
     rows = open_rows(data, field=field)
     rows.require_columns(data, field=field)
     problems = Problems(rows=rows, data=data, field_name=field, template="{prompt}", placeholders=())
-    for _ in problems:
+    for _ in problems:  # each is checked
         pass
     return [*rows.remarks_on_files(field=field), *problems.remarks()]

@@ -1,7 +1,7 @@
 """The rows that a job uses, each checked and reduced to its problem and answer. It needs no tokenizer."""
 
 import hashlib
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
@@ -101,6 +101,15 @@ class Problems:
         row_id = str(number) if data.id_field is None else rows.text(number, data.id_field)
         variables = rows.cell(number, VARIABLES_COLUMN, as_variables) if self._has_variables else {}
         return Problem(number, row_id, question, values, answer, variables, texts)
+
+    def require_text(self, problems: Iterable[Problem]) -> None:
+        """Raise ValueError if one of these problems has chat messages. For jobs without a chat template."""
+        for problem in problems:
+            if not isinstance(problem.question, str):
+                raise ValueError(
+                    f"{self.rows.where(problem.number)} contains chat messages, which need a chat template; "
+                    "set spec.model.chatTemplate, or remove spec.dataset.useChatTemplate: false"
+                )
 
     def spread(self, num_rows: int) -> dict[tuple[str, ...], int]:
         """Row numbers of different problems by their texts: at most one from each of `num_rows` equal stretches.

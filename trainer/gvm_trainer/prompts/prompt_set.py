@@ -19,7 +19,7 @@ from gvm_trainer.prompt import Prompt
 from gvm_trainer.prompts.cells import plain
 from gvm_trainer.prompts.files.formats import format_of
 from gvm_trainer.prompts.lengths import Lengths
-from gvm_trainer.prompts.problems import Problem, Problems, check_number, read_problems
+from gvm_trainer.prompts.problems import JobProblems, Problem, Problems, check_number, read_problems
 from gvm_trainer.prompts.rendering import PromptRenderer
 
 logger = logging.getLogger(__name__)
@@ -78,7 +78,15 @@ def load_prompts(spec: JobSpec, tokenizer: PreTrainedTokenizerBase) -> tuple[Pro
         ValueError: a data set cannot be read or rendered, or is smaller than an iteration. The message names the spec's
             field and the fix.
     """
-    problems = read_problems(spec)
+    training, evaluation = prompts_of(read_problems(spec), tokenizer)
+    for warning in training.warnings:
+        logger.warning(warning)
+    return training, evaluation
+
+
+def prompts_of(problems: JobProblems, tokenizer: PreTrainedTokenizerBase) -> tuple[PromptSet, dict[str, PromptSet]]:
+    """`load_prompts` for data sets that have been read, without warnings in the log."""
+    spec = problems.spec
     renderer = PromptRenderer(spec, tokenizer, problems.training.placeholders)
     if spec.dataset.use_chat_template and not renderer.has_chat_template:
         logger.info("%s has no chat template, so prompts are plain text", spec.model.path)
@@ -89,8 +97,6 @@ def load_prompts(spec: JobSpec, tokenizer: PreTrainedTokenizerBase) -> tuple[Pro
         name: _prompt_set(each, renderer, limit=limit, source=name) for name, each in problems.evaluation.items()
     }
     warnings = (*problems.remarks(), *renderer.remarks(next(iter(problems.training)).variables))
-    for warning in warnings:
-        logger.warning(warning)
     return replace(training, warnings=warnings), evaluation
 
 
@@ -229,12 +235,8 @@ def _prompt_set(problems: Problems, renderer: PromptRenderer, *, limit: int, sou
 def _checked_batches(problems: Problems, renderer: PromptRenderer) -> Iterator[list[Problem]]:
     remaining, is_first = iter(problems), True
     while batch := list(itertools.islice(remaining, _BATCH)):
-        chat = None if renderer.is_chat else next((each for each in batch if not isinstance(each.question, str)), None)
-        if chat is not None:
-            raise ValueError(
-                f"{problems.rows.where(chat.number)} contains chat messages, which need a chat template; "
-                "set spec.model.chatTemplate, or remove spec.dataset.useChatTemplate: false"
-            )
+        if not renderer.is_chat:
+            problems.require_text(batch)
         if is_first:
             renderer.check_chat_template(batch[0])
             is_first = False

@@ -57,7 +57,7 @@ class Rows:
     def require(self, column: str, *, field: str, hint: str = "") -> None:
         """Raise ValueError unless `column` exists. `field` is the spec's field with the column's name."""
         if not self.has(column):
-            found = ", ".join(self.columns)
+            found = ", ".join(name[:80] for name in self.columns[:100])
             raise ValueError(f"{field}: {column!r} is not a column of {self.source}; it has: {found}{hint}")
 
     def require_columns(self, data: DataSpec, *, field: str) -> None:
@@ -234,10 +234,13 @@ class _LocalRows:
 
 
 def _with_label_names(row: Row, labels: Mapping[str, Sequence[str]]) -> Row:
-    """A file with a schema of its own has given names already."""
-    numbers = {name: str(row[name]) for name in labels if name in row and str(row[name]) not in labels[name]}
-    names = {name: label_name(labels[name], int(at)) for name, at in numbers.items() if re.fullmatch(r"-?\d+", at)}
-    return {**row, **names}
+    named = dict(row)
+    for column, names in labels.items():
+        value = row.get(column)
+        is_name = type(value) is str and value in names  # as in a file with a schema of its own
+        if not is_name and re.fullmatch(r"-?\d{1,9}", str(value)):
+            named[column] = label_name(names, int(str(value)))
+    return named
 
 
 def _hub_rows(data: DataSpec) -> Iterator[Row]:

@@ -573,3 +573,15 @@ def test_variables_of_the_job_and_of_a_row_reach_the_chat_template(
     assert "tokenize is not a variable" in fault(tokenizer, changed(spec, chat_template_kwargs={"tokenize": True}))
     (warning,) = check_files(job(tmp_path, {**ROW, "enable_thinking": False}))
     assert "set spec.model.chatTemplateKwargs" in warning
+
+
+def test_the_checks_render_prompts_if_asked_to_and_the_tokenizer_is_here(
+    tokenizer: PreTrainedTokenizerFast, tmp_path: Path
+) -> None:
+    tokenizer.save_pretrained(tmp_path / "model")
+    spec = changed(job(tmp_path, ROW, maxPromptTokens=3), path=str(tmp_path / "model"))
+    assert check_files(spec) == check_files(changed(spec, path="org/model"), renders=True) == []
+    with pytest.raises(ValueError, match="maxPromptTokens: 3 is less than the shortest prompt"):
+        check_files(spec, renders=True)
+    with pytest.raises(ValueError, match="row 1 contains chat messages, which need a chat template"):
+        check_files(job(tmp_path, CHAT_ROW, useChatTemplate=False))

@@ -22,7 +22,7 @@ _IN_FOLDER_NAME = ("{}/.*", "{}" + _GAP + "[^/]*/.*", "[^/]*" + _GAP + "{}/.*", 
 _IN_FILE_NAME = ("{}" + _GAP + "[^/]*", f"[^/]*{_GAP}{{}}{_GAP}[^/]*")
 _SHARD = re.compile(r"data/(\w[\w.]*)-\d{5}-of-\d{5}[^/]*")
 _NOT_DATA = re.compile(
-    r"(readme|licen[cs]e)(\.\w+)?|(config|state|dataset_(infos?|dict))\.json|_success", re.IGNORECASE
+    r"(readme|licen[cs]e)(\.md|\.txt)?|(config|state|dataset_(infos?|dict))\.json|_success", re.IGNORECASE
 )
 
 

@@ -4,6 +4,7 @@ import csv
 import io
 import itertools
 import re
+from collections import Counter
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -40,7 +41,7 @@ def read_table(opener: Opener, columns: Collection[str]) -> Iterator[Row]:
         layout = replace(layout, has_quoting=False)
     records = (cells for cells in _records(opener, layout) if any(map(str.strip, cells)))
     names = [name.strip() for name in next(records, [])]
-    repeated = next((name for name in names if name and names.count(name) > 1), None)
+    repeated = next((name for name, count in Counter(names).items() if name and count > 1), None)
     if repeated is not None:
         raise ValueError(f"its header has two columns {repeated!r}; rename or remove one")
     for number, cells in enumerate(records, start=1):
