@@ -6,6 +6,7 @@ limit, and it may hang (9^9^9^9), so it must run in a worker that can be killed.
 
 import logging
 from collections.abc import Sequence
+from contextlib import suppress
 
 import sympy  # type: ignore[import-untyped]  # has no type hints
 from latex2sympy2_extended import NormalizationConfig
@@ -140,12 +141,20 @@ def _gap(gold: Expr, given: Expr, at: Rational = _POINTS[0]) -> Expr | None:
     symbols = gold.free_symbols | given.free_symbols
     try:
         difference = _value(gold, at, symbols) - _value(given, at, symbols)
-        size = abs(difference if difference.is_Rational else difference.evalf(maxn=_MOST_DIGITS, strict=True))
+        size = abs(difference if difference.is_Rational else _approximate(difference))
     except PrecisionExhausted:
         return sympy.S.Zero
     except _SYMPY_ERRORS:
         return None
     return size if size.is_Number and size.is_finite else None
+
+
+def _approximate(number: Expr) -> Expr:
+    """A decimal that is only 0 if the number is. With few digits, sympy takes ln(1 + 10^-500) for 0."""
+    with suppress(PrecisionExhausted):
+        if rough := number.evalf(strict=True):
+            return rough
+    return number.evalf(_MOST_DIGITS // 2, maxn=_MOST_DIGITS, strict=True)
 
 
 def _value(term: Expr, at: Rational = _POINTS[0], symbols: set[Basic] | None = None) -> Expr:

@@ -16,22 +16,23 @@ _ANSWER_IS = re.compile(
     \b(?:answer|(?:correct|right)\ (?:option|choice))\b
     (?:  # "answer to the question is", but not "answer makes sense because 9 + 8 is"
         (?:\ ?[,(]|\ (?:to|for|in|of|here|we|I|you|that|which|choice|option|value|rounded|expressed|then|thus|now
-            |therefore|overall|really|actually)\b)
+            |therefore|overall|really|actually|obtained|found|computed|calculated|after|from|key
+            |(?:would\ be|should\ be|must\ be|will\ be|becomes)(?=:))\b)
         [^.\n:=]{0,60}?(?=\bis\b|[:：])
     )?
     [ \t*]*
-    (?:\bis\b(?:,?\ (?:therefore|thus|then|indeed|simply|actually|still|exactly|equal\ to)\b,?)?|(?P<label>[:：=]))
+    (?:(?P<label>[:：=]|\bis\ (?:that|as\ follows)\b)
+        |\bis\b(?:,?\ (?:therefore|thus|then|indeed|simply|actually|still|exactly|equal\ to)\b,?)?)
     | (?P<heading>^[^\w\n]{0,12}(?:(?:step\ )?\d+[.):]\ )?(?:final\ )?answer[^\w\n]*$)
     | 答案(?:是|为|[:：])
     """,
     re.IGNORECASE | re.MULTILINE | re.VERBOSE,
 )
-_BEFORE_VALUE = re.compile(r"(?:[:：\s*]|(?:\$\$|\\\[|```\w*)[ \t]*\n)*")
+_BEFORE_VALUE = re.compile(r"(?:[:：\s*}]|(?:\$\$|\\\[|```\w*)[ \t]*\n)*")
 # "If the answer is 5" and "a common wrong answer is 5" declare nothing, and nor does "Check the answer: 17 - 8 = 9".
-_SUPPOSED = re.compile(
-    r"\b(?:(?:if|whether|suppose|assume|assuming)(?: that)? \w+( final)?|wrong|incorrect|to) $", re.I
-)
-_CHECKED = re.compile(r"\b(?:check|verify|confirm|test)(?:ing)?(?: of)? (?:\w+ )?(?:final )?$", re.IGNORECASE)
+_SUPPOSED = re.compile(r"\b(?:(?:if|whether|suppose|assume|assuming)(?: that)? \w+( final)?|wrong|incorrect) $", re.I)
+_CHECKED = re.compile(r"\b(?:(?:check|verify|confirm|test)(?:ing)?(?: of)? (?:\w+ )?(?:final )?|to )$", re.IGNORECASE)
+_EARLIER = re.compile(r"\b(?:this|that) $", re.IGNORECASE)
 _FIRST_STEP = re.compile(r"1[.)] +\S")
 _SECOND_STEP = re.compile(r"(?:^|[.:] )\W*2[.)] ", re.MULTILINE)
 _INTEGER_OR_LETTER = re.compile(r"\W*?(?:(-?\d+)|([A-J]))[\s$)\\]*")
@@ -47,6 +48,8 @@ class _Declaration:
     is_label: bool = False
     """Whether a whole sentence can follow, as after "Answer:"."""
     is_final: bool = False
+    refers_back: bool = False
+    """As "this answer is" does."""
 
 
 def readings(reply: str) -> list[str]:
@@ -97,12 +100,18 @@ def _declared(marked_up: str) -> list[str] | None:
     text, found, earlier = plain.text, None, ""
     for declaration in sorted(_declarations(text), key=lambda each: each.start)[-_MOST_DECLARATIONS:]:
         statement, rest = statements.first_sentence(text[declaration.start :])
-        if not statement or (earlier and statements.is_comment(statement, on=earlier)):
+        is_new = declaration.is_label and statements.has_value(statement)
+        if not statement or (
+            earlier and not is_new and statements.is_comment(statement, on=earlier, refers_back=declaration.refers_back)
+        ):
             continue
         earlier, found = statement, statements.without_remark(statement)
         emphasised = plain.emphasised_at(declaration.start)
         # "Answer: Tom has 5 apples. He buys" begins a solution.
-        is_conclusion = declaration.is_final or not declaration.is_label or statements.ends_without_numbers(rest)
+        is_own_line = "\n" in text[: declaration.start].strip() and rest.startswith(".\n")
+        is_conclusion = (
+            declaration.is_final or not declaration.is_label or is_own_line or statements.ends_without_numbers(rest)
+        )
         if declaration.is_label or statements.begins_with_value(statement):
             found += statements.value_in_sentence(statement, emphasised, needs_emphasis=not is_conclusion)
         if statements.is_retraction(rest):
@@ -124,4 +133,5 @@ def _declarations(text: str) -> Iterator[_Declaration]:
             continue
         if not text.startswith("#", gap.end()):
             is_label = bool(match["label"] or match["heading"]) or ":" in gap[0]
-            yield _Declaration(gap.end(), is_label, is_final="final" in (before[-6:] + match[0]).lower())
+            is_final = "final" in (before[-6:] + match[0]).lower()
+            yield _Declaration(gap.end(), is_label, is_final, refers_back=bool(_EARLIER.search(before)))

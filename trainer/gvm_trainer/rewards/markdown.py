@@ -12,6 +12,7 @@ _HASHES = re.compile(r"(?<!#)####(?!#)[ \t]*(?=[^#\n]*\w)([^#\n]*)(?: #+ *)?$", 
 _NUMBERED_TITLE = re.compile(
     r"\(?\d+(?:\.\d+)*(?:[.):]+\s+\S|[.):、]+\s*[^\W\d]|\s+[-–—]\s+[A-Z][a-z]|(?P<word>\s+[A-Z][a-z]+\b))"
 )
+_COUNTING_TITLE = re.compile(r"\d(?:st|nd|rd|th) |\d (?!because|since|as |\w+ (?:in|per) )[a-z]+ [a-z]+ [a-z]")
 _CAPITALISED_UNITS = re.compile(r"\s+(?:Hz|Pa|Wh|Kelvin|Celsius|Fahrenheit|[A-Z][a-z]+s)\W*$")
 _ANSWER_AND_SENTENCE = re.compile(r"(?!1\.)\d+\. \w+(?: \S+){2,}[.!]")  # "17. I hope this helps."
 _SECTION = re.compile(r"^(?:#|\W*1[.)] )", re.MULTILINE)
@@ -66,7 +67,9 @@ def _is_heading(match: re.Match[str], is_first: bool) -> bool:
         return False
     if numbered := _NUMBERED_TITLE.match(title):
         is_unit = numbered["word"] and _CAPITALISED_UNITS.match(title, numbered.start("word"))
-        return not is_unit or _has_body(match)
+        return not is_unit or (_has_body(match) and numbered.start("word") == 1)  # sections have one digit
+    if _COUNTING_TITLE.match(title):
+        return _has_body(match)
     # "#### Paris" and "#### B) Paris" can be answers, if they end a text that has no such headings.
     return bool(_LETTERED_TITLE.match(title) or _TITLE.match(title)) and (_has_body(match) or not is_first)
 

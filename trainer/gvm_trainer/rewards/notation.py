@@ -21,7 +21,7 @@ _AND_OR = re.compile(r"(?:,? ?\\text\{ ?(?:and|or) ?\}|(?<=[\d)}\]]),? (?:and|or
 
 # 4.5e33 as written by programs. Inside a formula, the e of 2e-1 is Euler's number.
 _SCIENTIFIC = re.compile(
-    r"(?<![\w.])(\d+\.\d+|\d+(?=[eE]\d)|(?:^|(?<=^-))\d+(?=\S+(?:$| [A-Za-z\\(])))[eE]([+-]?\d{1,9})\b"
+    r"(?<![\w.])(\d+\.\d+|\d+(?=[eE]\d)|(?:^|(?<=^-))\d+(?=[eE][+-]\d+(?:$| [A-Za-z\\(])))[eE]([+-]?\d{1,9})\b"
 )
 _MIXED = re.compile(r"(?<![\d.}/^_])(\d+) (\d+)/(\d+)\b")
 _SPACED_THOUSANDS = re.compile(r"^-?\d{1,3}(?: \d{3}){1,2}(?=$| [A-Za-z(])")

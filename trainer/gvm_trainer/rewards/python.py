@@ -111,6 +111,7 @@ def _check_signature(path: str, function: Callable[..., object]) -> None:
         fix = f"{fault}; write def {name}(completion, answer), and give other parameters a default"
     else:
         return
-    raise ValueError(
-        f"reward.function: {path!r} takes ({', '.join(names)}), but is called as function(completion, answer): {fix}"
+    shown = ", ".join(
+        str(each.replace(annotation=each.empty, default=each.empty)) for each in named.parameters.values()
     )
+    raise ValueError(f"reward.function: {path!r} takes ({shown}), but is called as function(completion, answer): {fix}")

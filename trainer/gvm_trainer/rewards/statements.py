@@ -9,13 +9,14 @@ from collections.abc import Sequence
 
 from gvm_trainer.rewards.units import CHANGES_VALUE
 
-_SENTENCE_END = re.compile(r"\.(?:\s|$)|。|$", re.MULTILINE)
+_SENTENCE_END = re.compile(r"(?<!\bM[rs])(?<!\b[DR][rs])(?<!\bMrs)\.(?:\s|$)|。|$", re.MULTILINE)
 _SEPARATOR = re.compile(
     r"[,;:] |，| [-–] | ?— ?| (?=because\b|since\b|as\b|and\b|[(\[（])|(?<=[\w$%)])!(?: (?=[A-Z])|$)"
 )
 _REASON = re.compile(r"\W*(?:because|since|which|as(?! well)|given|i\.e|that is|rounded|not \W*\d|因为)", re.IGNORECASE)
 _DOUBT = re.compile(
-    r"\b(?:or|maybe|perhaps|possibly|but|no|not|wait|actually|other|also|as well|unless|if|wrong|incorrect)\b|\?",
+    r"\b(?:or|maybe|perhaps|possibly|but|no|not|wait|actually|other|also|as well|unless|(?<!know )if|wrong|incorrect)\b"
+    r"|^\((?:for|when) |\?",
     re.IGNORECASE,
 )
 _NUMBER_WORD = (
@@ -30,7 +31,7 @@ _ANY_VALUE = re.compile(rf"\d|\\[a-z]|{_NUMBER_WORD}|\b[A-HJ]\b")
 _OPENS_WITH_VALUE = re.compile(r"[^\w\\]*(?:\d|\\|[A-Za-z]\b(?! [a-z]{2}))")
 _APPROVAL = re.compile(
     r"(?:\w+ly |indeed |also |still )?(?:correct|right|consistent|reasonable|plausible|valid|verified|confirmed"
-    r"|accurate|complete|unique|in line|the same|as expected)\b"
+    r"|accurate|complete|unique|in line|the same|as expected|based|obtained|derived|found)\b"
 )
 _DENIAL = re.compile(
     r"\b(?:no|not|none|nothing|neither|wrong|incorrect|invalid|false|different|unknown|undefined|impossible|infinit\w+"
@@ -45,10 +46,12 @@ _RETRACTION = re.compile(
 )
 # In a sentence, these words and all signs make a number a bound, an operand or a label.
 _QUALIFIER = re.compile(
-    r"\b(?:never|cannot|least|most|between|over|under|up to|except|twice|double|negative|multiple|factor|divisible"
-    r"|step|equation|part|case|question|problem|square of|cube of|first|let|need to)\b|n't| [-/] |[^\w\s,.;:'’()!/—-]",
+    r"\b(?:least|most|between|over|under|up to|except|twice|double|negative|divisible|step|equation|part|case"
+    r"|question|problem|let)\b| [-/] |[^\w\s,.;:'’()!/—-]",
     re.IGNORECASE,
 )
+_OPERAND = re.compile(r"\b(?!total|cost|price|profit|loss|average|length|height|area|speed|rate)\w+ of $")
+_VARIABLE = re.compile(r"(?:\$|\\\() ?[A-Za-z] ?(?:\$|\\\))")
 _LISTED = re.compile(r"(?:,| and| to) $|(?:,|,? and| to) \W*\d")
 _LONGEST_SENTENCE = 1000  # characters
 
@@ -81,29 +84,44 @@ def value_in_sentence(sentence: str, emphasised: Sequence[str], *, needs_emphasi
     """The only value of a sentence, or its only emphasised one, with the word after it. Empty if there is any doubt."""
     if len(sentence) > _LONGEST_SENTENCE:
         return []
+    sentence = _VARIABLE.sub("it", _without_decoration(sentence))
+    words = _VALUE.sub("0", sentence)
+    if _DOUBT.search(words) or _DENIAL.search(words):
+        return []
     values = list(_VALUE.finditer(sentence))
-    words = _VALUE.sub("0", _without_decoration(sentence))
-    if _DOUBT.search(words) or _QUALIFIER.search(words) or CHANGES_VALUE.search(words):
-        return []
     marked = [found[0] for part in emphasised if len(found := _VALUE.findall(part)) == 1]
-    if len(values) != 1 or needs_emphasis or re.search(_NUMBER_WORD, words):
-        values = [value for value in values if value[0] in marked]
-    if len({value[0] for value in values}) != 1:
+    chosen = [value for value in values if value[0] in marked]
+    is_only = len(values) == 1 and not needs_emphasis and not re.search(_NUMBER_WORD, words)
+    if len({value[0] for value in chosen}) != 1 and not is_only:
         return []
-    before, after = sentence[: values[0].start()], sentence[values[0].end() :]
-    if _LISTED.match(after) or (_LISTED.search(before[-5:]) and _VALUE.search(before)):
+    value = (chosen or values)[0]
+    before, after = sentence[: value.start()], sentence[value.end() :]
+    # Emphasis tells which number is meant, so then only its neighbours matter.
+    context = " ".join([*before.rpartition("=")[2].split()[-2:], "0", *after.split()[:2]]) if chosen else words
+    is_operand = _QUALIFIER.search(context) or CHANGES_VALUE.search(context) or _OPERAND.search(before)
+    is_listed = _LISTED.match(after) or (_LISTED.search(before[-5:]) and _VALUE.search(before))
+    if is_operand or is_listed or re.match(r"\w|-\d| ?\((?!\w{2})", after):
         return []
-    return [values[0][0] + _unit_at_start(after)] if not re.match(r"\w|-\d| ?\((?!\w{2})", after) else []
+    return [value[0] + _unit_at_start(after)]
 
 
-def is_comment(statement: str, *, on: str) -> bool:
+def is_comment(statement: str, *, on: str, refers_back: bool) -> bool:
     """Whether "the answer is <statement>" only says something about an earlier answer, as "correct" or "even" do."""
-    if not statement.isascii() and not _OPENS_WITH_VALUE.match(on):
-        return False
     if _APPROVAL.match(statement):
-        return bool(begins_with_value(on) or not _APPROVAL.search(on))
-    is_prose = not (_ANY_VALUE.search(statement) or begins_with_value(statement) or _DENIAL.search(statement))
-    return is_prose and statement.isascii() and bool(_ANY_VALUE.search(on))
+        return not _APPROVAL.search(on)
+    if _DENIAL.search(statement) or not statement.isascii():
+        return False
+    if refers_back and len(statement.split()) > 2:
+        return True
+    # One value is a new answer ("probably 18"), and several are an explanation ("the sum of 9 and 8").
+    num_values = len(_VALUE.findall(statement)) or has_value(statement)
+    is_new = num_values == 1 or begins_with_value(statement) or re.search(r"=|\b(?:or|between)\b", statement)
+    return has_value(on) and not is_new
+
+
+def has_value(statement: str) -> bool:
+    """Whether it contains a number, a formula or the letter of a choice."""
+    return _ANY_VALUE.search(statement) is not None
 
 
 def begins_with_value(statement: str) -> bool:
@@ -138,12 +156,12 @@ def _is_remark(remark: str, answer: str) -> bool:
 
 def _unit_at_start(text: str) -> str:
     """The words that may be a unit, so that "5 minutes" is not taken for 5 hours."""
-    unit = re.match(r" (?:square |cubic )?[^\W\d_][\w/^]*(?: per \w+)?", text)
-    return unit[0] if unit and not re.match(r" (?:in|of|to|at|on|as|by|a|an|is|the|for|and) ", text) else ""
+    unit = re.match(r"(?: (?!(?:in|of|to|at|on|as|by|a|an|is|are|the|for|and|than) )[^\W\d_][\w/^]*){1,3}", text)
+    return unit[0] if unit else ""
 
 
 def _without_decoration(text: str) -> str:
     """Without the emoji and check marks at its ends, and without quotation marks around it."""
     symbols = {c for c in text if c >= "\u2190" and unicodedata.category(c) in ("So", "Mn", "Cf")} - {*"❌✗✘℃℉"}
-    text = text.strip("".join(symbols) + " ∎").removesuffix(" ####")
+    text = text.strip("".join(symbols) + " ∎…").removesuffix(" ####")
     return text[1:-1] if len(text) > 2 and text[0] + text[-1] in ('""', "''", "“”") else text

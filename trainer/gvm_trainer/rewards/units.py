@@ -3,9 +3,11 @@
 import re
 
 CHANGES_VALUE = re.compile(
-    r"\b(?:(?:hundred|thousand|million|billion|trillion|dozen)s?|half|halves|squared|cubed|factorial|root"
+    r"\b(?:(?:hundred|thousand|million|billion|trillion|lakh|crore|(?<!\()dozen)s?|half(?!-)|halves|squared|cubed"
+    r"|factorial|root(?: of|$)"
     r"|(?:third|fourth|fifth|sixth|seventh|eighth|ninth|tenth|hundredth|thousandth)(?:s|$| of)|power of|\w+ power"
-    r"|plus|minus|divided|than|below|above|times (?:as|the|that|\w+er)|not|wrong)\b",
+    r"|plus|minus|divided|than|below|above|not|wrong"
+    r"|(?:times|over) (?:as|the|that|\w+er|[b-z]))\b",
     re.IGNORECASE,
 )
 """Words after which a number no longer stands for itself."""
@@ -25,10 +27,12 @@ _SET_UNIT = re.compile(
 _SYMBOL = r"(?:da|[kMGTmµncdh]|\\mu ?)?(?:mol|cal|bar|Hz|Pa|eV|Wh|\\Omega|[mgsAKNJWVCFHTLlΩ])|h"
 _SYMBOLS = rf"(?:{_SYMBOL}){_POWER}(?: ?/ ?(?:{_SYMBOL}){_POWER})*"
 _SPACED_UNIT = re.compile(rf"^(-?(?:\d[\d,]*(?:\.\d+)?|\.\d+)(?: ?\\times 10\^\{{-?\d+\}})?) ({_SYMBOLS})$")
-_SHORT_UNIT = r"cm|mm|km|dm|nm|kg|mg|ml|mL|ft|in|yd|mi|lb|lbs|oz|hr|hrs|mph|kph|rpm|sq\.?|[aApP]\.?[mM]\.?|USD|EUR|of"
+_SHORT_UNIT = r"cm|mm|km|dm|nm|kg|mg|ml|mL|ft|in|yd|mi|lb|lbs|oz|hr|hrs|mph|kph|rpm|sq\.?|[aApP]\.?[mM]\.?|of"
+_CODE = r"USD|EUR|pcs|[KMGT]B"
 # Three letters are a word, and no product or function, if they have a vowel.
 _WORD = r"[^\W\d_]{4,}|[^\W\d_]+-[^\W\d_]+|(?!sin|cos|tan|cot|log|exp|mod|abc|[ab]xy)(?=[a-z]{0,2}[aeiou])[a-z]{3}"
-_WORDS = rf"(?:{_SHORT_UNIT}|{_WORD})(?:[ /-][^\W\d_]+){{0,3}}{_POWER}"
+_WORDS = rf"(?:{_SHORT_UNIT}|{_CODE}|{_WORD})(?:[ /-][^\W\d_]+){{0,3}}{_POWER}"
+_ANY_NAME = r"(?!(?:sin|cos|tan|cot|log|ln)\b)[^\W\d_](?:[^\W\d_]|&)(?:[^\W\d_]|[&'’./ -])*[23]?"
 _UNITS_AFTER = (
     _SET_UNIT,
     re.compile(rf"^({_CONSTANT})\s+({_WORDS})$"),
@@ -36,9 +40,7 @@ _UNITS_AFTER = (
     _SPACED_UNIT,
     re.compile(rf"^({_CONSTANT})\s*([€£¥₹]|[\u4e00-\u9fff]{{1,4}}(?<![万亿千百]))$"),
     # As in ASDiv: "9 (apples)".
-    re.compile(
-        rf"^({_CONSTANT})(?:\s*\(({_WORDS})\.?\)|\s+\(({_SYMBOLS}|{_DEGREES}[CF]?|\\\$||[^\W\d_]{{2,}}\.? [^\d()]+)\))$"
-    ),
+    re.compile(rf"^({_CONSTANT})(?:\s*\(({_WORDS})\.?\)|\s+[(\[]({_SYMBOLS}|{_DEGREES}[CF]?|\\\$|{_ANY_NAME}|)[)\]])$"),
 )
 _ALTERNATIVE = re.compile(r"^[^(]*\band\b|\b(?:or|maybe|perhaps)\b|\(and |[万亿]")
 _MEGA = re.compile(r"(?<![A-Za-z])M(?=(?:Hz|Pa|eV|Wh?|[JNVΩ])(?![A-Za-z]))")
@@ -51,6 +53,7 @@ _SAME_UNIT = {
     "£": "sterling", "celsius": "c", "fahrenheit": "f", "newton": "n", "joule": "j", "watt": "w", "volt": "v",
     "kelvin": "k", "ohm": "ω", "hertz": "hz", "mole": "mol", "people": "person", "children": "child",
 }  # fmt: skip
+_FILLERS = {"left", "more", "remaining", "altogether", "total"}
 _MEASURES = {*_SAME_UNIT.values(), "/", "^", "day", "week", "month", "year", "cent", "degree"} - {"person", "child"}
 
 
@@ -94,11 +97,13 @@ def _canonical(unit: str) -> str:
     unit = _MEGA.sub("mega", re.sub(r"\\text|[{}.()]", "", unit)).lower()
     unit = re.sub(r"\b(?:(square|sq)|cubic|cu) ([a-z]+)", lambda m: f"{m[2]}^{2 if m[1] else 3}", unit)
     words = [_singular(word) for word in re.findall(r"\^ ?-?\d|/|[^\s/^-]+", re.sub(r"\bper\b", "/", unit))]
+    if words[-2:] == ["in", "total"]:
+        del words[-2:]
     if words[:1] == [""]:  # "units" and "square units"
         return ""
     if words[:2] in (["degree", "c"], ["degree", "f"]):
         del words[0]
-    return " ".join(words).strip("/ ")
+    return " ".join(word for word in words if word not in _FILLERS).strip("/ ")
 
 
 def _singular(word: str) -> str:
