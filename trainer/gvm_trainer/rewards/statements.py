@@ -108,7 +108,7 @@ def value_in_sentence(sentence: str, emphasised: Sequence[str], *, needs_emphasi
 def is_comment(statement: str, *, on: str, refers_back: bool) -> bool:
     """Whether "the answer is <statement>" only says something about an earlier answer, as "correct" or "even" do."""
     if _APPROVAL.match(statement):
-        return not _APPROVAL.search(on)
+        return not _APPROVAL.search(on.split()[0])  # "valid" replaces "invalid"
     if _DENIAL.search(statement) or not statement.isascii():
         return False
     if refers_back and len(statement.split()) > 2:
