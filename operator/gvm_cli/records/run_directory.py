@@ -20,7 +20,6 @@ from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus
 from gvm_operator.children import manifests
 
-JOB_FILE, STATUS_FILE, METRICS_FILE, TARGETS_FILE = "job.yaml", "status.json", "metrics.jsonl", "targets.json"
 _MAY_CHANGE = (
     "algorithm.maxIterations", "allocator.", "evaluation.everyIterations", "managedBy", "runPolicy.", "storage.",
     "suspend", "weightSync.parityTolerance", "weightSync.timeoutSeconds",
