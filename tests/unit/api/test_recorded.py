@@ -1,5 +1,6 @@
 """A run continues with the settings that it recorded, whether `gvm run` or a learner in a cluster resumes it."""
 
+import json
 from pathlib import Path
 
 import pytest
@@ -12,6 +13,7 @@ from gvm_api.run_directory import RunDirectory
 from gvm_cli.main import app
 from gvm_cli.records import run_directory
 from gvm_operator.children import manifests
+from gvm_trainer.checkpoints import Checkpoints
 from gvm_trainer.records.run_directory import Records, job_to_run
 
 RUN, JOB = Path("run"), Path("job.yaml")
@@ -124,3 +126,18 @@ def test_a_run_whose_checkpoints_do_not_load_is_refused_and_left_as_it_was(archi
     done = CliRunner().invoke(app, ["run", "job.yaml", "--run-dir", "run"])
     assert (done.exit_code, "iteration-000004" in done.stderr, "damaged" in done.stderr) == (2, True, True), done.output
     assert files() == before
+
+
+@pytest.mark.parametrize("archive", ARCHIVES, ids=release_of)
+def test_the_checkpoint_of_every_release_loads(archive, tmp_path):
+    checkpoints = Checkpoints(unpack(archive, tmp_path) / "run", keep_last=1, keep_best=False)
+    checkpoints.check()
+    state, written = checkpoints.load(checkpoints.latest()), (checkpoints.latest() / "loop.json").read_text()
+    assert (state.iteration, state.metrics_line.iteration) == (4, 4)
+    if release_of(archive) == "0.2.0":
+        drawn = [sample for group in json.loads(written)["ahead"]["groups"] for sample in group["samples"]]
+        rollouts = [rollout for group in state.ahead.groups for rollout in group.rollouts]
+        assert len(drawn) > 0
+        assert [(r.token_ids.tolist(), r.logprobs.tolist(), r.reward) for r in rollouts] == [
+            (sample["completion"]["tokenIds"], sample["completion"]["logprobs"], sample["reward"]) for sample in drawn
+        ]
