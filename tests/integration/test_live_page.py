@@ -206,6 +206,7 @@ def test_the_variance_ratio_is_that_of_the_recent_iterations_together(run: Run, 
         card = "#numbers .card:has-text('Variance ratio')"
         expect(page, card, "0.40")  # (9·0.01 + 0.07) / (10·0.04)
         expect(page, card, "to uniform sampling, last 10 iterations; predicted 0.50")
+        expect(page, card, "Uniform sampling itself measures 0.8 to 0.9")
         assert table_of(page, "variance")[-1] == ["12", "0.4", "0.5"]
         assert "saved" not in page.locator("#numbers").inner_text()
 

@@ -9,6 +9,10 @@ from gvm_cli.records.run import Read, Run, or_nan
 Table = list[tuple[str, ...]]
 """Header and rows."""
 
+READ_AGAINST = "uniform sampling itself measures 0.8 to 0.9, and less on hard prompts"
+"""Remark on the realised ratio of two_stage, which is biased low, because a prompt with one accepted sample shows no
+spread."""
+
 
 def has_pilot(lines: Sequence[IterationRecord]) -> bool:
     """Whether a pilot was sampled. There is none with the sequential schedule, or before the first visit."""

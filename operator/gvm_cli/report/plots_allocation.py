@@ -14,10 +14,9 @@ from gvm_api.summary import RECENT_ITERATIONS, VARIANCE_CAVEAT, VARIANCES, varia
 from gvm_cli.drawing.charts import bar_edges, in_percent, line_chart, scale_axes, stacked_chart, whole_numbers
 from gvm_cli.drawing.plots import CLASSES, INK, MUTED, SERIES, Plot, add_legend, finished, new_figure
 from gvm_cli.records.allocation import class_name, reliability, share_at, shares_by_difficulty
-from gvm_cli.records.figures import is_estimated_low, is_priced, is_uniform, skips_prompts
+from gvm_cli.records.figures import READ_AGAINST, is_estimated_low, is_priced, is_uniform, skips_prompts
 from gvm_cli.records.run import Read, RecordedPlan, Run, or_nan
 from gvm_cli.report.plots import by_iteration
-from gvm_cli.report.summary import READ_AGAINST
 
 _MOST_BARS = 32
 _LARGEST_DOT = 90.0

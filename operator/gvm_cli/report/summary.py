@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_api.summary import VARIANCE_CAVEAT, counted, unchanged_message, variance_basis, variance_ratio
 from gvm_cli.records.figures import (
+    READ_AGAINST,
     Table,
     compact,
     duration,
@@ -20,10 +21,6 @@ from gvm_cli.records.figures import (
     total_tokens,
 )
 from gvm_cli.records.run import Run, or_nan
-
-READ_AGAINST = "uniform sampling itself measures 0.8 to 0.9, and less on hard prompts"
-"""Remark on the realised ratio of two_stage, which is biased low, because a prompt with one accepted sample shows no
-spread."""
 
 _MOST_EVALUATIONS = 24
 """Number of rows in the table of evaluations. If there are more evaluations, evenly spaced ones are shown."""

@@ -32,7 +32,7 @@ from gvm_api.summary import (
 )
 from gvm_api.wire import Progress as LearnerProgress
 from gvm_api.wire import Waiting
-from gvm_cli.records.figures import duration, skips_prompts, total
+from gvm_cli.records.figures import READ_AGAINST, duration, skips_prompts, total
 from gvm_cli.terminal import printable
 
 _REMINDER_SECONDS = 30.0
@@ -267,8 +267,10 @@ def _variance(lines: Sequence[IterationRecord]) -> str:
     ratios = [f"{ratio:.2f} {kind}" for kind in VARIANCES if (ratio := variance_ratio(lines, kind)) is not None]
     if not ratios:
         return "not measured"
-    caveat = f"\n{VARIANCE_CAVEAT}" if skips_prompts(lines) else ""
-    return f"{', '.join(ratios)} ({variance_basis(lines)}; equal sample sizes have 1){caveat}"
+    found = [f"{', '.join(ratios)} ({variance_basis(lines)}, relative to equal sample sizes)"]
+    found += [VARIANCE_CAVEAT] if skips_prompts(lines) else []
+    is_low = lines[-1].price is None and variance_ratio(lines, "realised") is not None  # two stages have no price
+    return "\n".join([*found, *([READ_AGAINST] if is_low else [])])
 
 
 def _time(lines: Sequence[IterationRecord]) -> str:

@@ -154,7 +154,7 @@ def simulate(
 
     What the example's budget would do, compared with uniform sampling:
 
-    Example: gvm simulate examples/arithmetic.yaml
+    Example: gvm simulate arithmetic.yaml
 
     What uniform sampling would have done in a run with the same budget:
 

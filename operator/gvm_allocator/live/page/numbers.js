@@ -50,12 +50,14 @@ function ratioNumber(lines) {
   const of = lines.length > 1 ? `last ${Math.min(RECENT, lines.length)} iterations` : "last iteration";
   const foretold = isNumber(predicted) ? `; predicted ${predicted.toFixed(2)}` : "";
   const skips = lines.some((line) => isNumber(line.num_sampled) && line.num_sampled < line.num_prompts);
+  // Two stages have no price, and their estimate is biased low.
+  const bias = isNumber(last(lines).price) ? "" : "Uniform sampling itself measures 0.8 to 0.9, or less.";
   if (!isNumber(realised)) return { name: "Variance ratio", value: DASH, more: `not measured${foretold}` };
   return {
     name: "Variance ratio",
     value: realised.toFixed(2),
     more: `to uniform sampling, ${of}${foretold}`,
-    caveat: skips ? "Skipping prompts can lower it without any gain, so judge by accuracy." : "",
+    caveat: skips ? "Skipping prompts can lower it without any gain, so judge by accuracy." : bias,
     curve,
   };
 }

@@ -24,13 +24,13 @@ from gvm_api.load import parse_job
 from gvm_api.status import JobStatus
 from gvm_api.summary import variance_saved
 from gvm_cli.records.allocation import difficulty_table, reliability, share_at, shares_by_difficulty
-from gvm_cli.records.figures import compact, duration
+from gvm_cli.records.figures import READ_AGAINST, compact, duration
 from gvm_cli.records.run import RecordedPlan, Run, read_run
 from gvm_cli.report.command import write_report
 from gvm_cli.report.cost import cost_table, idle_share, problem_table, sampling_table, stage_table
 from gvm_cli.report.page import render
 from gvm_cli.report.samples import newest_samples, varied
-from gvm_cli.report.summary import READ_AGAINST, accuracy_table, evaluation_table, headline, tiles
+from gvm_cli.report.summary import accuracy_table, evaluation_table, headline, tiles
 from gvm_cli.run.display import final_table
 
 FloatArray = npt.NDArray[np.float64]

@@ -284,7 +284,8 @@ def test_the_final_table_says_what_was_achieved_and_what_it_cost() -> None:
         "accept rate": "0.250 of all judged samples",
         "samples": "300 (pilot 120)",
         "tokens generated": "3,000 (pilot 1,200)",
-        "variance ratio": "0.25 realised, 0.75 predicted (last 3 iterations; equal sample sizes have 1)",
+        "variance ratio": "0.25 realised, 0.75 predicted (last 3 iterations, relative to equal sample sizes)\n"
+        "uniform sampling itself measures 0.8 to 0.9, and less on hard prompts",
         "time": "24.0 s in iterations: training 50 %, sampling 31 %, pilot sampling 12 %",
         "checkpoint": "runs/a/final",
     }
@@ -298,7 +299,7 @@ def test_the_final_table_of_one_stream_of_samples_speaks_of_no_pilot_and_no_stag
     assert "pilot" not in table["samples"] + table["tokens generated"]
     assert table["updates"] == "1 in 1 iteration"
     assert table["variance ratio"] == (
-        "0.75 predicted (last iteration; equal sample sizes have 1)\n"
+        "0.75 predicted (last iteration, relative to equal sample sizes)\n"
         "skipping prompts can lower it without any gain, so judge the run by its accuracy"
     )
     assert table["time"] == "4.0 s in iterations: sampling 75 %, training 25 %"
