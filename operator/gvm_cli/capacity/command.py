@@ -27,7 +27,7 @@ _DEFAULT_GPU = "A100-80"
 
 @exit_on_problems()
 def plan(
-    file: Annotated[Path, typer.Argument(help="A job file, e.g. examples/qwen2.5-math-1.5b.yaml.")],
+    file: Annotated[Path, typer.Argument(help="A job file, e.g. job.yaml.")],
     gpu: Annotated[
         str | None, typer.Option(help=f"GPU of servers and learner: {', '.join(GPUS)}. Default: {_DEFAULT_GPU}.")
     ] = None,
@@ -70,7 +70,7 @@ def plan(
     For a job that requests no GPUs, it estimates memory and disk space on CPUs, and
     compares them with this machine's.
 
-    Example: gvm plan examples/qwen2.5-math-1.5b.yaml --gpu H100
+    Example: gvm plan job.yaml --gpu H100
     """
     job, warnings = load_with_warnings(file)
     warn(warnings)
