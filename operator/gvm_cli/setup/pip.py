@@ -96,7 +96,8 @@ def progress(output: str, pins: Mapping[str, str], present: Mapping[str, str]) -
     if listed := re.search(r"^Installing collected packages: (.*)", output, re.MULTILINE):
         names = [_normalised(name) for name in listed[1].split(", ")]
         return f"installed {sum(name in present and present[name] == pins.get(name) for name in names)} of {len(names)}"
-    reached = re.findall(r"^(?:Collecting|Requirement already satisfied:) ([\w.-]+)", output, re.MULTILINE)
+    starts = r"Collecting |Requirement already satisfied: |Processing \S*/"  # the last for a wheel on this disk
+    reached = re.findall(rf"^(?:{starts})([\w.-]+?)(?:==|-\d)", output, re.MULTILINE)
     return f"fetching {len(reached)} of {len(pins)} ({reached[-1]})" if reached else "asking the package index"
 
 

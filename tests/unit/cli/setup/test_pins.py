@@ -167,6 +167,7 @@ def test_without_pip_ensurepip_and_uv_the_message_says_how_to_get_it(machine: Ma
             "Requirement already satisfied: a==1 in /x\nCollecting b-c==2 (from -r x)\n  Using cached",
             "fetching 2 of 3 (b-c)",
         ),
+        ("Collecting a==1\nProcessing /wheels/b_c-2-py3-none-any.whl (from -r x (line 2))", "fetching 2 of 3 (b_c)"),
         ("Collecting d==3\nInstalling collected packages: B_c, d\n", "installed 1 of 2"),
     ],
 )
