@@ -9,6 +9,7 @@ from typing import Annotated, Any
 
 import numpy as np
 from pydantic import PlainSerializer, PlainValidator, TypeAdapter
+from pydantic.alias_generators import to_snake
 
 from gvm_api.stopping import StoppingRule
 from gvm_trainer.prompt import Prompt
@@ -47,6 +48,8 @@ def _read(saved: Any) -> SampledBatch:
     if isinstance(saved, SampledBatch):
         return saved
     try:
+        if "policyVersion" in saved:
+            saved = _from_format_1(saved)
         groups = [_read_group(group) for group in saved["groups"]]
         return SampledBatch(**saved | {"groups": groups, "plan": _PLAN.validate_python(saved["plan"])})
     except (KeyError, TypeError) as error:
@@ -54,8 +57,6 @@ def _read(saved: Any) -> SampledBatch:
 
 
 def _read_group(saved: dict[str, Any]) -> Group:
-    if "samples" in saved:
-        saved["rollouts"] = [_from_format_1(sample) for sample in saved.pop("samples")]
     return Group(
         **saved
         | {name: np.nan for name in ("accept_rate", "grad_norm") if saved[name] is None}
@@ -71,10 +72,16 @@ def _read_rollout(saved: dict[str, Any]) -> Rollout:
     return Rollout(**saved | {n: np.frombuffer(base64.b64decode(saved[n]), kind) for n, kind in _ARRAYS.items()})
 
 
-def _from_format_1(sample: dict[str, Any]) -> dict[str, Any]:
-    """Format 1 keeps the response apart from its verdict, with lists of numbers and without a mask."""
-    completion = sample.pop("completion")
-    return _write_rollout(Rollout(**sample, **completion, loss_mask=np.ones(len(completion["token_ids"]), np.bool_)))
+def _from_format_1(saved: Any) -> Any:
+    """Format 1 has keys in camel case, and samples whose response is a separate object with lists and no mask."""
+    if isinstance(saved, list):
+        return [_from_format_1(each) for each in saved]
+    if not isinstance(saved, dict):
+        return saved
+    entries = {"rollouts" if key == "samples" else to_snake(key): _from_format_1(each) for key, each in saved.items()}
+    if (completion := entries.pop("completion", None)) is None:
+        return entries
+    return _write_rollout(Rollout(**entries, **completion, loss_mask=np.ones(len(completion["token_ids"]), np.bool_)))
 
 
 SavedBatch = Annotated[SampledBatch, PlainValidator(_read), PlainSerializer(_write)]
