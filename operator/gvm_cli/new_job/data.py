@@ -62,7 +62,7 @@ def _with_evaluation(plan: DataPlan, training: Problems, most: int) -> tuple[Dat
             rows = "1 row" if len(held_out) == 1 else f"{len(held_out)} rows"
             origin = f" of the split {source.data.split}" if split else ""
             note = f"Evaluation uses {rows}{origin}, whose questions are not trained on."
-            evaluation = {**split, "holdOut": min(num_rows, most)}
+            evaluation: dict[str, str | int] = {**split, "holdOut": min(num_rows, most)}
             return replace(plan, evaluation=evaluation, lengths=lengths, notes=[note]), source
     training.held_out = frozenset()
     note = "There are too few questions to hold any out, so accuracy is not measured; add spec.evaluation for that."
