@@ -35,12 +35,12 @@ RULES = {
 ONE_AT_A_TIME = StoppingRule(looks=tuple(range(1, 7)), limits=(6,))
 POLICIES = [np.array(pi) for pi in ([0.04, 0.06, 0.5, 0.4], [0.3, 0.2, 0.35, 0.15], [0.5, 0.42, 0.01, 0.07])]
 IS_ACCEPTED = (True, True, False, False)
+MIXING = np.random.default_rng(5).standard_normal((4, 3))
 
 
 def scores(pi: np.ndarray) -> np.ndarray:
     """[4, 3] of a softmax in another basis: e_y − π, mixed."""
-    mixing = np.random.default_rng(5).standard_normal((4, 3))
-    return np.asarray((np.eye(4) - pi) @ mixing)
+    return np.asarray((np.eye(4) - pi) @ MIXING)
 
 
 def direction(pi: np.ndarray) -> np.ndarray:
@@ -58,10 +58,10 @@ SAMPLES = [[sample(response, index) for response in range(4)] for index in range
 
 def gradient(algorithm: Algorithm, responses: Sequence[int], pi: np.ndarray, rule: StoppingRule | None) -> np.ndarray:
     samples = [SAMPLES[index][response] for index, response in enumerate(responses)]
-    total = np.zeros(3)
+    weights = [0.0] * 4
     for graded, advantage, divisor in algorithm.advantage.grade(samples, rule):
-        total += advantage / divisor * scores(pi)[graded.token_ids[0]]
-    return total
+        weights[graded.token_ids[0]] += advantage / divisor
+    return np.asarray(weights @ scores(pi))
 
 
 def ends(rule: StoppingRule, responses: tuple[int, ...] = ()) -> Iterator[tuple[int, ...]]:
