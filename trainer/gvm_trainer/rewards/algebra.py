@@ -7,6 +7,7 @@ limit, and it may hang (9^9^9^9), so it must run in a worker that can be killed.
 import logging
 from collections.abc import Sequence
 from contextlib import suppress
+from typing import TypeAlias
 
 import sympy  # type: ignore[import-untyped]  # has no type hints
 from latex2sympy2_extended import NormalizationConfig
@@ -14,7 +15,7 @@ from math_verify import LatexExtractionConfig, parse, verify
 from sympy import And, Basic, Eq, Expr, FiniteSet, Float, I, Intersection, MatrixBase, Rational, Rel, Union
 from sympy.core.evalf import PrecisionExhausted  # type: ignore[import-untyped]
 
-Formula = Basic | MatrixBase
+Formula: TypeAlias = Basic | MatrixBase
 
 _ROUNDING = Rational(1, 10**5)
 """Relative error of a decimal that stands for a number with endless digits, as 0.333333 does for 1/3."""

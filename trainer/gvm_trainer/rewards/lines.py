@@ -63,7 +63,9 @@ def _read_pair(number: int, line: str) -> tuple[str, Any]:
     try:
         record = parse_json(line, line=number, decoder=_DECODER)
     except json.JSONDecodeError as error:
-        raise ValueError(f"line {number}: not JSON ({error.msg}: column {error.colno}); {_ONE_PER_LINE}") from error
+        is_spread = line in ("[", "{") or line.startswith("[{")
+        cause = "a list or object goes on in the next line" if is_spread else f"{error.msg}: column {error.colno}"
+        raise ValueError(f"line {number}: not JSON ({cause}); {_ONE_PER_LINE}") from error
     if not isinstance(record, dict):
         raise ValueError(f"line {number}: {line[:40]!r} is not an object; {_ONE_PER_LINE}")
     completion, answer = value_of(record, "completion"), value_of(record, "answer")

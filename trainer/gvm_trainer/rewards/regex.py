@@ -16,7 +16,7 @@ class RegexReward(BuiltInReward):
     r"""Accepts if `pattern` is found anywhere in the reply.
 
     `{answer}` in the pattern stands for the prompt's answer, taken literally (escaped) and without outer whitespace.
-    At either end of the pattern it has to be a whole number or word: "#### {answer}" does not find 42 in "#### 421".
+    At either end of a longer pattern it is a whole number or word: "#### {answer}" does not find 42 in "#### 421".
 
     Example:
         RegexReward(r"= {answer}\b")("so 2+3 = 5.", "5") is 1.0
@@ -44,6 +44,8 @@ class RegexReward(BuiltInReward):
 
     def _with(self, answer: str) -> str:
         assert self.pattern is not None
+        if self.pattern == PLACEHOLDER:
+            return re.escape(answer)
         before = _start_of(answer) if self.pattern.startswith(PLACEHOLDER) else ""
         after = _end_of(answer) if self.pattern.endswith(PLACEHOLDER) else ""
         return before + self.pattern.replace(PLACEHOLDER, re.escape(answer)) + after

@@ -13,7 +13,9 @@ _SENTENCE_END = re.compile(r"(?<!\bM[rs])(?<!\b[DR][rs])(?<!\bMrs)\.(?:\s|$)|。
 _SEPARATOR = re.compile(
     r"[,;:] |，| [-–] | ?— ?| (?=because\b|since\b|as\b|and\b|[(\[（])|(?<=[\w$%)])!(?: (?=[A-Z])|$)"
 )
+# A remark that begins so explains the answer, whatever numbers it contains.
 _REASON = re.compile(r"\W*(?:because|since|which|as(?! well)|given|i\.e|that is|rounded|not \W*\d|因为)", re.IGNORECASE)
+# These offer a second answer, or attach a condition.
 _DOUBT = re.compile(
     r"\b(?:or|maybe|perhaps|possibly|but|no|not|wait|actually|other|also|as well|unless|(?<!know )if|wrong|incorrect)\b"
     r"|^\((?:for|when) |\?",
@@ -23,6 +25,7 @@ _NUMBER_WORD = (
     r"\b(?:zero|one|two|three|four|five|six|seven|eight|nine|ten|eleven|twelve|\w+teen|(?:twen|thir|for|fif|six|seven"
     r"|eigh|nine)ty|hundred|thousand|million)\b"
 )
+# A formula between delimiters, or a number with its sign, currency, percent or degrees.
 _VALUE = re.compile(
     r"(?<![\w^.])(?:\$[^$\s][^$]*?(?<!\s)\$(?!\d)|\\\(.+?\\\)|-?(?:\\?\$|[€£])?-?"
     r"(?:\d+ (?=\d+/\d))?\.?\d(?:[\d,.:/]*\d)?(?: ?\\?%|°[CF]?)?)"
@@ -73,7 +76,8 @@ def without_remark(statement: str) -> list[str]:
     found = [statement, statement := _without_decoration(statement)]
     for separator in _SEPARATOR.finditer(statement):
         answer, remark = statement[: separator.start()], statement[separator.end() :]
-        if not is_retraction(remark) if separator[0].startswith("!") else _is_remark(remark, answer):
+        is_exclamation = separator[0].startswith("!") and not is_retraction(remark)
+        if is_exclamation or _is_remark(remark, answer):
             found.append(_without_decoration(answer))
         elif restated := re.fullmatch(r"\((?:or )?([^()]*\d[^()]*)\)", remark):
             found.append(f"{answer} = {restated[1]}")  # "0.5 (or 1/2)" is right if both are

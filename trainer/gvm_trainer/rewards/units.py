@@ -54,7 +54,7 @@ _SAME_UNIT = {
     "kelvin": "k", "ohm": "ω", "hertz": "hz", "mole": "mol", "people": "person", "children": "child",
 }  # fmt: skip
 _FILLERS = {"left", "more", "remaining", "altogether", "total"}
-_MEASURES = {*_SAME_UNIT.values(), "/", "^", "day", "week", "month", "year", "cent", "degree"} - {"person", "child"}
+_MEASURES = {*_SAME_UNIT.values(), "/", "day", "week", "month", "year", "cent", "degree"} - {"person", "child"}
 
 
 def split_unit(text: str) -> tuple[str, str]:
@@ -108,6 +108,5 @@ def _canonical(unit: str) -> str:
 
 def _singular(word: str) -> str:
     singular = re.sub(r"(?<=[sxz])es$|(?<=[cs]h)es$|(?<=\w[^s])s$", "", re.sub(r"(?<=\w\w)(?:ies|ie)$", "y", word))
-    return _SAME_UNIT.get(
-        word, _SAME_UNIT.get(singular, singular.removesuffix("e") if singular.endswith(("se", "oe")) else singular)
-    )
+    stem = re.sub(r"(?<=[so])e$", "", singular)  # "horses" has lost its e, and "tomatoes" has not
+    return _SAME_UNIT.get(word, _SAME_UNIT.get(singular, stem))

@@ -72,6 +72,7 @@ def test_regex_without_the_placeholder_is_a_format_reward() -> None:
         ("#### {answer}", "2.5", ["#### 2.50"], ["#### 2.51", "#### 2.501"]),
         ("{answer}$", "42", ["=42", "42"], ["142", "0.42", "is -42", "-42"]),
         ("Answer: {answer}", "A", ["Answer: A)"], ["Answer: Apple"]),
+        ("{answer}", "0", ["0", "230"], ["23"]),
         ("= 0*{answer}0*$", "4.2", ["= 04.20"], ["= 4.21"]),
     ],
 )

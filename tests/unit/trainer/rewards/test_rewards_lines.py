@@ -85,6 +85,7 @@ def test_a_line_without_a_verdict_says_why() -> None:
     ("line", "message"),
     [
         (b"{", "line 2: not JSON"),
+        (b"[", r"line 2: not JSON \(a list or object goes on in the next line\); write one object"),
         (b"[1]", r"line 2: '\[1\]' is not an object"),
         (b'{"completion": "5"}', 'line 2: key "answer" is missing; write the correct answer'),
         (b'{"completion": true, "answer": "5"}', 'line 2: key "completion" is True; write it as a string'),
