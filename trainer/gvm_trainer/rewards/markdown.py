@@ -12,7 +12,9 @@ _HASHES = re.compile(r"(?<!#)####(?!#)[ \t]*(?=[^#\n]*\w)([^#\n]*)(?: #+ *)?$", 
 _NUMBERED_TITLE = re.compile(
     r"\(?\d+(?:\.\d+)*(?:[.):]+\s+\S|[.):、]+\s*[^\W\d]|\s+[-–—]\s+[A-Z][a-z]|(?P<word>\s+[A-Z][a-z]+\b))"
 )
-_COUNTING_TITLE = re.compile(r"\d(?:st|nd|rd|th) |\d (?!because|since|as |\w+ (?:in|per) )[a-z]+ [a-z]+ [a-z]")
+_COUNTING_TITLE = re.compile(
+    r"\(?\d[.):]$|\d(?:st|nd|rd|th) |\d (?!because|since|as |\w+ (?:in|per) )[a-z]+ [a-z]+ [a-z]"
+)
 _CAPITALISED_UNITS = re.compile(r"\s+(?:Hz|Pa|Wh|Kelvin|Celsius|Fahrenheit|[A-Z][a-z]+s)\W*$")
 _ANSWER_AND_SENTENCE = re.compile(r"(?!1\.)\d+\. \w+(?: \S+){2,}[.!]")  # "17. I hope this helps."
 _SECTION = re.compile(r"^(?:#|\W*1[.)] )", re.MULTILINE)
