@@ -56,9 +56,6 @@ def shape(checkpoint: Path) -> dict[str, Any]:
 @pytest.mark.parametrize("archive", ARCHIVES, ids=release_of)
 def test_a_run_of_an_earlier_release_is_resumed_and_finishes(archive: Path, tmp_path: Path) -> None:
     run_dir = unpack(archive, tmp_path) / "run"
-    for file in (tmp_path / "job.yaml", run_dir / "job.yaml"):
-        # The task is to name a digit. Without the group, today's reward would want it to be a whole number.
-        file.write_text(file.read_text().replace("'{answer}'", "'(?:{answer})'"))
     before = records(run_dir)
     newest = max((run_dir / "checkpoints").iterdir())
     done, used = int(newest.name.removeprefix("iteration-")), RunDirectory(run_dir).read_job().spec

@@ -129,7 +129,8 @@ def test_a_job_that_an_earlier_operator_started_goes_on(archive: Path, tmp_path:
     assert cluster.status()["phase"] == "Running"
     assert cluster.condition("Accepted")["status"] == "True"
     method = started_job(cluster).spec.allocation
-    assert method.schedule == ("two_stage" if archive == FIRST else "sequential")
+    assert (method.policy, method.schedule) == ("gvm_paper", "two_stage")
+    assert method.discount_per == ("visit" if archive == FIRST else None)
     fail_gang(cluster, operator)
     cluster.wait(10)
     operator.run(3)
