@@ -166,7 +166,7 @@ class Store:
     def load_progress(self, name: str) -> Progress | None:
         """The learner's latest report, if there is one."""
         found = self._db.execute("SELECT progress FROM jobs WHERE name = ?", [name]).fetchone()
-        return None if found is None or found[0] is None else Progress.model_validate_json(found[0])
+        return None if found is None or found[0] is None else _progress(found[0])
 
     def save_progress(self, name: str, progress: Progress) -> None:
         """Store the learner's report."""
@@ -249,6 +249,13 @@ class Store:
 def _allocation(text: str) -> AllocationSpec:
     """Stored settings. They were accepted once, perhaps by a release with fewer rules."""
     return AllocationSpec.model_validate(upgraded_allocation(json.loads(text)), context={IS_RECORDED: True})
+
+
+def _progress(text: str) -> Progress:
+    """A stored report. Release 0.1.0 did not name the learner, whose last word must not pass for its successor's."""
+    progress = Progress.model_validate_json(text)
+    is_anonymous = "learner_id" not in progress.model_fields_set and progress.phase == "Running"
+    return progress.model_copy(update={"learner_id": "of-release-0.1.0"}) if is_anonymous else progress
 
 
 def open_store(path: Path) -> Store:

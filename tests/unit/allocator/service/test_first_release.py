@@ -14,6 +14,7 @@ from earlier_releases import FIRST, unpack
 
 from gvm_allocator.app import create_app
 from gvm_allocator.service.store import Store
+from gvm_api.wire import Progress
 
 
 def as_before(now: Any, before: Any) -> Any:
@@ -61,6 +62,7 @@ def test_its_database_opens_with_everything_that_it_held(tmp_path: Path) -> None
         assert [allocation[key] for key in ("policy", "schedule", "discount")] == ["gvm_paper", "two_stage", 0.8]
         assert get("/run")["facts"]["policy"] == "gvm_paper"
         assert 0 < get("/progress")["varianceReduction"] < 0.2
+        assert not Progress.model_validate(get("/progress")).is_of("the learner that resumes")
         assert get("/ledger")["numPilot"] == 40 * 4
         assert get("/ledger")["numPilot"] + get("/ledger")["numMain"] >= last["samples_total"]
         assert len(get("/posterior")) == 40
