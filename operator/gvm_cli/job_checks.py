@@ -110,7 +110,7 @@ def _data(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
                 check_path(data, field=field)
             elif is_missing(data):
                 yield _not_here(f"{field}.path", data.path)
-        yield from check_files(job.spec)
+        yield from check_files(job.spec, renders=not runs_here)
     except ModuleNotFoundError as error:
         yield _not_installed("the data sets were", error)
 
