@@ -5,6 +5,7 @@ from pathlib import Path
 
 from gvm_api.iteration import read_object
 from gvm_api.run_directory import RunDirectory
+from gvm_api.summary import counted
 from gvm_cli.drawing.html import Card
 from gvm_cli.records.sample_query import Query, Row
 from gvm_cli.records.samples import find
@@ -46,8 +47,9 @@ def sample_card(row: Row) -> Card:
     """A sample for the page. Invisible characters are shown as escapes."""
     outcome = row.get("outcome") or "not judged"
     reward = row.get("reward")
+    length = "– tokens" if row.get("num_tokens") is None else counted(row["num_tokens"], "token")
     facts = [
-        f"{row.get('num_tokens', '–')} tokens" + (f" ({row['finish_reason']})" if row.get("finish_reason") else ""),
+        length + (f" ({row['finish_reason']})" if row.get("finish_reason") else ""),
         f"{row.get('stage', '–')} stage",
         *(f"{name} {row[key]:.3g}" for name, key in _NUMBERS if row.get(key) is not None),
     ]

@@ -6,6 +6,7 @@ from typing import Annotated
 
 import typer
 
+from gvm_api.summary import counted
 from gvm_cli.records.sample_query import ALL_COLUMNS, COLUMNS, Outcome, Query, SortKey, Stage, choose, sample_files
 from gvm_cli.records.samples import count, find
 from gvm_cli.samples.view import sample_json, sample_text
@@ -93,6 +94,6 @@ def samples(
 def _remark(num_shown: int, num_matching: int, num_all: int, wider: str) -> None:
     """Say on standard error how many samples are not shown. `wider` says how to search more of them."""
     if not num_shown:
-        typer.echo(f"gvm: none of {num_all:,} samples match; remove a filter{wider}", err=True)
+        typer.echo(f"gvm: none of {counted(num_all, 'sample')} match; remove a filter{wider}", err=True)
     elif num_matching > num_shown:
         typer.echo(f"gvm: {num_shown:,} of {num_matching:,} samples; --limit 0 prints all", err=True)

@@ -7,6 +7,7 @@ from typing import Any
 
 from rich.text import Text
 
+from gvm_api.summary import counted
 from gvm_cli.records.sample_query import Row
 from gvm_cli.terminal import printable
 
@@ -27,7 +28,7 @@ def sample_text(row: Row) -> Text:
           completion  2+5+0=7;1+2+0=3;#37
     """
     outcome = row.get("outcome") or "not judged"
-    length = f"{_shown(row.get('num_tokens'))} tokens"
+    length = "– tokens" if row.get("num_tokens") is None else counted(row["num_tokens"], "token")
     facts = [
         f"{length} ({row['finish_reason']})" if row.get("finish_reason") else length,
         f"p {_shown(row.get('accept_rate'), '.3f')}",

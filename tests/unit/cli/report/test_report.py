@@ -205,6 +205,11 @@ def run(tmp_path: Path) -> Run:
     return read_run(write_run(tmp_path / "run", WHOLE))
 
 
+def text_of(run: Run) -> str:
+    """The page without its plots, which take seconds to draw."""
+    return render(run, defaultdict(list), [])
+
+
 def html_of(run_dir: Path) -> str:
     return (run_dir / "report.html").read_text(encoding="utf-8")
 
@@ -477,13 +482,13 @@ def test_the_headline_of_a_run_without_an_update_says_that_and_claims_no_gain(tm
         "No update was made; the model is unchanged: none of 768 responses was accepted; 75 % were cut off at "
         "spec.rollout.maxResponseTokens. The run took 6 iterations, 768 samples and 48.0 s."
     )
-    assert "differences between evaluations are chance" in render(run, defaultdict(list), [])
+    assert "differences between evaluations are chance" in text_of(run)
 
 
 @pytest.mark.parametrize(("error", "note"), [(None, "± is √(a(1 − a)/prompts)"), (0.02, "± is one standard error")])
 def test_the_note_on_errors_names_the_formula_that_was_used(tmp_path: Path, error: float | None, note: str) -> None:
     scores = {"held-out": {"accuracy": 0.5, "num_prompts": 100, "samples": 2, "standard_error": error}}
-    html = render(read_run(write_run(tmp_path / "run", [line(1, eval=scores)])), defaultdict(list), [])
+    html = text_of(read_run(write_run(tmp_path / "run", [line(1, eval=scores)])))
     assert note in html
     assert ("√(a(1 − a)" in html) == (error is None)
     assert ("50.0% ± 5.0" if error is None else "50.0% ± 2.0") in html
@@ -580,7 +585,7 @@ def test_without_a_preview_the_samples_are_those_of_the_last_file(tmp_path: Path
 def test_how_to_reproduce_has_version_seed_command_and_the_job_without_its_secrets(tmp_path: Path) -> None:
     manifest = job(learner={"deepspeed": {"monitor": {"wandb_api_key": "k3y", "hub_tokens": "t0ken", "steps": "7"}}})
     manifest["metadata"]["annotations"] = {"kubectl.kubernetes.io/last-applied-configuration": "hf_secret"}
-    html = write_report(write_run(tmp_path / "run", [line(1)], manifest=manifest)).read_text()
+    html = text_of(read_run(write_run(tmp_path / "run", [line(1)], manifest=manifest)))
     part = html[html.index('<section id="how-to-reproduce"') :]
     for text in ("seed is 0", f"gvm-operator {version('gvm-operator')}", "gvm run job.yaml --new", "name: HF_TOKEN"):
         assert text in part
@@ -620,7 +625,7 @@ def test_a_finished_run_in_a_cluster_has_no_status_file_and_is_whole_all_the_sam
     for name, lines, ended in (("whole", WHOLE, True), ("half", WHOLE[:4], False)):
         run_dir = write_run(tmp_path / name, lines)
         (run_dir / "status.json").unlink()
-        html = write_report(run_dir).read_text()
+        html = text_of(read_run(run_dir))
         assert ("Recorded up to iteration 3 of 6; whether the run is still going is unknown." not in html) is ended
         assert "Pending" not in html
         assert dict(row[:2] for row in problem_table(read_run(run_dir)))["learner restarts"] == "not recorded"
@@ -747,7 +752,7 @@ def test_counts_are_short(count: float, text: str) -> None:
 @pytest.mark.parametrize("archive", ARCHIVES, ids=release_of)
 def test_the_job_under_how_to_reproduce_is_what_the_run_of_any_release_used(tmp_path: Path, archive: Path) -> None:
     run = read_run(unpack(archive, tmp_path) / "run")
-    html = render(run, defaultdict(list), []).partition("How to reproduce</h2>")[2]
+    html = text_of(run).partition("How to reproduce</h2>")[2]
     _, *texts = re.findall(r"<pre[^>]*>(?:<code>)?(.*?)(?:</code>)?</pre>", html, flags=re.DOTALL)
     short, whole = (parse_job(unescape(text), source="report").spec for text in texts)
     used = run.job.spec
