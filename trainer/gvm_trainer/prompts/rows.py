@@ -229,12 +229,9 @@ class _LocalRows:
         if not any(bounds):
             return split, range(2**62)
         total = sum(1 for file in split.files for _ in read_file(file, columns=self._columns))
-        start, stop = (_position(bound, total) if bound else None for bound in bounds)
+        whole = 100 if "%" in text else total  # one percent sign applies to both bounds
+        start, stop = (round(int(at.rstrip("%")) * total / max(whole, 1)) if at else None for at in bounds)
         return split, range(total)[start:stop]
-
-
-def _position(bound: str, num_rows: int) -> int:
-    return round(int(bound[:-1]) * num_rows / 100) if bound.endswith("%") else int(bound)
 
 
 def _with_label_names(row: Row, labels: Mapping[str, Sequence[str]]) -> Row:

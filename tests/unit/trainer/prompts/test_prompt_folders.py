@@ -90,7 +90,8 @@ def test_a_readme_declares_files_and_labels_but_nothing_outside(tmp_path: Path) 
 
 def test_a_split_may_be_a_sum_of_slices(tmp_path: Path) -> None:
     fill(tmp_path, *(f"train-{index}.csv" for index in range(4)), "test.csv")
-    assert answers(tmp_path, split="train[25%:-1]+test") == ["train-1.csv", "train-2.csv", "test.csv"]
+    for bounds in ("1:-1", "25%:75%", "25:-25%"):
+        assert answers(tmp_path, split=f"train[{bounds}]+test") == ["train-1.csv", "train-2.csv", "test.csv"]
 
 
 def test_a_faulty_row_is_named_by_its_own_file(tmp_path: Path) -> None:
