@@ -6,7 +6,6 @@ import re
 import shutil
 import subprocess
 import sys
-import sysconfig
 import tempfile
 import time
 from collections.abc import Mapping, Sequence
@@ -25,8 +24,8 @@ def say(message: str) -> None:
 
 
 def installed() -> dict[str, str]:
-    """Versions of this environment's packages by their normalised names. Reads no file, so it can be polled."""
-    folders = {sysconfig.get_path("purelib"), sysconfig.get_path("platlib")}
+    """Versions of the packages that this Python finds, by normalised name. Reads no file, so it can be polled."""
+    folders = reversed(sys.path)  # the first one wins, as in an import
     found = (each.stem.partition("-") for folder in folders for each in Path(folder).glob("*.dist-info"))
     return {_normalised(name): version for name, _, version in found}
 

@@ -115,6 +115,14 @@ def test_a_cuda_build_that_was_interrupted_gets_its_libraries(machine: Machine) 
     assert machine.installed == CUDA_BUILD
 
 
+def test_a_cpu_wheel_that_the_environment_inherits_is_enough(machine: Machine) -> None:
+    machine.has("torch", "9.1.0+cpu")
+    (inherited := machine.folder / "system").mkdir()
+    (machine.site / "torch-9.1.0+cpu.dist-info").rename(inherited / "torch-9.1.0+cpu.dist-info")
+    (machine.site / "system.pth").write_text(str(inherited))
+    assert (machine.install("torch"), machine.installed) == ("", [])
+
+
 def test_an_environment_changes_between_cpus_and_gpus(machine: Machine) -> None:
     machine.offer_cpu_wheel()
     machine.has("torch", "9.1.0+cpu")

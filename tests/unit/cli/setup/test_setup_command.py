@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from gvm_cli.packages import vllm_needs_gpu
 from gvm_cli.setup.system import SetupError, System
 
 ROOT = Path(__file__).parents[4]
@@ -41,10 +42,11 @@ def test_an_unsupported_system_is_told_why_and_about_the_image(change: dict[str,
 
 
 def gvm_setup(path: Path, *options: str, before: str = "") -> subprocess.CompletedProcess[str]:
-    """With only the programs in `path`, and a pip that could not install anything."""
-    command = [sys.executable, "-c", f"{before}\nfrom gvm_cli.main import app; app()", "setup", *options]
+    """With only the programs in `path`, and without a Python to run pip, so that it cannot change this environment."""
+    code = f"import sys; sys.executable = '/bin/false'\n{before}\nfrom gvm_cli.main import app; app()"
+    command = [sys.executable, "-c", code, "setup", *options]
     variables = {name: value for name, value in os.environ.items() if name != "CUDA_VISIBLE_DEVICES"}
-    variables |= {"PATH": str(path), "PIP_DRY_RUN": "1", "PIP_NO_INDEX": "1", "PIP_REQUIRE_HASHES": "1"}
+    variables["PATH"] = str(path)
     return subprocess.run(command, env=variables, capture_output=True, text=True, check=False)
 
 
@@ -76,11 +78,8 @@ def test_a_driver_that_is_too_old_is_named_with_the_ways_out(tmp_path: Path) -> 
 
 
 def test_the_packages_of_a_python_that_is_no_virtual_environment_are_left_alone(tmp_path: Path) -> None:
-    elsewhere = (
-        "import sys, sysconfig; paths = sysconfig.get_config_vars()\n"
-        f"paths['base'] = paths['platbase'] = sys.prefix = sys.base_prefix = {str(tmp_path)!r}"
-    )
-    done = gvm_setup(tmp_path, before=elsewhere)
+    elsewhere = f"import sys, gvm_cli.setup.command; sys.prefix = sys.base_prefix = {str(tmp_path)!r}"
+    done = gvm_setup(tmp_path, "--device", "cpu" if vllm_needs_gpu() else "cuda", before=elsewhere)
     assert (done.returncode, done.stdout) == (1, "")
     assert f"gvm: {tmp_path} is not a virtual environment" in done.stderr
 
