@@ -42,6 +42,8 @@ def is_equal(gold: str, given: str) -> bool:
     first, second = golds[0], givens[0]
     if not first.has(Rel) and not second.has(Rel):
         first, second = _with_imaginary_unit(first), _with_imaginary_unit(second)
+    if _is_solved(first) and _is_solved(second) and first.lhs == second.lhs:
+        first, second = first.rhs, second.rhs  # math-verify would spend seconds on solving them for every variable
     if _is_evidently_equal(first, second):
         return True
     is_verified = verify(first, second, allow_set_relation_comp=True, timeout_seconds=None)
@@ -89,6 +91,11 @@ def _as_intervals(expression: Formula, value: str) -> Formula:
 
 def _with_imaginary_unit(expression: Formula) -> Formula:
     return expression.subs({symbol: I for symbol in expression.free_symbols if symbol.name == "i"})
+
+
+def _is_solved(formula: Formula) -> bool:
+    """Whether it is an equation like y = 2x + 1."""
+    return isinstance(formula, Eq) and formula.lhs.is_Symbol and formula.lhs not in formula.rhs.free_symbols
 
 
 def _is_evidently_equal(gold: Formula, given: Formula) -> bool:
@@ -189,5 +196,7 @@ def _is_same_equation(gold: Formula, given: Formula) -> bool:
             return True
     except (NotImplementedError, TypeError):
         return True  # math-verify cannot solve them either, and has compared their sides
+    if any(side.is_Matrix for side in (*gold.args, *given.args)):
+        return bool(gold.args == given.args)  # they cannot be divided
     ratio = sympy.simplify((gold.lhs - gold.rhs) / (given.lhs - given.rhs))
     return bool(gold.free_symbols and ratio.is_number and ratio.is_nonzero)

@@ -28,12 +28,23 @@ _ANSWER_IS = re.compile(
     """,
     re.IGNORECASE | re.MULTILINE | re.VERBOSE,
 )
+# Any words can come between, if this ends a reply that declares nothing else: "The answer modulo 1000 is 17."
+_CLOSING_ANSWER = re.compile(
+    r"\banswer\b(?![^.\n:]{0,60}\b(?:because|since|we|need|note|first|let)\b)[^.\n:=]{0,60}?(?:\bis\b|(?P<label>:))"
+    r"(?=\s*+(?:[^.\n]|\.\d){1,100}+[.\s]*+\Z)",
+    re.IGNORECASE,
+)
 _BEFORE_VALUE = re.compile(r"(?:[:：\s*}]|(?:\$\$|\\\[|```\w*)[ \t]*\n)*")
 # "If the answer is 5" and "a common wrong answer is 5" declare nothing, and nor does "Check the answer: 17 - 8 = 9".
-_SUPPOSED = re.compile(r"\b(?:(?:if|whether|suppose|assume|assuming)(?: that)? \w+( final)?|wrong|incorrect) $", re.I)
-_CHECKED = re.compile(r"\b(?:(?:check|verify|confirm|test)(?:ing)?(?: of)? (?:\w+ )?(?:final )?|to )$", re.IGNORECASE)
+_SUPPOSED = re.compile(
+    r"(?:(?:\b(?:if|whether|suppose|assume|assuming)|n[o']t (?:think|believe|true|mean))(?: that)? \w+( final)?"
+    r"|\bwrong|\bincorrect) $",
+    re.IGNORECASE,
+)
+_CHECKED = re.compile(r"\b(?:check|verify|confirm|test)(?:ing)?(?: of)? (?:\w+ )?(?:final )?$", re.IGNORECASE)
 _EARLIER = re.compile(r"\b(?:this|that) $", re.IGNORECASE)
 _FIRST_STEP = re.compile(r"1[.)] +\S")
+_NUMBERED_TITLE = re.compile(r"\d[.):] +[A-Z][a-z]+(?: [^\s.!?]+){0,7} *$", re.MULTILINE)
 _SECOND_STEP = re.compile(r"(?:^|[.:] )\W*2[.)] ", re.MULTILINE)
 _INTEGER_OR_LETTER = re.compile(r"\W*?(?:(-?\d+)|([A-J]))[\s$)\\]*")
 _LONGEST_BARE = 200  # characters; a longer single line is prose
@@ -65,7 +76,7 @@ def readings(reply: str) -> list[str]:
         return []
     if tag:
         return _declared(f"Final answer: {text}") or []
-    return statements.without_remark(line)
+    return [line] if statements.is_cut_off(line) else statements.without_remark(line)
 
 
 def declares_answer(reply: str) -> bool:
@@ -90,6 +101,8 @@ def _corrected(boxes: Boxes, text: str) -> list[str]:
     later = _declared(text[boxes.end :]) or []
     boxed = _INTEGER_OR_LETTER.fullmatch(boxes.readings[0]) if boxes.readings else None
     said = next(filter(None, map(_INTEGER_OR_LETTER.fullmatch, later)), None)
+    if said and said[2] and boxes.readings and not (boxed and boxed[2]):
+        return [*boxes.readings, said[2]]  # the value in a box, and then the letter of its choice
     is_other = boxed and said and boxed.lastindex == said.lastindex and boxed.groups() != said.groups()
     return later if is_other else []
 
@@ -98,7 +111,8 @@ def _declared(marked_up: str) -> list[str] | None:
     """The readings of the last declaration that is more than a comment on an earlier one. None without any."""
     plain = markdown.plain(marked_up)
     text, found, earlier = plain.text, None, ""
-    for declaration in sorted(_declarations(text), key=lambda each: each.start)[-_MOST_DECLARATIONS:]:
+    declarations = [*_after_hashes(text), *_announced(text, _ANSWER_IS)] or _announced(text, _CLOSING_ANSWER)
+    for declaration in sorted(declarations, key=lambda each: each.start)[-_MOST_DECLARATIONS:]:
         statement, rest = statements.first_sentence(text[declaration.start :])
         is_new = declaration.is_label and statements.has_value(statement)
         if not statement or (
@@ -114,24 +128,29 @@ def _declared(marked_up: str) -> list[str] | None:
         )
         if declaration.is_label or statements.begins_with_value(statement):
             found += statements.value_in_sentence(statement, emphasised, needs_emphasis=not is_conclusion)
-        if statements.is_retraction(rest):
+        if statements.is_retraction(rest, of=statement):
             found = []
     return found
 
 
-def _declarations(text: str) -> Iterator[_Declaration]:
+def _after_hashes(text: str) -> Iterator[_Declaration]:
     for start in markdown.after_answer_hashes(text):
         if not _ANSWER_IS.search(text[start:].partition("\n")[0]):  # "#### The answer is 42" is one declaration
             yield _Declaration(start)
-    for match in _ANSWER_IS.finditer(text):
+
+
+def _announced(text: str, announcement: re.Pattern[str]) -> Iterator[_Declaration]:
+    for match in announcement.finditer(text):
         before = text[max(0, match.start() - 40) : match.start()]
-        if _SUPPOSED.search(before) or (_CHECKED.search(before) and match[0].lower() != "answer is"):
+        is_verb = announcement is _ANSWER_IS and before.lower().split()[-1:] == ["to"]  # "To answer this, x is 60"
+        if _SUPPOSED.search(before) or ((is_verb or _CHECKED.search(before)) and match[0].lower() != "answer is"):
             continue
         gap = _BEFORE_VALUE.match(text, match.end())
         assert gap is not None
         if _FIRST_STEP.match(text, gap.end()) and ("\n" in gap[0] or _SECOND_STEP.search(text, gap.end())):
             continue
-        if not text.startswith("#", gap.end()):
-            is_label = bool(match["label"] or match["heading"]) or ":" in gap[0]
+        is_label = match.lastgroup is not None or ":" in gap[0]
+        title = _NUMBERED_TITLE.match(text, gap.end())
+        if not text.startswith("#", gap.end()) and not (is_label and title and not statements.is_afterword(title[0])):
             is_final = "final" in (before[-6:] + match[0]).lower()
             yield _Declaration(gap.end(), is_label, is_final, refers_back=bool(_EARLIER.search(before)))

@@ -84,6 +84,9 @@ def _is_equal_value(gold: str, given: str) -> bool:
         return True
     if _pictograms(gold) != _pictograms(given):
         return False  # math-verify skips characters that it does not know
+    rounded = [value.partition(r"\approx")[2].strip() for value in (gold, given)]
+    if all(map(_decimal, rounded)) and not _is_equal_value(*rounded):
+        return False  # math-verify drops what follows the sign
     if _NO_CALCULATION.fullmatch(gold):
         return _without_leading_zeros(gold) == _without_leading_zeros(given)
     if ":" in gold or ":" in given:

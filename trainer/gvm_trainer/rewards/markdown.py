@@ -3,6 +3,8 @@
 import re
 from dataclasses import dataclass
 
+from gvm_trainer.rewards import statements
+
 # Markers inside a word or a formula are none: 2*3*4, x_1 + y_2.
 _EMPHASIS = re.compile(
     r"(?<![A-Za-z0-9*_)}^\\])(\*{1,3}|_{1,3}|`)(?![\s*_`{])(?P<marked>.{1,300}?)(?<![\s^])\1(?![A-Za-z0-9({]|\1)"
@@ -24,6 +26,9 @@ _TITLE = re.compile(
     r"(?:[A-Z][a-z]|[A-Z]{4}|[A-Z] (?!because|since)[a-z]{2}|[^\W\x00-\u052f]{2}|[А-Я])"
 )
 _COUNTER = re.compile(r"\(?(\d+|[A-Z])([.):]?)")
+_NUMBER = re.compile(r"\d+(?:[.,]\d+)*")
+_HASHES_BEFORE_NUMBER = re.compile(r"^[ \t]*#{4,}[ \t]*(?=\d)", re.MULTILINE)
+_ASKS_FOR_HASHES = re.compile(r"####(?:[ *+?]|\\s)*(?:\{answer\}|\()")
 _VISIBLE = re.compile(r"\S")
 
 
@@ -59,6 +64,14 @@ def after_answer_hashes(text: str) -> list[int]:
     return [match.start(1) for match in found if match not in counted and not _is_heading(match, match is found[0])]
 
 
+def without_headings(text: str, *, for_pattern: str) -> str:
+    """The text in which a pattern like "#### {answer}" no longer finds "#### 3. Conclusion". For others, as it is."""
+    if not _ASKS_FOR_HASHES.search(for_pattern):
+        return text
+    answers = set(after_answer_hashes(text))
+    return _HASHES_BEFORE_NUMBER.sub(lambda hashes: hashes[0] if hashes.end() in answers else "", text)
+
+
 def _is_heading(match: re.Match[str], is_first: bool) -> bool:
     title = match[1].strip()
     if match.string[match.string.rfind("\n", 0, match.start()) + 1 : match.start()].strip(" \t>"):
@@ -72,8 +85,23 @@ def _is_heading(match: re.Match[str], is_first: bool) -> bool:
         return not is_unit or (_has_body(match) and numbered.start("word") == 1)  # sections have one digit
     if _COUNTING_TITLE.match(title):
         return _has_body(match)
+    if _opens_work(match):
+        return True
     # "#### Paris" and "#### B) Paris" can be answers, if they end a text that has no such headings.
     return bool(_LETTERED_TITLE.match(title) or _TITLE.match(title)) and (_has_body(match) or not is_first)
+
+
+def _opens_work(match: re.Match[str]) -> bool:
+    """Whether work goes on below "#### 1", "#### 2 cases" or "#### x = 5". An answer comes after its work."""
+    title, text = match[1].strip(), match.string
+    number = _NUMBER.search(title)
+    if number is None or not re.search(r"^\d$|=|\d%? [a-z]+$", title):
+        return False
+    line_above = text[max(0, match.start() - 300) : match.start()].rstrip().rpartition("\n")[2]
+    section = text[match.end() : match.end() + 1000].partition("\n#")[0].strip()
+    if _NUMBER.findall(line_above)[-1:] == [number[0]] or statements.is_afterword(section.partition("\n")[0]):
+        return False
+    return _NUMBER.findall(section)[-1:] not in ([], [number[0]]) or statements.is_cut_off(section)
 
 
 def _counted_sections(found: list[re.Match[str]]) -> list[re.Match[str]]:

@@ -3,6 +3,8 @@
 import re
 from dataclasses import dataclass
 
+from gvm_trainer.rewards import markdown
+
 
 @dataclass(frozen=True, slots=True)
 class AnswerPattern:
@@ -33,6 +35,6 @@ class AnswerPattern:
     def find(self, completion: str) -> str | None:
         """The group in the last match. None without a match."""
         found = None
-        for match in re.finditer(self.pattern, completion):
+        for match in re.finditer(self.pattern, markdown.without_headings(completion, for_pattern=self.pattern)):
             found = match.group(1)
         return found

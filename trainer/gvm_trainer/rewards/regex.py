@@ -4,7 +4,9 @@ import re
 import unicodedata
 from dataclasses import dataclass
 from string import ascii_letters
+from typing import Any
 
+from gvm_trainer.rewards import markdown
 from gvm_trainer.rewards.built_in import BuiltInReward
 from gvm_trainer.rewards.exact import expected_texts
 
@@ -37,9 +39,13 @@ class RegexReward(BuiltInReward):
                 f"reward.pattern: {self.pattern!r} is not a regular expression ({error}); correct it"
             ) from error
 
+    def __call__(self, completion: str, answer: Any) -> float:
+        """Score one completion. A pattern that only checks the format needs no answer."""
+        return super().__call__(completion, answer if PLACEHOLDER in (self.pattern or "") else "unused")
+
     def accepts(self, text: str, reference: str) -> bool:
         """Whether the text gives this answer."""
-        text = unicodedata.normalize("NFC", text)
+        text = markdown.without_headings(unicodedata.normalize("NFC", text), for_pattern=self.pattern or "")
         return any(re.search(self._with(answer), text) for answer in expected_texts(reference))
 
     def _with(self, answer: str) -> str:
@@ -53,7 +59,7 @@ class RegexReward(BuiltInReward):
 
 def _start_of(answer: str) -> str:
     if answer[0].isdigit():
-        return r"(?<!\d)(?<!\d[.,/])(?<!\W-)(?<!^-)"
+        return r"(?<!\d)(?<!\d[.,/])(?<!\W[-.])(?<!^[-.])"
     return "(?<![A-Za-z])" if answer[0] in ascii_letters else ""
 
 
@@ -61,5 +67,5 @@ def _end_of(answer: str) -> str:
     if re.search(r"\.\d+$", answer):
         return "(?!0*[1-9])"
     if answer[-1].isdigit():
-        return r"(?![,/]?\d|\.0*[1-9])"
+        return r"(?![,/:e]?\d|\.0*[1-9])"
     return "(?![A-Za-z])" if answer[-1] in ascii_letters else ""

@@ -30,7 +30,7 @@ _VALUE = re.compile(
     r"(?<![\w^.])(?:\$[^$\s][^$]*?(?<!\s)\$(?!\d)|\\\(.+?\\\)|-?(?:\\?\$|[€£])?-?"
     r"(?:\d+ (?=\d+/\d))?\.?\d(?:[\d,.:/]*\d)?(?: ?\\?%|°[CF]?)?)"
 )
-_ANY_VALUE = re.compile(rf"\d|\\[a-z]|{_NUMBER_WORD}|\b[A-HJ]\b")
+_ANY_VALUE = re.compile(rf"\d|\\[a-z]|{_NUMBER_WORD}|\b[A-HJ]\b|\(I\)")
 _OPENS_WITH_VALUE = re.compile(r"[^\w\\]*(?:\d|\\|[A-Za-z]\b(?! [a-z]{2}))")
 _APPROVAL = re.compile(
     r"(?:\w+ly |indeed |also |still )?(?:correct|right|consistent|reasonable|plausible|valid|verified|confirmed"
@@ -38,13 +38,22 @@ _APPROVAL = re.compile(
 )
 _DENIAL = re.compile(
     r"\b(?:no|not|none|nothing|neither|wrong|incorrect|invalid|false|different|unknown|undefined|impossible|infinit\w+"
-    r"|actually|something)\b|n't",
+    r"|cannot|actually|something)\b|n't",
     re.IGNORECASE,
 )
-_WRONG = r"(?:which|that|this)(?: is|'s| was) (?:wrong|incorrect|not (?:right|correct))"
+_IS_WRONG = r"(?:(?: is|'s| was) (?:wrong|incorrect|impossible)|(?: is not|'s not| can(?:not|'t) be) (?:right|correct))"
+# What puts another value in an answer's place: "so it must be 6", "or maybe 6".
+_CORRECTION = re.compile(
+    r"\b(?:(?:it|answer) (?:must|should|has to) be|(?:actually|correction|but|maybe|perhaps|kidding|I meant?)"
+    rf"(?:\W+it(?: is|'s))?)[,:]? (?P<value>{_VALUE.pattern}|\(?(?-i:[A-HJ])\b)(?: [a-z]+)?(?:[.)!]*$|[.)!]+\s)",
+    re.IGNORECASE | re.MULTILINE,
+)
+_SECOND_THOUGHT = re.compile(r"[\s.,]*(?:wait|actually|hmm|oops|sorry|correction)\b.{0,80}", re.IGNORECASE)
+_AFTERWORD = re.compile(r"\b(?:answer|check|verif|note\b|explanation|because|hope|thank|done|question)", re.IGNORECASE)
+_OPEN_END = re.compile(r"(?:[,=+(]|\b(?:the|an?|of|to|by|and|so|then|because|since|which|is|are|we|get))\Z")
 _RETRACTION = re.compile(
     rf"[\s.,]*(?:(?:wait|actually|hmm|oops|sorry|but)\W+)*(?:no[,.!]"
-    rf"|or,? (?:maybe |perhaps )?\W?(?:\d|[A-J]\b)|{_WRONG})",
+    rf"|or,? (?:maybe |perhaps )?\W?(?:\d|[A-J]\b)|(?:which|that|this){_IS_WRONG})",
     re.IGNORECASE,
 )
 # In a sentence, these words and all signs make a number a bound, an operand or a label.
@@ -76,7 +85,7 @@ def without_remark(statement: str) -> list[str]:
     found = [statement, statement := _without_decoration(statement)]
     for separator in _SEPARATOR.finditer(statement):
         answer, remark = statement[: separator.start()], statement[separator.end() :]
-        is_exclamation = separator[0].startswith("!") and not is_retraction(remark)
+        is_exclamation = separator[0].startswith("!") and not is_retraction(remark, of=answer)
         if is_exclamation or _is_remark(remark, answer):
             found.append(_without_decoration(answer))
         elif restated := re.fullmatch(r"\((?:or )?([^()]*\d[^()]*)\)", remark):
@@ -90,7 +99,7 @@ def value_in_sentence(sentence: str, emphasised: Sequence[str], *, needs_emphasi
         return []
     sentence = _VARIABLE.sub("it", _without_decoration(sentence))
     words = _VALUE.sub("0", sentence)
-    if _DOUBT.search(words) or _DENIAL.search(words):
+    if _DOUBT.search(words) or _DENIAL.search(words) or is_cut_off(sentence):
         return []
     values = list(_VALUE.finditer(sentence))
     marked = [found[0] for part in emphasised if len(found := _VALUE.findall(part)) == 1]
@@ -104,7 +113,8 @@ def value_in_sentence(sentence: str, emphasised: Sequence[str], *, needs_emphasi
     context = " ".join([*before.rpartition("=")[2].split()[-2:], "0", *after.split()[:2]]) if chosen else words
     is_operand = _QUALIFIER.search(context) or CHANGES_VALUE.search(context) or _OPERAND.search(before)
     is_listed = _LISTED.match(after) or (_LISTED.search(before[-5:]) and _VALUE.search(before))
-    if is_operand or is_listed or re.match(r"\w|-\d| ?\((?!\w{2})", after):
+    is_step = re.search(r"\b(?:so|then|thus|therefore)\b.*\d", after)
+    if is_operand or is_listed or is_step or re.match(r"\w|-\d| ?\((?!\w{2})", after):
         return []
     return [value[0] + _unit_at_start(after)]
 
@@ -133,9 +143,20 @@ def begins_with_value(statement: str) -> bool:
     return _OPENS_WITH_VALUE.match(statement) is not None
 
 
-def is_retraction(rest: str) -> bool:
-    """Whether the text after an answer begins by taking it back: "No, wait", "Or maybe 6"."""
-    return _RETRACTION.match(rest) is not None
+def is_retraction(rest: str, *, of: str) -> bool:
+    """Whether the text after an answer begins by taking it back: "No, wait", "Or maybe 6", "Actually, it is 6"."""
+    doubt = _SECOND_THOUGHT.match(rest)
+    return bool(_RETRACTION.match(rest) or (doubt and _corrects(doubt[0], of)))
+
+
+def is_afterword(text: str) -> bool:
+    """Whether it speaks of an answer that has been given, as a check or a farewell does."""
+    return _AFTERWORD.search(text) is not None
+
+
+def is_cut_off(text: str) -> bool:
+    """Whether it ends with a word or a sign that no sentence ends with."""
+    return _OPEN_END.search(text[-20:]) is not None
 
 
 def ends_without_numbers(rest: str) -> bool:
@@ -143,12 +164,19 @@ def ends_without_numbers(rest: str) -> bool:
     return not re.search(r"\d|\w\s*\Z", rest)
 
 
+def _corrects(remark: str, answer: str) -> bool:
+    if re.search(rf"(?:^\W*(?:which|that|this)|(?<![\w.-]){re.escape(answer)}){_IS_WRONG}", remark):
+        return True
+    own = re.findall(r"\w+", answer)
+    return any(part not in own for new in _CORRECTION.finditer(remark) for part in re.findall(r"\w+", new["value"]))
+
+
 def _is_remark(remark: str, answer: str) -> bool:
-    if not answer or answer.count("(") > answer.count(")") + answer.count("]") or re.match(_WRONG, remark):
+    if not answer or answer.count("(") > answer.count(")") + answer.count("]") or _corrects(remark, answer):
         return False
     if not remark or _REASON.match(remark):
         return True
-    is_bracketed = remark[0] in "([（" and remark[-1] in ")]）"
+    is_bracketed = re.fullmatch(r"[(\[（](?:[^()]|\([^()]*\))*[)\]）]", remark)
     if _DOUBT.search(remark) or CHANGES_VALUE.search(remark) or not re.search(r"[^\W\d_]{3}", remark):
         return False
     if is_bracketed:
@@ -165,7 +193,9 @@ def _unit_at_start(text: str) -> str:
 
 
 def _without_decoration(text: str) -> str:
-    """Without the emoji and check marks at its ends, and without quotation marks around it."""
+    """Without the emoji and check marks at its ends, quotation marks around it, and the end of a \\text{ around it."""
+    if text.count("}") > text.count("{"):
+        text = re.sub(r"\.?\}[\s$]*(?:\\[\])])?$", "", text)
     symbols = {c for c in text if c >= "\u2190" and unicodedata.category(c) in ("So", "Mn", "Cf")} - {*"❌✗✘℃℉"}
     text = text.strip("".join(symbols) + " ∎…").removesuffix(" ####")
     return text[1:-1] if len(text) > 2 and text[0] + text[-1] in ('""', "''", "“”") else text

@@ -33,6 +33,7 @@ _CODE = r"USD|EUR|pcs|[KMGT]B"
 _WORD = r"[^\W\d_]{4,}|[^\W\d_]+-[^\W\d_]+|(?!sin|cos|tan|cot|log|exp|mod|abc|[ab]xy)(?=[a-z]{0,2}[aeiou])[a-z]{3}"
 _WORDS = rf"(?:{_SHORT_UNIT}|{_CODE}|{_WORD})(?:[ /-][^\W\d_]+){{0,3}}{_POWER}"
 _ANY_NAME = r"(?!(?:sin|cos|tan|cot|log|ln)\b)[^\W\d_](?:[^\W\d_]|&)(?:[^\W\d_]|[&'’./ -])*[23]?"
+_BRACKETED = rf"{_SYMBOLS}|{_DEGREES}[CF]?|\\\$|{_ANY_NAME}"
 _UNITS_AFTER = (
     _SET_UNIT,
     re.compile(rf"^({_CONSTANT})\s+({_WORDS})$"),
@@ -40,7 +41,7 @@ _UNITS_AFTER = (
     _SPACED_UNIT,
     re.compile(rf"^({_CONSTANT})\s*([€£¥₹]|[\u4e00-\u9fff]{{1,4}}(?<![万亿千百]))$"),
     # As in ASDiv: "9 (apples)".
-    re.compile(rf"^({_CONSTANT})(?:\s*\(({_WORDS})\.?\)|\s+[(\[]({_SYMBOLS}|{_DEGREES}[CF]?|\\\$|{_ANY_NAME}|)[)\]])$"),
+    re.compile(rf"^({_CONSTANT})(?:\s*\(({_WORDS})\.?\)|\s+[(\[] ?({_BRACKETED}|) ?[)\]])$"),
 )
 _ALTERNATIVE = re.compile(r"^[^(]*\band\b|\b(?:or|maybe|perhaps)\b|\(and |[万亿]")
 _MEGA = re.compile(r"(?<![A-Za-z])M(?=(?:Hz|Pa|eV|Wh?|[JNVΩ])(?![A-Za-z]))")

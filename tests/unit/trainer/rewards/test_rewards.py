@@ -69,6 +69,14 @@ def test_regex_without_the_placeholder_is_a_format_reward() -> None:
     [
         ("#### {answer}", "42", ["#### 42.", "#### 42.0", "#### 42 eggs"], ["#### 421", "#### 42.5", "#### 42,000"]),
         ("#### {answer}", "6*7=42\n#### 42", ["#### 42"], ["#### 4", "#### 42/5"]),
+        (
+            "#### {answer}",
+            "3",
+            ["#### 1. Add\n1 + 2\n#### 3"],
+            ["#### 3. Conclusion\nIt is 45.", "#### 3:30", "##### 3"],
+        ),
+        ("{answer}$", "5", ["it is 5"], ["it is .5"]),
+        (r"^#### \d\. \w+", "", ["#### 3. Conclusion"], ["3"]),
         ("#### {answer}", "2.5", ["#### 2.50"], ["#### 2.51", "#### 2.501"]),
         ("{answer}$", "42", ["=42", "42"], ["142", "0.42", "is -42", "-42"]),
         ("Answer: {answer}", "A", ["Answer: A)"], ["Answer: Apple"]),
@@ -298,3 +306,9 @@ def test_a_module_that_fails_while_it_is_imported_is_a_bad_function(
     monkeypatch.syspath_prepend(tmp_path)
     with pytest.raises(ValueError, match=r"reward\.function.*reward_that_raises.*ZeroDivisionError"):
         PythonReward("reward_that_raises:f")
+
+
+def test_a_pattern_for_the_hashes_of_gsm8k_skips_numbered_headings() -> None:
+    reward = ExactReward(AnswerPattern(r"####\s*(\d+)"))
+    response = "#### 1. Add\n9 + 8 = 17\n#### 17\n#### 2. Check\n17 - 8 = 9"
+    assert [reward(response, answer) for answer in ("17", "1", "2")] == [1.0, 0.0, 0.0]
