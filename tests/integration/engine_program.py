@@ -1,8 +1,8 @@
 """Run by torchrun from test_engine: takes one gang through every case and saves what came of each.
 
-Usage: torchrun … engine_program.py OUT, which reads the policy OUT/policy and writes OUT/results.pt and the
-states and models of the cases; then torchrun … engine_program.py OUT resume, by another number of ranks, which goes on
-from these states on another ZeRO stage each and writes OUT/resumed.pt.
+Usage: torchrun … engine_program.py train=OUT resume=OTHER, or one of them. `train` reads the policy OUT/policy and
+writes OUT/results.pt and the states and models of the cases. `resume` goes on from the states that another number of
+ranks left in OTHER, on another ZeRO stage each, and writes OTHER/resumed.pt.
 """
 
 import gc
@@ -16,7 +16,6 @@ from typing import Any
 import numpy as np
 import torch
 import torch.distributed as dist
-from drawn_samples import training_sample
 
 from gvm_api.spec import JobSpec
 from gvm_trainer.engine.engine import Engine
@@ -36,19 +35,22 @@ STAGES = {"zero0-64": 3, "zero2-64": 0, "zero3-64": 2, "lora2": 3}
 """The states that other ranks go on from, and on which stage."""
 
 
-def main(out: Path, *, resumes: bool) -> None:
+def main(steps: list[str]) -> None:
     gc.freeze()  # DeepSpeed and the cases collect garbage some fifty times, and would look at all modules each time
     gang = Gang(collective_timeout_seconds=120.0)
-    if resumes:
-        resumed = {
-            name: resumed_case(spec(out / "policy", stage, 64, lora=LORA if "lora" in name else None), gang, out / name)
-            for name, stage in STAGES.items()
-        }
-        if gang.is_leader:
-            torch.save(resumed, out / "resumed.pt")
-    else:
-        run_cases(out, gang)
+    for step in steps:
+        name, _, out = step.partition("=")
+        {"train": run_cases, "resume": resume_cases}[name](Path(out), gang)
     gang.close()
+
+
+def resume_cases(out: Path, gang: Gang) -> None:
+    resumed = {
+        name: resumed_case(spec(out / "policy", stage, 64, lora=LORA if "lora" in name else None), gang, out / name)
+        for name, stage in STAGES.items()
+    }
+    if gang.is_leader:
+        torch.save(resumed, out / "resumed.pt")
 
 
 def run_cases(out: Path, gang: Gang) -> None:
@@ -109,14 +111,14 @@ def samples() -> list[TrainingSample]:
 
 def sample(number: int, generator: random.Random) -> TrainingSample:
     length, servers = generator.randrange(3, 30), random.Random(number)
-    return training_sample(
+    return TrainingSample(
         key=(str(number), "main", 0),
         prompt_token_ids=tuple(generator.randrange(3, 15) for _ in range(5)),
-        response_token_ids=tuple(generator.randrange(3, 15) for _ in range(length)),
-        old_logprobs=tuple(-2.0 - generator.random() for _ in range(length)),
-        rollout_logprobs=tuple(-2.5 + servers.gauss(0.0, 0.4) for _ in range(length)),
+        response_token_ids=np.array([generator.randrange(3, 15) for _ in range(length)], np.int32),
+        old_logprobs=np.array([-2.0 - generator.random() for _ in range(length)], np.float32),
+        rollout_logprobs=np.array([-2.5 + servers.gauss(0.0, 0.4) for _ in range(length)], np.float32),
         loss_mask=np.arange(length) % 4 != 1 if number % 3 == 2 else None,
-        advantage=generator.choice([-1.0, 1.0]),
+        advantages=np.full(length, generator.choice([-1.0, 1.0])),
         weight=0.001 * (20.0 if 7 <= number < 14 else 1.0) * generator.random(),
     )
 
@@ -231,4 +233,4 @@ def accumulation_case(policy: Path, stage: int, gang: Gang) -> tuple[float, ...]
 
 
 if __name__ == "__main__":
-    main(Path(sys.argv[1]), resumes="resume" in sys.argv[2:])
+    main(sys.argv[1:])

@@ -10,7 +10,6 @@ import os
 import subprocess
 import sys
 from collections.abc import Sequence
-from dataclasses import asdict
 from operator import attrgetter
 from pathlib import Path
 from types import SimpleNamespace
@@ -42,13 +41,22 @@ OFFLOAD = ["offload", "offload-all"]
 Results = dict[str, Any]
 
 
+@pytest.fixture(scope="module")
+def folders(tmp_path_factory: pytest.TempPathFactory) -> dict[int, Path]:
+    """What came of the cases, by the number of ranks. Each gang's states are resumed by a gang of the other size."""
+    one, two = (tmp_path_factory.mktemp("engine") for _ in range(2))
+    for out in (one, two):
+        save_policy(out / "policy")
+    torchrun(1, f"train={one}")
+    torchrun(2, f"train={two}", f"resume={one}")
+    torchrun(1, f"resume={two}")
+    return {1: one, 2: two}
+
+
 @pytest.fixture(scope="module", params=[1, 2], ids=["one_rank", "two_ranks"])
-def run(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, Results]:
+def run(request: pytest.FixtureRequest, folders: dict[int, Path]) -> tuple[Path, Results]:
     """Every case of one gang: the folder and what came of it."""
-    out = tmp_path_factory.mktemp("engine")
-    save_policy(out / "policy")
-    torchrun(request.param, str(out))
-    torchrun(3 - request.param, str(out), "resume")
+    out = folders[request.param]
     return out, torch.load(out / "results.pt", weights_only=False)
 
 
@@ -395,7 +403,7 @@ def test_other_ranks_go_on_from_a_state_on_another_zero_stage(run: tuple[Path, R
 
 
 def test_a_folder_without_a_state_is_refused(run: tuple[Path, Results]) -> None:
-    engine = cast(Engine, SimpleNamespace(gang=SimpleNamespace(rank=0)))
+    engine = cast(Engine, SimpleNamespace(engine=None, gang=SimpleNamespace(rank=0)))
     with pytest.raises(ValueError, match=r"nowhere has no state that this version can resume; start a new run"):
         Engine.load_state(engine, str(run[0] / "nowhere"))
 
@@ -407,7 +415,7 @@ def test_a_state_cannot_run_code(tmp_path: Path) -> None:
 
     (tmp_path / "state").mkdir()
     torch.save({"num_updates": Harmful()}, tmp_path / "state/0000.pt")
-    engine = cast(Engine, SimpleNamespace(gang=SimpleNamespace(rank=0)))
+    engine = cast(Engine, SimpleNamespace(engine=None, gang=SimpleNamespace(rank=0)))
     with pytest.raises(InvalidInputError, match="has no state that this version can resume"):
         Engine.load_state(engine, str(tmp_path))
     assert not (tmp_path / "harm").exists()
@@ -416,6 +424,6 @@ def test_a_state_cannot_run_code(tmp_path: Path) -> None:
 def test_results_are_of_this_seed(run: tuple[Path, Results]) -> None:
     """Guards the cases above against a program whose samples are all alike."""
     samples = run[1]["samples"]
-    assert len({tuple(asdict(s).items()) for s in samples}) == len(samples) == 21
+    assert len({repr(s) for s in samples}) == len(samples) == 21
     assert {s.advantages[0] for s in samples} == {-1.0, 1.0}
     assert np.abs(run[1]["coefficients"]).min() > 0

@@ -77,7 +77,7 @@ def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Servers]:
     ]
     urls = [f"http://127.0.0.1:{port}" for port in ports]
     try:
-        asyncio.run(wait_until_ready(urls, root / "policy"))
+        asyncio.run(wait_until_ready(urls))
         yield Servers(root / "policy", *urls)
     finally:
         for process in processes:
@@ -86,8 +86,8 @@ def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Servers]:
             process.wait(timeout=60)
 
 
-async def wait_until_ready(urls: Sequence[str], policy: Path) -> None:
-    async with open_client(urls, policy) as client:
+async def wait_until_ready(urls: Sequence[str]) -> None:
+    async with open_client(urls) as client:
         await client.wait_until_ready(600)
 
 
@@ -545,7 +545,7 @@ def lora_server(servers: Servers) -> Iterator[OwnServer]:
     options = ("--enable-lora", "--middleware", ADAPTER_MIDDLEWARE)
     server = OwnServer(f"http://127.0.0.1:{port}", start_server(servers.path, port, "gvm_http", log, *options))
     try:
-        asyncio.run(wait_until_ready([server.url], servers.path))
+        asyncio.run(wait_until_ready([server.url]))
         yield server
     finally:
         server.process.kill()
