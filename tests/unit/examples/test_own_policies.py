@@ -25,8 +25,8 @@ from gvm_api.load import validate_job
 from gvm_api.spec import AllocationSpec, Family
 from gvm_api.wire import Rules, RulesRequest
 from gvm_cli.main import app as command_line
-from gvm_trainer.allocation import AllocatorClient
-from gvm_trainer.termination import InvalidInputError, last_word
+from gvm_trainer.allocation.client import AllocatorClient
+from gvm_trainer.termination import InvalidInputError, termination_message
 
 ROOT = Path(__file__).parents[3]
 EXAMPLE = ROOT / "examples" / "own_policy"
@@ -145,7 +145,7 @@ def test_a_policy_that_the_allocator_lacks_is_a_fault_that_no_restart_mends(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv(env.TERMINATION_LOG, str(tmp_path / "last-word"))
-    with pytest.raises(InvalidInputError), last_word():
+    with pytest.raises(InvalidInputError), termination_message():
         rules_by(tmp_path, AllocationSpec(policy="gmv"))
     words = (tmp_path / "last-word").read_text()
     assert words.startswith(f"{env.INVALID_INPUT}spec.allocation.policy: policy 'gmv' is neither built in nor")
