@@ -44,7 +44,7 @@ _SUPPOSED = re.compile(
 _CHECKED = re.compile(r"\b(?:check|verify|confirm|test)(?:ing)?(?: of)? (?:\w+ )?(?:final )?$", re.IGNORECASE)
 _EARLIER = re.compile(r"\b(?:this|that) $", re.IGNORECASE)
 _FIRST_STEP = re.compile(r"1[.)] +\S")
-_NUMBERED_TITLE = re.compile(r"\d[.):] +[A-Z][a-z]+(?: [^\s.!?]+){0,7} *$", re.MULTILINE)
+_NUMBERED_TITLE = re.compile(r"\d[.):] +([A-Z][a-z]+(?: [^\s.!?]+){0,7}) *$", re.MULTILINE)
 _SECOND_STEP = re.compile(r"(?:^|[.:] )\W*2[.)] ", re.MULTILINE)
 _INTEGER_OR_LETTER = re.compile(r"\W*?(?:(-?\d+)|([A-J]))[\s$)\\]*")
 _LONGEST_BARE = 200  # characters; a longer single line is prose
@@ -151,6 +151,6 @@ def _announced(text: str, announcement: re.Pattern[str]) -> Iterator[_Declaratio
             continue
         is_label = match.lastgroup is not None or ":" in gap[0]
         title = _NUMBERED_TITLE.match(text, gap.end())
-        if not text.startswith("#", gap.end()) and not (is_label and title and not statements.is_afterword(title[0])):
+        if not text.startswith("#", gap.end()) and not (is_label and title and not statements.is_afterword(title[1])):
             is_final = "final" in (before[-6:] + match[0]).lower()
             yield _Declaration(gap.end(), is_label, is_final, refers_back=bool(_EARLIER.search(before)))

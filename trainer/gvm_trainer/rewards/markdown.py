@@ -99,9 +99,13 @@ def _opens_work(match: re.Match[str]) -> bool:
         return False
     line_above = text[max(0, match.start() - 300) : match.start()].rstrip().rpartition("\n")[2]
     section = text[match.end() : match.end() + 1000].partition("\n#")[0].strip()
-    if _NUMBER.findall(line_above)[-1:] == [number[0]] or statements.is_afterword(section.partition("\n")[0]):
+    if statements.is_afterword(section.partition("\n")[0]):
         return False
-    return _NUMBER.findall(section)[-1:] not in ([], [number[0]]) or statements.is_cut_off(section)
+    if number[0] in _NUMBER.findall(line_above):
+        return title != number[0] and statements.is_cut_off(section)
+    numbers = _NUMBER.findall(section)
+    is_restated = numbers[-1:] == [number[0]] and "\n" not in section
+    return (bool(numbers) and not is_restated) or statements.is_cut_off(section)
 
 
 def _counted_sections(found: list[re.Match[str]]) -> list[re.Match[str]]:

@@ -49,7 +49,11 @@ _CORRECTION = re.compile(
     re.IGNORECASE | re.MULTILINE,
 )
 _SECOND_THOUGHT = re.compile(r"[\s.,]*(?:wait|actually|hmm|oops|sorry|correction)\b.{0,80}", re.IGNORECASE)
-_AFTERWORD = re.compile(r"\b(?:answer|check|verif|note\b|explanation|because|hope|thank|done|question)", re.IGNORECASE)
+_AFTERWORD = re.compile(
+    r"\b(?:answer|check|verif|confirm|indeed|correct|consistent|matches|note\b|explanation|hope|thank|done|question)"
+    r"|^\W*(?:because|since|this|that)\b",
+    re.IGNORECASE,
+)
 _OPEN_END = re.compile(r"(?:[,=+(]|\b(?:the|an?|of|to|by|and|so|then|because|since|which|is|are|we|get))\Z")
 _RETRACTION = re.compile(
     rf"[\s.,]*(?:(?:wait|actually|hmm|oops|sorry|but)\W+)*(?:no[,.!]"
