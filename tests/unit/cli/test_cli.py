@@ -297,8 +297,9 @@ def test_a_run_that_fails_is_exit_1_and_the_same_command_resumes_it(tmp_path: Pa
     ):
         done = run_gvm("run", "job.yaml", *options, cwd=tmp_path)
         assert done.returncode == 1
-        started, page = done.stdout.splitlines()
+        started, page, loading, *_ = done.stdout.splitlines()
         assert started == line
+        assert loading.startswith("loading ")
         assert re.fullmatch(LIVE_PAGE, page)
         first, *rest = done.stderr.splitlines()
         end = f"learner-0 ended with exit code 1: no memory left; see {directory}/logs/learner-0.log"
@@ -451,22 +452,21 @@ def test_a_data_file_that_does_not_fit_is_named_before_anything_starts(
 
 
 def test_prompts_that_the_learner_would_refuse_are_named_before_anything_starts(tmp_path: Path) -> None:
-    (tmp_path / "train.csv").write_text("question,answer\n1+1,2\n2+2,\n")
+    (tmp_path / "train.csv").write_text("question,answer\n1+1,2\n" + "2+2,\n" * 20)
     (tmp_path / "eval.csv").write_text("problem,answer\n1+1,2\n")
     data = {"path": "train.csv", "promptField": "question", "promptTemplate": "{question}"}
     algorithm = {"promptsPerIteration": 1, "updatesPerIteration": 1}
     said = refused_at_once(tmp_path, dataset=data, algorithm=algorithm)
-    assert said.startswith("gvm: train.csv: row 2, column 'answer' is empty; fill it in"), said
+    assert said.startswith(
+        "gvm: spec.dataset.answerField: train.csv: row 2, column 'answer' is empty, as in 20 of 21"
+    ), said
     evaluation = {"datasets": [{"name": "held", "path": "eval.csv", "promptField": "problem"}]}
     said = refused_at_once(tmp_path, dataset={**data, "limit": 1}, algorithm=algorithm, evaluation=evaluation)
     assert said.startswith("gvm: spec.dataset.promptTemplate: 'question' is not a column of eval.csv; it has: "), said
     assert "{prompt} stands for the column that promptField names" in said
-    (tmp_path / "train.json").write_text('[{"prompt": "1+1=", "choices": ["2", "3"], "answer": 2}]')
-    data = {"path": "train.json", "promptTemplate": "{prompt} {choices}"}
-    said = refused_at_once(tmp_path, dataset=data, algorithm=algorithm)
-    assert said.startswith("gvm: train.json: row 1, column 'choices' contains ['2', '3'] (list); write it as text"), (
-        said
-    )
+    (tmp_path / "train.json").write_text('[{"prompt": [{"role": "assistant", "content": "2"}], "answer": 2}]')
+    said = refused_at_once(tmp_path, dataset={"path": "train.json"}, algorithm=algorithm)
+    assert said.startswith("gvm: train.json: row 1, column 'prompt' ends with an assistant message"), said
 
 
 def test_a_reward_function_that_does_not_exist_is_named_before_anything_starts(tmp_path: Path) -> None:
