@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
@@ -42,12 +42,14 @@ class Checkpointer:
     reward_checksum: str
     tokenizer: PreTrainedTokenizerBase
     training: PromptSet
+    started: float = field(default_factory=time.monotonic)
+    """Waiting for the servers counts as time of the run, because the learner holds its GPUs meanwhile."""
 
     async def restore(self) -> RunState:
         """Put everything into the state of the last checkpoint, or of the beginning if there is none.
 
         Raises:
-            InvalidInputError: the checkpoint cannot be used. Nothing in the run directory has been changed then.
+            InvalidInputError: the checkpoint cannot be used. The records and the job file are unchanged then.
         """
         found = self.checkpoints.latest()
         return await (self._begin() if found is None else self._resume(found))
@@ -76,19 +78,16 @@ class Checkpointer:
 
     async def _begin(self) -> RunState:
         spec = self.spec
-        self.records.keep_job(self.job_file)
         # A run killed before its first checkpoint left results, which will be drawn again.
         await self.allocator.forget()
         await self.allocator.register(spec.allocation, spec.algorithm.family)
         self.records.resume(after_iteration=-1)
         self.records.remove_samples(after_iteration=0)
         num_prompts = len(self.training.prompts)
-        return RunState(
-            order=PromptOrder(num_prompts=num_prompts, seed=spec.algorithm.seed, shuffle=spec.dataset.shuffle)
-        )
+        order = PromptOrder(num_prompts=num_prompts, seed=spec.algorithm.seed, shuffle=spec.dataset.shuffle)
+        return RunState(order=order, started=self.started)
 
     async def _resume(self, found: Path) -> RunState:
-        started = time.monotonic()
         saved = await self._load(found)
         # A lower keepLast has to help before the disk is full again.
         await asyncio.to_thread(self.checkpoints.prune, saved.best_iteration)
@@ -96,7 +95,7 @@ class Checkpointer:
         await self.allocator.restore(saved.allocator)
         await self.allocator.register(self.spec.allocation, self.spec.algorithm.family)
         # Iterations after the checkpoint are repeated, but the time they took still counts.
-        started -= max(saved.elapsed_seconds, self.records.elapsed_seconds())
+        started = self.started - max(saved.elapsed_seconds, self.records.elapsed_seconds())
         self._rewind_records(saved)
         return RunState(
             order=PromptOrder.from_state(saved.prompt_order),  # type: ignore[arg-type]  # JSON of an OrderState

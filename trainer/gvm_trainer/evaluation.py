@@ -1,5 +1,6 @@
 """Held-out accuracy, greedy or as a mean over k samples, with the servers and the environment that training uses."""
 
+import asyncio
 import math
 import statistics
 from collections.abc import Callable, Mapping, Sequence
@@ -42,7 +43,8 @@ class Evaluator:
         return scores
 
     async def _sample(self, dataset: EvaluationDataset, on_progress: Callable[[float], None]) -> list[Group]:
-        groups = [Group(prompt=prompt) for prompt in self.held_out[dataset.name].prompts]
+        prompts = self.held_out[dataset.name].prompts  # tokenised when they are first read
+        groups = await asyncio.to_thread(lambda: [Group(prompt=prompt) for prompt in prompts])
         return await sample_by_rules(
             self.client,
             self.environment,

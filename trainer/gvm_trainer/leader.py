@@ -95,6 +95,8 @@ async def lead(
     records = Records(settings.run_dir, saves_samples=spec.storage.save_samples)
     checkpoints = Checkpoints(settings.run_dir, keep_last=spec.storage.keep_last, keep_best=spec.storage.keep_best)
     damaged = checkpoints.set_damaged_aside()
+    if checkpoints.latest() is None:  # a resumed run records its job once the checkpoint has loaded
+        records.keep_job(settings.job_file)
     async with AsyncExitStack() as stack:
         with as_invalid_input():
             reward = PoolReward(stack.enter_context(Verifier(spec.reward)))

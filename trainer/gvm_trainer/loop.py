@@ -84,7 +84,7 @@ class TrainingLoop:
         reporter.write(reporter.stamped(line, state), [rollout.num_generated for rollout in batch.rollouts])
 
     async def _sample(self, state: RunState) -> SampledBatch:
-        prompts = self._next_prompts(state)
+        prompts = await self._next_prompts(state)
         batch = await self.schedule.run(prompts, iteration=state.iteration + 1, policy_version=state.served_version)
         return await self._checked(batch)
 
@@ -99,7 +99,7 @@ class TrainingLoop:
         Everything that sampling needs from the learner and the allocator is read before training begins, and results
         are reported after it has ended. So nothing depends on which of the two finishes first.
         """
-        prompts = self._next_prompts(state)
+        prompts = await self._next_prompts(state)
         plan = await self.schedule.plan(prompts, iteration=batch.iteration + 1, policy_version=state.served_version)
         begun = time.perf_counter()
         async with _beside(self.schedule.sample(plan)) as sampling:
@@ -118,8 +118,10 @@ class TrainingLoop:
         state.served_version = state.iteration
         return synced
 
-    def _next_prompts(self, state: RunState) -> list[Prompt]:
-        return [self.training.prompts[i] for i in state.order.draw(self.spec.algorithm.prompts_per_iteration)]
+    async def _next_prompts(self, state: RunState) -> list[Prompt]:
+        drawn = state.order.draw(self.spec.algorithm.prompts_per_iteration)
+        with self.reporter.timed("plan"):  # they are tokenised now
+            return await asyncio.to_thread(lambda: [self.training.prompts[i] for i in drawn])
 
     async def _checked(self, batch: SampledBatch) -> SampledBatch:
         """End the run if the reward does not work, before a checkpoint contains unusable rollouts."""

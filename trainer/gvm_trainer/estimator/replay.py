@@ -60,10 +60,10 @@ class ReplayBuffer:
         if not self.is_on:
             return
         for group in groups:
-            prompt = group.prompt
+            # Only what training needs is kept, as in a checkpoint.
+            prompt = replace(group.prompt, row={})
             own = self._stored.pop(prompt.id, [])
             own += [
-                # Only what training needs is kept, as in a checkpoint.
                 StoredResponse(prompt=prompt, rollout=replace(rollout, text="", score=None), iteration=iteration)
                 for rollout in group.rollouts
                 if rollout.is_accepted

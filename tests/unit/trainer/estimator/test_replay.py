@@ -80,7 +80,9 @@ def test_a_stored_token_takes_nine_bytes() -> None:
     buffer, numbers = ReplayBuffer(max_age=8), range(100_000)
     tracemalloc.start()
     try:
-        buffer.add(1, [group("a", rollout_of("accepted", token_ids=numbers, text="x" * 400_000))])
+        long = group("a", rollout_of("accepted", token_ids=numbers, text="x" * 400_000))
+        buffer.add(1, [replace(long, prompt=replace(long.prompt, row={"tests": "y" * len(numbers)}))])
+        del long
         num_bytes, _ = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()
