@@ -3,7 +3,7 @@
     python -m benchmarks.rollout [--schedule two_stage] [--json]
 
 Starts a real vLLM server with the arithmetic example's policy. Ours is the learner's client with its verifier.
-`sequential` draws a block of the example with the allocator's rules, which know two earlier samples of each prompt.
+`sequential` draws an iteration of the example by the allocator's rules, which know two earlier samples of each prompt.
 `two_stage` draws two stages with 4 samples for each of 128 prompts. The peer draws the same number of samples for each
 prompt, all requested at once from vLLM's own /v1/completions in lists of 64 prompts with a bare HTTP client, and judges
 nothing. Both are repeated in turn on the same server. Prints generated tokens per second, and the ratio ours/peer of
@@ -30,7 +30,6 @@ from gvm_allocator.allocation.sequential.pricing import make_rules
 from gvm_api import wire
 from gvm_api.load import load_job
 from gvm_api.spec import GVMTrainingJob
-from gvm_trainer import budgets
 from gvm_trainer.environments.single_turn import SingleTurn
 from gvm_trainer.prompts.prompt_set import load_prompts
 from gvm_trainer.rewards import Verifier
@@ -39,6 +38,7 @@ from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.samples import Group, Prompt
 from gvm_trainer.schedules.base import outcomes
+from gvm_trainer.schedules.requests import Requests
 from gvm_trainer.schedules.sampling import sample_by_rules
 from gvm_trainer.schedules.two_stage.schedule import fixed_rules
 
@@ -79,9 +79,7 @@ class Learner:
                 seed=0,
                 on_progress=lambda _: None,
             )
-        request = wire.ObserveRequest(
-            iteration=0, key="main", stage="main", policy_version=0, outcomes=outcomes(seen, "main")
-        )
+        request = Requests(self.job.spec, iteration=0, policy_version=0).observe("main", outcomes(seen, "main"))
         self.posterior.observe(request, self.job.spec.allocation)
 
     async def two_stages(self, groups: Sequence[Group], repeat: int) -> tuple[float, list[Group]]:
@@ -101,7 +99,7 @@ class Learner:
             return time.perf_counter() - begun, drawn
 
     async def rounds(self, groups: Sequence[Group], repeat: int) -> tuple[float, list[Group]]:
-        """Seconds for the rounds of a block, and the samples."""
+        """Seconds for the rounds of an iteration, and the samples."""
         rules = self._rules(groups, repeat)
         async with self.client() as client:
             begun = time.perf_counter()
@@ -120,13 +118,8 @@ class Learner:
     def _rules(self, groups: Sequence[Group], iteration: int) -> wire.Rules:
         """The allocator's rules after the earlier samples."""
         spec = self.job.spec
-        request = wire.RulesRequest(
-            iteration=iteration,
-            key="rules",
-            policy_version=1,
-            prompt_ids=tuple(group.prompt.id for group in groups),
-            budget=budgets.block_budget(len(groups), spec.allocation),
-            family=spec.algorithm.family,
+        request = Requests(spec, iteration, policy_version=1).rules(
+            [group.prompt.id for group in groups],
             seed=spec.algorithm.seed,
             response_tokens=spec.rollout.max_response_tokens / 2,
         )

@@ -1,6 +1,6 @@
 """One simulated run: the learner's requests to the allocator, iteration by iteration, with random results.
 
-Follows the same steps as `gvm_trainer.e_step`.
+Follows the same steps as `gvm_trainer.schedules`.
 """
 
 from collections.abc import Sequence
@@ -16,8 +16,9 @@ from gvm_cli.simulation.allocator import InMemoryAllocator
 from gvm_cli.simulation.drawing import accepted_after, follow
 from gvm_cli.simulation.errors import estimate, even_errors, squared_errors
 from gvm_cli.simulation.worlds import Block, Estimate, World
-from gvm_trainer.budgets import block_budget, main_budget, pilot_sizes
 from gvm_trainer.estimator.gradient_moments import moments
+from gvm_trainer.schedules.budgets import pilot_sizes
+from gvm_trainer.schedules.requests import Requests
 
 DIRECTIONS = 50
 """Number of dimensions in which gradients vary, similar to real ones."""
@@ -97,28 +98,21 @@ class _Run:
         )
 
     def _in_one_stream(self, block: Block, iteration: int) -> _Gathered:
-        allocation, m = self.spec.allocation, len(block.ids)
         predicted = block.predicted if self.spec.predicts_accept_rates else ()
-        rules = self.allocator.rules(
-            wire.RulesRequest(
-                iteration=iteration,
-                key="rules",
-                policy_version=iteration - 1,
-                prompt_ids=block.ids,
-                budget=block_budget(m, allocation),
-                family=self.family,
-                seed=self.seed,
-                predicted_rates=predicted,
-                expected_rate=float(block.rates.mean()),
-                response_tokens=float(block.tokens.mean()),
-            )
+        request = self._requests(iteration).rules(
+            block.ids,
+            seed=self.seed,
+            predicted_rates=predicted,
+            expected_rate=float(block.rates.mean()),
+            response_tokens=float(block.tokens.mean()),
         )
+        rules = self.allocator.rules(request)
         sizes, accepted = follow(rules, block.rates, self._generator(iteration, _VERDICTS))
         tokens = self._lengths(block, sizes, iteration, "main")
         self._observe(block, iteration, "main", sizes, accepted, tokens, predicted)
-        if allocation.measure_variance:
+        if self.spec.allocation.measure_variance:
             self._observe_gradients(block, iteration, sizes, accepted, predicted)
-        stopped = [rules.rule(at) for at in range(m)] if self.family == "rloo" else None
+        stopped = [rules.rule(at) for at in range(sizes.size)] if self.family == "rloo" else None
         is_filtered = ((accepted == 0) | (accepted == sizes)) & rules.needs_both_verdicts
         return _Gathered(
             sizes=sizes,
@@ -134,17 +128,7 @@ class _Run:
         pilot_tokens = self._lengths(block, pilot, iteration, "pilot")
         self._observe(block, iteration, "pilot", pilot, accepted, pilot_tokens, ())
         is_pooled = self.spec.pilot_reuse == "pooled"
-        plan = self.allocator.plan(
-            wire.PlanRequest(
-                iteration=iteration,
-                key="plan",
-                policy_version=iteration - 1,
-                prompt_ids=block.ids,
-                budget=main_budget(pilot.tolist(), allocation),
-                pooled_sizes=tuple(pilot.tolist()) if is_pooled else (),
-                gradient_source=allocation.grad_norm.source,
-            )
-        )
+        plan = self.allocator.plan(self._requests(iteration).plan(block.ids, pilot.tolist()))
         main = np.array(plan.sample_sizes, dtype=np.int64)
         main_accepted = _accepted(block, main, generator)
         main_tokens = self._lengths(block, main, iteration, "main")
@@ -185,11 +169,7 @@ class _Run:
             if n
         )
         if outcomes:
-            self.allocator.observe(
-                wire.ObserveRequest(
-                    iteration=iteration, key=stage, stage=stage, policy_version=iteration - 1, outcomes=outcomes
-                )
-            )
+            self.allocator.observe(self._requests(iteration).observe(stage, outcomes))
 
     def _observe_gradients(
         self, block: Block, iteration: int, sizes: IntArray, accepted: IntArray, predicted: Sequence[float]
@@ -239,6 +219,9 @@ class _Run:
         shape = 1.0 / LENGTH_SPREAD**2
         drawn = self._generator(iteration, _LENGTHS, _KINDS.index(stage)).standard_gamma(np.maximum(sizes, 1) * shape)
         return np.where(sizes > 0, np.maximum(np.rint(drawn / shape * block.tokens), sizes), 0).astype(np.int64)
+
+    def _requests(self, iteration: int) -> Requests:
+        return Requests(self.spec, iteration, policy_version=iteration - 1)
 
     def _generator(self, iteration: int, *stream: int) -> np.random.Generator:
         return np.random.default_rng((self.seed, iteration, *stream))

@@ -23,6 +23,7 @@ from gvm_trainer.prompt import Prompt
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.samples import Group, PlanFigures, Rollout, SampledBatch, Stage
+from gvm_trainer.schedules.requests import Requests
 from gvm_trainer.schedules.sampling import sample_by_rules, sample_seed
 
 
@@ -117,11 +118,7 @@ class Schedule(ABC):
     async def _report(self, groups: Sequence[Group], stage: Stage, iteration: int, policy_version: int) -> None:
         """Enter the results of a stage in the allocator's ledger."""
         if found := outcomes(groups, stage):
-            await self.allocator.observe(
-                wire.ObserveRequest(
-                    iteration=iteration, key=stage, stage=stage, policy_version=policy_version, outcomes=found
-                )
-            )
+            await self.allocator.observe(Requests(self.spec, iteration, policy_version).observe(stage, found))
 
 
 def outcomes(groups: Sequence[Group], stage: Stage) -> tuple[wire.PromptOutcome, ...]:

@@ -8,11 +8,11 @@ from pathlib import Path
 import numpy as np
 
 from gvm_api import wire
-from gvm_trainer import budgets
 from gvm_trainer.allocation.predictor import Predictor
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.samples import Group, PlanFigures, SampledBatch, Variances
 from gvm_trainer.schedules.base import SamplingPlan, Schedule
+from gvm_trainer.schedules.requests import Requests
 
 logger = logging.getLogger(__name__)
 
@@ -85,20 +85,14 @@ class Sequential(Schedule):
         self, prompts: Sequence[Prompt], rates: tuple[float, ...], iteration: int, policy_version: int
     ) -> wire.Rules:
         longest = self.spec.rollout.max_response_tokens
-        rules = await self.allocator.rules(
-            wire.RulesRequest(
-                iteration=iteration,
-                key="rules",
-                policy_version=policy_version,
-                prompt_ids=tuple(prompt.id for prompt in prompts),
-                budget=budgets.block_budget(len(prompts), self.spec.allocation),
-                family=self.spec.algorithm.family,
-                seed=self.spec.algorithm.seed,
-                predicted_rates=rates,
-                expected_rate=self.first_score.accuracy,
-                response_tokens=min(self.first_score.response_tokens_mean or longest / 2, longest),
-            )
+        request = Requests(self.spec, iteration, policy_version).rules(
+            [prompt.id for prompt in prompts],
+            seed=self.spec.algorithm.seed,
+            predicted_rates=rates,
+            expected_rate=self.first_score.accuracy,
+            response_tokens=min(self.first_score.response_tokens_mean or longest / 2, longest),
         )
+        rules = await self.allocator.rules(request)
         if rules.bound:
             logger.warning("iteration %d: %s", iteration, rules.bound)
         return rules

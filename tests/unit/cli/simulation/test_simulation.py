@@ -37,7 +37,7 @@ from gvm_cli.simulation.worlds import (
     draw_pool,
     logit,
 )
-from gvm_trainer.budgets import block_budget
+from gvm_trainer.schedules.budgets import iteration_budget
 
 STILL = Nature(learning_rate=0.0)
 
@@ -235,7 +235,7 @@ def test_totals_meet_their_budgets() -> None:
 
 def test_the_learner_s_arithmetic_is_the_simulation_s() -> None:
     spec = gvm(64)
-    assert block_budget(64, spec.allocation) == 32
+    assert iteration_budget(64, spec.allocation) == 32
     asked: list[RulesRequest] = []
 
     class Listening(InMemoryAllocator):

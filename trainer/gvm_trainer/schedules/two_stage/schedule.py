@@ -8,13 +8,14 @@ import numpy as np
 
 from gvm_api import wire
 from gvm_api.stopping import StoppingRule
-from gvm_trainer import budgets
 from gvm_trainer.engine.scoring import scored
 from gvm_trainer.estimator.algorithms import ALGORITHMS
 from gvm_trainer.estimator.weighting import Strata, trained_on
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.samples import Group, PlanFigures, SampledBatch
 from gvm_trainer.schedules.base import SamplingPlan, Schedule
+from gvm_trainer.schedules.budgets import pilot_sizes
+from gvm_trainer.schedules.requests import Requests
 from gvm_trainer.schedules.two_stage.meter import predicted_variances, realised_variances, variance_coefficients
 from gvm_trainer.schedules.two_stage.pilot import Pilot
 
@@ -26,7 +27,7 @@ class TwoStage(Schedule):
         """See `Schedule.plan`."""
         begun, ids = time.perf_counter(), [prompt.id for prompt in prompts]
         with self.reporter.timed("pilot"):
-            sizes = budgets.pilot_sizes(ids, await self.allocator.posterior(ids), self.spec.allocation)
+            sizes = pilot_sizes(ids, await self.allocator.posterior(ids), self.spec.allocation)
             groups = await self._draw([Group(prompt=p) for p in prompts], fixed_rules(sizes), "pilot", iteration)
         pilot_seconds = time.perf_counter() - begun
         with self.reporter.timed("grad_norms"):
@@ -34,7 +35,8 @@ class TwoStage(Schedule):
                 groups, _ = await scored(self.collective, groups, accepted, with_norms=True)
         with self.reporter.timed("plan"):
             await self._report(groups, "pilot", iteration, policy_version)
-            plan = await self._sizes(groups, iteration, policy_version)
+            request = Requests(self.spec, iteration, policy_version).plan(ids, [g.size("pilot") for g in groups])
+            plan = await self.allocator.plan(request)
             groups = planned(groups, plan)
             figures = PlanFigures(
                 policy=plan.policy,
@@ -62,20 +64,6 @@ class TwoStage(Schedule):
     def strata(self, group: Group) -> Strata:
         """See `Pilot.strata`."""
         return Pilot.of(self.spec).strata(group)
-
-    async def _sizes(self, groups: Sequence[Group], iteration: int, policy_version: int) -> wire.Plan:
-        pilot_sizes = tuple(group.size("pilot") for group in groups)
-        return await self.allocator.plan(
-            wire.PlanRequest(
-                iteration=iteration,
-                key="plan",
-                policy_version=policy_version,
-                prompt_ids=tuple(group.prompt.id for group in groups),
-                budget=budgets.main_budget(pilot_sizes, self.spec.allocation),
-                pooled_sizes=pilot_sizes if self.spec.pilot_reuse == "pooled" else (),
-                gradient_source=self.spec.allocation.grad_norm.source,
-            )
-        )
 
     async def _measure(self, batch: SampledBatch) -> SampledBatch:
         """One pass over all rollouts to train on: gradient norms, old log-probabilities, variance of the gradient."""

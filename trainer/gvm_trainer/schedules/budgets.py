@@ -5,7 +5,7 @@ from collections.abc import Container, Sequence
 from gvm_api.spec import AllocationSpec
 
 
-def block_budget(num_prompts: int, spec: AllocationSpec) -> float:
+def iteration_budget(num_prompts: int, spec: AllocationSpec) -> float:
     """Average budget of an iteration, in samples, or in generated tokens with `tokensPerPrompt`."""
     return (spec.tokens_per_prompt or spec.samples_per_prompt) * num_prompts
 

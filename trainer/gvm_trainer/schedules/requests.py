@@ -1,0 +1,59 @@
+"""The schedules' requests to the allocator. `gvm simulate` sends the same ones, so this must work without torch."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Literal
+
+from gvm_api import wire
+from gvm_api.spec import JobSpec
+from gvm_trainer.schedules.budgets import iteration_budget, main_budget
+
+
+@dataclass(frozen=True, slots=True)
+class Requests:
+    """The requests of one iteration, whose samples are drawn by the policy of `policy_version`."""
+
+    spec: JobSpec
+    iteration: int
+    policy_version: int
+
+    def rules(
+        self,
+        prompt_ids: Sequence[str],
+        *,
+        seed: int,
+        predicted_rates: Sequence[float] = (),
+        expected_rate: float | None = None,
+        response_tokens: float,
+    ) -> wire.RulesRequest:
+        """Asks for stopping rules that spend the iteration's budget."""
+        return wire.RulesRequest(
+            iteration=self.iteration,
+            key="rules",
+            policy_version=self.policy_version,
+            prompt_ids=tuple(prompt_ids),
+            budget=iteration_budget(len(prompt_ids), self.spec.allocation),
+            family=self.spec.algorithm.family,
+            seed=seed,
+            predicted_rates=tuple(predicted_rates),
+            expected_rate=expected_rate,
+            response_tokens=response_tokens,
+        )
+
+    def plan(self, prompt_ids: Sequence[str], pilot_sizes: Sequence[int]) -> wire.PlanRequest:
+        """Asks for the sizes of the second stage."""
+        return wire.PlanRequest(
+            iteration=self.iteration,
+            key="plan",
+            policy_version=self.policy_version,
+            prompt_ids=tuple(prompt_ids),
+            budget=main_budget(pilot_sizes, self.spec.allocation),
+            pooled_sizes=tuple(pilot_sizes) if self.spec.pilot_reuse == "pooled" else (),
+            gradient_source=self.spec.allocation.grad_norm.source,
+        )
+
+    def observe(self, stage: Literal["pilot", "main"], outcomes: tuple[wire.PromptOutcome, ...]) -> wire.ObserveRequest:
+        """Enters the results of a stage in the ledger."""
+        return wire.ObserveRequest(
+            iteration=self.iteration, key=stage, stage=stage, policy_version=self.policy_version, outcomes=outcomes
+        )
