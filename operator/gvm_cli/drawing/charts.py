@@ -5,7 +5,6 @@ is None.
 """
 
 from collections.abc import Mapping, Sequence
-from typing import Literal
 
 import numpy as np
 from matplotlib.axes import Axes
@@ -13,13 +12,12 @@ from matplotlib.figure import Figure
 from matplotlib.ticker import FuncFormatter, MaxNLocator
 from numpy.typing import NDArray
 
+from gvm_api.series import Scale
 from gvm_cli.drawing.plots import MUTED, SERIES, Size, add_legend, new_figure
 from gvm_cli.records.figures import compact
 
 FloatArray = NDArray[np.float64]
 Series = Mapping[str, Sequence[float]]
-Scale = Literal["free", "from zero", "share", "whole"]
-"""Range of the y-axis. free: depends on the values. share: percent, from zero. whole: percent, 0 to 100."""
 
 MOST_DOTS = 40
 """Number of iterations up to which each one has a dot."""

@@ -56,7 +56,7 @@ def write_report(run_dir: Path, output: Path | None = None) -> Path:
         "cost": plots.cost_plots(run),
         "allocation": plots_allocation.allocation_plots(run),
         "variance": plots_allocation.variance_plots(run),
-        "health": plots.health_plots(run),
+        "health": plots.series_plots(run, "health", size="small"),
         "time": plots.time_plots(run),
         "problems": plots.failure_plots(run),
     }

@@ -1,14 +1,15 @@
 """Plots of a run, by section of the report. There is no plot for what was not measured."""
 
 from collections.abc import Mapping
-from functools import partial
 from itertools import cycle
+from operator import attrgetter
 
 import numpy as np
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
-from gvm_cli.drawing.charts import MOST_DOTS, Scale, in_percent, in_short, line_chart, stacked_chart, whole_numbers
+from gvm_api.series import CHARTS, Scale, Section
+from gvm_cli.drawing.charts import MOST_DOTS, in_percent, in_short, line_chart, stacked_chart, whole_numbers
 from gvm_cli.drawing.plots import SERIES, Plot, Size, add_legend, finished, new_figure
 from gvm_cli.records.figures import has_pilot, standard_error, total_tokens
 from gvm_cli.records.run import Read, Run, or_nan
@@ -48,84 +49,21 @@ def cost_plots(run: Run) -> list[Plot]:
     """Generated tokens, throughput and idle shares, by iteration."""
     tokens = _series(run, {"pilot": lambda line: line.tokens_generated_pilot}) if has_pilot(run.trained) else {}
     tokens |= _series(run, {"main": lambda line: line.tokens_generated_main})
-    idle: dict[str, Read] = {"servers": lambda line: line.idle_rollout, "learner": lambda line: line.idle_learner}
-    return finished(
-        (
-            "generated_tokens",
-            "Generated tokens",
-            "Response tokens per iteration, by stage.",
-            stacked_chart(_iterations(run), tokens, y="tokens"),
-        ),
-        (
-            "throughput",
-            "Throughput",
-            "Response tokens divided by the time it took to generate them.",
-            by_iteration(run, {"": lambda line: line.tokens_per_second}, y="tokens per second", scale="from zero"),
-        ),
-        (
-            "idle_time",
-            "Idle time",
-            "Share of an iteration's time in which the servers or the learner were idle.",
-            by_iteration(run, idle, y="share of the time", scale="whole"),
-        ),
-    )
+    figure = stacked_chart(_iterations(run), tokens, y="tokens")
+    generated = finished(("generated_tokens", "Generated tokens", "Response tokens per iteration, by stage.", figure))
+    return generated + series_plots(run, "time")
 
 
-def health_plots(run: Run) -> list[Plot]:
-    """Small plots that show whether training is healthy, by iteration."""
-    divergence: dict[str, Read] = {"to the old policy": lambda line: line.kl}
-    if run.job.spec.algorithm.kl_coefficient:
-        divergence["to the reference"] = lambda line: line.reference_kl
-    accepted: dict[str, Read] = {
-        "samples accepted": lambda line: line.accept_rate,
-        "prompts without gradient": lambda line: line.zero_gradient_fraction,
-    }
-    small = partial(by_iteration, run, size="small")
-    return finished(
-        (
-            "accept_rate",
-            "Accept rate",
-            "Share of accepted training samples, and of sampled prompts that contributed no gradient.",
-            small(accepted, y="share", scale="whole"),
-        ),
-        ("loss", "Loss", "Averaged over the updates.", small({"": lambda line: line.loss}, y="loss")),
-        (
-            "gradient_norm",
-            "Gradient norm",
-            "Before clipping, averaged over the updates.",
-            small({"": lambda line: line.grad_norm}, y="L2 norm", scale="from zero"),
-        ),
-        (
-            "kl",
-            "KL divergence",
-            "Nats per token, averaged over the updates.",
-            small(divergence, y="nats"),
-        ),
-        (
-            "entropy",
-            "Entropy",
-            "Entropy of the policy, in nats per token.",
-            small({"": lambda line: line.entropy}, y="nats", scale="from zero"),
-        ),
-        (
-            "clip_fraction",
-            "Clip fraction",
-            "Share of tokens whose importance ratio was clipped.",
-            small({"": lambda line: line.clip_fraction}, y="share of the tokens", scale="share"),
-        ),
-        (
-            "response_length",
-            "Response length",
-            "Mean length of the training samples.",
-            small({"": lambda line: line.response_tokens_mean}, y="tokens", scale="from zero"),
-        ),
-        (
-            "truncated_share",
-            "Truncated responses",
-            "Share of samples cut off at maxResponseTokens.",
-            small({"": lambda line: line.truncated_fraction}, y="share of the samples", scale="share"),
-        ),
-    )
+def series_plots(run: Run, section: Section, size: Size = "normal") -> list[Plot]:
+    """The charts of a section of `gvm_api.series`."""
+    plots = []
+    for chart in (chart for chart in CHARTS if chart.section == section and chart.in_report):
+        shown = [s for s in chart.series if not s.needs_nonzero or any(map(attrgetter(s.key), run.trained))]
+        reads: dict[str, Read] = {each.label: attrgetter(each.key) for each in shown}
+        caption = " ".join([chart.caption, *(each.remark for each in shown if each.remark)])
+        figure = by_iteration(run, reads, y=chart.unit, scale=chart.scale, size=size)
+        plots += finished((chart.in_report, chart.title, caption, figure))
+    return plots
 
 
 def time_plots(run: Run) -> list[Plot]:

@@ -16,7 +16,7 @@ from gvm_cli.drawing.plots import CLASSES, INK, MUTED, SERIES, Plot, add_legend,
 from gvm_cli.records.allocation import class_name, reliability, share_at, shares_by_difficulty
 from gvm_cli.records.figures import READ_AGAINST, is_estimated_low, is_priced, is_uniform, skips_prompts
 from gvm_cli.records.run import Read, RecordedPlan, Run, or_nan
-from gvm_cli.report.plots import by_iteration
+from gvm_cli.report.plots import by_iteration, series_plots
 
 _MOST_BARS = 32
 _LARGEST_DOT = 90.0
@@ -67,7 +67,7 @@ def allocation_plots(run: Run) -> list[Plot]:
         )
         + (_price_plots(run) if is_priced(run.trained) else _bound_plots(run))
         + _belief_plots(run)
-        + _replay_plots(run)
+        + series_plots(run, "allocation")
     )
 
 
@@ -151,19 +151,6 @@ def _reliability(plans: Sequence[RecordedPlan]) -> Figure | None:
         set_limits(-0.02, 1.02)
         axis.set_major_formatter(in_percent())
     return figure
-
-
-def _replay_plots(run: Run) -> list[Plot]:
-    if not any(line.num_replayed for line in run.trained):
-        return []
-    return finished(
-        (
-            "replayed_responses",
-            "Replayed responses",
-            "Accepted responses from earlier iterations that were trained on again.",
-            by_iteration(run, {"": lambda line: line.num_replayed}, y="responses", scale="from zero"),
-        ),
-    )
 
 
 def variance_plots(run: Run) -> list[Plot]:

@@ -12,9 +12,10 @@ import base64
 import gzip
 import hashlib
 import importlib.util
+import json
 import re
 import threading
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from importlib import resources
 from importlib.resources.abc import Traversable
 from pathlib import Path
@@ -22,6 +23,7 @@ from pathlib import Path
 from fastapi import Request, Response
 
 from gvm_allocator.live.answers import accepts_gzip, has_content, not_modified
+from gvm_api.series import CHARTS
 
 STYLES = ("page.css",)
 SCRIPTS = (
@@ -113,9 +115,11 @@ def assemble() -> Document:
     own = resources.files(__name__)
     plotly = _text(_plotly())
     plotly_name = f"plotly-{hashlib.sha256(plotly.encode()).hexdigest()[:16]}.js"
+    charts = json.dumps([asdict(chart) for chart in CHARTS if chart.on_page])
+    scripts = [f"const SERIES_CHARTS = {charts};", *(_text(own / name) for name in SCRIPTS)]
     parts = {
         "style": "\n".join(_text(own / name) for name in STYLES),
-        "script": '(() => {\n"use strict";\n' + "\n".join(_text(own / name) for name in SCRIPTS) + "})();\n",
+        "script": '(() => {\n"use strict";\n' + "\n".join(scripts) + "})();\n",
     }
     for name, text in parts.items():  # JavaScript and CSS have other ways to write these
         assert not re.search(r"</(script|style)|<!--", text, re.IGNORECASE), f"{name} would end its own element"

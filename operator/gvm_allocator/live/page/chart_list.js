@@ -1,5 +1,12 @@
 /* Every chart of the page, in order: its section, its words, and what of the run it reads. A caption says what good
-   looks like. */
+   looks like. Those that draw recorded fields as they are come from SERIES_CHARTS, the table in gvm_api/series.py. */
+
+const fromTable = (section) =>
+  SERIES_CHARTS.filter((chart) => chart.section === section).map((chart) => ({
+    ...chart,
+    id: chart.on_page,
+    read: (state) => plain(chart, state),
+  }));
 
 const CHARTS = [
   {
@@ -59,37 +66,8 @@ const CHARTS = [
       "It should be near the dashed line. Below it, prompts are harder than estimated.",
     read: reliability,
   },
-  {
-    id: "replay",
-    section: "allocation",
-    title: "Replayed responses",
-    caption: "Stored accepted responses that were trained on again, so that solved prompts are not forgotten.",
-    read: replayed,
-  },
-  {
-    id: "samples-per-second",
-    section: "time",
-    title: "Samples per second",
-    caption:
-      "Training samples divided by the time it took to generate them. It should be steady. A dip means a slow server or long " +
-      "responses.",
-    read: perSecond("samples_per_second", 0, "samples / second"),
-  },
-  {
-    id: "tokens-per-second",
-    section: "time",
-    title: "Tokens per second",
-    caption: "Response tokens divided by the same time.",
-    read: perSecond("tokens_per_second", 2, "response tokens / second"),
-  },
-  {
-    id: "idle",
-    section: "time",
-    title: "Idle time",
-    caption:
-      "Share of the iteration in which the servers or the learner were idle. Lower is better.",
-    read: idleShares,
-  },
+  ...fromTable("allocation"),
+  ...fromTable("time"),
   {
     id: "stages",
     section: "time",
@@ -99,53 +77,5 @@ const CHARTS = [
       "Duration of each iteration, by stage. Most of it should be sampling and training.",
     read: stageSeconds,
   },
-  {
-    id: "loss",
-    section: "health",
-    title: "Loss",
-    caption: "Averaged over the updates. It does not have to fall, because each iteration has new samples.",
-    read: plain("loss", "number", ["loss", "loss"]),
-  },
-  {
-    id: "kl",
-    section: "health",
-    title: "KL divergence",
-    caption: "How far an iteration’s updates move the policy. It should be small, without jumps.",
-    read: divergence,
-  },
-  {
-    id: "entropy",
-    section: "health",
-    title: "Entropy of the policy",
-    caption: "It falls slowly as the model becomes more certain. Near 0, all samples of a prompt are alike.",
-    read: plain("nats / token", "number", ["entropy", "entropy"]),
-  },
-  {
-    id: "length",
-    section: "health",
-    title: "Response length",
-    caption: "Mean length of the training samples. It should not grow suddenly.",
-    read: plain("tokens", "number", ["response_tokens_mean", "response length"]),
-  },
-  {
-    id: "grad-norm",
-    section: "health",
-    title: "Gradient norm",
-    caption: "L2 norm before clipping, averaged over the updates. It should have no spikes.",
-    read: plain("L2 norm", "number", ["grad_norm", "gradient norm"]),
-  },
-  {
-    id: "shares",
-    section: "health",
-    title: "Lost signal",
-    caption:
-      "Sampled prompts without a gradient, samples cut off at maxResponseTokens, and clipped tokens. Lower is better.",
-    read: plain(
-      "share",
-      "percent",
-      ["zero_gradient_fraction", "no gradient"],
-      ["truncated_fraction", "cut off"],
-      ["clip_fraction", "clipped"],
-    ),
-  },
+  ...fromTable("health"),
 ];

@@ -158,18 +158,6 @@ function reliability(state) {
   };
 }
 
-function replayed(state) {
-  const lines = trained(state);
-  if (!lines.some((line) => line.num_replayed > 0)) return null;
-  const keys = [{ name: "replayed", colour: 0, read: key("num_replayed") }];
-  return curves(lines, BY.iteration, keys, { title: "responses", kind: "count", fromZero: true });
-}
-
-const perSecond = (name, colour, title) => (state) => {
-  const y = { title, kind: "number", fromZero: true };
-  return curves(trained(state), BY.iteration, [{ name: words(name), colour, read: key(name) }], y);
-};
-
 /** The palette's last colour, for what has no name of its own. */
 const OTHER = 9;
 
@@ -206,33 +194,24 @@ function stageSeconds(state) {
   };
 }
 
-function idleShares(state) {
-  const keys = [
-    { name: "rollout servers", colour: 0, read: key("idle_rollout") },
-    { name: "learner", colour: 2, read: key("idle_learner") },
-  ];
-  return curves(trained(state), BY.iteration, keys, {
-    title: "idle share of the iteration",
-    kind: "percent",
-    range: [0, 1],
-  });
-}
+/** The y axis for each scale of gvm_api/series.py. */
+const SCALES = {
+  free: { kind: "number" },
+  "from zero": { kind: "number", fromZero: true },
+  count: { kind: "count", fromZero: true },
+  share: { kind: "percent" },
+  whole: { kind: "percent", range: [0, 1] },
+};
 
-/** Releases before 0.3.0 recorded 0 for the distance from the initial policy if they did not measure it. */
-function divergence(state) {
-  const reference = trained(state).some((line) => line.reference_kl) ? [["reference_kl", "reference", "dot"]] : [];
-  const chart = plain("nats / token", "number", ["kl", "update"], ...reference)(state);
-  const remark = reference.length ? "Reference is its distance from the initial policy." : "";
-  return chart && { ...chart, remark };
-}
+/** Series that are not solid lines in the colours' order. */
+const STYLE = { tokens_per_second: { colour: 2 }, idle_learner: { colour: 2 }, reference_kl: { dash: "dot" } };
 
-/** A chart of some keys by iteration. */
-const plain =
-  (title, kind, ...keys) =>
-  (state) =>
-    curves(
-      trained(state),
-      BY.iteration,
-      keys.map(([name, label, dash], at) => ({ name: label, colour: at, dash, read: key(name) })),
-      { title, kind },
-    );
+/** A chart of gvm_api/series.py. The small ones on health follow their values, so that changes can be seen. */
+function plain({ section, unit, scale, series }, state) {
+  const lines = trained(state);
+  const shown = series.filter((each) => !each.needs_nonzero || lines.some(key(each.key)));
+  const keys = shown.map(({ key: name, label }, colour) => ({ name: label, colour, read: key(name), ...STYLE[name] }));
+  const y = { title: unit, ...SCALES[scale], ...(section === "health" && { fromZero: false }) };
+  const chart = curves(lines, BY.iteration, keys, y);
+  return chart && { ...chart, remark: shown.flatMap((each) => each.remark || []).join(" ") };
+}
