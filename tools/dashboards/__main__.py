@@ -3,9 +3,8 @@
 import sys
 from pathlib import Path
 
-from tools.dashboards import fleet, operator, training
-
 from gvm_api.run_directory import replace_file
+from tools.dashboards import fleet, operator, training
 
 BOARDS = {"training": training.board, "fleet": fleet.board, "operator": operator.board}
 

@@ -8,6 +8,7 @@ from grafana_foundation_sdk.builders import dashboard as builders
 from grafana_foundation_sdk.cog.builder import Builder
 from grafana_foundation_sdk.cog.encoder import JSONEncoder
 from grafana_foundation_sdk.models import dashboard as models
+
 from tools.dashboards.panels import SOURCE
 
 TRAINING, FLEET, OPERATOR = "gvm-training", "gvm-fleet", "gvm-operator"
