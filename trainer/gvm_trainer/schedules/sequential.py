@@ -53,7 +53,7 @@ class Sequential(Schedule):
 
     async def finish(self, batch: SampledBatch) -> SampledBatch:
         """See `Schedule.finish`. The predictor only learns from first rounds, see `Group.first_round`."""
-        with self.reporter.timed("plan"):
+        with self.reporter.timed("plan", shown_as="main"):
             await self.reporter.planned(batch.iteration, batch.plan, batch.groups)
             await self._report(batch.groups, "main", batch.iteration, batch.policy_version)
             if self._features is not None:

@@ -147,7 +147,8 @@ class Listener:
     def __init__(self) -> None:
         self.planned_groups: list[Group] = []
 
-    timed = nullcontext
+    def timed(self, stage: str, *, shown_as: str = "") -> nullcontext[None]:
+        return nullcontext()
 
     def fraction(self, stage: str, fraction: float) -> None: ...
 
