@@ -148,7 +148,7 @@ class Jobs:
         Raises:
             NotFoundError: the job is unknown.
             ConflictError: the mutation was counted with another body, or is too old.
-            ValueError: the policy cannot decide on the block.
+            ValueError: the policy cannot decide on these prompts.
         """
         with self._mutation(name) as state:
             first = state.ledger.recall("rules", request)
@@ -178,7 +178,7 @@ class Jobs:
             return response
 
     def read_plan(self, name: str, iteration: int, block: int) -> Plan:
-        """The newest plan of a block.
+        """The newest plan of a prompt batch.
 
         Raises:
             NotFoundError: there is none, or the job is unknown.

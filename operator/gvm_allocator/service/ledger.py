@@ -140,7 +140,7 @@ class Ledger:
             self.totals = self.totals.model_copy(update={"budget": spent, "pacing": Pacing()})
 
     def newest_plan(self, iteration: int, block: int) -> str | None:
-        """The newest plan of a block, as JSON."""
+        """The newest plan of a prompt batch, as JSON."""
         plans = [
             e.answer for i, e in self._entries.items() if (i.kind, i.iteration, i.block) == ("plan", iteration, block)
         ]

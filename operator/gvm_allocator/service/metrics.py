@@ -48,7 +48,7 @@ class Metrics:
         registry.observe("gvm_plan_seconds", [seconds], *labels)
 
     def ruled(self, job: str, rules: Rules, seconds: float) -> None:
-        """Count a block's stopping rules, which took `seconds`."""
+        """Count an iteration's stopping rules, which took `seconds`."""
         registry, labels = self._registry, (self._namespace, job)
         registry.add("gvm_allocation_budget_samples_total", sum(rules.expected_sizes), *labels)
         registry.observe("gvm_plan_seconds", [seconds], *labels)

@@ -252,7 +252,7 @@ def _allocation(text: str) -> AllocationSpec:
 
 
 def _progress(text: str) -> Progress:
-    """A stored report. Release 0.1.0 did not name the learner, whose last word must not pass for its successor's."""
+    """A stored report. Release 0.1.0 did not name the learner, whose final one must not pass for its successor's."""
     progress = Progress.model_validate_json(text)
     is_anonymous = "learner_id" not in progress.model_fields_set and progress.phase == "Running"
     return progress.model_copy(update={"learner_id": "of-release-0.1.0"}) if is_anonymous else progress

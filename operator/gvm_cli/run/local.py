@@ -276,7 +276,7 @@ class LocalRun:
     def _end_gang(self, failed: str) -> None:
         """One failure ends the whole gang, which starts again after a pause."""
         process = self.running[failed]
-        reason = process.end_in_words(self._last_words())
+        reason = process.end_in_words(self._termination_message())
         if self._status.restarts - self._restarts_before >= self.job.spec.run_policy.backoff_limit:
             raise RunFailedError(f"{reason} (restarts: {self._status.restarts})\n{process.last_lines()}")
         processes.stop([process for name, process in self.running.items() if name.startswith(names.LEARNER)])
@@ -307,7 +307,7 @@ class LocalRun:
             self._start(name)
         self._gang.started()
 
-    def _last_words(self) -> str:
+    def _termination_message(self) -> str:
         """The learner's message about its end. Raises an error if a restart cannot help."""
         path = Path(self._site.termination_log)
         words = path.read_text(errors="replace").strip() if path.exists() else ""

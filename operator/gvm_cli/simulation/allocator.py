@@ -21,7 +21,7 @@ class InMemoryAllocator:
         self._state = JobState(allocation, Posterior(), Ledger())
 
     def rules(self, request: RulesRequest) -> Rules:
-        """Stopping rules for a block. Their expected cost is added to the budget granted so far."""
+        """Stopping rules for a prompt batch. Their expected cost is added to the budget granted so far."""
         state = self._state
         rules = make_rules(state.allocation, state.posterior, state.ledger.totals, request)
         state.ledger.grant(request.budget, rules)

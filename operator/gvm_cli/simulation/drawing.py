@@ -25,7 +25,7 @@ def follow(rules: Rules, rates: FloatArray, generator: np.random.Generator) -> D
     policies differ in what they do and not in luck.
 
     Args:
-        rules: stopping rules of the block.
+        rules: stopping rules of the prompts.
         rates: true acceptance rates, shape (m,).
         generator: source of the results.
     """

@@ -10,12 +10,12 @@ import numpy as np
 from gvm_allocator.allocation.arrays import FloatArray, IntArray
 from gvm_api.spec import Family
 from gvm_api.stopping import StoppingRule
-from gvm_cli.simulation.worlds import Block, Estimate
+from gvm_cli.simulation.worlds import Estimate, PromptBatch
 from gvm_trainer.estimator.path_counts import Stopped
 
 
 def estimate(
-    family: Family, block: Block, sizes: IntArray, accepted: IntArray, rules: list[StoppingRule] | None
+    family: Family, batch: PromptBatch, sizes: IntArray, accepted: IntArray, rules: list[StoppingRule] | None
 ) -> Estimate:
     """What each prompt's samples reveal about its gradient, averaged over responses.
 
@@ -24,7 +24,7 @@ def estimate(
 
     Args:
         family: how samples become a gradient.
-        block: the prompts.
+        batch: the prompts.
         sizes: n, shape (m,).
         accepted: k, shape (m,).
         rules: the stopping rules; None if sizes were fixed beforehand.
@@ -32,40 +32,40 @@ def estimate(
     n, k = sizes.astype(float), accepted.astype(float)
     if family == "raft":
         return Estimate(
-            signal=np.where(k > 0, 1.0 - block.rates, 0.0),
-            noise=np.where(k > 0, block.noise / np.maximum(k, 1.0), 0.0),
+            signal=np.where(k > 0, 1.0 - batch.rates, 0.0),
+            noise=np.where(k > 0, batch.noise / np.maximum(k, 1.0), 0.0),
         )
     weights = k * (n - k) / np.maximum(n * (n - 1.0), 1.0) if rules is None else _weights(rules, sizes, accepted)
     varies = 1.0 / np.maximum(k, 1.0) + 1.0 / np.maximum(n - k, 1.0)
-    return Estimate(signal=weights, noise=weights**2 * block.noise * varies)
+    return Estimate(signal=weights, noise=weights**2 * batch.noise * varies)
 
 
-def squared_errors(family: Family, block: Block, found: Estimate) -> FloatArray:
+def squared_errors(family: Family, batch: PromptBatch, found: Estimate) -> FloatArray:
     """E‖ĝ_i − g_i‖², shape (m,); g is qδ (raft, ∇ log p) or pqδ (rloo, ∇p)."""
-    q = 1.0 - block.rates
-    truth = q if family == "raft" else block.rates * q
-    errors: FloatArray = (found.signal - truth) ** 2 * block.square + found.noise
+    q = 1.0 - batch.rates
+    truth = q if family == "raft" else batch.rates * q
+    errors: FloatArray = (found.signal - truth) ** 2 * batch.square + found.noise
     return errors
 
 
-def even_errors(family: Family, block: Block, size: float) -> FloatArray:
+def even_errors(family: Family, batch: PromptBatch, size: float) -> FloatArray:
     """E‖ĝ_i − g_i‖² with `size` samples for every prompt, averaged over results; linear between whole numbers."""
     low = int(size)
-    errors = _fixed(family, block, low)
-    return errors if size == low else errors + (size - low) * (_fixed(family, block, low + 1) - errors)
+    errors = _fixed(family, batch, low)
+    return errors if size == low else errors + (size - low) * (_fixed(family, batch, low + 1) - errors)
 
 
-def _fixed(family: Family, block: Block, n: int) -> FloatArray:
-    p, q = block.rates, 1.0 - block.rates
+def _fixed(family: Family, batch: PromptBatch, n: int) -> FloatArray:
+    p, q = batch.rates, 1.0 - batch.rates
     if family == "raft":
         inverse = np.zeros_like(p)  # E[1{k ≥ 1}/k]
         for size in range(1, n + 1):
             inverse = q * inverse + (1.0 - q**size) / size
-        return q**n * q**2 * block.square + block.noise * inverse
+        return q**n * q**2 * batch.square + batch.noise * inverse
     if n < 2:
-        return (p * q) ** 2 * block.square
-    alpha = p * q * (block.square * (1.0 - 4.0 * p * q) + block.noise)
-    beta = p * q * (2.0 * p * q * block.square + block.noise)
+        return (p * q) ** 2 * batch.square
+    alpha = p * q * (batch.square * (1.0 - 4.0 * p * q) + batch.noise)
+    beta = p * q * (2.0 * p * q * batch.square + batch.noise)
     return alpha / n + beta / (n * (n - 1))
 
 

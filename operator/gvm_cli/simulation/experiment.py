@@ -62,7 +62,7 @@ class _Task:
     def num_iterations(self) -> int:
         """The number of iterations, which for a recorded run is limited to those recorded."""
         asked = self.job.spec.algorithm.max_iterations
-        return asked if isinstance(self.setting, Synthetic) else min(asked, len(self.setting.record.blocks))
+        return asked if isinstance(self.setting, Synthetic) else min(asked, len(self.setting.record.batches))
 
 
 def play(setting: Setting, jobs: Sequence[SimulatedJob], seeds: Sequence[int]) -> list[Policy]:

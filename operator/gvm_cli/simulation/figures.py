@@ -12,7 +12,7 @@ from gvm_cli.simulation.run import Outcome
 from gvm_metrics.catalogue import DIFFICULTIES, DIFFICULTY_BOUNDS
 
 _NOTHING = 1e-9
-"""Errors of a block below this value, in units of ‖δ‖², have no ratio: every prompt is solved, or none can be."""
+"""Errors of an iteration below this value, in units of ‖δ‖², have no ratio: every prompt is solved, or none can be."""
 
 Run = Sequence[Outcome]
 """The iterations of one run."""
@@ -80,22 +80,22 @@ def hopeless_share(run: Run) -> float:
 
 
 def error(run: Run) -> float:
-    """E‖ĝ − g‖² of a block's gradient, in units of ‖δ‖², per iteration."""
+    """E‖ĝ − g‖² of an iteration's gradient, in units of ‖δ‖², per iteration."""
     return fmean(each.error for each in run)
 
 
 def effective_prompts(run: Run) -> float:
-    """Number of exact prompt gradients that would show a block's direction as well as its samples do, per iteration."""
+    """Number of exact prompt gradients that would show an iteration's direction as well as its samples do."""
     return fmean(each.effective_prompts for each in run)
 
 
 def effective_prompts_per_kilotoken(run: Run) -> float:
-    """The same per thousand response tokens, which makes blocks of different sizes comparable."""
+    """The same per thousand response tokens, which makes prompt batches of different sizes comparable."""
     return 1e3 * effective_prompts(run) * len(run) / max(num_tokens(run), 1.0)
 
 
 def error_ratio(run: Run) -> float | None:
-    """The error relative to equal numbers of samples for every prompt of the same blocks, at the same tokens."""
+    """The error relative to equal numbers of samples for every prompt of the same batches, at the same tokens."""
     uniform = sum(each.error_uniform for each in run)
     return sum(each.error for each in run) / uniform if uniform > _NOTHING * len(run) else None
 

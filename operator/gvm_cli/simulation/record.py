@@ -24,7 +24,7 @@ as all prompts."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class RecordedBlock:
+class RecordedBatch:
     """One recorded iteration. Arrays are over its m prompts."""
 
     ids: tuple[str, ...]
@@ -65,7 +65,7 @@ class RecordedBlock:
 class Record:
     """All iterations of a run."""
 
-    blocks: tuple[RecordedBlock, ...]
+    batches: tuple[RecordedBatch, ...]
     known: Known
     is_noise_assumed: bool = False
     """Whether the run did not measure how much gradients vary."""
@@ -90,8 +90,8 @@ def read_record(run: Run, noise: float | None) -> Record:
     noises = _noises(run, noise)
     predicted = {line.iteration for line in run.trained if line.prior == "predicted"}
     return Record(
-        blocks=tuple(
-            _block(
+        batches=tuple(
+            _batch(
                 plan,
                 mean,
                 samples,
@@ -131,7 +131,7 @@ def _visits(
     return judged, accepted, means_then
 
 
-def _block(
+def _batch(
     plan: RecordedPlan,
     mean: FloatArray,
     samples: Mapping[int, Mapping[str, Verdicts]],
@@ -139,7 +139,7 @@ def _block(
     noise: float,
     *,
     is_predicted: bool,
-) -> RecordedBlock:
+) -> RecordedBatch:
     now, nothing, ids = samples[plan.iteration], Verdicts(), plan.prompt_ids
     knows_earlier = plan.first_judged is not None  # then m is an estimate from before the iteration
     accepted, judged = np.zeros((2, len(ids)))
@@ -152,7 +152,7 @@ def _block(
     a, b, chance = known.prior(mean)
     ratio = np.exp(log_evidence(*HOPELESS, judged, accepted) - log_evidence(a, b, judged, accepted))
     beliefs = tuple(clipped(np.nan_to_num(np.array(plan.accept_rates), nan=0.5)).tolist())
-    block = RecordedBlock(
+    batch = RecordedBatch(
         ids=ids,
         sizes=np.array([now.get(each, nothing).num_samples for each in ids], dtype=np.int64),
         accepted=np.array([now.get(each, nothing).num_accepted for each in ids], dtype=np.int64),
@@ -167,7 +167,7 @@ def _block(
         noise=noise,
         square=_squares(np.array(plan.grad_norms), a, b, noise),
     )
-    return replace(block, tokens=_lengths(ids, block.mean, now))
+    return replace(batch, tokens=_lengths(ids, batch.mean, now))
 
 
 def _squares(norms: FloatArray, a: FloatArray, b: FloatArray, noise: float) -> FloatArray | None:

@@ -14,7 +14,7 @@ from gvm_api.spec import Family
 from gvm_cli.simulation.errors import estimate
 from gvm_cli.simulation.record import Record
 from gvm_cli.simulation.run import Outcome, outcome
-from gvm_cli.simulation.worlds import LARGEST_LOGIT, Block, Estimate, logit, predicted_rates, sigmoid
+from gvm_cli.simulation.worlds import LARGEST_LOGIT, Estimate, PromptBatch, logit, predicted_rates, sigmoid
 
 _RECORD = 6
 """Separates this stream of random numbers from others with the same seed."""
@@ -27,10 +27,10 @@ def recorded_outcomes(record: Record, family: Family, seed: int) -> list[Outcome
     """
     world = RecordedWorld(record=record, seed=seed)
     outcomes = []
-    for iteration, recorded in enumerate(record.blocks, start=1):
-        block = world.block(iteration, len(recorded.ids))
-        found = estimate(family, block, recorded.sizes, recorded.accepted, None)
-        outcomes.append(outcome(family, block, recorded.sizes, recorded.accepted, recorded.num_tokens, found))
+    for iteration, recorded in enumerate(record.batches, start=1):
+        batch = world.batch(iteration, len(recorded.ids))
+        found = estimate(family, batch, recorded.sizes, recorded.accepted, None)
+        outcomes.append(outcome(family, batch, recorded.sizes, recorded.accepted, recorded.num_tokens, found))
     return outcomes
 
 
@@ -48,9 +48,9 @@ class RecordedWorld:
         """Unknown, because only some of the prompts were sampled in each iteration."""
         return None
 
-    def block(self, iteration: int, num_prompts: int) -> Block:
+    def batch(self, iteration: int, num_prompts: int) -> PromptBatch:
         """The first prompts of a recorded iteration, counted from 1."""
-        recorded = self.record.blocks[iteration - 1]
+        recorded = self.record.batches[iteration - 1]
         # Imported here, because scipy takes a second to load.
         from scipy.special import betaincinv, ndtri  # type: ignore[import-untyped]  # has no type hints
 
@@ -66,7 +66,7 @@ class RecordedWorld:
             everyone = np.arange(rates.size)
             predicted = predicted_rates(logit(rates), ndtri(luck), self.prediction_quality, everyone)
         square = np.ones(num_prompts) if recorded.square is None else recorded.square[:num_prompts]
-        return Block(
+        return PromptBatch(
             ids=recorded.ids[:num_prompts],
             rates=rates[:num_prompts],
             square=square,
@@ -75,12 +75,12 @@ class RecordedWorld:
             predicted=predicted[:num_prompts] if iteration > 1 and self.prediction_quality != 0 else (),
         )
 
-    def learn(self, block: Block, estimate: Estimate) -> None:
+    def learn(self, batch: PromptBatch, estimate: Estimate) -> None:
         """Does nothing, because recorded rates do not depend on samples."""
 
     @cached_property
     def _places(self) -> dict[str, int]:
-        return {each: at for at, each in enumerate(dict.fromkeys(i for b in self.record.blocks for i in b.ids))}
+        return {each: at for at, each in enumerate(dict.fromkeys(i for b in self.record.batches for i in b.ids))}
 
     @cached_property
     def _of_prompts(self) -> FloatArray:

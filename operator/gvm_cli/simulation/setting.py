@@ -17,7 +17,7 @@ from gvm_cli.simulation.worlds import POPULATIONS, Mixture, Nature, Pool, Spread
 Options = Mapping[str, Any]
 """Values by name; None if an option was not given."""
 
-_BLOCKS_OF_A_POOL = 8
+_BATCHES_OF_A_POOL = 8
 
 _BOUNDS: Mapping[str, tuple[float, float, str]] = {
     "noise": (0.0, 1e4, "a number from 0 to 10000"),
@@ -48,7 +48,7 @@ def synthetic(
             f"--pool {options['pool']} cannot be combined with --rates, whose lines are the prompts; remove one"
         )
     spread = Spread(**_given({"noise": options["noise"], "between_prompts": options["noise-spread"]}))
-    size = options["pool"] or _BLOCKS_OF_A_POOL * prompts_per_iteration
+    size = options["pool"] or _BATCHES_OF_A_POOL * prompts_per_iteration
     if job is not None and not options["pool"] and options["rates"] is None:
         size = max(_num_rows(job.dataset, most=size), prompts_per_iteration)
     pools = tuple(_pool(options, spread, size, seed) for seed in seeds)
@@ -93,19 +93,19 @@ def replayed(run: Run, options: Options, widths: Sequence[int], *, most_iteratio
     """The prompts of a recorded run, up to an iteration if `most_iterations` is given.
 
     Raises:
-        ValueError: an option is invalid, the run has no samples, or a block is larger than the recorded ones.
+        ValueError: an option is invalid, the run has no samples, or a prompt batch is larger than the recorded ones.
     """
     _check(options)
     record = read_record(run, options["noise"])
-    record = replace(record, blocks=record.blocks[:most_iterations])
-    widest = min(len(block.ids) for block in record.blocks)
+    record = replace(record, batches=record.batches[:most_iterations])
+    widest = min(len(batch.ids) for batch in record.batches)
     if max(widths, default=0) > widest:
         raise ValueError(
             f"promptsPerIteration {max(widths)} exceeds the {widest} prompts of a recorded iteration; add "
             f"promptsPerIteration={widest} or less to the policy"
         )
     quality = options["prediction-quality"]
-    if quality is None and not any(block.believed for block in record.blocks):
+    if quality is None and not any(batch.believed for batch in record.batches):
         quality = Nature().prediction_quality  # of a policy that predicts, if the run's own does not
     return Replayed(record=record, prediction_quality=quality)
 
@@ -113,19 +113,19 @@ def replayed(run: Run, options: Options, widths: Sequence[int], *, most_iteratio
 def describe(setting: Setting) -> list[str]:
     """The assumptions, one per line."""
     if isinstance(setting, Replayed):
-        blocks, known = setting.record.blocks, setting.record.known
-        num_predicted = sum(bool(block.believed) for block in blocks)
-        num_measured = sum(block.square is not None for block in blocks)
+        batches, known = setting.record.batches, setting.record.known
+        num_predicted = sum(bool(batch.believed) for batch in batches)
+        num_measured = sum(batch.square is not None for batch in batches)
         predicts = f"the run's own in the {counted(num_predicted, 'iteration')} that used them"
         if setting.prediction_quality is not None:
             predicts = f"simulated log odds with a correlation of {setting.prediction_quality:g} to the true ones"
         noise = [
-            f"Assumed: σ²/‖δ‖² {blocks[0].noise:g}, because the run did not measure how much gradients vary. Compare "
+            f"Assumed: σ²/‖δ‖² {batches[0].noise:g}, because the run did not measure how much gradients vary. Compare "
             "policies with other values of --noise, too, since their order can depend on it."
         ]
         return [
             *(noise if setting.record.is_noise_assumed else []),
-            f"Estimated: each prompt's acceptance rate in {counted(len(blocks), 'iteration')}, from its results "
+            f"Estimated: each prompt's acceptance rate in {counted(len(batches), 'iteration')}, from its results "
             f"then and later and from the run's own estimate (worth {known.strength:.1f} samples; "
             f"{known.hopeless:.0%} of failures come from hopeless prompts); one draw for each seed.",
             f"Gradient norms: the run's estimates, averaged over prompts with a similar rate, in the "

@@ -2,7 +2,7 @@
 
 Geometry: the mean score gradients of accepted and rejected responses to prompt i differ by δ_i = ‖δ_i‖(√ρ u + √(1 − ρ)
 e_i), where u is common to all prompts and e_i belongs to the prompt. Responses with the same result vary around their
-mean by σ_i². The gradient of prompt i's log odds is then δ_i, so a step along a block's gradient estimate ĝ changes the
+mean by σ_i². The gradient of prompt i's log odds is then δ_i, so a step along a batch's gradient estimate ĝ changes the
 log odds of every prompt by ⟨δ_i, ĝ⟩ times its length.
 """
 
@@ -22,7 +22,7 @@ _POPULATION, _PREDICTION = 1, 2
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Block:
+class PromptBatch:
     """The true properties of an iteration's m prompts. Arrays have shape (m,)."""
 
     ids: tuple[str, ...]
@@ -44,7 +44,7 @@ class Block:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Estimate:
-    """What a block's samples reveal about its gradient: ĝ_i = signal_i·δ_i + noise. Arrays have shape (m,)."""
+    """What an iteration's samples reveal about its gradient: ĝ_i = signal_i·δ_i + noise. Arrays have shape (m,)."""
 
     signal: FloatArray
     """Multiple of δ_i. The true value is q_i for raft and p_i·q_i for rloo."""
@@ -60,12 +60,12 @@ class Estimate:
 class World(Protocol):
     """Prompts on which a budget can be spent."""
 
-    def block(self, iteration: int, num_prompts: int) -> Block:
+    def batch(self, iteration: int, num_prompts: int) -> PromptBatch:
         """The prompts of an iteration, counted from 1."""
         ...
 
-    def learn(self, block: Block, estimate: Estimate) -> None:
-        """Update the model with the block's samples."""
+    def learn(self, batch: PromptBatch, estimate: Estimate) -> None:
+        """Update the model with the iteration's samples."""
         ...
 
     @property
@@ -171,7 +171,7 @@ class SyntheticWorld:
     _luck: FloatArray = field(init=False)
     _ids: tuple[str, ...] = field(init=False)
     _drawn: IntArray = field(init=False)
-    """Positions of the newest block's prompts in the pool."""
+    """Positions of the newest iteration's prompts in the pool."""
 
     def __post_init__(self) -> None:
         size = self.pool.rates.size
@@ -186,12 +186,12 @@ class SyntheticWorld:
         """Mean p of all prompts."""
         return float(sigmoid(self._logits).mean())
 
-    def block(self, iteration: int, num_prompts: int) -> Block:
+    def batch(self, iteration: int, num_prompts: int) -> PromptBatch:
         """The next prompts, in the same order as the learner's."""
         self._drawn = at = np.array(self._order.draw(num_prompts), dtype=np.int64)
         rates = sigmoid(self._logits[at])
         by_difficulty = self.nature.response_tokens * self.nature.length_growth ** (1.0 - rates)
-        return Block(
+        return PromptBatch(
             ids=tuple(self._ids[place] for place in at.tolist()),
             rates=rates,
             square=self.pool.square[at],
@@ -207,10 +207,10 @@ class SyntheticWorld:
             return ()
         return predicted_rates(self._logits, self._luck, self.nature.prediction_quality, at)
 
-    def learn(self, block: Block, estimate: Estimate) -> None:
+    def learn(self, batch: PromptBatch, estimate: Estimate) -> None:
         """One step along ĝ/‖ĝ‖, like an optimiser that normalises: noise reduces the useful part."""
-        rho, m = self.nature.similarity, block.rates.size
-        length = np.sqrt(block.square)
+        rho, m = self.nature.similarity, batch.rates.size
+        length = np.sqrt(batch.square)
         shares = estimate.signal * length / m
         shared = float(shares.sum())
         norm = np.sqrt(rho * shared**2 + (1.0 - rho) * float((shares**2).sum()) + float(estimate.noise.sum()) / m**2)

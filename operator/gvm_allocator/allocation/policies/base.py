@@ -114,7 +114,7 @@ class Block:
     def cap(self, first_round: int) -> int:
         """The largest number of samples that a prompt can get.
 
-        This is maxSamples, or less if a block without a single accepted sample would cost more than `CEILING` times the
+        This is maxSamples, or less if a batch without a single accepted sample would cost more than `CEILING` times the
         budget.
         """
         num_samples, m = self.asked / float(self.cost.mean()), self.num_prompts
@@ -206,5 +206,5 @@ class Policy(ABC):
         """The rules for an iteration. The same input must always give the same decision.
 
         Raises:
-            ValueError: the block cannot be decided on.
+            ValueError: these prompts cannot be decided on.
         """

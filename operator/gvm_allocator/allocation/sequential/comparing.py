@@ -37,7 +37,7 @@ def with_comparisons(
     """Let some randomly chosen prompts continue from their first accepted response to a second one.
 
     Args:
-        priced: rules that leave `budget` of the block's budget unspent.
+        priced: rules that leave `budget` of the iteration's budget unspent.
         a: with b, the estimate before the first sample, shape (m,).
         b: see a.
         cost: expected cost of a sample of each prompt, shape (m,).
@@ -63,7 +63,7 @@ def drawn_twice(priced: Priced, cost: FloatArray, budget: float, *, generator: n
     """Randomly chosen prompts that get two samples at once, if prompts have only one round; shape (m,).
 
     Args:
-        priced: rules that leave `budget` of the block's budget unspent.
+        priced: rules that leave `budget` of the iteration's budget unspent.
         cost: expected cost of a sample of each prompt, shape (m,).
         budget: for the second samples, in the unit of `cost`.
         generator: source of randomness.

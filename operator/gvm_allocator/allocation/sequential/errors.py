@@ -17,7 +17,7 @@ from gvm_api.spec import AllocationSpec, Family
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class BlockErrors:
+class BatchErrors:
     """Errors for the m prompts of an iteration, from their estimates and moments; all of shape (m,)."""
 
     family: Family

@@ -23,7 +23,7 @@ def raft_gain(a: FloatArray, b: FloatArray, n: FloatArray, k: FloatArray, noise:
 
     The RAFT gradient of a prompt is its accepted mean, μ = E[s | accepted] = qδ. The best multiple of the mean of k
     accepted responses recovers the share k/(k + κ) of ‖μ‖². The benefit is what one more response adds to that share,
-    relative to what the first one adds: a response is trained on as it is, and its noise averages out over a block of
+    relative to what the first one adds: a response is trained on as it is, and its noise averages out over a batch of
     many prompts, so the first one counts in full. q² is the mean over the values of p at which a response is accepted,
     under the estimate after (n, k).
 

@@ -69,9 +69,9 @@ def solve(
     """Find the price by bisection, choose prompts to explore, and create the rules.
 
     Args:
-        worth_of: returns the benefits for some of the block's m prompts.
+        worth_of: returns the benefits for some of the iteration's m prompts.
         cost: expected cost of a sample of each prompt, shape (m,).
-        budget: expected cost of the block, in the unit of `cost`.
+        budget: expected cost of the iteration, in the unit of `cost`.
         first_round: number of samples in a prompt's first round.
         has_one_round: whether this is all that a prompt gets.
         exploration: share of the budget for prompts below the price, from 0 to below 1.
@@ -80,7 +80,7 @@ def solve(
     m = cost.size
     factors = generator.weibull(SHARPNESS, m) if has_one_round else np.exp(PRICE_SPREAD * generator.standard_normal(m))
     lots = generator.random(m)
-    # A sample of the prompts is enough for the price, because the next block corrects the difference.
+    # A sample of the prompts is enough for the price, because the next iteration corrects the difference.
     some = np.arange(m) if m <= _MANY else np.sort(generator.choice(m, _MANY, replace=False))
     price, is_met = _bisected(worth_of(some), factors[some], cost[some], budget * some.size / m, exploration)
     parts = [

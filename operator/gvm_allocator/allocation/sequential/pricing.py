@@ -11,7 +11,7 @@ from gvm_allocator.allocation.policies import Block, Decision, Policy, get_polic
 from gvm_allocator.allocation.policies.base import CEILING
 from gvm_allocator.allocation.policies.checking import decide
 from gvm_allocator.allocation.posterior import BetaBelief, Posterior
-from gvm_allocator.allocation.sequential.errors import BlockErrors, alike, measured, moments_of
+from gvm_allocator.allocation.sequential.errors import BatchErrors, alike, measured, moments_of
 from gvm_allocator.allocation.sequential.rules import Expected
 from gvm_api.spec import BUILT_IN, AllocationSpec
 from gvm_api.wire import LedgerTotals, Pacing, PolicyMemory, Rules, RulesRequest
@@ -73,7 +73,7 @@ def make_rules(allocation: AllocationSpec, posterior: Posterior, totals: LedgerT
     )
     decision = decide(policy, block)
     noise = USUAL_NOISE if decision.noise is None else decision.noise
-    errors = BlockErrors(
+    errors = BatchErrors(
         family=request.family,
         belief=belief,
         moments=_moments(request, posterior, allocation, of_all, noise),
@@ -84,7 +84,7 @@ def make_rules(allocation: AllocationSpec, posterior: Posterior, totals: LedgerT
 def _expecting(allocation: AllocationSpec, rate: float | None) -> AllocationSpec:
     """The allocation with a prior whose mean is `rate`, if that is lower.
 
-    It is never raised: if a rate of 0.9 is expected and a tenth is accepted, a block draws five times its budget, and
+    It is never raised: if a rate of 0.9 is expected and a tenth is accepted, a batch draws five times its budget, and
     only half of it the other way round.
     """
     prior = allocation.prior
@@ -107,13 +107,13 @@ def corrected_budget(budget: float, left_over: float) -> float:
 
 
 def paced(pacing: Pacing, spent: float) -> float:
-    """Ratio of actual to expected cost. The newest block counts as much as all earlier ones together.
+    """Ratio of actual to expected cost. The newest iteration counts as much as all earlier ones together.
 
-    Estimates lag behind a policy that learns, so blocks cost less than expected, at first by a third.
+    Estimates lag behind a policy that learns, so iterations cost less than expected, at first by a third.
 
     Args:
-        pacing: state after the rules of the newest block.
-        spent: cost of all blocks.
+        pacing: state after the rules of the newest iteration.
+        spent: cost of all iterations.
     """
     if pacing.expected <= 0:
         return pacing.ratio
@@ -122,7 +122,7 @@ def paced(pacing: Pacing, spent: float) -> float:
 
 
 def _rules(
-    policy: Policy, block: Block, decision: Decision, belief: BetaBelief, errors: BlockErrors, pacing: Pacing
+    policy: Policy, block: Block, decision: Decision, belief: BetaBelief, errors: BatchErrors, pacing: Pacing
 ) -> Rules:
     """The answer, including the expected result of the decision."""
     m = block.num_prompts
@@ -176,7 +176,7 @@ _FAR_OFF = 1.5
 """Factor between cost and budget that is no longer due to rounding or caps."""
 
 
-def _promised(policy: Policy, decision: Decision, errors: BlockErrors) -> Expected:
+def _promised(policy: Policy, decision: Decision, errors: BatchErrors) -> Expected:
     """Expected sizes and errors. Fixed sizes are exact, whereas a sum of probabilities would be rounded."""
     promised = errors.ruled(decision.first_rounds, decision.limits, looks=decision.looks)
     return promised._replace(sizes=decision.first_rounds.astype(float)) if policy.is_settled else promised

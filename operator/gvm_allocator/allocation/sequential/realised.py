@@ -1,6 +1,6 @@
 """The error of an iteration's gradient, from actual results and measured moments, and that of uniform sampling.
 
-This is the same quantity that the rules predict (`errors.BlockErrors`), with actual instead of expected results.
+This is the same quantity that the rules predict (`errors.BatchErrors`), with actual instead of expected results.
 """
 
 from dataclasses import replace
@@ -8,7 +8,7 @@ from dataclasses import replace
 import numpy as np
 
 from gvm_allocator.allocation.posterior import Posterior
-from gvm_allocator.allocation.sequential.errors import BlockErrors, measured, moments_of
+from gvm_allocator.allocation.sequential.errors import BatchErrors, measured, moments_of
 from gvm_api.spec import AllocationSpec
 from gvm_api.wire import GradientsRequest, GradientsResponse
 
@@ -26,7 +26,7 @@ def realised(allocation: AllocationSpec, posterior: Posterior, request: Gradient
             realised_variance_uniform=None,
         )
     belief = posterior.believe_beta(ids, allocation, policy_version=version, predicted_rates=request.predicted_rates)
-    errors = BlockErrors(
+    errors = BatchErrors(
         family=request.family,
         belief=belief,
         moments=moments_of(ids, posterior, allocation, of_all, policy_version=version),

@@ -180,7 +180,7 @@ def test_the_startup_deadline_no_longer_counts_once_the_learner_runs_and_its_pro
     assert run_directory.read_status(tmp_path) == status
 
 
-def test_an_earlier_run_s_last_word_does_not_make_this_one_run(tmp_path: Path) -> None:
+def test_an_earlier_run_s_final_report_does_not_make_this_one_run(tmp_path: Path) -> None:
     learner = "import os, time; print(os.environ['GVM_LEARNER_ID']); time.sleep(3)"
     remembers = ALLOCATOR.replace('["accuracy"] = 0.75', '["learnerId"] = "of-the-run-before"')
     seen: list[tuple[JobStatus, Progress | None]] = []
@@ -314,11 +314,11 @@ def test_a_server_s_message_names_the_error_that_ended_it(tmp_path: Path) -> Non
     ]
 
 
-LAST_WORDS = "log = pathlib.Path(os.environ['GVM_TERMINATION_LOG'])\nassert not log.exists(), 'of another gang'\n"
+FIND_LOG = "log = pathlib.Path(os.environ['GVM_TERMINATION_LOG'])\nassert not log.exists(), 'of another gang'\n"
 
 
 def test_a_learner_s_own_words_stand_in_the_message(tmp_path: Path) -> None:
-    code = ATTEMPT + LAST_WORDS + "log.write_text(f'RuntimeError: no luck the {attempt}. time')\nsys.exit(1)"
+    code = ATTEMPT + FIND_LOG + "log.write_text(f'RuntimeError: no luck the {attempt}. time')\nsys.exit(1)"
     seen: list[str] = []
     with pytest.raises(RunFailedError) as raised:
         run_of(
@@ -334,7 +334,7 @@ def test_a_learner_s_own_words_stand_in_the_message(tmp_path: Path) -> None:
 
 def test_a_full_disk_fails_the_run_at_once_in_the_learner_s_words(tmp_path: Path) -> None:
     words = "iteration-000004 cannot be written: No space left on device"
-    code = ATTEMPT + LAST_WORDS + f"log.write_text('StorageUnusable: {words}')\nsys.exit(1)"
+    code = ATTEMPT + FIND_LOG + f"log.write_text('StorageUnusable: {words}')\nsys.exit(1)"
     with pytest.raises(RunFailedError, match=f"^{words}$"):
         run_of(job_of(learner=code, policy={"backoffLimit": 5}), tmp_path).execute()
     status = run_directory.read_status(tmp_path)

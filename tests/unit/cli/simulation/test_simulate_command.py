@@ -33,7 +33,7 @@ from gvm_cli.simulation.rates_file import read_pool
 from gvm_cli.simulation.record import read_record
 from gvm_cli.simulation.recorded_world import RecordedWorld, recorded_outcomes
 from gvm_cli.simulation.run import Outcome, simulate
-from gvm_cli.simulation.worlds import Block, Estimate, Mixture, Nature, Spread, SyntheticWorld, draw_pool, logit
+from gvm_cli.simulation.worlds import Estimate, Mixture, Nature, PromptBatch, Spread, SyntheticWorld, draw_pool, logit
 
 SMALL = ["--prompts-per-iteration", "64", "--max-iterations", "2", "--seeds", "2"]
 
@@ -162,7 +162,7 @@ def test_rates_of_a_file_are_the_population(tmp_path: Path) -> None:
     }
 
 
-def test_blocks_may_be_narrower_than_a_job_s_updates(tmp_path: Path) -> None:
+def test_prompt_batches_may_be_narrower_than_a_job_s_updates(tmp_path: Path) -> None:
     (tmp_path / "rates.jsonl").write_text('{"accept_rate": 0.5}')
     code, out, err = gvm(
         "--prompts-per-iteration", "1", "--max-iterations", "2", "--rates", str(tmp_path / "rates.jsonl")
@@ -326,20 +326,20 @@ class Recorder(InMemoryAllocator):
 class Remembering(SyntheticWorld):
     """Keeps the truth."""
 
-    blocks: list[Block]
+    batches: list[PromptBatch]
 
-    def block(self, iteration: int, num_prompts: int) -> Block:
-        self.blocks = [*getattr(self, "blocks", []), super().block(iteration, num_prompts)]
-        return self.blocks[-1]
+    def batch(self, iteration: int, num_prompts: int) -> PromptBatch:
+        self.batches = [*getattr(self, "batches", []), super().batch(iteration, num_prompts)]
+        return self.batches[-1]
 
-    def learn(self, block: Block, estimate: Estimate) -> None:
-        super().learn(block, estimate)
+    def learn(self, batch: PromptBatch, estimate: Estimate) -> None:
+        super().learn(batch, estimate)
 
 
 NUM_ITERATIONS = 6
 
 
-def record_a_run(run_dir: Path) -> tuple[list[Block], list[Outcome]]:
+def record_a_run(run_dir: Path) -> tuple[list[PromptBatch], list[Outcome]]:
     """A directory as a run of 512 prompts an iteration would leave it, and the truth behind it."""
     run_dir.mkdir()
     spec = write_job(
@@ -354,14 +354,14 @@ def record_a_run(run_dir: Path) -> tuple[list[Block], list[Outcome]]:
     for folder in ("plans", "samples"):
         (run_dir / folder).mkdir()
     lines = []
-    for iteration, (block, rules, told) in enumerate(zip(truth.blocks, kept.answers, kept.told, strict=True), start=1):
-        first = np.random.default_rng((0, iteration, run_module._VERDICTS)).random(block.rates.size) < block.rates
-        sizes = [told[each].num_samples if each in told else 0 for each in block.ids]
+    for iteration, (batch, rules, told) in enumerate(zip(truth.batches, kept.answers, kept.told, strict=True), start=1):
+        first = np.random.default_rng((0, iteration, run_module._VERDICTS)).random(batch.rates.size) < batch.rates
+        sizes = [told[each].num_samples if each in told else 0 for each in batch.ids]
         opened = [min(size, 1) for size in sizes]
         plan = {
             "iteration": iteration,
             "policy": "gvm",
-            "prompt_ids": block.ids,
+            "prompt_ids": batch.ids,
             "pilot_sizes": [0] * len(sizes),
             "sample_sizes": sizes,
             "accept_rates": rules.accept_rates,
@@ -374,7 +374,7 @@ def record_a_run(run_dir: Path) -> tuple[list[Block], list[Outcome]]:
         noise = rules.gradient_noise
         lines.append({"iteration": iteration, "price": rules.price, "gradient_noise": noise, "prior": rules.prior})
     (run_dir / "metrics.jsonl").write_text("".join(json.dumps(line) + "\n" for line in [{"iteration": 0}, *lines]))
-    return truth.blocks, outcomes
+    return truth.batches, outcomes
 
 
 def write_samples(path: Path, told: Sequence[PromptOutcome]) -> None:
@@ -394,24 +394,24 @@ def write_samples(path: Path, told: Sequence[PromptOutcome]) -> None:
 
 
 @pytest.fixture(scope="module")
-def recorded(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, list[Block], list[Outcome]]:
+def recorded(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, list[PromptBatch], list[Outcome]]:
     run_dir = tmp_path_factory.mktemp("runs") / "a"
     return run_dir, *record_a_run(run_dir)
 
 
-Recorded = tuple[Path, list[Block], list[Outcome]]
+Recorded = tuple[Path, list[PromptBatch], list[Outcome]]
 
 
 def test_rates_are_estimated_without_taking_one_lucky_sample_for_the_truth(recorded: Recorded) -> None:
     """Where p is estimated to be x it is x on average, and drawn rates spread over 0 to 1 as true ones do."""
     run_dir, truth, outcomes = recorded
     record = read_record(read_run(run_dir), None)
-    estimates = np.concatenate([block.mean for block in record.blocks])
-    rates = np.concatenate([block.rates for block in truth])
+    estimates = np.concatenate([batch.mean for batch in record.batches])
+    rates = np.concatenate([batch.rates for batch in truth])
     fifth = np.minimum((5 * estimates).astype(int), 4)
     for each in range(5):
         assert estimates[fifth == each].mean() == pytest.approx(rates[fifth == each].mean(), abs=0.1)
-    drawn = [RecordedWorld(record=record, seed=0).block(at, 512).rates for at in range(1, NUM_ITERATIONS + 1)]
+    drawn = [RecordedWorld(record=record, seed=0).batch(at, 512).rates for at in range(1, NUM_ITERATIONS + 1)]
     shares = [np.histogram(each, bins=5, range=(0.0, 1.0))[0] / rates.size for each in (np.concatenate(drawn), rates)]
     # Some solved prompts look harder than they are: the last band is 3 to 7 points too small, the one before too large.
     # Few results per prompt cannot tell a p of 0.95 from 0.75.
@@ -451,10 +451,10 @@ def test_what_is_predicted_is_what_the_run_believed_where_it_went_by_predictions
     assert 0 < sum(went) < NUM_ITERATIONS
     world = RecordedWorld(record=record, seed=0)
     for at, (predicted, plan) in enumerate(zip(went, run.plans, strict=True), start=1):
-        assert world.block(at, 512).predicted == pytest.approx(plan.accept_rates if predicted else (), abs=0.005)
-    made_up = RecordedWorld(record=record, seed=0, prediction_quality=0.8).block(2, 512)
+        assert world.batch(at, 512).predicted == pytest.approx(plan.accept_rates if predicted else (), abs=0.005)
+    made_up = RecordedWorld(record=record, seed=0, prediction_quality=0.8).batch(2, 512)
     assert np.corrcoef(logit(np.array(made_up.predicted)), logit(made_up.rates))[0, 1] > 0.6
-    assert RecordedWorld(record=record, seed=0, prediction_quality=0.0).block(6, 512).predicted == ()
+    assert RecordedWorld(record=record, seed=0, prediction_quality=0.0).batch(6, 512).predicted == ()
 
 
 def test_gradients_differ_between_prompts_as_the_run_s_norms_do(recorded: Recorded) -> None:
@@ -463,18 +463,18 @@ def test_gradients_differ_between_prompts_as_the_run_s_norms_do(recorded: Record
     rates = np.array(run.plans[-1].accept_rates)
     is_hard, is_easy = rates < 0.5, rates > 0.9
 
-    def block(norms: Any) -> Block:
+    def batch(norms: Any) -> PromptBatch:
         plans = tuple(replace(plan, grad_norms=tuple(norms)) for plan in run.plans)
         record = read_record(replace(run, plans=plans), 1e6)  # with this much noise, G² does not depend on p
-        return RecordedWorld(record=record, seed=0).block(NUM_ITERATIONS, 512)
+        return RecordedWorld(record=record, seed=0).batch(NUM_ITERATIONS, 512)
 
     scatter = np.resize([0.5, 1.5, np.nan], 512)
-    found = block(np.where(rates < 0.8, 6.0, 3.0) * np.sqrt(scatter))
+    found = batch(np.where(rates < 0.8, 6.0, 3.0) * np.sqrt(scatter))
     assert found.square[is_hard].mean() / found.square[is_easy].mean() == pytest.approx(4.0, rel=0.25)
     assert np.ptp(found.square[is_easy]) == 0.0, "the scatter of single measurements is not taken for the truth"
     assert found.square.mean() == pytest.approx(1.0)
     assert found.noise == pytest.approx(1e6 * found.square)
-    assert (block(np.full(512, 3.0)).square == 1.0).all(), "one norm for all prompts says nothing about them"
+    assert (batch(np.full(512, 3.0)).square == 1.0).all(), "one norm for all prompts says nothing about them"
 
 
 def test_what_if_prints_the_record_its_own_policy_and_the_other_side_by_side(recorded: Recorded) -> None:

@@ -2,7 +2,9 @@
 
 import os
 from collections.abc import Sequence
+from concurrent.futures import ProcessPoolExecutor
 from math import comb
+from multiprocessing import active_children
 from pathlib import Path
 from typing import Any
 
@@ -27,11 +29,11 @@ from gvm_cli.simulation.recorded_rates import HOPELESS, fitted
 from gvm_cli.simulation.run import Outcome, simulate
 from gvm_cli.simulation.worlds import (
     POPULATIONS,
-    Block,
     Estimate,
     Mixture,
     Nature,
     Pool,
+    PromptBatch,
     Spread,
     SyntheticWorld,
     draw_pool,
@@ -81,11 +83,11 @@ def closed_form(family: str, p: float, square: float, noise: float, n: int) -> f
 def test_the_uniform_plan_s_error_is_its_closed_form(family: Any, n: int) -> None:
     p = np.array([0.001, 0.2, 0.5, 0.9, 0.999])
     square, noise = np.array([1.0, 0.5, 2.0, 1.0, 3.0]), np.array([0.1, 4.0, 0.0, 1.0, 0.2])
-    block = Block(ids=tuple("abcde"), rates=p, square=square, noise=noise, tokens=np.ones(5))
+    batch = PromptBatch(ids=tuple("abcde"), rates=p, square=square, noise=noise, tokens=np.ones(5))
     expected = [closed_form(family, *each, n) for each in zip(p, square, noise, strict=True)]
-    assert even_errors(family, block, n) == pytest.approx(expected, rel=1e-12)
-    half = (even_errors(family, block, n) + even_errors(family, block, n + 1)) / 2
-    assert even_errors(family, block, n + 0.5) == pytest.approx(half, rel=1e-12)
+    assert even_errors(family, batch, n) == pytest.approx(expected, rel=1e-12)
+    half = (even_errors(family, batch, n) + even_errors(family, batch, n + 1)) / 2
+    assert even_errors(family, batch, n + 0.5) == pytest.approx(half, rel=1e-12)
 
 
 @pytest.mark.parametrize(("name", "n"), [("raftpp", 1), ("raftpp", 3), ("rloo", 2), ("rloo", 5)])
@@ -105,7 +107,7 @@ def test_a_uniform_simulation_s_realised_error_is_its_closed_form_within_chance(
 def test_errors_given_the_verdicts_are_those_of_gradients_that_are_drawn(family: Any) -> None:
     """Vectors of 20 numbers, drawn and put together as an estimator does it: k of n accepted, p = .3."""
     p, square, noise, n, k, num_draws = 0.3, 2.0, 1.5, 5, 2, 20_000
-    block = Block(
+    batch = PromptBatch(
         ids=("a",), rates=np.array([p]), square=np.array([square]), noise=np.array([noise]), tokens=np.ones(1)
     )
     generator = np.random.default_rng(1)
@@ -120,7 +122,7 @@ def test_errors_given_the_verdicts_are_those_of_gradients_that_are_drawn(family:
         gradients, truth = weight * (right.mean(axis=1) - wrong.mean(axis=1)), p * (1 - p) * delta
     errors = ((gradients - truth) ** 2).sum(axis=1)
     sizes, accepted = np.array([n]), np.array([k])
-    (found,) = squared_errors(family, block, estimate(family, block, sizes, accepted, None))
+    (found,) = squared_errors(family, batch, estimate(family, batch, sizes, accepted, None))
     assert abs(errors.mean() - found) < 4 * errors.std() / np.sqrt(num_draws)
     assert errors.std() / np.sqrt(num_draws) < 0.02 * found
 
@@ -131,10 +133,10 @@ def test_contrasts_of_prompts_that_stop_by_rules_are_unbiased() -> None:
     rule = StoppingRule(looks=(2, 4, 6, 8), limits=(8, 4))
     rules = rules_of([rule] * num_draws)
     rates = np.full(num_draws, p)
-    block = Block(ids=rules.prompt_ids, rates=rates, square=rates, noise=rates, tokens=rates)
+    batch = PromptBatch(ids=rules.prompt_ids, rates=rates, square=rates, noise=rates, tokens=rates)
     sizes, accepted = follow(rules, rates, np.random.default_rng(2))
-    exact = estimate("rloo", block, sizes, accepted, [rule] * num_draws).signal
-    naive = estimate("rloo", block, sizes, accepted, None).signal
+    exact = estimate("rloo", batch, sizes, accepted, [rule] * num_draws).signal
+    naive = estimate("rloo", batch, sizes, accepted, None).signal
     assert abs(exact.mean() - p * (1 - p)) < 4 * exact.std() / np.sqrt(num_draws)
     assert naive.mean() - p * (1 - p) > 10 * naive.std() / np.sqrt(num_draws)
 
@@ -268,7 +270,17 @@ def test_several_processes_find_what_one_does(monkeypatch: pytest.MonkeyPatch) -
     monkeypatch.setattr(experiment, "_WORTH_A_PROCESS", 0)
     # Workers import the module anew, so only this process loses the function.
     monkeypatch.setattr(experiment, "_run", lambda _: pytest.fail("a run was simulated in the test's own process"))
+    workers = set()
+
+    class WatchedPool(ProcessPoolExecutor):
+        def shutdown(self, *arguments: Any, **options: Any) -> None:
+            workers.update(active_children())
+            super().shutdown(*arguments, **options)
+
+    monkeypatch.setattr(experiment, "ProcessPoolExecutor", WatchedPool)
+    others = set(active_children())
     (policy,) = play(Synthetic(pools=pools, nature=STILL), [SimulatedJob(label="uniform", spec=spec)], (0, 1))
+    assert [worker.exitcode for worker in workers - others] == [0, 0]
     assert [[each.error for each in one] for one in policy.runs] == [[each.error for each in one] for one in alone]
     assert policy.runs[0][0].error != policy.runs[1][0].error
 
@@ -294,11 +306,11 @@ def test_an_exact_gradient_moves_log_odds_by_the_learning_rate_and_noise_shorten
     for noise in (0.0, 3.0):
         pool = Pool(rates=rates, square=ones, noise=ones)
         still = SyntheticWorld(pool=pool, nature=Nature(learning_rate=0.5, similarity=1.0), seed=0)
-        block = still.block(1, 3)
-        still.learn(block, Estimate(signal=1.0 - block.rates, noise=np.full(3, noise)))
-        after = still.block(2, 3)
-        at = [after.ids.index(each) for each in block.ids]
-        moved.append(logit(after.rates[at]) - logit(block.rates))
+        batch = still.batch(1, 3)
+        still.learn(batch, Estimate(signal=1.0 - batch.rates, noise=np.full(3, noise)))
+        after = still.batch(2, 3)
+        at = [after.ids.index(each) for each in batch.ids]
+        moved.append(logit(after.rates[at]) - logit(batch.rates))
     shared = (1.0 - rates).sum() / 3
     assert moved[0] == pytest.approx([0.5] * 3)
     assert moved[1] == pytest.approx([0.5 * shared / np.sqrt(shared**2 + 3 * 3.0 / 9)] * 3)
@@ -308,16 +320,16 @@ def test_predictions_are_as_good_as_they_are_said_to_be() -> None:
     pool = draw_pool(Mixture(kinds=((1.0, 2.0, 2.0),)), 8000, Spread(), 0)
     for quality in (0.3, 0.9):
         on = SyntheticWorld(pool=pool, nature=Nature(learning_rate=0.0, prediction_quality=quality), seed=1)
-        block = on.block(2, 8000)
-        shown = np.corrcoef(logit(np.array(block.predicted)), logit(block.rates))[0, 1]
+        batch = on.batch(2, 8000)
+        shown = np.corrcoef(logit(np.array(batch.predicted)), logit(batch.rates))[0, 1]
         assert shown == pytest.approx(quality, abs=0.02)
-    assert on.block(1, 100).predicted == (), "before the first verdicts nothing is known"
+    assert on.batch(1, 100).predicted == (), "before the first verdicts nothing is known"
 
 
 def test_longer_answers_to_harder_prompts() -> None:
     on = world(nature=Nature(learning_rate=0.0, response_tokens=100.0, length_growth=4.0))
-    block = on.block(1, 1024)
-    assert block.tokens == pytest.approx(100.0 * 4.0 ** (1.0 - block.rates))
+    batch = on.batch(1, 1024)
+    assert batch.tokens == pytest.approx(100.0 * 4.0 ** (1.0 - batch.rates))
 
 
 def test_gradients_tell_the_allocator_how_much_they_vary() -> None:
