@@ -32,10 +32,11 @@ def share_gpus(wanted: Mapping[str, int], gpus: Sequence[str]) -> dict[str, str]
         return {}
     num_wanted = sum(wanted.values())
     if num_wanted > len(gpus):
+        found = "is 1" if len(gpus) == 1 else f"are {len(gpus)}"
         raise InvalidJobError(
             [
-                f"spec.rollout.resources, spec.learner.resources: the job needs {num_wanted} GPUs, but there are "
-                f"{len(gpus)} ({VARIABLE} counts); lower rollout.replicas or the limits of nvidia.com/gpu"
+                f"spec.rollout.resources, spec.learner.resources: the job needs {num_wanted} GPUs, but there "
+                f"{found} ({VARIABLE} counts); lower rollout.replicas or the limits of nvidia.com/gpu"
             ]
         )
     free = iter(gpus)
