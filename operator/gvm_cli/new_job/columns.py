@@ -1,13 +1,15 @@
 """Finds the columns with questions and answers, and the others that belong to the question."""
 
+import itertools
 import re
 import string
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
 from gvm_cli.new_job.plan import ANSWERS, QUESTIONS
-from gvm_trainer.prompts.cells import as_text, folded, is_empty, value_of
+from gvm_trainer.prompts.cells import Row, as_listed, as_text, folded, is_empty, value_of
 from gvm_trainer.prompts.rows import Rows
+from gvm_trainer.prompts.template import own_labels
 
 _VERL_ANSWER = "reward_model.ground_truth"
 _BEFORE = (
@@ -26,9 +28,9 @@ def choose_columns(rows: Rows, *, question: str, answer: str) -> tuple[str, str]
     Raises:
         ValueError: a given column does not exist, or none has a usual name.
     """
-    is_verl = "prompt" in rows.columns and rows.has(_VERL_ANSWER)
+    is_verl = rows.has(_VERL_ANSWER)
     return (
-        _choose("--prompt-field", question or ("prompt" if is_verl else ""), QUESTIONS, rows),
+        _choose("--prompt-field", question, ("prompt", *QUESTIONS) if is_verl else QUESTIONS, rows),
         _choose("--answer-field", answer or (_VERL_ANSWER if is_verl else ""), ANSWERS, rows),
     )
 
@@ -39,8 +41,8 @@ def _choose(option: str, wanted: str, usual: Sequence[str], rows: Rows) -> str:
     found = _named(rows, usual)
     if wanted or not found:
         problem = f"{option}: {wanted!r} is not a column of the file" if wanted else f"{option} is required here"
-        raise ValueError(f"{problem}; choose one of the columns {_all(rows)}")
-    return found[0]
+        raise ValueError(f"{problem}; choose one of the columns {_all(rows)}{rows.hint}")
+    return next((name for name in found if not all(is_empty(value_of(row, name)) for row in rows.rows)), found[0])
 
 
 def _named(rows: Rows, names: Sequence[str]) -> list[str]:
@@ -74,9 +76,12 @@ class TemplateBuilder:
         others = [name for name in _named(self.rows, names) if name not in (self.question, self.answer)]
         return [name for name in others if self._is_filled(name) and not self._is_in_question(name)]
 
+    def _answered(self) -> Iterator[Row]:
+        return (row for row in self.rows.rows if not is_empty(value_of(row, self.answer)))
+
     def _is_filled(self, column: str) -> bool:
-        num_empty = sum(is_empty(row.get(column)) for row in self.rows.rows)
-        if 0 < num_empty < len(self.rows.rows):
+        are_empty = [is_empty(value_of(row, column)) for row in self._answered()]
+        if 0 < (num_empty := sum(are_empty)) < len(are_empty):
             if (folded(self.question), folded(column)) == ("instruction", "input"):  # Alpaca's layout
                 raise ValueError(
                     "--prompt-field is required here, because some questions continue in the column input; join the "
@@ -84,13 +89,13 @@ class TemplateBuilder:
                 )
             self.notes.append(
                 f"The column {column} looks like part of the question, but is empty in {num_empty} of "
-                f"{len(self.rows.rows)} rows; fill it in, or join the two in a column of their own."
+                f"{len(are_empty)} rows; fill it in, or join the two in a column of their own."
             )
         return num_empty == 0
 
     def _is_in_question(self, column: str) -> bool:
-        for row in self.rows.rows[:_NUM_SAMPLED]:
-            question, value = value_of(row, self.question), row[column]
+        for row in itertools.islice(self._answered(), _NUM_SAMPLED):
+            question, value = value_of(row, self.question), value_of(row, column)
             messages = question if isinstance(question, list) else []
             text = " ".join(str(each.get("content")) for each in messages if isinstance(each, dict)) or str(question)
             if not all(str(part).strip() in text for part in (value if isinstance(value, list) else [value])):
@@ -100,9 +105,11 @@ class TemplateBuilder:
     def _listed_choices(self, column: str) -> str:
         """A list is labelled in the way in which the answers refer to its items."""
         kinds = {"item", "letter", "labelled", "from 0", "from 1"}
-        for row in self.rows.rows:
-            if not is_empty(answer := value_of(row, self.answer)):
-                kinds &= _references(as_text(answer), row[column])
+        for row in self._answered():
+            answer = value_of(row, self.answer)
+            for each in answer if isinstance(answer, list) else [answer]:
+                if not is_empty(each):
+                    kinds &= _references(as_text(each), value_of(row, column))
         if "item" in kinds:
             return f"{{{column}}}"
         if "letter" in kinds:
@@ -114,7 +121,14 @@ class TemplateBuilder:
                     f"{1 - first}, write {{{column}:{1 - first}}} in promptTemplate."
                 )
                 return f"{{{column}:{first}}}\n\nAnswer with the number of the correct choice."
+        self._note_other_answers(column)
         return f"{{{column}}}"
+
+    def _note_other_answers(self, choices: str) -> None:
+        self.notes.append(
+            f"Some answers are neither a choice in {choices} nor its label; check that the prompt tells the model how "
+            "to answer."
+        )
 
     def _separate_choices(self) -> list[str]:
         """Columns such as A, B, C or option_1, option_2."""
@@ -126,18 +140,30 @@ class TemplateBuilder:
             return []
         if all(map(self._is_in_question, labels.values())):  # a and b may be the numbers that it was made from
             return []
+        for row in self._answered():
+            possible = {*labels, *(as_text(value_of(row, name)).upper() for name in labels.values())}
+            if as_text(value_of(row, self.answer)).upper() not in possible:
+                self._note_other_answers(", ".join(labels.values()))
+                break
         return ["\n".join(f"{label}. {{{labels[label]}}}" for label in sorted(labels))]
 
 
 def _references(answer: str, choices: object) -> set[str]:
     """The ways in which an answer can refer to one of the choices."""
-    if not isinstance(choices, list):
-        return set()
+    letter = answer.strip("(). ").upper()
+    if own := own_labels(choices):
+        if letter.isalpha() and letter in (str(label).upper() for label, _ in own):
+            return {"letter", "labelled"}
+        return {"item"} if any(answer in map(str, pair) for pair in own) else set()
+    choices = as_listed(choices)
+    if not isinstance(choices, list) or not choices:
+        is_label = len(letter) == 1 and letter.isalpha() and re.search(rf"\b{letter}\s*[.):]", str(choices))
+        return {"letter", "labelled"} if is_label else set()
     items = ["" if is_empty(item) else as_text(item) for item in choices]
     numbers = [str(at) for at in range(len(items) + 1)]
     holds = {
         "item": answer in items,
-        "letter": answer in list(string.ascii_uppercase[: len(items)]),
+        "letter": letter in list(string.ascii_uppercase[: len(items)]),
         "labelled": re.match(r"\(?[Aa]\s*[.):]", items[0]) is not None,
         "from 0": answer in numbers[:-1],
         "from 1": answer in numbers[1:],

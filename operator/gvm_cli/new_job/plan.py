@@ -3,12 +3,12 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-QUESTIONS = ("problem", "prompt", "question", "instruction", "input", "query")
+QUESTIONS = ("problem", "prompt", "question", "instruction", "input", "query", "messages")
 ANSWERS = (
     *("answer", "final_answer", "expected_answer", "ground_truth", "answerkey", "answers"),
-    *("target", "label", "solution", "output"),
+    *("correct_answer", "target", "label", "correct", "solution", "output"),
 )
-"""Usual names of the columns, in lower case. The first that exists is taken."""
+"""Usual names of the columns, in lower case. The first that has values is taken."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

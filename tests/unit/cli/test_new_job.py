@@ -188,7 +188,13 @@ LETTER, NUMBER = (f"\n\nAnswer with the {kind} of the correct choice." for kind 
         ({"choices": ["4", "7"], "answer": 1}, "{prompt}\n\n{choices:0}" + NUMBER),
         ({"choices": ["4", "7"], "answer": 2}, "{prompt}\n\n{choices:1}" + NUMBER),
         ({"choices": ["4", "7"], "answer": 7}, "{prompt}\n\n{choices}"),
-        ({"choices": {"text": ["x"], "label": ["A"]}, "answerKey": "A"}, "{prompt}\n\n{choices}"),
+        ({"choices": {"text": ["x"], "label": ["A"]}, "answerKey": "A"}, "{prompt}\n\n{choices}" + LETTER),
+        ({"options": {"A": "x", "B": "y"}, "answer": None, "label": "B"}, "{prompt}\n\n{options}" + LETTER),
+        ({"options": ["A)x", "B)y"], "correct": "B"}, "{prompt}\n\n{options}" + LETTER),
+        ({"options": "A) x B) y", "answer": "B"}, "{prompt}\n\n{options}" + LETTER),
+        ({"choices": ["x", "y"], "answer": "(b)"}, "{prompt}\n\n{choices:A}" + LETTER),
+        ({"choices": ["x", "y"], "answer": ["A", "B"]}, "{prompt}\n\n{choices:A}" + LETTER),
+        ({"choices": "['x', 'y']", "answer": 0}, "{prompt}\n\n{choices:0}" + NUMBER),
         ({"A": "x", "B": "z", "answer": "B"}, "{prompt}\n\nA. {A}\nB. {B}"),
         ({"context": "many", "a": "How", "b": "?", "answer": 1}, "{prompt}"),
     ],
@@ -238,3 +244,15 @@ def test_init_evaluates_on_the_test_split_of_a_folder(tmp_path: Path) -> None:
 def test_init_makes_room_for_long_questions(tmp_path: Path) -> None:
     spec, _ = init_for(tmp_path, [{"prompt": f"{at} " + "word " * 400, "answer": 1} for at in range(5)])
     assert (spec.dataset.max_prompt_tokens, spec.algorithm.prompts_per_iteration) == (1024, 5)
+
+
+@pytest.mark.parametrize("choices", [{"option_a": "x", "option_b": "y"}, {"choices": "['x' 'y']"}])
+def test_init_says_if_the_answers_do_not_refer_to_the_choices(tmp_path: Path, choices: dict[str, str]) -> None:
+    _, said = init_for(tmp_path, [{"question": "Which?", **choices, "answer": 1}])
+    assert "Some answers are neither a choice in" in said
+
+
+def test_init_does_not_give_up_a_column_for_a_row_that_is_left_out(tmp_path: Path) -> None:
+    (tmp_path / "a.csv").write_text("body,question,answer\nIda has 9.,How many?,9\n,1 question in all,\n")
+    assert init(tmp_path, "--dataset", str(tmp_path / "a.csv"), "--model", "org/model", "--gpus", "0")[0] == 0
+    assert load_job(tmp_path / "job.yaml").spec.dataset.prompt_template == "{body}\n\n{prompt}"

@@ -82,7 +82,9 @@ def as_text(value: Any) -> str:
             raise ValueError(f"contains {reprlib.repr(value)}, which is not JSON; write it as text") from error
     if isinstance(value, float):
         return repr(value + 0.0).removesuffix(".0")  # the sum turns -0.0 into 0.0
-    if isinstance(value, int | Decimal | datetime.date | datetime.time):
+    if isinstance(value, Decimal):
+        return f"{value:f}"  # str gives 0E-8 for 0.00000000
+    if isinstance(value, int | datetime.date | datetime.time):
         return str(value)
     raise ValueError(f"contains {reprlib.repr(value)} ({type(value).__name__}); write it as text")
 
@@ -129,6 +131,17 @@ def as_variables(value: Any) -> dict[str, Any]:
     if not isinstance(value, dict):
         raise ValueError(f'contains {reprlib.repr(value)}; write an object like {{"enable_thinking": false}}')
     return {name: item for name, item in value.items() if item is not None}
+
+
+def as_listed(value: Any) -> Any:
+    """The list that a table's cell contains as JSON or as Python prints it. Any other value as it is."""
+    if isinstance(value, str) and value.startswith("["):
+        with suppress(ValueError):
+            return parse_json(value)
+        with suppress(ValueError):
+            parsed = _parsed(value, "")
+            return parsed if repr(parsed) == value else value  # Python would read NumPy's ['a' 'b'] as ['ab']
+    return value
 
 
 def _parsed(text: str, problem: str) -> Any:

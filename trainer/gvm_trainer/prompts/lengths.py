@@ -15,7 +15,8 @@ from gvm_trainer.prompts.special_text import SpecialText
 _SEAM_TOKENS = 8
 """Allowance for each text from a row: at its ends, it may change how the template's text is divided."""
 _WORD_MARGIN = 1.1
-"""Words are counted one by one. That is exact for the usual tokenizers, except within runs of white space."""
+"""Words are counted one by one. That is exact for the usual tokenizers, except within runs of white space.
+A prompt that is a little longer all the same only leaves less room for its response."""
 _PROBE = 'x"\\é\n<&y'
 """Gets longer in a chat template that escapes or repeats the text."""
 _MAX_REMEMBERED, _LONGEST_WORD = 100_000, 64
@@ -50,7 +51,9 @@ class Lengths:
         room, text = self._limit - self._frames[shape], " ".join(problem.texts)
         if _num_bytes(text) <= room:  # no token is shorter than a byte
             return True
-        return len(text) < 8 * room and _WORD_MARGIN * sum(map(self._words.__getitem__, text.split(" "))) <= room
+        if len(text) >= 8 * room or self._renderer.special.first_in(text):  # words are cut at a special token's text
+            return False
+        return _WORD_MARGIN * sum(map(self._words.__getitem__, text.split(" "))) <= room
 
     def _frame(self, problem: Problem) -> float:
         """Most tokens that the templates add to the texts of all problems with these roles and variables."""

@@ -6,9 +6,9 @@ from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 from gvm_api.spec import DataSpec, EvaluationDataset, JobSpec
-from gvm_trainer.prompts.cells import Message, as_answer, as_variables
+from gvm_trainer.prompts.cells import Message, as_answer, as_variables, folded
 from gvm_trainer.prompts.rows import Rows, open_rows
-from gvm_trainer.prompts.template import Placeholder, find_placeholders, remarks_on_braces
+from gvm_trainer.prompts.template import Placeholder, find_placeholders, remarks_on_template
 
 VARIABLES_COLUMN = "chat_template_kwargs"
 
@@ -52,9 +52,12 @@ class Problems:
     num_held_out: int = field(default=0, init=False)
     first_object: int = field(default=0, init=False)
     """The first row whose answer is an object, or a list with one. 0: none."""
+    first_header: int = field(default=0, init=False)
+    """The first row that repeats the header, as in tables that were joined. 0: none."""
 
     def __post_init__(self) -> None:
         self._has_variables = VARIABLES_COLUMN in self.rows.columns
+        self._answer_header = folded(self.data.answer_field)
         self._uses_of_question = self.template.count("{prompt}")
         self._uses_of_values = [
             at for at, each in enumerate(self.placeholders) for _ in range(self.template.count(f"{{{each.name}}}"))
@@ -72,8 +75,7 @@ class Problems:
             elif problem.texts in self.held_out:
                 self.num_held_out += 1
             else:
-                if not isinstance(problem.answer, str) and not self.first_object and _has_object(problem.answer):
-                    self.first_object = number
+                self._note(problem)
                 yield problem
         if 2 * self.num_unanswered > len(numbers):
             raise ValueError(
@@ -81,6 +83,14 @@ class Problems:
                 f"{self.data.answer_field!r} is empty, as in {self.num_unanswered} of {len(numbers)} rows; choose "
                 "another column, or remove these rows"
             )
+
+    def _note(self, problem: Problem) -> None:
+        if not isinstance(problem.answer, str):
+            if not self.first_object and _has_object(problem.answer):
+                self.first_object = problem.number
+        elif folded(problem.answer.lstrip("\ufeff")) == self._answer_header:
+            is_header = folded(str(problem.question).lstrip("\ufeff")) == folded(self.data.prompt_field)
+            self.first_header = self.first_header or (problem.number if is_header else 0)
 
     def at(self, number: int) -> Problem | None:
         """The problem in a row. None if its answer is empty. Raises ValueError if the row is faulty."""
@@ -135,6 +145,8 @@ class Problems:
             counted = "1 row is" if self.num_unanswered == 1 else f"{self.num_unanswered} rows are"
             first = self.rows.where(self.first_unanswered)
             yield f"{self.field_name}.answerField: {counted} left out because the answer is empty, first {first}"
+        if self.first_header:
+            yield f"{self.field_name}.path: {self.rows.where(self.first_header)} repeats the header; remove such rows"
         if "enable_thinking" in self.rows.columns:
             yield (
                 f"{self.field_name}.path: the column enable_thinking has no effect; set spec.model.chatTemplateKwargs, "
@@ -154,7 +166,7 @@ class JobProblems:
         """What the user should know about files, rows and template, after all problems have been iterated."""
         sets = [self.training, *self.evaluation.values()]
         known = {file.resolve() for each in sets for file, _ in each.rows.files}
-        found = list(remarks_on_braces(self.spec.dataset, self.training.placeholders))
+        found = list(remarks_on_template(self.spec.dataset, self.training.placeholders, self.training.rows))
         for each in sets:
             found += [*each.rows.remarks_on_files(field=each.field_name, known=known), *each.remarks()]
             known |= {file.resolve() for file in each.rows.left_out}

@@ -47,6 +47,15 @@ class Rows:
         """Row numbers: 1, 2, …"""
         return range(1, len(self.rows) + 1)
 
+    @property
+    def hint(self) -> str:
+        """Ends a message about a JSON file whose only object seems to contain all rows, or all columns."""
+        if len(self.rows) > 1 or format_of(Path(self.source)) != ".json":
+            return ""
+        if not any(isinstance(value, list | dict) for value in self.rows[0].values()):
+            return ""
+        return '. The whole file is one object; save a list of rows instead, in pandas with orient="records"'
+
     def has(self, column: str) -> bool:
         """Whether any row has this column, or this entry of an object."""
         if column in self.columns:
@@ -58,7 +67,9 @@ class Rows:
         """Raise ValueError unless `column` exists. `field` is the spec's field with the column's name."""
         if not self.has(column):
             found = ", ".join(name[:80] for name in self.columns[:100])
-            raise ValueError(f"{field}: {column!r} is not a column of {self.source}; it has: {found}{hint}")
+            raise ValueError(
+                f"{field}: {column!r} is not a column of {self.source}; it has: {found}{self.hint or hint}"
+            )
 
     def require_columns(self, data: DataSpec, *, field: str) -> None:
         """Raise ValueError unless the columns with questions, answers and IDs exist, and all IDs differ."""
@@ -77,7 +88,7 @@ class Rows:
         try:
             return meaning(value_of(self.rows[number - 1], column))
         except ValueError as error:
-            raise ValueError(f"{self.where(number)}, column {column!r} {error}") from error
+            raise ValueError(f"{self.where(number)}, column {column!r} {error}{self.hint}") from error
 
     def text(self, number: int, column: str) -> str:
         """A cell as text."""

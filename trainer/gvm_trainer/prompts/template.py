@@ -9,10 +9,12 @@ from functools import partial
 from typing import Any
 
 from gvm_api.spec import DatasetSpec
-from gvm_trainer.prompts.cells import as_text, folded, is_empty, plain
+from gvm_trainer.prompts.cells import as_listed, as_text, folded, is_empty, plain
 from gvm_trainer.prompts.rows import Rows
 
 _FIELD = "spec.dataset.promptTemplate"
+_NAME = re.compile(r"(?<![\w^}]){( *[^\W\d]\w\w+ *)}")
+"""Looks like a placeholder, and not like an argument in LaTeX."""
 _LABELLED = re.compile(r"(.+):([A01])")
 
 
@@ -62,17 +64,39 @@ def find_placeholders(dataset: DatasetSpec, rows: Rows) -> tuple[Placeholder, ..
     return tuple(found[name] for name in sorted(found))
 
 
-def remarks_on_braces(dataset: DatasetSpec, placeholders: Sequence[Placeholder]) -> Iterator[str]:
-    """Braces that reach the model although they probably should not."""
+def remarks_on_template(dataset: DatasetSpec, placeholders: Sequence[Placeholder], rows: Rows) -> Iterator[str]:
+    """Braces that reach the model although they probably should not, and a question that does not."""
     for field, text in (("systemPrompt", dataset.system_prompt), ("promptTemplate", dataset.prompt_template)):
         if doubled := re.search(r"{{[^{}]*}}", text or ""):
             yield (
                 f"spec.dataset.{field}: {doubled[0]} has doubled braces, which are not an escape as in str.format, so "
                 f"the model sees the extra pair; write {doubled[0][1:-1]}"
             )
-    names = set(re.findall(r"(?<![\w^}]){([^\W\d]\w\w+)}", dataset.prompt_template))
+    columns = {folded(name): name for name in rows.columns if folded(name) != folded(dataset.answer_field)}
+    names = set(_NAME.findall(dataset.prompt_template))
     for name in sorted(names - {"prompt", *(each.name for each in placeholders)}):
-        yield f"{_FIELD}: {{{name}}} is not a column of {dataset.path}, so the model sees it as it is written"
+        fix = f"; write {{{columns[folded(name)]}}}" if folded(name) in columns else ""
+        yield f"{_FIELD}: {{{name}}} is not a column of {dataset.path}, so the model sees it as it is written{fix}"
+    for name in sorted(set(_NAME.findall(dataset.system_prompt or ""))):
+        if name == "prompt" or folded(name) in columns:
+            yield f"spec.dataset.systemPrompt: {{{name}}} is not replaced here; move it to promptTemplate"
+    used = {folded(each.column) for each in placeholders}
+    if "{prompt}" not in dataset.prompt_template and folded(dataset.prompt_field) not in used:
+        yield f"{_FIELD}: the model does not see the questions in column {dataset.prompt_field!r}; add {{prompt}}"
+
+
+def own_labels(value: Any) -> list[tuple[Any, Any]]:
+    """Label and text of choices that have labels of their own, as in ARC or {"A": ..., "B": ...}. Otherwise empty."""
+    if isinstance(value, list):
+        are_pairs = all(isinstance(item, dict) and {"label", "text"} <= item.keys() for item in value)
+        return [(item["label"], item["text"]) for item in value] if are_pairs else []
+    if not isinstance(value, dict):
+        return []
+    if value.keys() == {"label", "text"} and all(isinstance(each, list) for each in value.values()):
+        return list(zip(value["label"], value["text"], strict=False))
+    if len(value) > 1 and sorted(value) == list(string.ascii_uppercase[: len(value)]):
+        return [(label, text) for label, text in sorted(value.items()) if not is_empty(text)]
+    return []
 
 
 def substitute(template: str, values: Mapping[str, str]) -> str:
@@ -83,13 +107,10 @@ def substitute(template: str, values: Mapping[str, str]) -> str:
 
 def _shown(value: Any, *, first_label: str | None) -> str:
     """A list of texts has a line for each, and so has any list with labels. Other lists are JSON: [2, 5]."""
-    if (
-        isinstance(value, dict)
-        and value.keys() == {"label", "text"}
-        and all(isinstance(v, list) for v in value.values())
-    ):
-        # Choices with labels of their own, as in ARC.
-        return "\n".join(f"{label}. {text}" for label, text in zip(value["label"], value["text"], strict=False))
+    if first_label is not None:
+        value = as_listed(value)
+    if choices := own_labels(value):
+        return "\n".join(f"{label}. {text}" for label, text in choices)
     if is_empty(value) or (first_label is None and not isinstance(value, list)):
         return as_text(value)
     if not isinstance(value, list):

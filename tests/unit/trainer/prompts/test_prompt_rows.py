@@ -428,3 +428,33 @@ def test_packed_rows_behave_like_a_list() -> None:
     assert (list(packed), packed[-1], packed[60:140:9]) == (rows, rows[-1], rows[60:140:9])
     with pytest.raises(IndexError):
         packed[200]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        '{"data": [\n{"prompt": "1+1", "answer": 2}\n]}',
+        '{"version": 1,\n"data": [{"prompt": "1+1", "answer": 2}]}',
+        '{"prompt": {"0": "1+1"}, "answer": {"0": 2}}',
+        '{"prompt": ["1+1"], "answer": [2]}',
+    ],
+)
+def test_one_object_around_all_rows_is_named_as_the_cause(tmp_path: Path, text: str) -> None:
+    rows = read_rows(DataSpec(path=str(write(tmp_path / "a.json", text))), field="spec.dataset")
+    with pytest.raises(ValueError, match="The whole file is one object; save a list of rows"):
+        rows.question(1, "prompt") if rows.has("prompt") else rows.require("prompt", field="promptField")
+
+
+def test_an_infinite_answer_is_not_empty(tmp_path: Path) -> None:
+    file = write(tmp_path / "a.jsonl", '{"answer": Infinity}\n{"answer": -Infinity}\n')
+    assert answers(file) == ["Infinity", "-Infinity"]
+
+
+def test_small_decimals_have_no_exponent(tmp_path: Path) -> None:
+    pq.write_table(pa.table({"answer": [Decimal("0.00000012"), Decimal(0)]}), tmp_path / "a.parquet")
+    assert answers(tmp_path / "a.parquet") == ["0.00000012", "0.00000000"]
+
+
+def test_a_row_of_a_list_is_refused_just_beyond_the_limit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(json_text, "MAX_LINE_LENGTH", 100)
+    assert "line 2: a row is longer" in fault(write(tmp_path / "a.json", f'[\n{{"answer": "{"a" * 100}"}}]'))

@@ -516,6 +516,11 @@ def test_held_out_questions_are_not_trained_on(tokenizer: PreTrainedTokenizerFas
         ("{c:0}", ["x", "y"], "0. x\n1. y"),
         ("{c:1}", ["x", "y"], "1. x\n2. y"),
         ("{c}", {"text": ["x", "y"], "label": ["A", "B"]}, "A. x\nB. y"),
+        ("{c}", {"B": "y", "A": "x", "C": None}, "A. x\nB. y"),
+        ("{c}", [{"label": "A", "text": "x"}, {"label": "B", "text": "y"}], "A. x\nB. y"),
+        ("{c:A}", "['x', 'y']", "A. x\nB. y"),
+        ("{c:1}", '["x","y"]', "1. x\n2. y"),
+        ("{c}", "['x', 'y']", "['x', 'y']"),
         ("{c}", {"n": 1}, '{"n": 1}'),
     ],
 )
@@ -548,6 +553,9 @@ def test_a_prompt_has_one_bos_whoever_writes_it(
     [
         ({"promptTemplate": r"{prompt} \boxed{{}}"}, "promptTemplate: {{}} has doubled braces"),
         ({"systemPrompt": r"\boxed{{answer}}"}, "systemPrompt: {{answer}} has doubled braces"),
+        ({"promptTemplate": "{prompt} { prompt }"}, "as it is written; write {prompt}"),
+        ({"systemPrompt": "Solve {prompt}"}, "systemPrompt: {prompt} is not replaced"),
+        ({"systemPrompt": "End with <a>{answer}</a>"}, None),
         ({"promptTemplate": "{context} {prompt}"}, "{context} is not a column of"),
         ({"promptTemplate": r"{prompt} \boxed{\frac{one}{two^{big}}}"}, None),
     ],
@@ -585,3 +593,28 @@ def test_the_checks_render_prompts_if_asked_to_and_the_tokenizer_is_here(
         check_files(spec, renders=True)
     with pytest.raises(ValueError, match="row 1 contains chat messages, which need a chat template"):
         check_files(job(tmp_path, CHAT_ROW, useChatTemplate=False))
+
+
+def test_a_template_without_the_question_is_warned_about(tmp_path: Path) -> None:
+    (warning,) = check_files(job(tmp_path, {**ROW, "body": "Ida has 9."}, promptTemplate="{body}"))
+    assert "does not see the questions in column 'prompt'; add {prompt}" in warning
+
+
+def test_choices_as_numpy_prints_them_are_not_joined_into_one(tmp_path: Path) -> None:
+    with pytest.raises(ValueError, match="is not a list"):
+        check_files(job(tmp_path, {**ROW, "c": "['x' 'y']"}, promptTemplate="{prompt} {c:A}"))
+
+
+@pytest.mark.parametrize("mark", ["", "\ufeff"])
+def test_the_header_of_a_table_that_was_appended_is_named(tmp_path: Path, mark: str) -> None:
+    (tmp_path / "a.csv").write_text(f"{mark}Prompt,Answer\nWhat follows a question?,answer\n" * 2, encoding="utf-8")
+    (warning,) = check_files(job(tmp_path, path=str(tmp_path / "a.csv")))
+    assert "a.csv: row 2 repeats the header" in warning
+
+
+def test_the_text_of_special_tokens_does_not_hide_a_long_prompt(tmp_path: Path) -> None:
+    backend = Tokenizer(models.WordLevel({"<unk>": 0, "<s>": 1}, unk_token="<unk>"))
+    backend.pre_tokenizer = pre_tokenizers.WhitespaceSplit()
+    words = PreTrainedTokenizerFast(tokenizer_object=backend, bos_token="<s>", unk_token="<unk>")
+    prompts = render(words, job(tmp_path, ROW, {**ROW, "prompt": "a<s>b<s>c " * 20}, maxPromptTokens=60))
+    assert prompts.num_dropped == 1

@@ -81,7 +81,8 @@ def _files_below(folder: Path) -> list[Path]:
 def _named(splits: Mapping[str, list[Path]], split: str) -> list[Path]:
     if not splits.get(split):
         names = ", ".join(name for name, files in splits.items() if files)
-        raise ValueError(f"it has no split {split!r}" + (f", only {names}" if names else ": no file has its pattern"))
+        why = f", only {names}; set split, or give a file" if names else ": no file has its pattern"
+        raise ValueError(f"it has no split {split!r}{why}")
     return splits[split]
 
 

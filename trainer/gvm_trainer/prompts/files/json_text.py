@@ -10,8 +10,9 @@ from gvm_api.limits import MAX_LINE_LENGTH, TOO_DEEP, is_too_deep, numbered_line
 from gvm_trainer.prompts.cells import Row, WrittenFloat, WrittenInt
 from gvm_trainer.prompts.files.text import Opener, open_text
 
-_DECODER = json.JSONDecoder(parse_int=WrittenInt, parse_float=WrittenFloat.of, parse_constant=lambda _: None)
-_SPANS_LINES = re.compile(r"\s*(\[|\{\s*\n)")
+_CONSTANTS = {"NaN": None, "Infinity": "Infinity", "-Infinity": "-Infinity"}
+_DECODER = json.JSONDecoder(parse_int=WrittenInt, parse_float=WrittenFloat.of, parse_constant=_CONSTANTS.get)
+_SPANS_LINES = re.compile(r"\s*(\[|\{\s*\n|\{.*([\[{]|[^}],) *\n)")
 _SPACE = re.compile(r"\s*")
 _CAUSES = {
     "```": "it is a Markdown fence; remove it",
@@ -20,6 +21,7 @@ _CAUSES = {
     "#": "JSON has no comments; remove it",
     "'": "JSON has no single quotes; write the file with json.dumps",
 }
+_TOO_LONG = f"a row is longer than {MAX_LINE_LENGTH // 2**20} MiB"
 _PART = 2**20
 """Characters that are read at once."""
 
@@ -102,12 +104,14 @@ class _Document:
                 place, reason = self._place(error.pos), _reason(error)
                 if len(self._part) - self._at > MAX_LINE_LENGTH:
                     raise ValueError(
-                        f"line {self._place(self._at)[0]}: a row is longer than {MAX_LINE_LENGTH // 2**20} MiB, or is "
-                        f"not valid JSON at line {place[0]}, column {place[1]}; shorten or remove it"
+                        f"line {self._place(self._at)[0]}: {_TOO_LONG}, or is not valid JSON at line {place[0]}, "
+                        f"column {place[1]}; shorten or remove it"
                     ) from error
                 if not self._read_more():
                     raise _invalid(*place, reason) from error
             else:
+                if end - self._at > MAX_LINE_LENGTH:
+                    raise ValueError(f"line {self._place(self._at)[0]}: {_TOO_LONG}; shorten or remove it")
                 if is_too_deep(value):
                     break
                 self._at = end
