@@ -1,5 +1,6 @@
 """Tells a model's directory from a hub ID, and checks what can be checked without loading the model."""
 
+import os
 import re
 from collections.abc import Mapping
 from pathlib import Path
@@ -8,6 +9,7 @@ from typing import Any
 from gvm_api.spec import JobSpec
 
 _SHARD = re.compile(r'"([^"/]+\.safetensors)"')
+_FORCES_LENGTH = "VLLM_ALLOW_LONG_MAX_MODEL_LEN"
 _POSITIONS = ("max_position_embeddings", "n_positions")
 _HUB_ID = re.compile(r"(\w[\w.-]*/)?\w[\w.-]*", re.ASCII)
 
@@ -75,8 +77,15 @@ def check_positions(spec: JobSpec, configuration: Mapping[str, Any]) -> None:
     # These may raise the limit, and vLLM knows by how much.
     scaling = (text.get("rope_parameters"), text.get("rope_scaling"))
     is_extended = "factor" in str(scaling) or "model_max_length" in configuration
-    is_overridden = spec.rollout.engine_args.keys() & {"max-model-len", "hf-overrides"}
-    if name is None or is_extended or is_overridden or not 0 < text[name] < spec.longest_sequence:
+    if name is None or is_extended or "hf-overrides" in spec.rollout.engine_args or text[name] <= 0:
+        return
+    supported = f"{spec.model.path!r} supports only {text[name]} ({name} in its config.json)"
+    if (own := spec.rollout.engine_args.get("max-model-len")) is not None:
+        is_forced = spec.rollout.env_from or _FORCES_LENGTH in (*os.environ, *(e["name"] for e in spec.rollout.env))
+        if str(own).isdecimal() and int(own) > text[name] and not is_forced:
+            raise ValueError(f"spec.rollout.engineArgs.max-model-len: is {own}, but {supported}; lower or remove it")
+        return
+    if spec.longest_sequence <= text[name]:
         return
     longest_response = spec.longest_sequence - spec.dataset.max_prompt_tokens
     sets = [data.max_response_tokens for data in spec.evaluation.datasets]
@@ -84,6 +93,5 @@ def check_positions(spec: JobSpec, configuration: Mapping[str, Any]) -> None:
     section = "rollout" if is_own else f"evaluation.datasets[{sets.index(longest_response)}]"
     raise ValueError(
         f"spec.{section}.maxResponseTokens: with dataset.maxPromptTokens {spec.dataset.max_prompt_tokens}, sequences "
-        f"can have {spec.longest_sequence} tokens, but {spec.model.path!r} supports only {text[name]} "
-        f"({name} in its config.json); lower one of them"
+        f"can have {spec.longest_sequence} tokens, but {supported}; lower one of them"
     )

@@ -141,6 +141,8 @@ def _algorithm(spec: JobSpec) -> Iterator[_Unused]:
             f"with oldLogprobs rollout, because the clipped ratio of {algorithm.name} already corrects for the servers"
         )
         yield _Unused("algorithm", "importanceCap", why, "remove it, or set oldLogprobs: learner")
+    if spec.reward.type != "python" and 0 < spec.reward.accept_threshold < 1:
+        yield _Unused("reward", "acceptThreshold", f"with type {spec.reward.type}, whose rewards are 0 or 1")
     if not spec.replays:
         yield _Unused("algorithm", "replay.maxAge", "without replay", "set replay.responsesPerIteration above 0")
     if not spec.evaluation.datasets:

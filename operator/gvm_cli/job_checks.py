@@ -29,7 +29,7 @@ def check_job(job: GVMTrainingJob, *, runs_here: bool) -> list[str]:
         InvalidJobError: the job cannot start.
     """
     warnings, problems = [], []
-    for check in (_model, _chat_template, _data, _function):
+    for check in (_model, _server_length, _chat_template, _data, _function):
         try:
             warnings += list(check(job, runs_here=runs_here))
         except ValueError as error:
@@ -79,6 +79,15 @@ def _is_plain(spec: JobSpec, configuration: Mapping[str, Any]) -> bool:
     is_causal = str(configuration.get("architectures")).endswith(("ForCausalLM']", "LMHeadModel']"))
     has_experts = any("expert" in key for key in configuration)
     return is_causal and not has_experts and spec.rollout.tensor_parallel_size == 1 and not spec.serves_adapter
+
+
+def _server_length(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:  # noqa: ARG001 (like the other checks)
+    own, longest_prompt = job.spec.rollout.engine_args.get("max-model-len"), job.spec.dataset.max_prompt_tokens
+    if str(own).isdecimal() and int(str(own)) <= longest_prompt:
+        yield (
+            f"spec.rollout.engineArgs.max-model-len: a prompt of {own} tokens or more ends the run, and "
+            f"dataset.maxPromptTokens allows {longest_prompt}; lower that, or remove max-model-len"
+        )
 
 
 def _chat_template(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:  # noqa: ARG001 (like the other checks)

@@ -39,6 +39,7 @@ CASES = [
     ("algorithm/oldLogprobs", "learner", {"algorithm/name": "raft", "algorithm/importanceCap": 0}, {}),
     ("algorithm/dualClip", 3.0, {}, {"algorithm/name": "grpo"}),
     ("algorithm/replay/maxAge", 4, UNIFORM, {}),
+    ("reward/acceptThreshold", 0.5, {}, {"reward": {"type": "python", "function": "my:reward"}}),
     ("evaluation/everyIterations", 2, {}, HELD_OUT),
     ("storage/keepBest", True, {}, HELD_OUT),
     ("model/revision", "v1", {"model/path": "./model"}, {"model/path": "org/model"}),

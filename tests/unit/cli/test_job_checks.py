@@ -112,3 +112,18 @@ def test_warnings_go_to_standard_error_and_the_job_is_still_ok():
         ["gvm", "warning", "spec.runPolicy.suspend"],
         ["gvm", "warning", "spec.algorithm.dualClip"],
     ]
+
+
+@pytest.mark.usefixtures("model")
+@pytest.mark.parametrize(
+    ("length", "variables", "code", "says"),
+    [
+        (128, [], 0, ""),
+        (129, [], 2, "max-model-len: is 129, but './model' supports only 128"),
+        (129, [{"name": "VLLM_ALLOW_LONG_MAX_MODEL_LEN", "value": "1"}], 0, ""),
+        (32, [], 0, "max-model-len: a prompt of 32 tokens or more ends the run"),
+    ],
+)
+def test_a_length_for_the_servers_must_fit_model_and_prompts(length, variables, code, says):
+    result = validate({"spec/rollout/engineArgs": {"max-model-len": length}, "spec/rollout/env": variables})
+    assert (result.exit_code, says in result.stderr, bool(result.stderr)) == (code, True, bool(says)), result.output
