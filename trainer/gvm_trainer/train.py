@@ -80,7 +80,7 @@ def check_gpus(learner: LearnerSpec) -> None:
     except (RuntimeError, AssertionError) as error:
         reason = " ".join(str(error).split())
     raise RuntimeError(
-        f"this pod has {learner.resources.num_gpus} GPUs (spec.learner.resources), but torch cannot use them: "
+        "spec.learner.resources gives this pod GPUs, but torch cannot use them: "
         f"{reason}; check the node's driver, and that the learner's image is built for it"
     )
 
