@@ -376,7 +376,7 @@ HINTS = [
     ),
     ("LearnerRunning", "SomethingNew", "", "kubectl describe pods -n red -l gvm.rlhflow.dev/job=sums,app"),
     ("Accepted", "InvalidSpec", "", "gvm validate FILE"),
-    ("Accepted", "OperatorNamespace", "", "kubectl delete gvmjob -n red sums, then apply it in another namespace"),
+    ("Accepted", "OperatorNamespace", "", "gvmjob -n red sums, then apply it without the field that the message"),
 ]
 
 
