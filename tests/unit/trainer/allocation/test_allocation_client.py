@@ -247,8 +247,8 @@ def test_a_forgotten_job_can_be_registered_and_counted_anew(real_app: FastAPI) -
     with_client(real_app, again)
 
 
-def test_a_block_of_stopping_rules_from_the_real_allocator(real_app: FastAPI) -> None:
-    async def block(client: AllocatorClient) -> None:
+def test_stopping_rules_from_the_real_allocator(real_app: FastAPI) -> None:
+    async def ask(client: AllocatorClient) -> None:
         await client.register(AllocationSpec(samples_per_prompt=1.0, max_samples=8), "raft")
         request = wire.RulesRequest(
             iteration=1, key="rules", policy_version=0, prompt_ids=tuple("abcdefgh"), budget=8.0, seed=1
@@ -258,10 +258,12 @@ def test_a_block_of_stopping_rules_from_the_real_allocator(real_app: FastAPI) ->
         assert await client.rules(request) == rules
         groups = ruled([replace(PROMPTS[0], id=name) for name in "abcdefgh"], rules)
         assert [g.rule and g.rule.first_round for g in groups] == list(rules.first_rounds)
+        await client.forget()
+        await client.register(AllocationSpec(policy="greso"), "raft")  # which has no two-stage form
         with pytest.raises(AllocatorError, match="ask for stopping rules"):
             await client.plan(plan_request())
 
-    with_client(real_app, block)
+    with_client(real_app, ask)
 
 
 @pytest.mark.parametrize(
@@ -271,7 +273,7 @@ def test_a_block_of_stopping_rules_from_the_real_allocator(real_app: FastAPI) ->
 def test_groups_stop_by_rules_where_sizes_are_not_settled(
     real_app: FastAPI, policy: str, has_rules: bool, filters: bool
 ) -> None:
-    async def block(client: AllocatorClient) -> None:
+    async def ask(client: AllocatorClient) -> None:
         await client.register(AllocationSpec(policy=policy, samples_per_prompt=4), "raft")
         rules = await client.rules(
             wire.RulesRequest(iteration=1, key="rules", policy_version=0, prompt_ids=("a", "b"), budget=8.0, seed=1)
@@ -280,7 +282,7 @@ def test_groups_stop_by_rules_where_sizes_are_not_settled(
         assert [group.rule is not None for group in groups] == [has_rules] * 2
         assert [group.needs_both_verdicts for group in groups] == [filters] * 2
 
-    with_client(real_app, block)
+    with_client(real_app, ask)
 
 
 def test_a_plan_that_cannot_be_made_says_why(real_app: FastAPI) -> None:
