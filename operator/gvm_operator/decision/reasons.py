@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
-from gvm_api.last_words import last_words
+from gvm_api.last_error import last_error
 from gvm_api.load import one_line
 from gvm_api.root_cause import is_consequence, is_error, root_cause
 from gvm_operator.decision.observed import condition_of, is_active, is_out_of_reach, phase_of, time_of
@@ -17,7 +17,7 @@ _ABOUT_PREEMPTION = re.compile(r"\. (no new claims to deallocate|preemption: |no
 """What the scheduler adds to every reason."""
 _PASSING = ("ContainerCreating", "PodInitializing")
 _SAME = {"ErrImagePull": "ImagePullBackOff"}  # the kubelet alternates between the two
-_LAST_WORDS_LIMIT = 800
+_LAST_ERROR_LIMIT = 800
 RESTARTS = "the learner restarts from the last checkpoint"
 REMOVED = "DisruptionTarget"
 """Reason of a learner of which Kubernetes removed a pod from its node."""
@@ -158,9 +158,9 @@ def _terminated(pod: Manifest, end: Manifest) -> Trouble:
 def _end(end: Manifest) -> str:
     reason, code = end.get("reason") or "Error", end.get("exitCode")
     message = str(end.get("message") or "")
-    words = last_words(message, _LAST_WORDS_LIMIT)
+    words = last_error(message, _LAST_ERROR_LIMIT)
     if is_consequence(words) or not is_error(words):
-        words = root_cause(message, limit=_LAST_WORDS_LIMIT) or words
+        words = root_cause(message, limit=_LAST_ERROR_LIMIT) or words
     return f"{reason}, exit code {code}" + (f": {words}" if words else "")
 
 

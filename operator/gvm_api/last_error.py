@@ -11,11 +11,11 @@ _RULE = re.compile(r"[=-]{3,}")
 _EXCEPTION = re.compile(r"[A-Za-z_][\w.]*(:|$)")
 
 
-def last_words(text: str, limit: int) -> str:
+def last_error(text: str, limit: int) -> str:
     """The text as one line of at most `limit` characters. A traceback is reduced to its last exception.
 
     Example:
-        last_words("Traceback (most recent call last):\\n  File \"a.py\", line 1, in f\\n    g()\\nOSError: full", 80)
+        last_error("Traceback (most recent call last):\\n  File \"a.py\", line 1, in f\\n    g()\\nOSError: full", 80)
         is "OSError: full"
     """
     line = " ".join(" ".join(_from_last_exception(text.splitlines())).split())

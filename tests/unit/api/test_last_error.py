@@ -2,7 +2,7 @@
 
 import pytest
 
-from gvm_api.last_words import last_words
+from gvm_api.last_error import last_error
 
 FRAMES = "".join(f'  File "/lib/python/module_{i}.py", line {i}, in call\n    return call(*args)\n' for i in range(30))
 ERROR = "ValueError: spec.model.path: 'a' has no config"
@@ -36,25 +36,25 @@ Root Cause (first observed failure):
     ids=["one", "chained", "cut in its midst", "a logger's", "torchrun's report", "alone"],
 )
 def test_of_a_traceback_the_exception_stays(text: str) -> None:
-    assert last_words(text, 300) == ERROR
+    assert last_error(text, 300) == ERROR
 
 
 def test_a_message_of_several_lines_becomes_one() -> None:
-    assert last_words(f"Traceback (most recent call last):\n{FRAMES}{ERROR}\n  name another\n", 300) == (
+    assert last_error(f"Traceback (most recent call last):\n{FRAMES}{ERROR}\n  name another\n", 300) == (
         f"{ERROR} name another"
     )
 
 
 def test_a_long_message_keeps_its_beginning_and_a_log_its_end() -> None:
-    assert last_words("Traceback (most recent call last):\n  File x\nOSError: full " + "x" * 500, 40) == (
+    assert last_error("Traceback (most recent call last):\n  File x\nOSError: full " + "x" * 500, 40) == (
         "OSError: full xxxxxxxxxxxxxxxxxxxxxxxxx…"
     )
-    assert last_words("starting " + "x" * 500 + " killed", 20) == "…xxxxxxxxxxxx killed"
+    assert last_error("starting " + "x" * 500 + " killed", 20) == "…xxxxxxxxxxxx killed"
 
 
 def test_what_is_no_traceback_stays() -> None:
-    assert last_words("loading\n killed", 100) == "loading killed"
-    assert last_words("", 100) == ""
+    assert last_error("loading\n killed", 100) == "loading killed"
+    assert last_error("", 100) == ""
     assert (
-        last_words("Traceback (most recent call last):\n  File x", 100) == "Traceback (most recent call last): File x"
+        last_error("Traceback (most recent call last):\n  File x", 100) == "Traceback (most recent call last): File x"
     )
