@@ -98,7 +98,7 @@ class RunDirectory:
         return as_first_release(job) if is_first and job.spec.allocation.discount_per is None else job
 
     def read_metrics(self, *, needs_newline: bool = False) -> Metrics:
-        """The records so far; none if there is no file. With `needs_newline`, a last line without one is left out."""
+        """The records so far, or none without a file. With `needs_newline`, a last line without one is left out."""
         try:
             # The last line may be cut off within a character.
             texts = self.metrics.read_text(encoding="utf-8-sig", errors="replace").split("\n")
