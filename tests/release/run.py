@@ -8,6 +8,7 @@ an empty environment and trains the first example in an empty folder, and lints 
 import hashlib
 import json
 import os
+import re
 import subprocess
 import sys
 import tempfile
@@ -131,7 +132,8 @@ def write_materials(file: Path, lists: list[str], environment: Path) -> None:
     pins.write_text("".join((ROOT / f"requirements/{name}.txt").read_text() for name in lists))
     run(environment / "bin/cyclonedx-py", "requirements", pins, "--output-file", file)
     components = json.loads(file.read_text())["components"]
-    assert len(components) == pins.read_text().count("=="), f"{file.name} does not have all of the image's pins"
+    num_pins = len(re.findall(r"^[\w.-]+==", pins.read_text(), re.MULTILINE))
+    assert len(components) == num_pins, f"{file.name} does not have all of the image's pins"
 
 
 def digest(file: Path) -> str:
