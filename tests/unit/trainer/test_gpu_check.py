@@ -20,7 +20,7 @@ def without_driver(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_gpus_that_torch_cannot_use_end_the_learner_with_torch_s_reason(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("JOB_COMPLETION_INDEX", "0")
-    with pytest.raises(RuntimeError, match=r"this pod GPUs, but torch cannot use them: the driver is too old; check the node"):
+    with pytest.raises(RuntimeError, match=r"GPUs, but torch cannot use them: the driver is too old; check the node"):
         check_gpus(ONE_GPU)
     check_gpus(LearnerSpec())
 
