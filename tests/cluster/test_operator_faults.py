@@ -93,7 +93,8 @@ def test_a_namespace_that_is_deleted_goes_and_the_operator_stays(bench, operator
 
 def test_a_hundred_jobs_at_once_are_all_served(bench, operator, wait) -> None:
     names = [f"j{number:03}" for number in range(100)]
-    bench.apply(*names)
+    for start in range(0, 100, 20):  # kubectl creates them one by one anyway, and has a deadline for each call
+        bench.apply(*names[start : start + 20])
 
     def num_learners() -> int:
         return len({job["metadata"]["labels"]["gvm.rlhflow.dev/job"] for job in bench.cluster.list("Job").items})

@@ -22,6 +22,7 @@ ZERO = {
 
 
 def new_engine(zero, seed):
+    deepspeed.ops.__compatible_ops__ = {}  # as in Engine: otherwise it compiles collectives for minutes
     torch.manual_seed(seed)
     model = torch.nn.Sequential(*(torch.nn.Linear(a, b) for a, b in ((3, 5), (5, 7), (7, 5), (5, 1))))
     groups = [{"params": [p for p in model.parameters() if p.dim() == dim]} for dim in (2, 1)]
