@@ -1,0 +1,70 @@
+"""What to train: `model`."""
+
+from typing import Annotated, Literal
+
+from pydantic import Field
+
+from gvm_api.base import SpecPart, rule
+from gvm_api.spec.values import Location, Name, Positive, Template
+
+SERVED_RANKS = (1, 8, 16, 32, 64, 128, 256, 320, 512)
+"""The values that vLLM accepts for max-lora-rank."""
+
+
+class LoraSpec(SpecPart):
+    """A low-rank adapter (LoRA): small matrices that are trained instead of the model's linear layers."""
+
+    rank: Annotated[int, Field(ge=1, le=4096)] = 16
+    """Rank of the adapter's matrices. A higher rank can learn more, but needs more memory."""
+
+    alpha: Positive = 32
+    """Scale of the adapter: its output is multiplied by alpha / rank."""
+
+    target_modules: Annotated[tuple[Name, ...], Field(max_length=64)] = ()
+    """Names of the linear layers to adapt, e.g. [q_proj, v_proj]. Empty: all except the output layer."""
+
+    serving: Literal["merged", "adapter"] = "merged"
+    """How the servers use the adapter. merged: they add it to their weights, for which they read the model again at
+    each weight sync; sampling is as fast as without an adapter. adapter: with vLLM's LoRA support, so weight syncs take
+    almost no time but sampling is slower. It is meant for large models on GPUs, and not for mixtures of experts."""
+
+    export: Literal["merged", "adapter"] = "merged"
+    """Format of checkpoints/final and of the `model` folder in checkpoints. merged: a complete Hugging Face model that
+    includes the adapter. adapter: only the adapter, as PEFT writes it."""
+
+    @rule
+    def _can_be_served(self) -> None:
+        if self.serving == "adapter" and self.rank > SERVED_RANKS[-1]:
+            raise ValueError(
+                f"rank {self.rank} is more than the {SERVED_RANKS[-1]} that vLLM supports with serving adapter; "
+                "lower it, or set serving: merged"
+            )
+
+
+class ModelSpec(SpecPart):
+    """The model to train. Any causal language model that both transformers and vLLM can load."""
+
+    path: Location
+    """Hugging Face hub ID, or a directory that both the servers and the learner can read."""
+
+    revision: Name | None = None
+    """Branch, tag or commit of a hub model. Pin a commit to make runs repeatable. Unset: the default branch."""
+
+    dtype: Literal["float32", "bfloat16", "auto"] = "auto"
+    """Number format for sampling and training. auto: bfloat16 on GPUs, float32 on CPUs."""
+
+    trust_remote_code: bool = False
+    """Run Python code from the model's repository, in the servers and the learner. Only some models need it. Read that
+    code and pin `revision` before turning this on."""
+
+    chat_template: Template | None = None
+    """Jinja chat template to use instead of the tokenizer's own. Unset: the tokenizer's template."""
+
+    chat_template_kwargs: dict[str, str | int | float | bool] = Field(default={}, max_length=32)
+    """Variables for the chat template, e.g. {enable_thinking: false} for Qwen3. A column chat_template_kwargs overrides
+    them for its row."""
+
+    lora: LoraSpec | None = None
+    """Train a low-rank adapter (LoRA) instead of all weights; `{}` uses the defaults below. It needs less memory, and
+    servers download megabytes instead of gigabytes at each weight sync. Use about ten times the learning rate. Unset:
+    all weights are trained."""
