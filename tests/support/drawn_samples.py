@@ -1,5 +1,6 @@
 """Rollouts and training samples for tests that care about some of their fields only."""
 
+import asyncio
 import dataclasses
 from collections.abc import Sequence
 from typing import Any, cast
@@ -7,7 +8,6 @@ from typing import Any, cast
 import numpy as np
 
 from gvm_trainer.environments.single_turn import SingleTurn
-from gvm_trainer.rewards.pool import PoolReward
 from gvm_trainer.rollouts.messages import Completion, SampleRequest
 from gvm_trainer.samples import Outcome, Prompt, Rollout, TrainingSample
 
@@ -84,6 +84,14 @@ class _Spelled:
         return f"{prompt.id}{token_ids[0]}"
 
 
+@dataclasses.dataclass
+class _Submitted:
+    verifier: Any
+
+    async def score(self, prompt: Prompt, rollout: Rollout) -> Any:
+        return await asyncio.wrap_future(self.verifier.submit(rollout.text, prompt.answer))
+
+
 def single_turn(verifier: Any) -> SingleTurn:
     """The real environment, in which a response reads as its prompt's ID and its first token: "a0"."""
-    return SingleTurn(cast(Any, _Spelled()), PoolReward(verifier))
+    return SingleTurn(cast(Any, _Spelled()), cast(Any, _Submitted(verifier)))

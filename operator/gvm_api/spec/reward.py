@@ -34,6 +34,10 @@ class RewardSpec(SpecPart):
     """Whether the reward sees a response's thoughts (`<think>...</think>`). If not, it gets what follows them, and
     nothing if they never end. Unset: only the type python sees them, and a `pattern` that contains one of the tags."""
 
+    require_finished: bool = False
+    """Reject a response that was cut off at the token limit, with the reward 0, in training and in evaluations. Set it
+    if the reward takes the last number, which an unfinished response gets right by luck."""
+
     accept_threshold: float = 1.0
     """Responses with at least this reward count as accepted. raft and raftpp train only on accepted responses. Other
     algorithms train on the reward itself, except with policies such as gvm that stop sampling a prompt depending on its

@@ -26,4 +26,6 @@ class PoolReward:
 
     async def score(self, prompt: Prompt, rollout: Rollout) -> Verdict:
         """See `Reward.score`."""
+        if self.verifier.spec.require_finished and rollout.finish_reason != "stop":
+            return Verdict(reward=0.0, outcome="rejected")
         return await asyncio.wrap_future(self.verifier.submit(rollout.text, prompt.answer))

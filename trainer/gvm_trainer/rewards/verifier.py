@@ -60,7 +60,7 @@ class Verifier:
     """
 
     def __init__(self, reward: RewardSpec) -> None:
-        self._spec = reward
+        self.spec = reward
         self._reward = build_reward(reward)
         self.checksum = self._reward.checksum() if isinstance(self._reward, PythonReward) else ""
         """Checksum of the user's files as they were imported. "" for built-in rewards."""
@@ -122,9 +122,9 @@ class Verifier:
 
     def _new_pool(self) -> ProcessPool:
         # A user's function may reserve far more memory than it uses, as GPU libraries do, so the watcher limits it.
-        memory_bytes = None if self._spec.type == "python" else _MEMORY_BYTES
+        memory_bytes = None if self.spec.type == "python" else _MEMORY_BYTES
         return ProcessPool(
-            max_workers=self._spec.workers,
+            max_workers=self.spec.workers,
             initializer=prepare,
             initargs=(self._reward, memory_bytes),
             context=multiprocessing.get_context("spawn"),
@@ -133,7 +133,7 @@ class Verifier:
     def _schedule(self, future: Future[Verdict]) -> None:
         with suppress(RuntimeError):  # the pool has just broken; the watcher schedules everything again
             task = self._pool.schedule(
-                judge, args=(self._reward, *self._waiting[future]), timeout=self._spec.timeout_seconds
+                judge, args=(self._reward, *self._waiting[future]), timeout=self.spec.timeout_seconds
             )
             self._tie(task, future)
 
@@ -158,12 +158,12 @@ class Verifier:
             future.set_result(self._verdict(task))
 
     def _verdict(self, task: Future[tuple[float | None, str]]) -> Verdict:
-        name = self._spec.function or f"reward {self._spec.type}"
+        name = self.spec.function or f"reward {self.spec.type}"
         error = task.exception()
         if isinstance(error, TimeoutError):
-            return _no_verdict("timeout", f"{name} took longer than {self._spec.timeout_seconds:g} s")
+            return _no_verdict("timeout", f"{name} took longer than {self.spec.timeout_seconds:g} s")
         if isinstance(error, ProcessExpired) and error.pid in self._overgrown:
-            most = self._spec.worker_memory_gib
+            most = self.spec.worker_memory_gib
             return _no_verdict("error", f"{name} used more than the {most:g} GiB of reward.workerMemoryGib")
         if isinstance(error, ProcessExpired):
             return _no_verdict("error", f"{name} crashed its worker with exit code {error.exitcode}")
@@ -172,7 +172,7 @@ class Verifier:
         reward, message = task.result()
         if reward is None:
             return _no_verdict("error", f"{name} {message}")
-        is_accepted = reward >= self._spec.accept_threshold
+        is_accepted = reward >= self.spec.accept_threshold
         return Verdict(reward=reward, outcome="accepted" if is_accepted else "rejected")
 
     def _watch(self) -> None:
@@ -188,7 +188,7 @@ class Verifier:
                 _stop(broken)  # without the lock, because its threads may be about to call _finish
 
     def _end_overgrown(self) -> None:
-        most = self._spec.worker_memory_gib * 2**30
+        most = self.spec.worker_memory_gib * 2**30
         for worker in multiprocessing.active_children():
             if worker.name == WORKERS_NAME and worker.pid and resident_bytes(worker.pid) > most:
                 self._overgrown.add(worker.pid)
