@@ -36,6 +36,9 @@ class EvaluationScore(Figures):
     standard_error: float | None = None
     """Standard error of the accuracy over the prompts of its set. None of a single prompt."""
 
+    pass_at: dict[str, float | None] | None = None
+    """By k: the chance that at least one of k samples is accepted, averaged over prompts."""
+
     num_prompts: int | None = None
     """Number of prompts in the set."""
 
@@ -68,6 +71,100 @@ class EvaluationScore(Figures):
         """Share of the samples that could not be judged."""
         num_samples = (self.num_prompts or 0) * (self.samples or 0)
         return (self.num_unjudged or 0) / num_samples if num_samples else 0.0
+
+
+class Work(Figures):
+    """Tokens that went through the model, by the kind of pass, without evaluations. `gvm_api.cost` has their prices."""
+
+    model_config = ConfigDict(extra="allow")
+
+    predicted: int = 0
+    """Prompt tokens that the learner read to predict acceptance rates."""
+
+    prefilled: int = 0
+    """Tokens that the servers read: a sampled prompt once per stage, and what tools returned."""
+
+    generated: int = 0
+    """Tokens that the servers sampled."""
+
+    scored: int = 0
+    """Prompt and response tokens of forward passes for the learner's own log-probabilities."""
+
+    measured: int = 0
+    """Prompt and response tokens of forward and backward passes for gradient norms, under schedule two_stage."""
+
+    trained: int = 0
+    """Prompt and response tokens of the new responses in updates."""
+
+    replayed: int = 0
+    """Prompt and response tokens of the stored responses in updates."""
+
+    without_gradient: int = 0
+    """The part of `generated` in responses that moved no weight: not judged, not trained on, with an advantage of 0,
+    masked, or in a skipped update."""
+
+    def __add__(self, other: "Work") -> "Work":
+        return Work(**{kind: getattr(self, kind) + getattr(other, kind) for kind in Work.model_fields})
+
+
+class Decision(Figures):
+    """What the run chose for one of its levers, and why."""
+
+    model_config = ConfigDict(extra="allow")
+
+    value: int | float | str | None = None
+    """The setting in this iteration, such as a number of responses or the form of a baseline."""
+
+    reason: str = ""
+    """Why, in one line."""
+
+    measured: dict[str, float | None] = {}
+    """The measurements behind it, by name."""
+
+
+class RewardPart(Figures):
+    """One of `reward.parts` in an iteration's samples."""
+
+    model_config = ConfigDict(extra="allow")
+
+    mean: float | None = None
+    """Mean of its scores, before its weight; null if it scored no sample."""
+
+    num_scored: int | None = None
+    """Samples that it scored."""
+
+
+class Source(Figures):
+    """One of `dataset.sources` in an iteration."""
+
+    model_config = ConfigDict(extra="allow")
+
+    num_prompts: int | None = None
+    """Its prompts that were considered."""
+
+    num_samples: int | None = None
+    """Samples of them."""
+
+    tokens_generated: int | None = None
+    """Response tokens of these samples."""
+
+    accept_rate: float | None = None
+    """Share of its judged samples that were accepted; null if none was judged."""
+
+
+class Mirror(Figures):
+    """The state of `storage.mirror` at the end of an iteration."""
+
+    model_config = ConfigDict(extra="allow")
+
+    iteration: int | None = None
+    """Iteration of the newest checkpoint that is complete in the store; null if there is none."""
+
+    bytes_uploaded: int | None = None
+    """Bytes uploaded since the learner started."""
+
+    message: str | None = None
+    """Why the last upload failed; null if it did not."""
 
 
 class Placed(Figures):
@@ -134,6 +231,27 @@ class Sampled(Figures):
 
     tokens_per_second: float | None = None
     """Response tokens divided by the time it took to generate them."""
+
+    reward_parts: dict[str, RewardPart] | None = None
+    """By name, if the job has `reward.parts`."""
+
+    reward_metrics: dict[str, float | None] | None = None
+    """Means of the further numbers that the reward returned, by name, over the samples that have them."""
+
+    sources: dict[str, Source] | None = None
+    """By name, if the job has `dataset.sources`."""
+
+    turns_mean: float | None = None
+    """Mean number of the policy's turns in an episode. Null without an environment, like the next three."""
+
+    num_tool_calls: int | None = None
+    """Calls of tools."""
+
+    tokens_tool: int | None = None
+    """Tokens that the environment added to the episodes. They carry no loss."""
+
+    tool_seconds: float | None = None
+    """Seconds that the episodes waited for their environments, summed although they wait at the same time."""
 
     @property
     def tokens_generated(self) -> int:
@@ -265,6 +383,10 @@ class Updated(Figures):
     importance_truncated_fraction: float | None = None
     """Share of tokens whose weight was cut off at importanceCap."""
 
+    masked_fraction: float | None = None
+    """Share of the new responses in the updates that were left out for being too far off policy. Null unless
+    algorithm.maskMismatchAbove is set."""
+
 
 class Resent(Figures):
     """Repeated requests."""
@@ -315,6 +437,18 @@ class IterationRecord(Synced, Resent, Updated, Replayed, Planned, Sampled, Place
 
     tokens_total: int | None = None
     """Response tokens since the start of the run, without evaluations."""
+
+    work: Work | None = None
+    """Tokens of the iteration by the kind of pass. Null in runs of releases before 0.4.0."""
+
+    work_total: Work | None = None
+    """The same since the start of the run. Null if a release before 0.4.0 started it."""
+
+    decisions: dict[str, Decision] | None = None
+    """By lever, such as predictor, replay or baseline."""
+
+    mirror: Mirror | None = None
+    """Null unless the job has `storage.mirror`."""
 
     eval: dict[str, EvaluationScore | None] | None = None
     """Results by evaluation set, in the order of the job; null if no evaluation was due."""
