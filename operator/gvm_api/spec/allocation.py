@@ -41,6 +41,16 @@ class GradNormSpec(SpecPart):
     """Weight of the latest visit in the moving average of G²."""
 
 
+class PricesSpec(SpecPart):
+    """What tokens cost on your hardware, in generated tokens."""
+
+    prefilled: Annotated[float, Field(ge=0, le=1000)]
+    """A token that is only read: of a prompt on a server or for the predictor, or of a response that is scored."""
+
+    trained: Annotated[float, Field(ge=0, le=1000)]
+    """A token of a prompt or of a response in an update."""
+
+
 class AllocationSpec(SpecPart):
     """How the sampling budget is divided among the prompts. The budget is samplesPerPrompt × promptsPerIteration."""
 
@@ -66,6 +76,16 @@ class AllocationSpec(SpecPart):
     """Budget as an average number of generated tokens per considered prompt, used instead of samplesPerPrompt. Prompts
     with long responses then get fewer samples. Unset: the budget counts samples. Not for uniform, gvm_paper, cures,
     bernoulli and knapsack."""
+
+    cost: Literal["generated", "total"] = "generated"
+    """What policy gvm economises. generated: only the tokens of responses. total: also prefill and training, at
+    `prices`. The predictor then reads only as many prompts as pay for it, and unless
+    algorithm.replay.responsesPerIteration is set, responses are only replayed while that pays. The budget still counts
+    samples or generated tokens."""
+
+    prices: PricesSpec | None = Field(default=None, exclude_if=lambda value: value is None)
+    """What tokens cost, for `cost: total` and for the cost that every run reports. Unset: calculated from the model's
+    size and the job, for an A100 if it requests GPUs and otherwise for a CPU."""
 
     group_size: Annotated[int, Field(ge=2)] = 8
     """Samples for each prompt that is sampled at all: exactly as many under the policies dapo_filter and greso, on

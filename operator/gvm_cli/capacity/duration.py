@@ -6,6 +6,7 @@ included: communication between the learner's GPUs, judging, evaluation and chec
 
 from dataclasses import dataclass
 
+from gvm_api.cost import BANDWIDTH_SHARE, COMPUTE_SHARE, STEP_SECONDS, training_passes
 from gvm_api.spec import JobSpec
 from gvm_cli.capacity.gpus import Gpu
 from gvm_cli.capacity.learner import num_trained
@@ -21,11 +22,11 @@ class Assumptions:
     """Mean length of a prompt, in tokens."""
     response_tokens: int
     """Mean length of a response, in tokens."""
-    compute_share: float = 0.4
+    compute_share: float = COMPUTE_SHARE
     """Share of the peak compute rate reached in training and prefill."""
-    bandwidth_share: float = 0.6
+    bandwidth_share: float = BANDWIDTH_SHARE
     """Share of the peak memory bandwidth reached in decoding."""
-    step_seconds: float = 0.005
+    step_seconds: float = STEP_SECONDS
     """Shortest time of a decoding step, for scheduling and kernel launches."""
     network: float = 10e9 / 8
     """Bytes per second from the learner to the servers."""
@@ -111,8 +112,7 @@ def sampling(
 def training(spec: JobSpec, shape: ModelShape, work: Workload, assumed: Assumptions, *, peak: float) -> Stage:
     """Passes over the tokens: 2 operations per parameter forwards, and 4 backwards."""
     learner, algorithm = spec.learner, spec.algorithm
-    per_parameter = 6 if spec.model.lora is None else 4  # no gradients of the weights
-    per_parameter += 2 * learner.gradient_checkpointing + 2 * (algorithm.kl_coefficient > 0)
+    per_parameter = 2 * training_passes(spec)
     if spec.allocation.schedule == "two_stage":
         per_parameter += 4  # gradient norms: forwards, and backwards to the embeddings
     elif algorithm.old_logprobs == "learner":

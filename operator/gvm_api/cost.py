@@ -1,0 +1,121 @@
+"""What a prefilled and a trained token cost, in generated tokens. Pure.
+
+Prices follow from the job and the model's size and never from a clock, so a run that decides by them still depends only
+on its seed. They do not depend on the number of servers or learner processes either. On GPUs they are those of
+`gvm plan`'s model of an A100 with 80 GB, for one more token in a full batch.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any, Final, Self
+
+from gvm_api.spec import JobSpec
+
+COMPUTE_SHARE = 0.4
+"""Share of a GPU's peak compute rate reached in training and prefill."""
+BANDWIDTH_SHARE = 0.6
+"""Share of its peak memory bandwidth reached in decoding."""
+STEP_SECONDS = 0.005
+"""Shortest time of a decoding step, for scheduling and kernel launches."""
+
+_OPERATIONS = {2: 312e12, 4: 19.5e12}
+"""Peak operations per second of the GPU, by the bytes of a number."""
+_BANDWIDTH, _USABLE_MEMORY = 2039e9, 70e9
+_AT_ONCE = 256
+"""Sequences in a full batch, if the KV cache has room for them."""
+
+_CPU_DECODING, _CPU_OVERHEAD = 2.5, 7.5e6
+"""On a CPU a generated token takes as long as this many prefilled ones, and this many further operations for the work
+of server and client. Fitted to models of 0.8 and 135 million parameters (docs/results.md)."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Prices:
+    """Costs of a token, in generated tokens.
+
+    Example: Prices(prefilled=0.5, trained=3).of(generated=100, prefilled=40, trained=10) is 100 + 20 + 30.
+    """
+
+    prefilled: float
+    """One forward pass: a prompt on a server or for the predictor, or a response that the learner scores."""
+    trained: float
+    """All passes of an update, for tokens of prompts and of responses alike."""
+
+    def of(self, *, generated: float = 0.0, prefilled: float = 0.0, trained: float = 0.0) -> float:
+        """The total cost of these tokens."""
+        return generated + self.prefilled * prefilled + self.trained * trained
+
+
+GPU_LIKE: Final = Prices(prefilled=0.62, trained=3.1)
+"""The prices of examples/qwen2.5-math-1.5b.yaml, by which runs on other hardware can be compared."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ModelSize:
+    """As much of a model's shape as prices depend on. Norms and biases are left out."""
+
+    num_parameters: int
+    num_multiplied: int
+    """Parameters that are multiplied with each token."""
+    num_cached: int
+    """Numbers in the KV cache for each token."""
+
+    @classmethod
+    def of(cls, config: Mapping[str, Any]) -> Self:
+        """From the config.json of any decoder. A width or depth that it does not name is that of Qwen2.5-1.5B."""
+        sizes = {**config, **(config.get("text_config") or {})}
+
+        def size(*names: str, otherwise: int) -> int:
+            return next((value for name in names if isinstance(value := sizes.get(name), int) and value > 0), otherwise)
+
+        width = size("hidden_size", "n_embd", "d_model", otherwise=1536)
+        num_layers = size("num_hidden_layers", "n_layer", "n_layers", "num_layers", otherwise=28)
+        num_heads = size("num_attention_heads", "n_head", "n_heads", otherwise=1)
+        head = size("head_dim", otherwise=width // num_heads)
+        pairs = 2 * size("num_key_value_heads", otherwise=num_heads) * head
+        attention = width * (2 * num_heads * head + pairs)
+        mlp = 3 * width * size("moe_intermediate_size", "intermediate_size", otherwise=8 * width // 3)
+        always = attention + 3 * width * size("shared_expert_intermediate_size", otherwise=0)
+        vocabulary = width * size("vocab_size", otherwise=0)
+        num_experts = size("num_local_experts", "num_experts", "n_routed_experts", otherwise=1)
+        return cls(
+            num_parameters=num_layers * (always + num_experts * mlp)
+            + vocabulary * (1 if sizes.get("tie_word_embeddings") else 2),
+            num_multiplied=num_layers * (always + size("num_experts_per_tok", otherwise=1) * mlp) + vocabulary,
+            num_cached=num_layers * pairs,
+        )
+
+
+def prices_of(spec: JobSpec, config: Mapping[str, Any]) -> Prices:
+    """The prices of a job whose model has this config.json: `allocation.prices`, or those of its hardware."""
+    if (given := spec.allocation.prices) is not None:
+        return Prices(prefilled=given.prefilled, trained=given.trained)
+    size = ModelSize.of(config)
+    if spec.rollout.resources.num_gpus or spec.learner.resources.num_gpus:
+        prefilled = _prefilled_on_gpus(spec, size)
+    else:
+        prefilled = 1.0 / (_CPU_DECODING + _CPU_OVERHEAD / (2 * size.num_multiplied))
+    return Prices(prefilled=_rounded(prefilled), trained=_rounded(prefilled * training_passes(spec)))
+
+
+def training_passes(spec: JobSpec) -> int:
+    """The arithmetic of training on a token, in forward passes. An adapter needs no gradients of the weights."""
+    backward = 2 if spec.model.lora is None else 1
+    return 1 + backward + spec.learner.gradient_checkpointing + (spec.algorithm.kl_coefficient > 0)
+
+
+def _prefilled_on_gpus(spec: JobSpec, size: ModelSize) -> float:
+    """Arithmetic limits a prefill, whereas a decoding step reads all weights and the cache of all its sequences."""
+    value_bytes, num_gpus = 4 if spec.model.dtype == "float32" else 2, spec.rollout.tensor_parallel_size
+    prefill = 2 * size.num_multiplied / (COMPUTE_SHARE * _OPERATIONS[value_bytes])
+    weights = value_bytes * size.num_parameters
+    # Prompts and responses are taken to be half as long as they may be, and a response is half done on average.
+    cache = value_bytes * size.num_cached * (spec.dataset.max_prompt_tokens / 2 + spec.rollout.max_response_tokens / 4)
+    at_once = min(_AT_ONCE, max(1.0, (num_gpus * _USABLE_MEMORY - weights) / cache))
+    reading = (weights / at_once + cache) / (BANDWIDTH_SHARE * _BANDWIDTH)
+    return prefill / max(reading, prefill, num_gpus * STEP_SECONDS / at_once)
+
+
+def _rounded(price: float) -> float:
+    """Two digits, which is more than such a model knows."""
+    return float(f"{price:.2g}")
