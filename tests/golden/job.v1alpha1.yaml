@@ -41,6 +41,7 @@ spec:
     workerMemoryGib: 2
     skipSpecialTokens: false
     includeThinking: true
+    requireFinished: true
     pattern: \\boxed\{{answer}\}
   algorithm:
     name: raftpp

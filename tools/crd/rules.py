@@ -10,9 +10,9 @@ from typing import Any
 
 from gvm_api import names
 from gvm_api.earlier_releases import ALGORITHMS_OF_0_1, LATER_FIELDS
+from gvm_api.spec.model import SERVED_RANKS
 from gvm_api.spec.policies import BUILT_IN, only_for, those_that, usual_size
 from gvm_api.spec.roles import GPUS, OUR_VARIABLES, OUR_VOLUMES
-from gvm_api.spec.training import SERVED_RANKS
 from tools.crd import immutability
 from tools.crd.immutability import Rule
 

@@ -3,6 +3,7 @@
 from gvm_api.spec.allocation import AllocationSpec, GradNormSpec, PriorSpec
 from gvm_api.spec.data import DatasetSpec, DataSpec, EvaluationDataset, EvaluationSpec
 from gvm_api.spec.job import API_VERSION, KIND, OPERATOR, GVMTrainingJob, JobSpec, Metadata
+from gvm_api.spec.model import LoraSpec, ModelSpec
 from gvm_api.spec.policies import BUILT_IN, Family, PolicyFacts
 from gvm_api.spec.reward import RewardSpec
 from gvm_api.spec.roles import (
@@ -13,7 +14,7 @@ from gvm_api.spec.roles import (
     RolloutSpec,
 )
 from gvm_api.spec.running import RunPolicySpec, StorageSpec, WeightSyncSpec
-from gvm_api.spec.training import MAX_PROMPTS, AlgorithmName, AlgorithmSpec, LoraSpec, ModelSpec
+from gvm_api.spec.training import MAX_PROMPTS, AlgorithmName, AlgorithmSpec
 
 __all__ = [
     "API_VERSION",

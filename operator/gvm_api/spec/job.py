@@ -8,11 +8,12 @@ from gvm_api import names
 from gvm_api.base import Contract, SpecPart, rule
 from gvm_api.spec.allocation import AllocationSpec
 from gvm_api.spec.data import DatasetSpec, EvaluationSpec
+from gvm_api.spec.model import ModelSpec
 from gvm_api.spec.policies import BUILT_IN, PolicyFacts, those_that
 from gvm_api.spec.reward import RewardSpec
 from gvm_api.spec.roles import AllocatorSpec, LearnerSpec, RolloutSpec
 from gvm_api.spec.running import RunPolicySpec, StorageSpec, WeightSyncSpec
-from gvm_api.spec.training import AlgorithmSpec, ModelSpec
+from gvm_api.spec.training import AlgorithmSpec
 
 API_VERSION = "gvm.rlhflow.dev/v1alpha1"
 KIND = "GVMTrainingJob"
