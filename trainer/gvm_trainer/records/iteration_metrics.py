@@ -3,13 +3,13 @@
 What was not measured is None.
 """
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import get_args
 
 import numpy as np
 
-from gvm_api.iteration import Planned, Replayed, Sampled, Updated
+from gvm_api.iteration import Decision, Planned, Replayed, Sampled, Updated, Work
 from gvm_api.spec import AlgorithmSpec
 from gvm_trainer.engine.engine import UpdateStats
 from gvm_trainer.estimator.algorithms import ALGORITHMS
@@ -31,6 +31,10 @@ class Trained:
     """Variance of the gradient, if it was measured."""
     num_with_gradient: int
     """Prompts whose new rollouts were trained on."""
+    work: Work = field(default_factory=Work)
+    """See `work.training_work`."""
+    decisions: Mapping[str, Decision] = field(default_factory=dict)
+    """What was chosen for the levers of training, such as replay and the baseline."""
 
 
 def sample_metrics(groups: Sequence[Group], sampling_seconds: float) -> Sampled:

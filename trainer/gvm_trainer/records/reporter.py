@@ -7,11 +7,11 @@ import asyncio
 import logging
 import time
 from collections import deque
-from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
 
 from gvm_api import names, wire
-from gvm_api.iteration import EvaluationScore, IterationRecord, Resent, Synced
+from gvm_api.iteration import EvaluationScore, IterationRecord, Mirror, Resent, Synced
 from gvm_api.summary import (
     RECENT_ITERATIONS,
     VARIANCES,
@@ -57,6 +57,8 @@ class Reporter:
         self._retries = {names.ROLLOUT: 0, names.ALLOCATOR: 0}
         self.stopwatch = Stopwatch()
         """Measures the current iteration."""
+        self.mirror: Callable[[], Mirror | None] = lambda: None
+        """Reads the state of `storage.mirror`."""
 
     @asynccontextmanager
     async def reporting(self) -> AsyncIterator[None]:
@@ -161,6 +163,7 @@ class Reporter:
             zero_gradient_fraction=(num_sampled - trained.num_with_gradient) / num_sampled if num_sampled else None,
             samples_total=state.samples_total,
             tokens_total=state.tokens_total,
+            mirror=self.mirror(),
             eval=scores,
         )
 

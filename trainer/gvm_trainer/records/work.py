@@ -1,0 +1,52 @@
+"""Counts the tokens that an iteration sent through the model, by the kind of pass. Pure."""
+
+from collections.abc import Callable, Sequence
+
+from gvm_api.iteration import Sampled, Work
+from gvm_trainer.engine.engine import UpdateStats
+from gvm_trainer.samples import Group, Rollout, TrainingSample
+
+Updates = Sequence[tuple[Sequence[TrainingSample], UpdateStats]]
+"""The optimiser steps of an iteration, each with its samples."""
+
+
+def sampling_work(sampled: Sampled, *, tokens_predicted: int) -> Work:
+    """What it took to draw an iteration's rollouts."""
+    read = (sampled.tokens_prompt_pilot, sampled.tokens_prompt_main, sampled.tokens_tool)
+    return Work(predicted=tokens_predicted, prefilled=sum(filter(None, read)), generated=sampled.tokens_generated)
+
+
+def training_work(groups: Sequence[Group], updates: Updates, *, measures_grad_norms: bool) -> Work:
+    """What it took to train on an iteration's rollouts, and how many of their tokens were of no use.
+
+    Args:
+        groups: the rollouts with the scores that the learner gave them.
+        updates: all steps, including skipped ones.
+        measures_grad_norms: whether gradient norms were measured after the last stage. The accepted rollouts of a pilot
+            have then been through that pass twice.
+    """
+    samples = [sample for own, _ in updates for sample in own]
+    useful = {key for own, stats in updates for key in _with_gradient(own, stats)}
+    again = _tokens(groups, lambda r: measures_grad_norms and r.stage == "pilot" and r.is_accepted)
+    return Work(
+        scored=_tokens(groups, lambda r: r.score is not None and r.score.grad_norm is None),
+        measured=_tokens(groups, lambda r: r.score is not None and r.score.grad_norm is not None) + again,
+        trained=sum(_length(sample) for sample in samples if sample.key[1] != "replay"),
+        replayed=sum(_length(sample) for sample in samples if sample.key[1] == "replay"),
+        without_gradient=sum(r.num_generated for group in groups for r in group.rollouts if r.key not in useful),
+    )
+
+
+def _with_gradient(samples: Sequence[TrainingSample], stats: UpdateStats) -> list[object]:
+    """A sample that is only kept for the KL penalty does not count, because its reward taught nothing."""
+    if stats.is_skipped:
+        return []
+    return [sample.key for sample in samples if sample.weight and sample.advantages.any()]
+
+
+def _tokens(groups: Sequence[Group], is_counted: Callable[[Rollout], bool]) -> int:
+    return sum(len(g.prompt.token_ids) + len(r.token_ids) for g in groups for r in g.rollouts if is_counted(r))
+
+
+def _length(sample: TrainingSample) -> int:
+    return len(sample.prompt_token_ids) + len(sample.response_token_ids)
