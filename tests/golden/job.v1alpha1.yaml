@@ -88,6 +88,10 @@ spec:
     measureVariance: true
     parity: none
     tokensPerPrompt: 2048.0
+    cost: total
+    prices:
+      prefilled: 0.62
+      trained: 3.1
   rollout:
     imagePullSecrets: []
     resources:
