@@ -17,6 +17,7 @@ from gvm_trainer.estimator.replay import ReplayBuffer, StoredResponse, with_repl
 from gvm_trainer.estimator.weighting import Estimator, Strata, as_one, trained_on, training_samples, unfiltered
 from gvm_trainer.records.iteration_metrics import Trained, replay_metrics, update_metrics
 from gvm_trainer.records.reporter import Reporter
+from gvm_trainer.records.work import training_work
 from gvm_trainer.samples import Group, SampledBatch, TrainingSample
 from gvm_trainer.termination import InvalidInputError
 
@@ -74,6 +75,7 @@ class Updater:
             replayed=replay_metrics(replayed, iteration=batch.iteration, replay_size=len(self.replay)),
             realised=batch.realised or realised,
             num_with_gradient=len({s.key[0] for samples, _ in done for s in samples if s.key[1] != "replay"}),
+            work=training_work(groups, done, measures_grad_norms=self._spec.allocation.measures_grad_norms),
         )
 
     async def _with_old_logprobs(self, groups: list[Group]) -> list[Group]:
