@@ -21,11 +21,17 @@ WEIGHTS_HOST = "GVM_WEIGHTS_HOST"
 WEIGHTS_PORT = "GVM_WEIGHTS_PORT"
 TERMINATION_LOG = "GVM_TERMINATION_LOG"
 LEARNER_ID = "GVM_LEARNER_ID"
+CODE_DIR = "GVM_CODE_DIR"
+"""Where `spec.code` is mounted. Only set in pods."""
+LOG_DIR = "GVM_LOG_DIR"
+"""Where a learner keeps a copy of its output. Only set in pods, because `gvm run` keeps the output itself."""
 
 INVALID_INPUT = "InvalidInput: "
 """Start of the final message of a learner that cannot use its input. A restart would not help."""
 STORAGE_UNUSABLE = "StorageUnusable: "
 """Start of the final message of a learner that cannot write to its run directory. A restart would not help either."""
+SUCCEEDED = "Succeeded: "
+"""Start of the final message of a learner that has finished. Its last `wire.Progress` follows as JSON."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

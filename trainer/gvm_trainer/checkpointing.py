@@ -2,9 +2,11 @@
 
 import asyncio
 import time
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
+from typing import Protocol
 
 from transformers import PreTrainedTokenizerBase
 
@@ -25,6 +27,16 @@ from gvm_trainer.termination import InvalidInputError
 from gvm_trainer.tokenizer import end_of_turn
 
 
+class Part(Protocol):
+    """Something with state of its own, which it keeps in a file of its own in every checkpoint."""
+
+    def save(self, directory: Path) -> None:
+        """Write the file into a checkpoint, unless there is nothing to keep. Called in a thread between iterations."""
+
+    def load(self, directory: Path) -> None:
+        """Read it when the run resumes. A checkpoint of an earlier release, or of other settings, has none."""
+
+
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Checkpointer:
     """Begins, saves and resumes a run."""
@@ -42,6 +54,7 @@ class Checkpointer:
     reward_checksum: str
     tokenizer: PreTrainedTokenizerBase
     training: PromptSet
+    parts: Sequence[Part] = ()
     started: float = field(default_factory=time.monotonic)
     """Waiting for the servers counts as time of the run, because the learner holds its GPUs meanwhile."""
 
@@ -122,7 +135,8 @@ class Checkpointer:
         await self.collective.call(self.collective.engine.load_state, str(found))
         is_chosen = self.spec.algorithm.replay.responses_per_iteration is not None
         await asyncio.to_thread(self.replay.load, found, reward=self.reward_checksum, may_begin=is_chosen)
-        self.schedule.load(found)
+        for part in (self.schedule, *self.parts):
+            part.load(found)
         return saved
 
     def _rewind_records(self, saved: LoopState) -> None:
@@ -141,7 +155,8 @@ class Checkpointer:
         self._write_model(directory / "model")
         if self.spec.replays:
             self.replay.save(directory, reward=self.reward_checksum)
-        self.schedule.save(directory)
+        for part in (self.schedule, *self.parts):
+            part.save(directory)
 
     def _write_model(self, directory: Path) -> None:
         self.collective.gang.call(self.collective.engine, "save_model", str(directory))

@@ -5,6 +5,7 @@ from typing import Annotated, Literal
 from pydantic import Field
 
 from gvm_api.base import SpecPart, rule
+from gvm_api.spec.mirror import MirrorSpec
 from gvm_api.spec.roles import KubernetesObject, Quantity
 from gvm_api.spec.values import Name, Positive
 
@@ -68,6 +69,10 @@ class StorageSpec(SpecPart):
 
     save_samples: bool = True
     """Keep every sample of every iteration, for `gvm samples` and reports."""
+
+    mirror: MirrorSpec | None = None
+    """Upload checkpoints and records to an object store in the background, and restore an empty run directory from
+    there. Unset: the volume has the only copy."""
 
     @rule
     def _is_one_volume(self) -> None:
