@@ -14,7 +14,7 @@ from gvm_vllm.samples_wire import Call, EndLine, SampleLine, pack_logprobs, read
 
 
 class Response(NamedTuple):
-    """Token IDs including the end token, and log π of each at temperature 1, in nats."""
+    """Token IDs including the end token, and log π of each at the call's temperature, in nats."""
 
     token_ids: list[int]
     logprobs: list[float]
@@ -48,6 +48,10 @@ class SamplerApp(ABC):
     async def logprobs(self, token_ids: Sequence[int]) -> list[float]:
         """log π(token t | tokens before t) for t = 1 … len − 1, in nats."""
 
+    def decode(self, token_ids: Sequence[int]) -> str:
+        """The text in which to look for stop strings."""
+        raise NotImplementedError(f"{type(self).__name__} has no tokenizer to decode {len(token_ids)} tokens with")
+
     def answering(self) -> AbstractAsyncContextManager[None]:
         """Entered for as long as a request uses the weights."""
         return nullcontext()
@@ -62,11 +66,22 @@ class SamplerApp(ABC):
     async def _lines(self, call: Call) -> AsyncIterator[bytes]:
         async with self.answering():
             number = 0
-            async for one in self.responses(call):
+            async for whole in self.responses(call):
+                one = self._ended(whole, call, number)
                 reason = "stop" if one.is_finished else "length"
                 yield write_line(SampleLine(number, one.token_ids, pack_logprobs(one.logprobs), reason, [self.version]))
                 number += 1
             yield write_line(EndLine(number))
+
+    def _ended(self, whole: Response, call: Call, row: int) -> Response:
+        """The response up to the call's first reason to stop. Samplers only know EOS and `call.max_tokens`."""
+        token_ids = whole.token_ids[: call.limit(row)]
+        for num in range(1, len(token_ids) + 1) if call.stop or call.stop_token_ids else ():
+            text = self.decode(token_ids[:num]) if call.stop else ""
+            if token_ids[num - 1] in call.stop_token_ids or any(stop in text for stop in call.stop):
+                return Response(token_ids[:num], whole.logprobs[:num], is_finished=True)
+        is_whole = len(token_ids) == len(whole.token_ids)
+        return Response(token_ids, whole.logprobs[: len(token_ids)], is_finished=whole.is_finished and is_whole)
 
     async def _score(self, request: Request) -> JSONResponse:
         token_ids = (await request.json())["token_ids"]

@@ -122,7 +122,7 @@ async def _in_this_process(
     stack: AsyncExitStack,
     job: GVMTrainingJob,
     settings: env.LearnerEnv,
-    _: PreTrainedTokenizerBase,
+    tokenizer: PreTrainedTokenizerBase,
 ) -> Peers:
     """The sampler in place of the servers, and the allocator's routes without a port."""
     spec = job.spec
@@ -138,7 +138,7 @@ async def _in_this_process(
             concurrency=100_000,  # waiting samples are drawn together
             timeout_seconds=spec.rollout.request_timeout_seconds,
             retries=0,
-            transport=httpx.ASGITransport(SamplerServer(sampler, worker).app),
+            transport=httpx.ASGITransport(SamplerServer(sampler, worker, tokenizer).app),
         )
     )
     routes = create_app(store, settings.allocator_token, run_dir=settings.run_dir)

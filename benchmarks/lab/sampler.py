@@ -70,7 +70,7 @@ class Sampler:
             cache = output.past_key_values
             logits = output.logits[:, -1].float()
             tokens = _drawn(logits, temperature, numbers[going, step])
-            logprobs = logits.log_softmax(-1).gather(1, tokens[:, None])[:, 0]
+            logprobs = (logits / (temperature or 1.0)).log_softmax(-1).gather(1, tokens[:, None])[:, 0]
             for at, token, logprob in zip(going.tolist(), tokens.tolist(), logprobs.tolist(), strict=True):
                 found[at].token_ids.append(token)
                 found[at].logprobs.append(logprob)

@@ -10,6 +10,7 @@ from functools import partial
 
 from benchmarks.lab.sampler import Row, Sampler
 from benchmarks.sampler_app import Response, SamplerApp
+from transformers import PreTrainedTokenizerBase
 
 from gvm_vllm.samples_wire import Call
 
@@ -23,12 +24,13 @@ class SamplerServer(SamplerApp):
     Args:
         sampler: the sampler.
         worker: the single thread on which it runs.
+        tokenizer: the policy's tokenizer.
     """
 
-    def __init__(self, sampler: Sampler, worker: ThreadPoolExecutor) -> None:
+    def __init__(self, sampler: Sampler, worker: ThreadPoolExecutor, tokenizer: PreTrainedTokenizerBase) -> None:
         config = sampler.model.config
         super().__init__(max_model_len=config.max_position_embeddings, vocab_size=config.vocab_size)
-        self._sampler, self._worker = sampler, worker
+        self._sampler, self._worker, self._tokenizer = sampler, worker, tokenizer
         self._waiting: list[tuple[Row, Call, asyncio.Future[Response]]] = []
         self._drawing: asyncio.Task[None] | None = None
 
@@ -49,6 +51,10 @@ class SamplerServer(SamplerApp):
     async def logprobs(self, token_ids: Sequence[int]) -> list[float]:
         """See `SamplerApp.logprobs`."""
         return await asyncio.get_running_loop().run_in_executor(self._worker, self._sampler.score, token_ids)
+
+    def decode(self, token_ids: Sequence[int]) -> str:
+        """See `SamplerApp.decode`."""
+        return str(self._tokenizer.decode(list(token_ids)))
 
     async def _draw(self, row: Row, call: Call) -> Response:
         answer: asyncio.Future[Response] = asyncio.get_running_loop().create_future()

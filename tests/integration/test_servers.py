@@ -36,7 +36,7 @@ from gvm_trainer.engine.adapter import add_adapter, weights
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rollouts import samples_api
 from gvm_trainer.rollouts.client import RolloutClient, RolloutError, SampleRequest, SamplingParams
-from gvm_trainer.rollouts.messages import Completion, NotDrawn
+from gvm_trainer.rollouts.messages import Completion, NotDrawn, Stop
 from gvm_trainer.samples import Prompt
 from gvm_trainer.weight_sync import (
     FilesystemWeightSync,
@@ -444,7 +444,7 @@ def ask_rows(url: str, rows: Sequence[SampleRequest], *, ends: Sequence[int] = (
     async def collect() -> list[Completion | NotDrawn]:
         async with httpx.AsyncClient() as http:
             params = SamplingParams(max_tokens=48)
-            answers = samples_api.stream(http, url, rows, params, stop_token_ids=ends, silence_seconds=60)
+            answers = samples_api.stream(http, url, rows, params, stop=Stop(token_ids=tuple(ends)), silence_seconds=60)
             return [answer async for answer in answers]
 
     return asyncio.run(collect())

@@ -3,8 +3,8 @@
 This is ASGI middleware for vLLM's `--middleware`. It passes all other requests through. If a client disconnects,
 nothing keeps running. `samples_wire` defines the format.
 
-Each row costs the API server one engine request and one line. Token IDs are not converted to text, and the engine's
-output is kept as plain lists until the row is finished.
+Each row costs the API server one engine request and one line. Token IDs are only converted to text to look for stop
+strings, and the engine's output is kept as plain lists until the row is finished.
 """
 
 import asyncio
@@ -52,7 +52,7 @@ class SamplesEndpoint:
         engine: EngineClient = scope["app"].state.engine_client
         try:
             call = read_call(await _read_body(receive), engine.model_config)
-            params = [_sampling_params(call, seed) for _, seed in call.rows]
+            params = [_sampling_params(call, row) for row in range(len(call.rows))]
         except (BadCallError, VLLMClientError) as error:
             line = " ".join(str(error).split())
             await PlainTextResponse(f"{line}\n", status_code=400)(scope, receive, send)
@@ -131,16 +131,20 @@ def _line(row: int, output: "CompletionOutput") -> SampleLine | ErrorLine:
     return SampleLine(row, output.token_ids, pack_logprobs(logprobs), output.finish_reason, list(versions))
 
 
-def _sampling_params(call: Call, seed: int) -> SamplingParams:
+def _sampling_params(call: Call, row: int) -> SamplingParams:
     return SamplingParams(
-        seed=seed,
-        max_tokens=call.max_tokens,
+        seed=call.rows[row][1],
+        max_tokens=call.limit(row),
         temperature=call.temperature,
         top_p=call.top_p,
         stop_token_ids=call.stop_token_ids,
-        logprobs=0,  # only the drawn token's own, always at temperature 1
+        stop=call.stop,
+        logprobs=0,  # only the drawn token's own
         flat_logprobs=True,
-        detokenize=False,
+        detokenize=bool(call.stop),
+        # Stop strings may contain special tokens.
+        skip_special_tokens=False,
+        spaces_between_special_tokens=False,
         output_kind=RequestOutputKind.FINAL_ONLY,
         skip_clone=True,  # used by a single request
     )

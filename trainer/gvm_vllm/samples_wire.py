@@ -34,6 +34,14 @@ class Call(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     temperature: Annotated[float, msgspec.Meta(ge=0)]
     top_p: Annotated[float, msgspec.Meta(gt=0, le=1)]
     stop_token_ids: list[_Natural] = []
+    stop: list[Annotated[str, msgspec.Meta(min_length=1)]] = []
+    """Texts that end a response. The token that completes one is its last."""
+    row_max_tokens: list[_Positive] = []
+    """A further limit for each row, or none."""
+
+    def limit(self, row: int) -> int:
+        """The longest response of a row."""
+        return min(self.max_tokens, self.row_max_tokens[row]) if self.row_max_tokens else self.max_tokens
 
 
 class SampleLine(msgspec.Struct, frozen=True):
@@ -91,6 +99,8 @@ def read_call(body: bytes, limits: ModelLimits) -> Call:
             )
         if (largest := max(prompt)) >= vocab_size:
             raise BadCallError(f"prompts[{index}] holds token id {largest}; the vocabulary has {vocab_size} tokens")
+    if len(call.row_max_tokens) not in (0, len(call.rows)):
+        raise BadCallError(f"row_max_tokens has {len(call.row_max_tokens)} entries; there are {len(call.rows)} rows")
     for row, (index, _) in enumerate(call.rows):
         if index >= len(call.prompts):
             raise BadCallError(f"rows[{row}][0] is {index}; there are {len(call.prompts)} prompts")

@@ -9,7 +9,7 @@ from typing import Any
 
 from gvm_api import env, names
 from gvm_api.spec import GVMTrainingJob, LoraSpec, PodSpec
-from gvm_api.spec.training import SERVED_RANKS
+from gvm_api.spec.model import SERVED_RANKS
 from gvm_operator.children.site import PORT, Site
 
 TOKEN_KEY = "token"

@@ -264,3 +264,11 @@ async def run_app(engine: FakeEngine, receive: Callable[[], Any], sent: list[dic
 
     scope = {"type": "http", "method": "POST", "path": PATH, "headers": [], "query_string": b""}
     await app_of(engine)(scope, receive, send)
+
+
+def test_a_row_has_the_smaller_of_its_own_limit_and_that_of_the_call() -> None:
+    engine = FakeEngine()
+
+    ask(engine, *(SampleRequest(token_ids=(5,), seed=800, max_tokens=limit) for limit in (3, None, 20)))
+
+    assert [params.max_tokens for _, params, _ in engine.asked] == [3, 8, 8]

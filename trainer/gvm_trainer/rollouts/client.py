@@ -9,6 +9,7 @@ import os
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, aclosing, asynccontextmanager, suppress
+from dataclasses import replace
 from functools import partial
 from typing import Self
 
@@ -18,7 +19,7 @@ from gvm_api.wire import Waiting
 from gvm_trainer.causes import with_causes
 from gvm_trainer.readiness import wait_for
 from gvm_trainer.rollouts import generate_api, samples_api
-from gvm_trainer.rollouts.messages import Completion, NotDrawn, SampleRequest, SamplingParams, UnusableAnswerError
+from gvm_trainer.rollouts.messages import Completion, NotDrawn, SampleRequest, SamplingParams, Stop, UnusableAnswerError
 from gvm_trainer.rollouts.servers import (
     LOOKUP_SECONDS,
     Fleet,
@@ -51,12 +52,13 @@ class RolloutClient:
             requests to those that disappear are repeated elsewhere at once.
         model: the name under which the servers serve the policy.
         max_tokens: longest response of a training sample.
-        temperature: temperature of training samples. Log-probabilities are always those at temperature 1.
+        temperature: temperature of training samples.
         top_p: nucleus sampling of training samples.
         concurrency: number of samples that one server draws at the same time.
         timeout_seconds: time limit for one call, and for waiting until any server is available.
         retries: how often a request is repeated after a server accepted it and then failed.
         stop_token_ids: tokens that end a response, besides the model's own EOS.
+        stop_strings: texts that end a response.
         cool_down_seconds: how long a server is avoided after a failure. It doubles with each further failure.
         on_stale: called with the URL of a server that does not have `expected_version`, e.g. because it was restarted,
             to update it. Without this function such a server counts as failing.
@@ -76,6 +78,7 @@ class RolloutClient:
         timeout_seconds: float,
         retries: int,
         stop_token_ids: Sequence[int] = (),
+        stop_strings: Sequence[str] = (),
         cool_down_seconds: float = 1.0,
         on_stale: Callable[[str], Awaitable[None]] | None = None,
         lookup_seconds: float = LOOKUP_SECONDS,
@@ -88,7 +91,7 @@ class RolloutClient:
         self._training = SamplingParams(max_tokens=max_tokens, temperature=temperature, top_p=top_p)
         self._timeout_seconds = timeout_seconds
         self._retries = retries
-        self._stop_token_ids = tuple(stop_token_ids)
+        self._stop = Stop(token_ids=tuple(stop_token_ids), strings=tuple(stop_strings))
         self._on_stale = on_stale
         self._fleet = Fleet(
             concurrency=concurrency, cool_down_seconds=cool_down_seconds, outage_seconds=timeout_seconds
@@ -172,7 +175,7 @@ class RolloutClient:
                 samples_api.stream,
                 self._http,
                 params=params,
-                stop_token_ids=self._stop_token_ids,
+                stop=self._stop,
                 silence_seconds=silence,
             )
         )
@@ -364,7 +367,7 @@ class _Call:
                         cause = answer.cause
                         continue
                     client.answered(server)
-                    yield row, answer
+                    yield row, replace(answer, server=server.url)
             if fault and is_restored:
                 raise UnusableAnswerError(f"{fault}, although it has just been updated")
             if fault:

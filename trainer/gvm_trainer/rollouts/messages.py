@@ -22,6 +22,10 @@ class SampleRequest:
 
     token_ids: tuple[int, ...]
     seed: int
+    max_tokens: int | None = None
+    """Longest response of this sample, if it is to be shorter than that of the others."""
+    server: str = ""
+    """URL of a server that has the beginning of the tokens in its cache. It is preferred to others."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -33,6 +37,14 @@ class SamplingParams:
     top_p: float = 1.0
 
 
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Stop:
+    """What ends a response, besides the model's own EOS. The token that completes it is the response's last."""
+
+    token_ids: tuple[int, ...] = ()
+    strings: tuple[str, ...] = ()
+
+
 @dataclass(frozen=True, kw_only=True, slots=True, eq=False)
 class Completion:
     """The T tokens that a server drew for a request, including the one that ended them."""
@@ -42,6 +54,8 @@ class Completion:
     logprobs: Logprobs
     finish_reason: FinishReason
     policy_version: int
+    server: str = ""
+    """URL of the server that drew it."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -19,6 +19,7 @@ from gvm_trainer.rollouts.messages import (
     NotDrawn,
     SampleRequest,
     SamplingParams,
+    Stop,
     UnusableAnswerError,
     raise_for_status,
     read_version,
@@ -33,6 +34,8 @@ SECONDS_PER_TOKEN = 0.1
 _BYTES_PER_TOKEN = 32
 """Upper bound for a token's ID and log-probability in the response."""
 
+_NO_STOP = Stop()
+
 
 def silence_limit(max_tokens: int, *, floor_seconds: float) -> float:
     """How long a busy server may send nothing, in seconds: the time for one complete response, with a margin."""
@@ -45,7 +48,7 @@ async def stream(
     requests: Sequence[SampleRequest],
     params: SamplingParams,
     *,
-    stop_token_ids: Sequence[int] = (),
+    stop: Stop = _NO_STOP,
     silence_seconds: float,
 ) -> AsyncGenerator[Completion | NotDrawn, None]:
     """Draw `requests` from the server `url`, and yield each sample as it finishes, in any order.
@@ -57,7 +60,7 @@ async def stream(
         url: the server's base URL.
         requests: the samples. They may belong to any prompts, and do not affect each other.
         params: the distribution to sample from, and the longest response.
-        stop_token_ids: tokens that end a response, besides the model's own EOS.
+        stop: what ends a response.
         silence_seconds: how long the server may send nothing, see `silence_limit`.
 
     Raises:
@@ -67,7 +70,7 @@ async def stream(
     """
     reader = AnswerReader(requests, max_tokens=params.max_tokens)
     timeout = httpx.Timeout(silence_seconds, connect=http.timeout.connect, pool=http.timeout.pool)
-    call = http.stream("POST", url + PATH, json=call_body(requests, params, stop_token_ids), timeout=timeout)
+    call = http.stream("POST", url + PATH, json=call_body(requests, params, stop), timeout=timeout)
     async with call as response:
         await raise_for_status(url, response)
         async for chunk in response.aiter_bytes():
@@ -76,21 +79,21 @@ async def stream(
     reader.close()
 
 
-def call_body(
-    requests: Sequence[SampleRequest], params: SamplingParams, stop_token_ids: Sequence[int] = ()
-) -> dict[str, Any]:
+def call_body(requests: Sequence[SampleRequest], params: SamplingParams, stop: Stop = _NO_STOP) -> dict[str, Any]:
     """The request for these samples. The token IDs of each prompt are sent only once."""
     prompts: dict[tuple[int, ...], int] = {}
     rows = [(prompts.setdefault(r.token_ids, len(prompts)), r.seed) for r in requests]
-    # Servers of earlier releases do not know the last field.
-    ends = {"stop_token_ids": list(stop_token_ids)} if stop_token_ids else {}
+    has_limits = any(r.max_tokens is not None for r in requests)
+    limits = [params.max_tokens if r.max_tokens is None else r.max_tokens for r in requests] if has_limits else []
+    # Servers of earlier releases do not know these fields.
+    optional = {"stop_token_ids": list(stop.token_ids), "stop": list(stop.strings), "row_max_tokens": limits}
     return {
         "prompts": list(prompts),
         "rows": rows,
         "max_tokens": params.max_tokens,
         "temperature": params.temperature,
         "top_p": params.top_p,
-        **ends,
+        **{name: value for name, value in optional.items() if value},
     }
 
 

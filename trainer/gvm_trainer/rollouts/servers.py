@@ -219,10 +219,13 @@ class Fleet:
             if url not in self._servers:
                 server.address.vanish()
 
-    def pick_room(self, fewest: int, most: int, *, url: str | None = None) -> tuple[Server, int] | None:
+    def pick_room(
+        self, fewest: int, most: int, preferred: str = "", *, url: str | None = None
+    ) -> tuple[Server, int] | None:
         """Reserve places for `fewest` to `most` samples at the server with the most room (or at `url`), or return None.
 
-        A server that failed is tried with `fewest` samples and nothing else.
+        A server that failed is tried with `fewest` samples and nothing else. Samples wait for the server at
+        `preferred` as long as it is healthy and no other one is idle.
 
         Raises:
             ServerGoneError: there is no server at `url`.
@@ -232,6 +235,9 @@ class Fleet:
         now = self._clock()
         fewest = min(fewest, self._concurrency)
         rooms = [(self._num_places(server, fewest), server) for server in self._of(url) if server.retry_at <= now]
+        if url is None and self.is_healthy(preferred):
+            own = [(places, server) for places, server in rooms if server.url == preferred and places >= fewest]
+            rooms = own or [(places, server) for places, server in rooms if not server.num_samples]
         num_places, server = max(rooms, key=lambda room: room[0], default=(0, None))
         if server is None or num_places < fewest:
             return None

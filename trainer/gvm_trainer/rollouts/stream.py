@@ -63,10 +63,34 @@ class Call(Protocol):
 
 
 class Wanted(NamedTuple):
-    """The smallest and largest useful number of samples for a call."""
+    """The smallest and largest useful number of samples for a call, and the server that they prefer, if any."""
 
     fewest: int
     most: int
+    server: str = ""
+
+
+@dataclass(slots=True)
+class _Queue:
+    """The waiting samples that prefer the same server, or none."""
+
+    server: str
+    rows: list[Row] = field(default_factory=list)
+    """A heap."""
+    is_wanted: asyncio.Event = field(default_factory=asyncio.Event)
+
+    def wanted(self) -> Wanted:
+        return Wanted(fewest=min(len(self.rows), FEWEST_ROWS), most=min(len(self.rows), MOST_ROWS), server=self.server)
+
+    def put(self, row: Row) -> None:
+        heapq.heappush(self.rows, row)
+        self.is_wanted.set()
+
+    def take(self, num: int) -> list[Row]:
+        rows = [heapq.heappop(self.rows) for _ in range(min(num, len(self.rows)))]
+        if not self.rows:
+            self.is_wanted.clear()
+        return rows
 
 
 class Room(Protocol):
@@ -92,9 +116,7 @@ class SampleStream:
 
     def __init__(self, room: Room, *, retries: int) -> None:
         self._room, self._retries = room, retries
-        self._waiting: list[Row] = []
-        """A heap of waiting samples."""
-        self._is_wanted = asyncio.Event()
+        self._queues: dict[str, _Queue] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._answers: set[asyncio.Future[Completion]] = set()
         self.num_asked = 0
@@ -102,7 +124,7 @@ class SampleStream:
         self.num_retries = 0
 
     async def __aenter__(self) -> Self:
-        self._start(self._send())
+        self._queue("")
         return self
 
     async def __aexit__(self, *exc_info: object) -> None:
@@ -130,28 +152,27 @@ class SampleStream:
         return await row.answer
 
     def _want(self, row: Row) -> None:
-        heapq.heappush(self._waiting, row)
-        self._is_wanted.set()
+        self._queue(row.request.server).put(row)
 
-    async def _send(self) -> None:
+    def _queue(self, server: str) -> _Queue:
+        if server not in self._queues:
+            self._queues[server] = _Queue(server)
+            self._start(self._send(self._queues[server]))
+        return self._queues[server]
+
+    async def _send(self, queue: _Queue) -> None:
         """Send waiting samples when servers have room."""
         while True:
-            await self._is_wanted.wait()
+            await queue.is_wanted.wait()
             await asyncio.sleep(0)  # combines requests that are made together
             try:
-                call, num_rows = await self._room(self._wanted)
+                call, num_rows = await self._room(queue.wanted)
             except Exception as error:  # noqa: BLE001  # the waiting callers must learn of every exception
-                self._fail(error)
+                for row in queue.take(len(queue.rows)):
+                    _refuse(row, error)
                 continue
-            rows = [heapq.heappop(self._waiting) for _ in range(min(num_rows, len(self._waiting)))]
-            if not self._waiting:
-                self._is_wanted.clear()
             # The call is closed even if the stream ends before its task has begun.
-            self._start(self._follow(call, rows)).add_done_callback(partial(_close, call))
-
-    def _wanted(self) -> Wanted:
-        num = len(self._waiting)
-        return Wanted(fewest=min(num, FEWEST_ROWS), most=min(num, MOST_ROWS))
+            self._start(self._follow(call, queue.take(num_rows))).add_done_callback(partial(_close, call))
 
     async def _follow(self, call: Call, rows: list[Row]) -> None:
         left = dict.fromkeys(rows)
@@ -181,12 +202,6 @@ class SampleStream:
             return
         self.num_retries += 1
         self._want(row)
-
-    def _fail(self, error: Exception) -> None:
-        for row in self._waiting:
-            _refuse(row, error)
-        self._waiting.clear()
-        self._is_wanted.clear()
 
     def _start(self, coroutine: Coroutine[None, None, None]) -> asyncio.Task[None]:
         task = asyncio.create_task(coroutine)

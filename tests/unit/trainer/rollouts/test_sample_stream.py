@@ -103,7 +103,7 @@ def test_samples_asked_for_in_one_breath_go_together_256_at_most() -> None:
     assert draw(servers, 300) == list(range(300))
 
     assert servers.calls == [[*range(256)], [*range(256, 300)]]
-    assert servers.wanted == [(16, 256), (16, 44)]
+    assert servers.wanted == [Wanted(16, 256), Wanted(16, 44)]
 
 
 def test_the_most_urgent_go_first_and_equals_in_the_order_they_were_asked_for() -> None:
@@ -154,7 +154,7 @@ def test_few_samples_go_as_they_are() -> None:
 
     draw(servers, 3)
 
-    assert servers.wanted == [(3, 3)]
+    assert servers.wanted == [Wanted(3, 3)]
 
 
 def test_what_a_call_should_have_is_decided_when_there_is_room() -> None:

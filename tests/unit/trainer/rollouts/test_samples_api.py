@@ -12,7 +12,7 @@ import pytest
 from drawn_samples import plain
 
 from gvm_trainer.rollouts import samples_api
-from gvm_trainer.rollouts.messages import Completion, NotDrawn, SampleRequest, SamplingParams, UnusableAnswerError
+from gvm_trainer.rollouts.messages import Completion, NotDrawn, SampleRequest, SamplingParams, Stop, UnusableAnswerError
 from gvm_trainer.rollouts.samples_api import AnswerReader, call_body, silence_limit
 from gvm_trainer.rollouts.servers import RolloutError
 
@@ -48,7 +48,7 @@ def read(*chunks: bytes) -> list[Completion | NotDrawn]:
 def test_the_token_ids_of_a_prompt_travel_once() -> None:
     requests = [request(1, 5, 6), request(9, 7), request(2, 5, 6)]
 
-    assert call_body(requests, SamplingParams(max_tokens=80, temperature=0.5, top_p=0.9), (3,)) == {
+    assert call_body(requests, SamplingParams(max_tokens=80, temperature=0.5, top_p=0.9), Stop(token_ids=(3,))) == {
         "prompts": [(5, 6), (7,)],
         "rows": [(0, 1), (1, 9), (0, 2)],
         "max_tokens": 80,
