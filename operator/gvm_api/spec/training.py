@@ -1,4 +1,4 @@
-"""What to train, and by which rule: `model` and `algorithm`."""
+"""By which rule to train, and for how long: `algorithm`."""
 
 from typing import Annotated, Literal
 
@@ -6,73 +6,11 @@ from pydantic import Field
 
 from gvm_api.base import SpecPart, rule
 from gvm_api.spec.policies import Family
-from gvm_api.spec.values import Fraction, Location, Name, Positive, Template
+from gvm_api.spec.values import Fraction, Positive
 
 MAX_PROMPTS = 2**17
 """Largest promptsPerIteration: the allocator takes an iteration's prompts in one request, and answers nothing else
 while it works on it."""
-
-SERVED_RANKS = (1, 8, 16, 32, 64, 128, 256, 320, 512)
-"""The values that vLLM accepts for max-lora-rank."""
-
-
-class LoraSpec(SpecPart):
-    """A low-rank adapter (LoRA): small matrices that are trained instead of the model's linear layers."""
-
-    rank: Annotated[int, Field(ge=1, le=4096)] = 16
-    """Rank of the adapter's matrices. A higher rank can learn more, but needs more memory."""
-
-    alpha: Positive = 32
-    """Scale of the adapter: its output is multiplied by alpha / rank."""
-
-    target_modules: Annotated[tuple[Name, ...], Field(max_length=64)] = ()
-    """Names of the linear layers to adapt, e.g. [q_proj, v_proj]. Empty: all except the output layer."""
-
-    serving: Literal["merged", "adapter"] = "merged"
-    """How the servers use the adapter. merged: they add it to their weights, for which they read the model again at
-    each weight sync; sampling is as fast as without an adapter. adapter: with vLLM's LoRA support, so weight syncs take
-    almost no time but sampling is slower. It is meant for large models on GPUs, and not for mixtures of experts."""
-
-    export: Literal["merged", "adapter"] = "merged"
-    """Format of checkpoints/final and of the `model` folder in checkpoints. merged: a complete Hugging Face model that
-    includes the adapter. adapter: only the adapter, as PEFT writes it."""
-
-    @rule
-    def _can_be_served(self) -> None:
-        if self.serving == "adapter" and self.rank > SERVED_RANKS[-1]:
-            raise ValueError(
-                f"rank {self.rank} is more than the {SERVED_RANKS[-1]} that vLLM supports with serving adapter; "
-                "lower it, or set serving: merged"
-            )
-
-
-class ModelSpec(SpecPart):
-    """The model to train. Any causal language model that both transformers and vLLM can load."""
-
-    path: Location
-    """Hugging Face hub ID, or a directory that both the servers and the learner can read."""
-
-    revision: Name | None = None
-    """Branch, tag or commit of a hub model. Pin a commit to make runs repeatable. Unset: the default branch."""
-
-    dtype: Literal["float32", "bfloat16", "auto"] = "auto"
-    """Number format for sampling and training. auto: bfloat16 on GPUs, float32 on CPUs."""
-
-    trust_remote_code: bool = False
-    """Run Python code from the model's repository, in the servers and the learner. Only some models need it. Read that
-    code and pin `revision` before turning this on."""
-
-    chat_template: Template | None = None
-    """Jinja chat template to use instead of the tokenizer's own. Unset: the tokenizer's template."""
-
-    chat_template_kwargs: dict[str, str | int | float | bool] = Field(default={}, max_length=32)
-    """Variables for the chat template, e.g. {enable_thinking: false} for Qwen3. A column chat_template_kwargs overrides
-    them for its row."""
-
-    lora: LoraSpec | None = None
-    """Train a low-rank adapter (LoRA) instead of all weights; `{}` uses the defaults below. It needs less memory, and
-    servers download megabytes instead of gigabytes at each weight sync. Use about ten times the learning rate. Unset:
-    all weights are trained."""
 
 
 class ReplaySpec(SpecPart):
@@ -92,6 +30,11 @@ class ReplaySpec(SpecPart):
 AlgorithmName = Literal["raft", "raftpp", "grpo", "dr_grpo", "rloo", "maxrl"]
 """Update rules, each one object in `gvm_trainer.estimator.algorithms`."""
 
+WITH_BASELINES = ("grpo", "dr_grpo", "rloo")
+"""The algorithms that maximise the reward minus a baseline, and therefore have a choice of baselines."""
+
+Weighting = Literal["prompt_mean", "sequence_mean", "token_mean"]
+
 
 class AlgorithmSpec(SpecPart):
     """The update rule, and how long to train."""
@@ -100,6 +43,17 @@ class AlgorithmSpec(SpecPart):
     """raft: maximise the likelihood of accepted responses. raftpp: the same with importance weights and clipping. The
     others also learn from rejected responses and differ in what they maximise for a prompt with acceptance rate p: rloo
     and dr_grpo p, maxrl log p (its first n − 1 terms), grpo something between p and 2 arcsin √p."""
+
+    baseline: Literal["group", "weighted", "token"] = "group"
+    """What grpo, dr_grpo and rloo subtract from a reward. group: the mean reward of the prompt's samples, so a prompt
+    needs several, and teaches nothing if they are all alike. weighted: the prompt's predicted reward, with accepted and
+    rejected responses weighted by their measured gradient norms. token: the reward as predicted at every token, from
+    the policy's probabilities. The last two are fitted on earlier iterations, and need only one sample per prompt."""
+
+    partial_credit: bool | None = None
+    """Whether grpo, dr_grpo and rloo with baseline group learn from the values of rewards under policies that stop by
+    results, such as gvm. false: they only learn from which responses were accepted. Unset: true with reward.parts,
+    otherwise false. With other policies or baselines the values always count."""
 
     max_iterations: Positive = 100
     """Number of iterations. Each one samples responses, updates the model and sends the new weights to the servers."""
@@ -111,14 +65,21 @@ class AlgorithmSpec(SpecPart):
     updates_per_iteration: Positive = 4
     """Optimiser steps per iteration. The iteration's prompts are divided among them."""
 
-    weights: Literal["prompt_mean", "sequence_mean", "token_mean"] = "prompt_mean"
+    weights: Weighting = "prompt_mean"
     """prompt_mean: every prompt has the same weight in the loss, and all tokens are divided by maxResponseTokens, as in
     Dr. GRPO; this is the objective whose variance the allocation minimises. sequence_mean: every response is divided by
-    its own length instead, as in GRPO. token_mean: every token has the same weight, as in DAPO and the paper's code."""
+    its own length instead, as in GRPO. token_mean: every token has the same weight, as in DAPO and the paper's code.
+    With loss gspo, prompt_mean is read as sequence_mean, because GSPO is defined with it."""
 
     mask_truncated: bool = False
     """Do not train on responses that were cut off at rollout.maxResponseTokens. The advantages and weights of the
     prompt's other responses are still calculated from all of them."""
+
+    loss: Literal["clip", "gspo", "cispo"] = "clip"
+    """How the importance ratio is limited. clip: for each token, as in PPO; raft has no ratio. gspo: for each response,
+    whose ratio is the geometric mean over its tokens; it needs oldLogprobs learner and far narrower bounds, such as
+    clipLow 0.0003 and clipHigh 0.0004. cispo: the ratio is a weight of at most cispoCap, so no token loses its
+    gradient."""
 
     clip_low: Fraction = 0.2
     """Importance ratios below 1 − clipLow are clipped."""
@@ -129,6 +90,14 @@ class AlgorithmSpec(SpecPart):
     dual_clip: Annotated[float, Field(gt=1)] = 3.0
     """Limit on the loss of responses with a negative advantage, as a multiple of that advantage (dual-clip PPO). Not
     used by raft and raftpp."""
+
+    cispo_cap: Annotated[float, Field(gt=1)] = 5.0
+    """Largest weight of a token with loss cispo. TRL calls it epsilon_high."""
+
+    mask_mismatch_above: Annotated[float, Field(gt=0)] | None = None
+    """Do not train on a new response whose log-probabilities on the learner and on the server differ by more than this,
+    in nats, as a mean over its tokens with signs. With oldLogprobs rollout, the difference includes the iteration's
+    earlier updates. Unset: all responses are trained on."""
 
     kl_coefficient: Annotated[float, Field(ge=0)] = 0.0
     """Weight of the KL divergence from the initial model in the loss. At 0 the initial model is not kept in memory.
@@ -160,6 +129,21 @@ class AlgorithmSpec(SpecPart):
         """How samples are turned into a gradient."""
         return "raft" if self.name in ("raft", "raftpp") else "rloo"
 
+    @property
+    def fits_baseline(self) -> bool:
+        """Whether the baseline is fitted on earlier iterations. It then needs each prompt's estimated rate."""
+        return self.baseline != "group"
+
+    @property
+    def needs_groups(self) -> bool:
+        """Whether samples of the same prompt are compared with each other, so that a single one teaches nothing."""
+        return self.family == "rloo" and not self.fits_baseline
+
+    @property
+    def weighting(self) -> Weighting:
+        """`weights` as they apply with the loss."""
+        return "sequence_mean" if self.loss == "gspo" and self.weights == "prompt_mean" else self.weights
+
     @rule
     def _is_possible(self) -> None:
         if self.updates_per_iteration > self.prompts_per_iteration:
@@ -177,6 +161,39 @@ class AlgorithmSpec(SpecPart):
                 f"maxStaleness {self.max_staleness} trains on samples from an older policy, which nothing corrects for "
                 f"with importanceCap 0, name {self.name} and oldLogprobs {self.old_logprobs}; set importanceCap: 2"
             )
+
+    @rule
+    def _fits_the_loss(self) -> None:
+        if self.loss != "clip" and self.name == "raft":
+            raise ValueError(
+                f"loss {self.loss} limits an importance ratio, but name raft has none; set name: raftpp, or remove loss"
+            )
+        if self.loss == "gspo" and self.old_logprobs != "learner":
+            raise ValueError(
+                f"loss gspo does not work with oldLogprobs {self.old_logprobs}, because the difference between server "
+                "and learner would fill its narrow bounds; set oldLogprobs: learner"
+            )
+
+    @rule
+    def _fits_the_baseline(self) -> None:
+        if not self.fits_baseline:
+            return
+        if self.name not in WITH_BASELINES:
+            raise ValueError(
+                f"baseline {self.baseline} is for {', '.join(WITH_BASELINES)}, not for name {self.name}; set name: "
+                "grpo, or remove baseline"
+            )
+        by_length = {
+            f"weights {self.weights}": (self.weights != "prompt_mean", "weights: prompt_mean"),
+            "loss gspo": (self.loss == "gspo", "loss: clip"),
+            "maskTruncated true": (self.mask_truncated, "maskTruncated: false"),
+        }
+        for setting, (is_set, fix) in by_length.items():
+            if is_set:
+                raise ValueError(
+                    f"baseline {self.baseline} is biased with {setting}, because a baseline does not cancel out if a "
+                    f"response's weight depends on its length; set {fix}, or baseline: group"
+                )
 
     @property
     def _corrects_for_the_servers(self) -> bool:
