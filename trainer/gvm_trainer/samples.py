@@ -5,12 +5,14 @@ Tokens and log-probabilities are arrays from the server's answer to the optimise
 """
 
 import math
-from dataclasses import dataclass, replace
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
 from typing import Literal, NamedTuple, Self
 
 import numpy as np
 from numpy.typing import NDArray
 
+from gvm_api.iteration import Decision
 from gvm_api.stopping import StoppingRule
 from gvm_api.wire import PriorSource
 from gvm_trainer.prompt import Prompt as Prompt
@@ -63,6 +65,10 @@ class Rollout:
     finish_reason: FinishReason
     policy_version: int
     reward: float | None = None
+    reward_parts: Mapping[str, float] = field(default_factory=dict)
+    """Each part's reward before its weight."""
+    reward_metrics: Mapping[str, float] = field(default_factory=dict)
+    """Further numbers that the user's functions report."""
     outcome: Outcome | None = None
     """None until the reward has been asked."""
     message: str = ""
@@ -183,6 +189,10 @@ class PlanFigures:
     """Source of the initial estimates."""
     prior_strength: float | None = None
     """Number of samples that the prior is worth."""
+    tokens_predicted: int = 0
+    """Prompt tokens that the learner read to predict acceptance rates."""
+    decisions: dict[str, Decision] = field(default_factory=dict)
+    """What was chosen for each lever of the plan, and why."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
