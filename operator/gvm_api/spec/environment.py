@@ -18,7 +18,7 @@ class EnvironmentSpec(SpecPart):
     """Lets the model take several turns. An episode counts as one sample, and only the model's own tokens are trained
     on. `rollout.maxResponseTokens` limits the whole episode, including the results of tools."""
 
-    tools: Annotated[list[PythonName], Field(max_length=128)] = []
+    tools: Annotated[tuple[PythonName, ...], Field(max_length=128)] = ()
     """Functions that the model may call, each as `package.module:function`. They need type hints and a docstring, like
     TRL's `tools`, and may be async."""
 

@@ -1,14 +1,23 @@
 """The interface of an environment. It knows nothing of servers, stopping rules or training."""
 
-from collections.abc import Awaitable, Callable
 from typing import Protocol
 
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.rollouts.messages import Completion
 from gvm_trainer.samples import Rollout
 
-Generate = Callable[[tuple[int, ...], int], Awaitable[Completion]]
-"""Lets the policy continue the given token IDs, with a seed."""
+
+class Generate(Protocol):
+    """The policy, as one rollout sees it."""
+
+    @property
+    def max_tokens(self) -> int:
+        """Number of tokens that may follow the prompt in this rollout."""
+        ...
+
+    async def __call__(self, token_ids: tuple[int, ...], seed: int, max_tokens: int | None = None) -> Completion:
+        """Let the policy continue the token IDs, by at most `max_tokens` or else `self.max_tokens`."""
+        ...
 
 
 class Environment(Protocol):
