@@ -11,6 +11,9 @@ from gvm_api.base import Contract
 Phase = Literal["Pending", "Starting", "Running", "Suspended", "Succeeded", "Failed"]
 TERMINAL: frozenset[str] = frozenset({"Succeeded", "Failed"})
 
+LearnerCondition = Literal["RewardJudging", "EnvironmentWorking", "Mirrored"]
+"""Conditions that the learner reports: of the reward, of tools and agents, and of `storage.mirror`."""
+
 
 class Condition(Contract):
     """A Kubernetes metav1.Condition."""

@@ -11,11 +11,13 @@ _PLACE = r"[^\s/?#@:]+(/[^\s?#]*)?"
 _URL = rf"^((s3|gs|az)://{_PLACE}|file:///[^?#]+)$"
 _ENDPOINT = r"^https?://[^\s/?#@]+(/[^\s?#]*)?$"
 
-_SECRETS = re.compile(
-    r"AWS_(SECRET_ACCESS_KEY|SESSION_TOKEN|TOKEN|CONTAINER_AUTHORIZATION_TOKEN)"
-    r"|GOOGLE_(SERVICE_ACCOUNT_KEY|BEARER_TOKEN)"
-    r"|AZURE_(STORAGE_)?(ACCOUNT_KEY|ACCESS_KEY|MASTER_KEY|SAS_KEY|SAS_TOKEN|TOKEN|CLIENT_SECRET|CONNECTION_STRING)"
+SECRETS = (
+    *(f"AWS_{name}" for name in ("SECRET_ACCESS_KEY", "SESSION_TOKEN", "TOKEN", "CONTAINER_AUTHORIZATION_TOKEN")),
+    *(f"GOOGLE_{name}" for name in ("SERVICE_ACCOUNT_KEY", "BEARER_TOKEN")),
+    *(f"AZURE_STORAGE_{name}" for name in ("ACCOUNT_KEY", "ACCESS_KEY", "MASTER_KEY", "SAS_KEY", "SAS_TOKEN", "TOKEN")),
+    *(f"AZURE_{name}" for name in ("CLIENT_SECRET", "STORAGE_CLIENT_SECRET", "STORAGE_CONNECTION_STRING")),
 )
+"""Environment variables whose value is a key or a token of an object store."""
 _WAYS_TO_SECRETS = re.compile(
     r"AWS_(ACCESS_KEY_ID|WEB_IDENTITY_TOKEN_FILE|CONTAINER_(CREDENTIALS_\w+_URI|AUTHORIZATION_TOKEN_FILE))"
     r"|GOOGLE_(SERVICE_ACCOUNT(_PATH)?|APPLICATION_CREDENTIALS)"
@@ -23,14 +25,9 @@ _WAYS_TO_SECRETS = re.compile(
 )
 
 
-def is_secret(variable: str) -> bool:
-    """Whether the value of this environment variable is a key or a token of an object store."""
-    return _SECRETS.fullmatch(variable) is not None
-
-
 def is_credential(variable: str) -> bool:
-    """Whether this environment variable is such a secret, belongs to one, or says where to get one."""
-    return is_secret(variable) or _WAYS_TO_SECRETS.fullmatch(variable) is not None
+    """Whether this environment variable is one of `SECRETS`, belongs to one, or says where to get one."""
+    return variable in SECRETS or _WAYS_TO_SECRETS.fullmatch(variable) is not None
 
 
 class MirrorSpec(SpecPart):
