@@ -5,7 +5,9 @@ and against its rules, each in the order and with the typing of a real one.
 """
 
 import copy
+import re
 from collections.abc import Iterator, Mapping
+from functools import cache
 from typing import Any, NamedTuple
 
 import celpy
@@ -55,8 +57,8 @@ class ApiServer:
         self._root = {**self.schema, "properties": {**self.schema["properties"], **implied}}
         self._validator = Draft4Validator(_strict(self._root))
         self._programs: dict[str, celpy.Runner] = {}
-        self._refusals: dict[str, list[Refusal]] = {}
-        """By place and value: CEL is slow in Python, and the tests' jobs differ in only a field or two."""
+        self._results: dict[tuple[str, str, str], bool] = {}
+        """By place, rule and what it reads: CEL is slow in Python, and the tests' jobs differ in a field or two."""
 
     def admit(self, job: Mapping[str, Any], old: Mapping[str, Any] | None = None) -> list[Refusal]:
         """Every reason to refuse a job that is created, or that is to replace an old one."""
@@ -90,19 +92,21 @@ class ApiServer:
         for place, value, node in _values(new, schema, path):
             if "x-kubernetes-validations" in node:
                 # Only the whole job has an old self here: no rule below asks for one.
-                before = old if place == "" else None
-                key = repr((place, value, before))
-                if key not in self._refusals:
-                    self._refusals[key] = list(self._broken_at(place, node, value, before))
-                yield from self._refusals[key]
+                yield from self._broken_at(place, node, value, old if place == "" else None)
 
     def _broken_at(self, place: str, node: Schema, value: Any, old: Any) -> Iterator[Refusal]:
-        activation = {"self": _cel(value, node)} | ({} if old is None else {"oldSelf": _cel(old, node)})
+        given = {"self": value} | ({} if old is None else {"oldSelf": old})
+        activation: dict[str, Any] = {}
         for each in node["x-kubernetes-validations"]:
-            if "oldSelf" in each["rule"] and old is None:
+            rule = each["rule"]
+            if "oldSelf" in rule and old is None:
                 continue  # a rule on changes, where nothing is changed
-            if not self._holds(each["rule"], activation):
-                yield Refusal(place, each["message"], each["rule"])
+            key = (place, rule, repr([_at(given, path) for path in _paths_read(rule)]))
+            if key not in self._results:
+                activation = activation or {name: _cel(whole, node) for name, whole in given.items()}
+                self._results[key] = self._holds(rule, activation)
+            if not self._results[key]:
+                yield Refusal(place, each["message"], rule)
 
     def _holds(self, rule: str, activation: dict[str, Any]) -> bool:
         if rule not in self._programs:
@@ -115,6 +119,21 @@ class ApiServer:
             return False  # as the API server has it: a rule that fails refuses
         assert isinstance(result, celtypes.BoolType), rule
         return bool(result)
+
+
+@cache
+def _paths_read(rule: str) -> list[list[str]]:
+    """The fields on which a rule's result depends, without the names of methods."""
+    return [path.split(".") for path in re.findall(r"\b(?:self|oldSelf)(?:\.\w+\b(?!\())*", rule)]
+
+
+def _at(value: Any, path: list[str]) -> tuple[int, Any]:
+    """How much of a path exists, and the value at its end."""
+    for depth, name in enumerate(path):
+        if not isinstance(value, dict) or name.strip("_") not in value:
+            return depth, None
+        value = value[name.strip("_")]
+    return len(path), value
 
 
 def nodes(node: Schema, path: str) -> Iterator[tuple[str, Schema]]:
