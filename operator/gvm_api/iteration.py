@@ -106,6 +106,46 @@ class Work(Figures):
     def __add__(self, other: "Work") -> "Work":
         return Work(**{kind: getattr(self, kind) + getattr(other, kind) for kind in Work.model_fields})
 
+    @property
+    def no_gradient_fraction(self) -> float | None:
+        """Share of the generated tokens that produced no gradient. None if none were generated."""
+        return self.without_gradient / self.generated if self.generated else None
+
+
+class TokenPrices(Figures):
+    """What a token costs in this job, in generated tokens."""
+
+    model_config = ConfigDict(extra="allow")
+
+    prefilled: float
+    """A token of a forward pass."""
+
+    trained: float
+    """A token of an update."""
+
+
+class Cost(Figures):
+    """`Work` at some prices, in generated tokens."""
+
+    model_config = ConfigDict(extra="allow")
+
+    prefill: float = 0.0
+    """Reading prompts and tool results, on the servers and for the predictor."""
+
+    generation: float = 0.0
+    """Sampling responses."""
+
+    training: float = 0.0
+    """All of the learner's passes over new responses."""
+
+    replay: float = 0.0
+    """Training on stored responses."""
+
+    @property
+    def total(self) -> float:
+        """All parts together."""
+        return self.prefill + self.generation + self.training + self.replay
+
 
 class Decision(Figures):
     """What the run chose for one of its levers, and why."""
@@ -443,6 +483,15 @@ class IterationRecord(Synced, Resent, Updated, Replayed, Planned, Sampled, Place
 
     work_total: Work | None = None
     """The same since the start of the run. Null if a release before 0.4.0 started it."""
+
+    prices: TokenPrices | None = None
+    """The prices of the job, see `gvm_api.cost`. Null in runs of releases before 0.4.0."""
+
+    cost: Cost | None = None
+    """`work` at these prices."""
+
+    no_gradient_token_fraction: float | None = None
+    """Share of the iteration's generated tokens that produced no gradient, see `Work.without_gradient`."""
 
     decisions: dict[str, Decision] | None = None
     """By lever, such as predictor, replay or baseline."""

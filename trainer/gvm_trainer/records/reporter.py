@@ -11,7 +11,9 @@ from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
 
 from gvm_api import names, wire
-from gvm_api.iteration import EvaluationScore, IterationRecord, Mirror, Resent, Synced
+from gvm_api.cost import Prices
+from gvm_api.iteration import EvaluationScore, IterationRecord, Mirror, Resent, Synced, TokenPrices, Work
+from gvm_api.spending import cost_of
 from gvm_api.summary import (
     RECENT_ITERATIONS,
     VARIANCES,
@@ -27,6 +29,7 @@ from gvm_trainer.records.prometheus import RESTING, LearnerMetrics
 from gvm_trainer.records.run_directory import Records
 from gvm_trainer.records.stopwatch import Stopwatch
 from gvm_trainer.records.trackers import Trackers
+from gvm_trainer.records.work import sampling_work
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.run_state import RunState
 from gvm_trainer.samples import Group, PlanFigures, SampledBatch
@@ -49,12 +52,16 @@ class Reporter:
         records: Records,
         metrics: LearnerMetrics,
         trackers: Trackers,
+        prices: Prices | None = None,
     ) -> None:
         self._allocator, self._client = allocator, client
         self._records, self._metrics, self._trackers = records, metrics, trackers
         self._progress = wire.Progress(phase="Starting", learner_id=learner_id, max_iterations=max_iterations)
         self._recent: deque[IterationRecord] = deque(maxlen=RECENT_ITERATIONS)
         self._retries = {names.ROLLOUT: 0, names.ALLOCATOR: 0}
+        self._prices = prices
+        self._work_total: Work | None = Work()
+        """Up to the newest record, which a checkpoint contains. None if the release that began the run did not count."""
         self.stopwatch = Stopwatch()
         """Measures the current iteration."""
         self.mirror: Callable[[], Mirror | None] = lambda: None
@@ -147,8 +154,11 @@ class Reporter:
     ) -> IterationRecord:
         """The record of the iteration that has just been trained, without its times."""
         num_sampled = sum(bool(group.rollouts) for group in batch.groups)
+        sampled = sample_metrics(batch.groups, batch.sampling_seconds)
+        work = sampling_work(sampled, tokens_predicted=batch.plan.tokens_predicted) + trained.work
+        prices = self._prices
         return IterationRecord.of(
-            sample_metrics(batch.groups, batch.sampling_seconds),
+            sampled,
             plan_metrics(batch.plan, batch.groups, trained.realised),
             trained.replayed,
             trained.updated,
@@ -163,6 +173,12 @@ class Reporter:
             zero_gradient_fraction=(num_sampled - trained.num_with_gradient) / num_sampled if num_sampled else None,
             samples_total=state.samples_total,
             tokens_total=state.tokens_total,
+            work=work,
+            work_total=self._work_total and self._work_total + work,
+            prices=prices and TokenPrices(prefilled=prices.prefilled, trained=prices.trained),
+            cost=prices and cost_of(work, prices),
+            no_gradient_token_fraction=work.no_gradient_fraction,
+            decisions={**batch.plan.decisions, **trained.decisions} or None,
             mirror=self.mirror(),
             eval=scores,
         )
@@ -178,6 +194,7 @@ class Reporter:
         scores = list(line.scores.values())
         accuracy = {"accuracy": scores[0].accuracy} if scores else {}
         self._recent.append(line)
+        self._work_total = line.work_total if line.iteration else Work()
         saved = {kind: variance_saved(self._recent, kind) for kind in VARIANCES}
         self._progress = self._progress.model_copy(
             update={

@@ -1,0 +1,59 @@
+"""Where a run's cost went, in the figures and words that terminal, live page, report and Grafana share. Pure.
+
+No baseline enters these figures, so no choice of one can improve them.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from gvm_api.cost import Prices
+from gvm_api.iteration import Cost, IterationRecord, Work
+
+PARTS: Mapping[str, str] = {
+    "prefill": "prefill",
+    "generation": "generation",
+    "training": "training on new responses",
+    "replay": "training on stored responses",
+}
+"""The fields of `Cost`, and what readers are told for them."""
+
+_MEASURING_PASSES = 2
+"""Gradient norms need a pass forwards and one backwards, without the gradients of the weights."""
+
+
+def cost_of(work: Work, prices: Prices) -> Cost:
+    """The cost of these tokens, in generated tokens."""
+    return Cost(
+        prefill=prices.of(prefilled=work.predicted + work.prefilled),
+        generation=prices.of(generated=work.generated),
+        training=prices.of(prefilled=work.scored + _MEASURING_PASSES * work.measured, trained=work.trained),
+        replay=prices.of(trained=work.replayed),
+    )
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Spending:
+    """What a run has spent from its start up to one of its records."""
+
+    work: Work
+    prices: Prices
+
+    @property
+    def cost(self) -> Cost:
+        """In generated tokens."""
+        return cost_of(self.work, self.prices)
+
+    @property
+    def shares(self) -> dict[str, float]:
+        """Share of the cost by the keys of PARTS."""
+        cost = self.cost
+        return {part: getattr(cost, part) / cost.total for part in PARTS}
+
+
+def spending(line: IterationRecord) -> Spending | None:
+    """At the job's own prices. None if nothing was spent yet, or if a release before 0.4.0 started the run."""
+    if line.work_total is None or line.prices is None:
+        return None
+    prices = Prices(prefilled=line.prices.prefilled, trained=line.prices.trained)
+    spent = Spending(work=line.work_total, prices=prices)
+    return spent if spent.cost.total > 0 else None
