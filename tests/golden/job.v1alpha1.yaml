@@ -219,6 +219,18 @@ spec:
     saveSamples: true
     existingClaim: runs
     storageClassName: fast
+    mirror:
+      url: s3://bucket/run
+      endpoint: http://store:8333
+      timeoutSeconds: 60.0
+  code:
+    path: task
+    configMap: task
+  commonMetadata:
+    labels:
+      team: research
+    annotations:
+      example.com/owner: somebody
   runPolicy:
     backoffLimit: 10
     startupDeadlineSeconds: 3600

@@ -1,21 +1,16 @@
-"""CEL rules that prevent changes to a job after its start, except for a few fields.
+"""CEL rules that prevent changes to a job after its start, except for those that `gvm_api.changes` allows.
 
 `acceptance` does the same for clusters that are too old for these rules.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 
+from gvm_api import changes
 from gvm_api.spec import JobSpec
-
-MUTABLE = {"rollout": ("replicas",)}
-"""Fields that may change after the start, by section."""
-
-MUTABLE_WHOLE = ("run_policy", "suspend")
-"""Sections that may change, and fields outside of sections."""
 
 
 class Rule(NamedTuple):
@@ -27,36 +22,34 @@ class Rule(NamedTuple):
 
 def rules() -> Iterator[Rule]:
     """Rules that reject changes after the start, except to the fields that the operator can change."""
-    for name, section in JobSpec.model_fields.items():
-        path = f"spec.{section.alias}"
-        if name in MUTABLE_WHOLE:
-            continue
-        if name not in MUTABLE:
-            yield _unchanged(path, _same(path, section.default is None))
-            continue
-        for field_name, field in _fields(section).items():
-            if field_name not in MUTABLE[name]:
-                yield _unchanged(f"{path}.{field.alias}", _same(f"{path}.{field.alias}", field.default is None))
+    for name, path, field in _places():
+        same = _same(path, field.default is None)
+        if name in changes.WHILE_SUSPENDED:
+            yield _after_the_start(f"self.spec.suspend || oldSelf.spec.suspend || {same}", path, changes.SUSPEND_FIRST)
+        elif name not in changes.ANY_TIME:
+            yield _after_the_start(same, path, changes.NEVER)
     # Lists identified by name are compared without their order, but the first data set has a special role.
     order = ".spec.evaluation.datasets.map(d, d.name)"
-    yield _unchanged("spec.evaluation.datasets", f"self{order} == oldSelf{order}")
+    yield _after_the_start(f"self{order} == oldSelf{order}", "spec.evaluation.datasets", changes.NEVER)
 
 
-def mutable_paths() -> list[str]:
-    """Paths of the fields that may change while a job runs, e.g. spec.rollout.replicas."""
-    sections = {name: JobSpec.model_fields[name] for name in MUTABLE}
-    return [f"spec.{JobSpec.model_fields[name].alias}" for name in MUTABLE_WHOLE] + [
-        f"spec.{section.alias}.{_fields(section)[field].alias}"
-        for name, section in sections.items()
-        for field in MUTABLE[name]
-    ]
+def paths(names: Sequence[str]) -> list[str]:
+    """One of the lists in `gvm_api.changes` as users write it, e.g. spec.rollout.replicas."""
+    return [path for name, path, _ in _places() if name in names]
 
 
-def _fields(section: FieldInfo) -> dict[str, FieldInfo]:
-    model = section.annotation
-    assert isinstance(model, type)
-    assert issubclass(model, BaseModel)
-    return model.model_fields
+def _places() -> Iterator[tuple[str, str, FieldInfo]]:
+    """Name, path and field of each section, or of its fields if some of them may change."""
+    mixed = {name.partition(".")[0] for name in (*changes.ANY_TIME, *changes.WHILE_SUSPENDED) if "." in name}
+    for name, section in JobSpec.model_fields.items():
+        if name not in mixed:
+            yield name, f"spec.{section.alias}", section
+            continue
+        model = section.annotation
+        assert isinstance(model, type)
+        assert issubclass(model, BaseModel)
+        for field_name, field in model.model_fields.items():
+            yield f"{name}.{field_name}", f"spec.{section.alias}.{field.alias}", field
 
 
 def _same(path: str, is_optional: bool) -> str:
@@ -64,8 +57,5 @@ def _same(path: str, is_optional: bool) -> str:
     return f"has(self.{path}) == has(oldSelf.{path}) && (!has(self.{path}) || {same})" if is_optional else same
 
 
-def _unchanged(path: str, same: str) -> Rule:
-    return Rule(
-        f"!has(oldSelf.status) || !has(oldSelf.status.startTime) || ({same})",
-        f"{path} cannot be changed after the job has started; change it back, or create a job with another name",
-    )
+def _after_the_start(holds: str, path: str, message: str) -> Rule:
+    return Rule(f"!has(oldSelf.status) || !has(oldSelf.status.startTime) || ({holds})", f"{path} {message}")

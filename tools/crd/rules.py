@@ -10,6 +10,7 @@ from typing import Any
 
 from gvm_api import names
 from gvm_api.earlier_releases import ALGORITHMS_OF_0_1, LATER_FIELDS
+from gvm_api.spec.mirror import SECRETS
 from gvm_api.spec.model import SERVED_RANKS
 from gvm_api.spec.policies import BUILT_IN, only_for, those_that, usual_size
 from gvm_api.spec.roles import GPUS, OUR_VARIABLES, OUR_VOLUMES
@@ -41,6 +42,7 @@ def rules() -> dict[str, tuple[Rule, ...]]:
         "spec.learner": _LEARNER,
         "spec.evaluation.datasets[]": _EVALUATION_DATASET,
         "spec.storage": _STORAGE,
+        "spec.code": _CODE,
         **{f"spec.{role}.resources": _RESOURCES for role in names.ROLES},
         **{f"spec.{role}.env[]": _VARIABLE for role in names.ROLES},
         **{f"spec.{role}.volumes[]": _VOLUME for role in names.ROLES},
@@ -80,6 +82,12 @@ _IS_GVM_OF_0_1 = " && ".join(
 """Whether the operator reads policy gvm as gvm_paper if nothing else fits, as `gvm_api.earlier_releases` says."""
 
 _SPEC = (
+    Rule(
+        f"!has(self.storage.mirror) || !self.learner.env.exists(e, e.name in {list(SECRETS)} "
+        "&& has(e.value) && e.value != '')",
+        "learner.env gives the value of a store's key, which would be recorded and uploaded with the job; "
+        "use valueFrom or envFrom with a Secret",
+    ),
     Rule(
         f"self.allocation.parity != 'reference' || self.allocation.policy == 'gvm_paper' || ({_IS_GVM_OF_0_1})",
         "allocation.parity reference needs policy gvm_paper; set policy: gvm_paper",
@@ -347,6 +355,12 @@ _STORAGE = (
     Rule(
         "!self.volume.exists(k, k in ['emptyDir', 'ephemeral'])",
         "volume must be one that the job's pods can share; use a claim, nfs or hostPath",
+    ),
+)
+
+_CODE = (
+    Rule(
+        "!has(self.configMap) || size(self.volume) == 0", "configMap cannot be combined with volume; remove one of them"
     ),
 )
 

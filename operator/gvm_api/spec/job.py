@@ -7,7 +7,10 @@ from pydantic import ConfigDict, Field, field_validator
 from gvm_api import names
 from gvm_api.base import Contract, SpecPart, rule
 from gvm_api.spec.allocation import AllocationSpec
+from gvm_api.spec.code import CodeSpec
 from gvm_api.spec.data import DatasetSpec, EvaluationSpec
+from gvm_api.spec.metadata import CommonMetadataSpec
+from gvm_api.spec.mirror import SECRETS
 from gvm_api.spec.model import ModelSpec
 from gvm_api.spec.policies import BUILT_IN, PolicyFacts, those_that
 from gvm_api.spec.reward import RewardSpec
@@ -32,6 +35,10 @@ class JobSpec(SpecPart):
 
     reward: RewardSpec = RewardSpec()
     """How responses are judged."""
+
+    code: CodeSpec | None = None
+    """Your own rewards, tools and agents, without building an image. Unset: modules are imported from the learner's
+    working directory and its PYTHONPATH."""
 
     algorithm: AlgorithmSpec = AlgorithmSpec()
     """The update rule, and how long to train."""
@@ -59,6 +66,9 @@ class JobSpec(SpecPart):
 
     run_policy: RunPolicySpec = RunPolicySpec()
     """Restarts, deadlines, and what happens when the job ends."""
+
+    common_metadata: CommonMetadataSpec | None = None
+    """Labels and annotations of everything that is created for the job. Unset: only the operator's own."""
 
     suspend: bool = False
     """Set to true to stop the job and free all its pods. Set back to false to start it, or to resume it from the last
@@ -176,6 +186,15 @@ class JobSpec(SpecPart):
                 "model.lora.serving adapter does not work with model.dtype float32 on GPUs, because vLLM has no "
                 "kernels for it; set dtype: bfloat16, or serving: merged"
             )
+
+    @rule
+    def _keeps_secrets_out(self) -> None:
+        for entry in self.learner.env if self.storage.mirror is not None else ():
+            if entry["name"] in SECRETS and entry.get("value"):
+                raise ValueError(
+                    f"learner.env gives the value of {entry['name']}, which would be recorded and uploaded with the "
+                    "job; use valueFrom or envFrom with a Secret, and export it for `gvm run`"
+                )
 
     @property
     def longest_sequence(self) -> int:

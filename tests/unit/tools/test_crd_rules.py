@@ -10,9 +10,10 @@ from typing import Any
 import pytest
 import yaml
 from job_cases import BAD, FROZEN, FROZEN_FIELDS, GOOD, GOOD_CHANGES, MUTABLE_VALUES, RUNNING, Changes, job_with
-from tools.crd.immutability import MUTABLE, MUTABLE_WHOLE
+from tools.crd.immutability import paths
 from tools.crd.rules import rules
 
+from gvm_api.changes import ANY_TIME, WHILE_SUSPENDED
 from gvm_api.load import InvalidJobError, validate_job
 
 
@@ -52,6 +53,8 @@ def test_what_was_started_cannot_be_changed(api_server: Any, where: str, value: 
     assert names in changes_refused(RUNNING, changed)
     for status in (None, {"phase": "Pending"}):
         assert changes_refused({**changed, "status": status}, {**RUNNING, "status": status}) == []
+    may_change = names in paths(WHILE_SUSPENDED)
+    assert (names not in changes_refused(changed, job_with({"spec/suspend": True}, RUNNING))) == may_change
 
 
 @pytest.mark.parametrize("where", MUTABLE_VALUES)
@@ -71,7 +74,8 @@ def test_every_field_either_may_change_or_is_known_not_to(api_server: Any) -> No
             *(place for place in mutable if place[0] == section),
         }
     assert {place[0] for place in frozen | mutable} == set(spec)
-    assert len(MUTABLE_VALUES) == len(MUTABLE_WHOLE) + sum(len(fields) for fields in MUTABLE.values())
+    assert len(MUTABLE_VALUES) == len(ANY_TIME)
+    assert len(paths(WHILE_SUSPENDED)) == len(WHILE_SUSPENDED)
 
 
 def test_no_rule_is_dead(api_server: Any) -> None:
