@@ -112,7 +112,7 @@ _TEMPLATE = (
 def write_policy(folder: Path, name: str, *, shard_size: str = "500MB", seed: int = 0, **changes: Any) -> None:
     """Write a model of one of SHAPES in several weight files. Fields of its configuration can be changed."""
     fields = {**SHAPES[name], **changes}
-    tokenizer = _tokenizer(fields["vocab_size"])
+    tokenizer = byte_tokenizer(fields["vocab_size"])
     ends = {"bos_token_id": None, "eos_token_id": tokenizer.eos_token_id, "pad_token_id": tokenizer.pad_token_id}
     config = AutoConfig.for_model(**{**fields, **ends})
     torch.manual_seed(seed)
@@ -121,7 +121,7 @@ def write_policy(folder: Path, name: str, *, shard_size: str = "500MB", seed: in
     tokenizer.save_pretrained(folder)
 
 
-def _tokenizer(num_vocab: int) -> PreTrainedTokenizerFast:
+def byte_tokenizer(num_vocab: int) -> PreTrainedTokenizerFast:
     """A tokenizer for bytes. Entries that no text needs are written as " 300", " 301", …"""
     special = ["<|endoftext|>", "<|im_start|>", "<|im_end|>"]
     entries = [*special, *sorted(pre_tokenizers.ByteLevel.alphabet())]

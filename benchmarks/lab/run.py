@@ -138,6 +138,8 @@ async def _in_this_process(
             concurrency=100_000,  # waiting samples are drawn together
             timeout_seconds=spec.rollout.request_timeout_seconds,
             retries=0,
+            stop_token_ids=spec.rollout.stop_token_ids,
+            stop_strings=spec.rollout.stop,
             transport=httpx.ASGITransport(SamplerServer(sampler, worker, tokenizer).app),
         )
     )

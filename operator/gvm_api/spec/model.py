@@ -42,10 +42,14 @@ class LoraSpec(SpecPart):
 
 
 class ModelSpec(SpecPart):
-    """The model to train. Any causal language model that both transformers and vLLM can load."""
+    """The model to train. Any causal language model that both transformers and vLLM can load.
+
+    Of a model that also reads images, such as Qwen3.5 or Gemma 3, the language part is trained.
+    """
 
     path: Location
-    """Hugging Face hub ID, or a directory that both the servers and the learner can read."""
+    """Hugging Face hub ID, or a directory that both the servers and the learner can read. If it contains a PEFT
+    adapter, training starts from that adapter and the model that it names."""
 
     revision: Name | None = None
     """Branch, tag or commit of a hub model. Pin a commit to make runs repeatable. Unset: the default branch."""
@@ -64,7 +68,15 @@ class ModelSpec(SpecPart):
     """Variables for the chat template, e.g. {enable_thinking: false} for Qwen3. A column chat_template_kwargs overrides
     them for its row."""
 
+    chat_template_args: dict[str, str | int | float | bool] = Field(default={}, max_length=32)
+    """Another name for chatTemplateKwargs. If both set a variable, this one counts."""
+
     lora: LoraSpec | None = None
     """Train a low-rank adapter (LoRA) instead of all weights; `{}` uses the defaults below. It needs less memory, and
     servers download megabytes instead of gigabytes at each weight sync. Use about ten times the learning rate. Unset:
     all weights are trained."""
+
+    @property
+    def template_variables(self) -> dict[str, str | int | float | bool]:
+        """The variables for the chat template, under either name."""
+        return self.chat_template_kwargs | self.chat_template_args

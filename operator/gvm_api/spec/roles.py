@@ -242,21 +242,30 @@ class RolloutSpec(PodSpec):
     """Longest response, in tokens. Longer ones are cut off there and judged as they are. The default is that of the
     paper's code."""
 
-    temperature: float = 1.0
-    """Sampling temperature of training samples. Must be 1, because any other value samples from a different
-    distribution than the one being trained."""
+    temperature: Annotated[float, Field(ge=0.01, le=2)] = 1.0
+    """Sampling temperature of training samples. The learner computes its probabilities at the same temperature, so
+    training improves the policy as it is sampled at this temperature."""
 
     top_p: float = 1.0
-    """Nucleus sampling of training samples. Must be 1, for the same reason."""
+    """Nucleus sampling of training samples. Must be 1, because any other value samples from a different distribution
+    than the one being trained."""
+
+    stop: Annotated[tuple[Annotated[str, Field(min_length=1, max_length=256)], ...], Field(max_length=16)] = ()
+    """Texts that end a response in training and evaluation, e.g. ["</answer>"]. The response keeps the text, up to the
+    end of the token that completes it."""
+
+    stop_token_ids: Annotated[tuple[Annotated[int, Field(ge=0)], ...], Field(max_length=16)] = ()
+    """Tokens that end a response as the model's EOS does: they are trained on, but the reward does not see them."""
 
     concurrency: Positive = 256
-    """Responses that one server generates at the same time (vLLM's max-num-seqs), for each copy of the model if
-    engineArgs sets data-parallel-size. Lower it if a server runs out of GPU memory."""
+    """Most responses that one server generates at the same time (vLLM's max-num-seqs), for each copy of the model if
+    engineArgs sets data-parallel-size. The learner sends fewer if no more of the usual length fit the server's KV
+    cache. Raise it for small models on large GPUs, and lower it if a server runs out of GPU memory."""
 
     request_timeout_seconds: Annotated[float, Field(gt=0)] = 600.0
-    """Seconds without any output after which a server's unfinished samples are requested from another server, but at
-    least 0.1 s for each of maxResponseTokens. Also how long to wait while no server answers at all. Raise it
-    for models that take longer to load."""
+    """Seconds in which a server generates nothing, after which its unfinished samples are requested from another
+    server, but at least 0.1 s for each of maxResponseTokens. Also how long to wait while no server answers at all.
+    Raise it for models that take longer to load."""
 
     request_retries: Annotated[int, Field(ge=0)] = 3
     """How many times a request is retried after a server accepted it and then failed."""
@@ -270,12 +279,10 @@ class RolloutSpec(PodSpec):
 
     @rule
     def _samples_the_policy(self) -> None:
-        for name, value in (("temperature", self.temperature), ("topP", self.top_p)):
-            if value != 1:
-                raise ValueError(
-                    f"{name} {value} would sample from a different distribution than the one being trained; "
-                    f"set {name}: 1"
-                )
+        if self.top_p != 1:
+            raise ValueError(
+                f"topP {self.top_p} would sample from a different distribution than the one being trained; set topP: 1"
+            )
 
     @field_validator("engine_args")
     @classmethod
@@ -357,6 +364,10 @@ class LearnerSpec(PodSpec):
 
     adam_betas: tuple[DecayRate, DecayRate] = (0.9, 0.999)
     """AdamW decay rates of the first and second moments."""
+
+    adam_epsilon: Annotated[float, Field(gt=0, le=1e-3)] = 1e-8
+    """AdamW's ε. A weight whose gradient is g makes g / (g + ε) of its step, so with large models, many prompts or long
+    responses the default slows training down. Use 1e-15 there."""
 
     max_grad_norm: Annotated[float, Field(gt=0)] = 1.0
     """L2 norm to which gradients are clipped."""

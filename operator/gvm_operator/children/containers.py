@@ -50,6 +50,8 @@ def rollout(job: GVMTrainingJob, site: Site) -> dict[str, Any]:
         # there.
         "no-enable-chunked-prefill": True if not on_gpu else None,
         "max-num-batched-tokens": None if on_gpu else max(8192, longest),
+        # By default the log-probabilities of samples are those at temperature 1.
+        "logprobs-mode": None if spec.rollout.temperature == 1 else "processed_logprobs",
         "trust-remote-code": spec.model.trust_remote_code or None,
         "revision": spec.model.revision,
         **_adapter_args(spec.model.lora),

@@ -204,7 +204,7 @@ BAD_VALUES: list[tuple[str, Any, str, tuple[str, ...]]] = [
     ("spec/allocation/alpha", float("inf"), "spec.allocation.alpha", ("inf", "finite number")),
     ("spec/allocation/prior/accepted", -1, "spec.allocation.prior.accepted", ("-1", "greater than 0")),
     ("spec/rollout/replicas", 0, "spec.rollout.replicas", ("0", "greater than or equal to 1")),
-    ("spec/rollout/temperature", 0.7, "spec.rollout.temperature", ("0.7 would sample from", "set temperature: 1")),
+    ("spec/rollout/temperature", 0, "spec.rollout.temperature", ("0", "0.01")),
     ("spec/rollout/topP", 0.95, "spec.rollout.topP", ("0.95", "set topP: 1")),
     ("spec/rollout/engineArgs", {"port": 1}, "spec.rollout.engineArgs", ("'port' is set by the operator", "remove")),
     (

@@ -44,8 +44,8 @@ BAD_FILES = [
     ("a typo", job_text(modle={}), ["spec.modle: unknown field (value {}); did you mean 'model'?"]),
     (
         "two faults",
-        job_text(algorithm={"name": "ppo"}, rollout={"temperature": 0.5}),
-        ["spec.algorithm.name: 'ppo' is not valid; ", "spec.rollout.temperature: 0.5 would sample from a different"],
+        job_text(algorithm={"name": "ppo"}, rollout={"topP": 0.5}),
+        ["spec.algorithm.name: 'ppo' is not valid; ", "spec.rollout.topP: 0.5 would sample from a different"],
     ),
     ("a value of many lines", job_text(reward={"pattern": "x\n" * 999}), ["spec.reward.pattern: 'x\\nx"]),
 ]
