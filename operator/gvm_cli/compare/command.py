@@ -1,4 +1,4 @@
-"""`gvm compare`: accuracy of several runs by generated tokens, with intervals over seeds."""
+"""`gvm compare`: accuracy of several runs by their cost, with intervals over seeds."""
 
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -6,8 +6,10 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from gvm_cli.compare.comparability import DEFAULT_TOKEN_TOLERANCE, caveats, check_comparable
+from gvm_cli.compare.costs import CostName
 from gvm_cli.compare.groups import Group, read_groups
 from gvm_cli.files import check_page_name, replace_file
+from gvm_cli.records.figures import Table
 from gvm_cli.terminal import exit_on_problems, new_console, print_table
 
 if TYPE_CHECKING:
@@ -36,12 +38,23 @@ def compare(
         bool,
         typer.Option("--allow-differences", help="Also compare groups that are not comparable, and list why not."),
     ] = False,
+    cost: Annotated[
+        CostName,
+        typer.Option(
+            help="tokens: generated tokens. price: prefilled, generated and trained tokens at GPU-like prices. "
+            "seconds: time without evaluations and checkpoints."
+        ),
+    ] = "tokens",
+    namespace: Annotated[
+        str | None, typer.Option("--namespace", "-n", help="Compare jobs of this namespace, given by their names.")
+    ] = None,
 ) -> None:
-    """Compare runs at equal numbers of tokens.
+    """Compare runs at equal cost.
 
     Runs are grouped by allocation policy, or by labels that you choose. Prints a
-    table with 95% intervals over seeds and a verdict, and writes a page and PNG
-    files with accuracy by generated tokens, samples, iterations and wall time.
+    table with 95% intervals over seeds, a verdict, and the saving by each of the
+    three costs. Writes a page and PNG files with accuracy by cost, samples,
+    iterations and wall time.
 
     Runs that are not comparable are rejected, with one line per difference: model,
     data, reward, algorithm, learning rate, KL penalty, budget per iteration,
@@ -52,34 +65,39 @@ def compare(
     Example: gvm compare runs/uniform-* runs/gvm-* -o compare.html
 
     Example: gvm compare 'wide=runs/a-*' 'narrow=runs/b-*' --baseline narrow
+
+    Example: gvm compare uniform-0 uniform-1 gvm-0 gvm-1 -n research --cost price
     """
     check_page_name(output)
-    groups = read_groups(run_dirs)
+    groups = read_groups(run_dirs, namespace)
     if allow_differences:
-        _write(groups, output, baseline, caveats(groups))
+        _write(groups, output, baseline, cost, caveats(groups))
     else:
         check_comparable(groups, token_tolerance)
-        _write(groups, output, baseline, [])
+        _write(groups, output, baseline, cost, [])
 
 
-def _write(groups: tuple[Group, ...], output: Path, baseline: str | None, differences: list[str]) -> None:
+def _write(
+    groups: tuple[Group, ...], output: Path, baseline: str | None, cost: CostName, differences: list[str]
+) -> None:
     # Imported here, because matplotlib and scipy take a second to load.
     from gvm_cli.compare import page, tables
-    from gvm_cli.compare.comparison import compare_groups
+    from gvm_cli.compare.comparison import compare_by_each_cost, compare_groups
 
-    comparison = compare_groups(groups, baseline)
+    by_cost = compare_by_each_cost(groups, baseline)
+    comparison, savings = by_cost[cost] or compare_groups(groups, baseline, cost), tables.savings_table(by_cost)
     drawn = page.comparison_plots(groups, comparison)
     remarks = differences + tables.remarks(groups, DEFAULT_TOKEN_TOLERANCE) + tables.coarse_remarks(groups, comparison)
-    replace_file(output, page.render(groups, comparison, drawn, remarks))
+    replace_file(output, page.render(groups, comparison, drawn, remarks, savings))
     pictures = [output.with_suffix(".png"), *(output.with_name(f"{output.stem}_{p.name}.png") for p in drawn[1:])]
     for path, plot in zip(pictures, drawn, strict=True):
         replace_file(path, plot.png)
-    _print(comparison, remarks)
+    _print(comparison, remarks, savings)
     for path in (output, *pictures):
         typer.echo(path)
 
 
-def _print(comparison: "Comparison", remarks: list[str]) -> None:
+def _print(comparison: "Comparison", remarks: list[str], savings: Table) -> None:
     from gvm_cli.compare.tables import caption, result_table
     from gvm_cli.compare.verdicts import verdicts
 
@@ -87,3 +105,5 @@ def _print(comparison: "Comparison", remarks: list[str]) -> None:
     print_table(console, "", result_table(comparison))
     for text in (caption(comparison), *verdicts(comparison), *remarks):
         console.print(text, soft_wrap=False)
+    if savings:
+        print_table(console, "", savings)

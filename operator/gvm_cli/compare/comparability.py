@@ -28,6 +28,7 @@ _MUST_MATCH = (
     "model.",
     "dataset.",
     "reward.",
+    "environment.",
     "algorithm.",
     "evaluation.datasets",
     "learner.learningRate",
@@ -38,6 +39,8 @@ _MUST_MATCH = (
     "learner.maxGradNorm",
     "learner.deepspeed",
     "rollout.maxResponseTokens",
+    "rollout.temperature",
+    "rollout.stop",
     "rollout.engineArgs",
 )
 _MAY_DIFFER = (
@@ -46,6 +49,8 @@ _MAY_DIFFER = (
     "algorithm.promptsPerIteration",
     "algorithm.replay.",
     "reward.workers",
+    "reward.concurrency",
+    "environment.concurrency",
     # How a server uses its machine does not affect the samples.
     "rollout.engineArgs.gpu-memory-utilization",
     "rollout.engineArgs.tensor-parallel-size",

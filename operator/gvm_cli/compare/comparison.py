@@ -4,27 +4,22 @@ Uses the first evaluation set. Curves are linear between evaluations, and grids 
 runs have the same cost at the last point.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
 
 import numpy as np
 
-from gvm_api.iteration import IterationRecord
+from gvm_cli.compare.costs import COSTS, CostKind, CostName, Spent, of_each
 from gvm_cli.compare.groups import Group
 from gvm_cli.compare.seed_statistics import Curves, Interval, Ratio, difference_interval, mean_interval, reach_ratio
 from gvm_cli.records.curves import FloatArray
-from gvm_cli.records.figures import total_tokens
-from gvm_cli.records.run import Run
+from gvm_cli.records.run import Run, or_nan
 
 _GRID_POINTS = 401
 
-Cost = Callable[[IterationRecord], float]
-
-
-def iterations(line: IterationRecord) -> int:
-    """Number of iterations up to and including a record."""
-    return line.iteration
+ITERATIONS = of_each(lambda line: line.iteration)
+WALL_TIME = of_each(lambda line: or_nan(line.elapsed_seconds))
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -51,19 +46,19 @@ class Result:
 
     num_seeds: int
     accuracy: Interval
-    """Accuracy at the last point of the grid of tokens."""
+    """Accuracy at the last point of the grid of costs."""
 
     is_interpolated: bool
     """Whether one of its runs was not evaluated at that point."""
 
-    tokens_to_best: float
-    """Tokens to the baseline's best mean accuracy; NaN if it is not reached within the compared tokens."""
+    cost_to_best: float
+    """Cost of the baseline's best mean accuracy; NaN if it is not reached within the limit."""
 
     difference: Interval | None = None
     """Difference from the baseline; None for the baseline itself."""
 
     ratio: Ratio | None = None
-    """How many times more tokens the baseline needed; None for the baseline itself."""
+    """How many times more the baseline spent; None for the baseline itself."""
 
     num_pairs: int = 0
     """Number of common seeds; 0 if the groups were compared unpaired because their seeds differ."""
@@ -75,14 +70,15 @@ class Comparison:
 
     evaluation_set: str
     baseline: str
-    tokens: float
-    """Tokens at which accuracies are compared: the smallest total of all runs."""
+    cost: CostKind
+    limit: float
+    """The cost at which accuracies are compared: the smallest total of all runs."""
 
     best: float
     """The baseline's best mean accuracy up to that point."""
 
     results: tuple[Result, ...]
-    by_tokens: Overlay
+    by_cost: Overlay
 
     def is_difference_interpolated(self, result: Result) -> bool:
         """Whether the accuracy of this group or that of the baseline is."""
@@ -94,55 +90,71 @@ class _Side:
     group: Group
     curves: Curves
     accuracy: FloatArray
-    """Of each run, after the tokens that all runs have generated."""
+    """Of each run, at the cost that all runs have reached."""
     is_interpolated: bool
 
 
-def compare_groups(groups: Sequence[Group], baseline: str | None = None) -> Comparison:
+def compare_groups(groups: Sequence[Group], baseline: str | None = None, cost: CostName = "tokens") -> Comparison:
     """Compare groups with one of them: `baseline`, or else `uniform` if it exists, or else the first one.
 
     Raises:
-        ValueError: the runs have no evaluation set in common, or there is no such baseline.
+        ValueError: the runs have no evaluation set in common, one did not record the cost, or there is no such
+            baseline.
     """
     labels = [group.label for group in groups]
     if baseline is not None and baseline not in labels:
         raise ValueError(f"--baseline {baseline!r}: is not one of the groups; choose one of {', '.join(labels)}")
-    by_tokens = overlay(groups, total_tokens)
-    name, tokens = _evaluation_set(groups), float(by_tokens.x[-1])
-    first = max(_curve(run, name, iterations)[0][0] for group in groups for run in group.runs)
+    name, spent = _evaluation_set(groups), COSTS[cost].spent
+    if unknown := _unknown(groups, spent):
+        raise ValueError(
+            f"--cost {cost}: is unknown for {', '.join(str(run.directory) for run in unknown)}, because an earlier "
+            "release started the run or records are missing; use --cost tokens"
+        )
+    by_cost = overlay(groups, spent)
+    limit = float(by_cost.x[-1])
+    first = max(_curve(run, name, ITERATIONS)[0][0] for group in groups for run in group.runs)
     sides = [
         _Side(
             group,
-            _by_evaluation(group, name, first, tokens),
+            _by_evaluation(group, name, first, spent, limit),
             curves[:, -1],
-            any(is_interpolated(run, name, tokens) for run in group.runs),
+            any(is_interpolated(run, name, spent, limit) for run in group.runs),
         )
-        for group, curves in zip(groups, by_tokens.curves, strict=True)
+        for group, curves in zip(groups, by_cost.curves, strict=True)
     ]
     base = sides[labels.index(baseline or ("uniform" if "uniform" in labels else labels[0]))]
     return Comparison(
         evaluation_set=name,
         baseline=base.group.label,
-        tokens=tokens,
+        cost=COSTS[cost],
+        limit=limit,
         best=base.curves.mean.best.item(),
         results=tuple(_result(side, base) for side in sides),
-        by_tokens=by_tokens,
+        by_cost=by_cost,
     )
 
 
-def is_interpolated(run: Run, name: str, tokens: float) -> bool:
-    """Whether a run has no evaluation on a set after exactly this number of tokens."""
-    return tokens not in _curve(run, name, total_tokens)[0]
+def compare_by_each_cost(groups: Sequence[Group], baseline: str | None = None) -> dict[CostName, Comparison | None]:
+    """`compare_groups` for every cost. None if a run did not record it, or the runs have no range of it in common."""
+    return {
+        name: compare_groups(groups, baseline, name) if _overlap(groups, kind.spent) else None
+        for name, kind in COSTS.items()
+    }
 
 
-def overlay(groups: Sequence[Group], cost: Cost) -> Overlay:
+def is_interpolated(run: Run, name: str, spent: Spent, cost: float) -> bool:
+    """Whether a run has no evaluation on a set at exactly this cost."""
+    return cost not in _curve(run, name, spent)[0]
+
+
+def overlay(groups: Sequence[Group], spent: Spent) -> Overlay:
     """Every run's accuracy on a common grid, which covers the range in which all runs have a value.
 
     Raises:
         ValueError: the runs have no evaluation set or no range in common.
     """
     name = _evaluation_set(groups)
-    runs = [[_curve(run, name, cost) for run in group.runs] for group in groups]
+    runs = [[_curve(run, name, spent) for run in group.runs] for group in groups]
     each = [curve for group in runs for curve in group]
     start, end = max(x[0] for x, _ in each), min(x[-1] for x, _ in each)
     if start > end:
@@ -157,13 +169,20 @@ def overlay(groups: Sequence[Group], cost: Cost) -> Overlay:
     )
 
 
-def overlay_by_time(groups: Sequence[Group]) -> Overlay | None:
-    """`overlay` by elapsed seconds, or None unless there is a span of time in which all runs have an accuracy."""
+def overlay_if_known(groups: Sequence[Group], spent: Spent) -> Overlay | None:
+    """`overlay`, or None unless there is a range of the cost in which all runs have an accuracy."""
+    return overlay(groups, spent) if _overlap(groups, spent) else None
+
+
+def _overlap(groups: Sequence[Group], spent: Spent) -> bool:
     name = _evaluation_set(groups)
-    times = [_curve(run, name, _elapsed)[0] for group in groups for run in group.runs]
-    if np.isnan(np.concatenate(times)).any() or max(x[0] for x in times) >= min(x[-1] for x in times):
-        return None
-    return overlay(groups, _elapsed)
+    costs = [_curve(run, name, spent)[0] for group in groups for run in group.runs]
+    return not _unknown(groups, spent) and bool(max(x[0] for x in costs) < min(x[-1] for x in costs))
+
+
+def _unknown(groups: Sequence[Group], spent: Spent) -> list[Run]:
+    name = _evaluation_set(groups)
+    return [run for group in groups for run in group.runs if np.isnan(_curve(run, name, spent)[0]).any()]
 
 
 def pairs(group: Group, base: Group) -> list[tuple[int, int]]:
@@ -186,25 +205,27 @@ def _evaluation_set(groups: Sequence[Group]) -> str:
     return names[0][0]
 
 
-def _elapsed(line: IterationRecord) -> float:
-    return np.nan if line.elapsed_seconds is None else line.elapsed_seconds
+def costs_of_evaluations(run: Run, name: str, spent: Spent) -> FloatArray:
+    """What a run had spent at each of its evaluations on a set."""
+    return _curve(run, name, spent)[0]
 
 
-def _curve(run: Run, name: str, cost: Cost) -> tuple[FloatArray, FloatArray]:
+def _curve(run: Run, name: str, spent: Spent) -> tuple[FloatArray, FloatArray]:
     scored = run.curve(name)
-    x = np.array([cost(line) for line, _, _ in scored], dtype=float)
+    by_iteration = {line.iteration: cost for line, cost in zip(run.lines, spent(run.lines), strict=True)}
+    x = np.array([by_iteration[line.iteration] for line, _, _ in scored], dtype=float)
     return x, np.array([accuracy for _, _, accuracy in scored], dtype=float)
 
 
-def _by_evaluation(group: Group, name: str, first: float, limit: float) -> Curves:
-    """The runs wherever one of them was evaluated, from iteration `first` on and up to `limit` tokens.
+def _by_evaluation(group: Group, name: str, first: float, spent: Spent, limit: float) -> Curves:
+    """The runs wherever one of them was evaluated, from iteration `first` on and up to the cost `limit`.
 
     A run that has ended stays at its last evaluation.
     """
-    runs = [(_curve(run, name, iterations)[0], *_curve(run, name, total_tokens)) for run in group.runs]
+    runs = [(_curve(run, name, ITERATIONS)[0], *_curve(run, name, spent)) for run in group.runs]
     shared = np.unique(np.concatenate([at for at, _, _ in runs]).clip(min=first))
     return Curves(
-        cost=np.stack([np.interp(shared, at, tokens) for at, tokens, _ in runs]),
+        cost=np.stack([np.interp(shared, at, cost) for at, cost, _ in runs]),
         accuracy=np.stack([np.interp(shared, at, accuracy) for at, _, accuracy in runs]),
         limit=limit,
     )
@@ -218,7 +239,7 @@ def _result(side: _Side, base: _Side) -> Result:
         num_seeds=len(side.curves),
         accuracy=mean_interval(side.accuracy),
         is_interpolated=side.is_interpolated,
-        tokens_to_best=side.curves.mean.cost_of(base.curves.mean.best).item(),
+        cost_to_best=side.curves.mean.cost_of(base.curves.mean.best).item(),
     )
     if side is base:
         return result()

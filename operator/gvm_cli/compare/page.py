@@ -6,7 +6,8 @@ import numpy as np
 from matplotlib.figure import Figure
 from matplotlib.ticker import FuncFormatter
 
-from gvm_cli.compare.comparison import Comparison, Overlay, iterations, overlay, overlay_by_time
+from gvm_cli.compare.comparison import ITERATIONS, WALL_TIME, Comparison, Overlay, overlay, overlay_if_known
+from gvm_cli.compare.costs import COSTS, of_each
 from gvm_cli.compare.groups import Group
 from gvm_cli.compare.seed_statistics import mean_half
 from gvm_cli.compare.tables import METHOD, caption, result_table, run_table
@@ -14,47 +15,53 @@ from gvm_cli.compare.verdicts import verdicts
 from gvm_cli.drawing.charts import in_percent, in_short, whole_numbers
 from gvm_cli.drawing.html import definitions, page, paragraph, plots, section, table
 from gvm_cli.drawing.plots import MUTED, SERIES, Plot, add_legend, finished, new_figure
-from gvm_cli.records.figures import total_samples
+from gvm_cli.records.figures import Table, total_samples
 
 _JUST_BEYOND = 1.02
 """Tolerance for showing the last evaluations of runs that cost slightly more than the cheapest one."""
 
+_TOKENS, _PRICE = COSTS["tokens"], COSTS["price"]
+_FURTHER = (
+    ("by_tokens", _TOKENS.name, _TOKENS.name, _TOKENS.meaning, _TOKENS.spent),
+    ("by_price", _PRICE.name, _PRICE.name, _PRICE.meaning, _PRICE.spent),
+    ("by_samples", "samples", "samples drawn", "", of_each(total_samples)),
+    ("by_iteration", "iteration", "iteration", "", ITERATIONS),
+    (
+        "by_time",
+        "wall time",
+        "seconds",
+        "Evaluations count too. Only compare runs that had the same hardware and load.",
+        WALL_TIME,
+    ),
+)
+"""The smaller plots: name, title, label of the axis, remark and cost."""
+_MAY_BE_UNKNOWN = ("by_price", "by_time")
+
 
 def comparison_plots(groups: Sequence[Group], comparison: Comparison) -> list[Plot]:
-    """Accuracy by tokens, samples, iterations and wall time."""
+    """Accuracy by the compared cost, and then by whichever others were recorded."""
     about = "Mean over seeds with a 95% Student-t interval, interpolated between the runs' evaluations (dots)."
-    by_time = overlay_by_time(groups)
-    return finished(
-        (
-            "by_tokens",
-            "Accuracy by generated tokens",
-            f"{about} Tokens of all stages, up to the smallest total of any run. The dashed line is "
-            f"{comparison.baseline}'s best mean at one evaluation. It can lie above the curve, because seeds get "
-            "there with different numbers of tokens.",
-            _figure(groups, comparison.by_tokens, "generated tokens", comparison.best),
-        ),
-        (
-            "by_samples",
-            "Accuracy by samples",
-            about,
-            _figure(groups, overlay(groups, total_samples), "samples drawn"),
-        ),
-        (
-            "by_iteration",
-            "Accuracy by iteration",
-            about,
-            _figure(groups, overlay(groups, iterations), "iteration"),
-        ),
-        (
-            "by_time",
-            "Accuracy by wall time",
-            f"{about} Evaluations count too. Only compare runs that had the same hardware and load.",
-            _figure(groups, by_time, "seconds") if by_time else None,
-        ),
+    cost = comparison.cost
+    first = (
+        next(f"by_{name}" for name, kind in COSTS.items() if kind is cost),
+        f"Accuracy by {cost.name}",
+        f"{about} {cost.meaning} It ends at the smallest total of any run. The dashed line is "
+        f"{comparison.baseline}'s best mean at one evaluation. It can lie above the curve, because seeds get there at "
+        "different costs.",
+        _figure(groups, comparison.by_cost, cost.name, comparison.best),
     )
+    others = [
+        (name, f"Accuracy by {title}", f"{about} {remark}".strip(), _figure(groups, shown, label))
+        for name, title, label, remark, spent in _FURTHER
+        if spent is not cost.spent
+        if (shown := (overlay_if_known if name in _MAY_BE_UNKNOWN else overlay)(groups, spent)) is not None
+    ]
+    return finished(first, *others)
 
 
-def render(groups: Sequence[Group], comparison: Comparison, drawn: Sequence[Plot], notes: Sequence[str]) -> str:
+def render(
+    groups: Sequence[Group], comparison: Comparison, drawn: Sequence[Plot], notes: Sequence[str], savings: Table
+) -> str:
     """The comparison as HTML."""
     labels = " and ".join(group.label for group in groups) if len(groups) < 3 else f"{len(groups)} groups"
     spec = groups[0].runs[0].job.spec
@@ -65,9 +72,10 @@ def render(groups: Sequence[Group], comparison: Comparison, drawn: Sequence[Plot
         *(paragraph(text, kind="lead") for text in verdicts(comparison)),
         *(paragraph(note, kind="remark") for note in notes),
         section(
-            "At equal tokens",
+            f"At equal {comparison.cost.unit}",
             table(result_table(comparison), kind="numbers"),
             paragraph(caption(comparison), kind="note"),
+            table(savings, kind="numbers"),
             plots(drawn[:1], size="wide"),
             plots(drawn[1:]),
         ),

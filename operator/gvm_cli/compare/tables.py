@@ -1,9 +1,10 @@
 """The comparison as tables and text. Pure."""
 
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
-from gvm_cli.compare.comparison import Comparison, Result, is_interpolated
+from gvm_cli.compare.comparison import Comparison, Result, costs_of_evaluations, is_interpolated
+from gvm_cli.compare.costs import COSTS, CostName
 from gvm_cli.compare.differences import steps_remark, token_excess, token_means
 from gvm_cli.compare.groups import Group
 from gvm_cli.compare.seed_statistics import Interval
@@ -13,14 +14,15 @@ from gvm_cli.records.run import Run
 
 _FEW_SEEDS = 3
 _NEAR = 0.9
-"""Share of an evaluation's tokens from which an interpolated accuracy is close to the measured one."""
+"""Share of an evaluation's cost from which an interpolated accuracy is close to the measured one."""
 
 METHOD = (
     (
-        "equal tokens",
-        "Accuracy is interpolated linearly between evaluations. All runs are compared at the "
-        "smallest total of generated tokens among them, including any pilot.",
+        "equal cost",
+        "Accuracy is interpolated linearly between evaluations. All runs are compared at the smallest total cost "
+        "among them.",
     ),
+    *((kind.name, kind.meaning) for kind in COSTS.values()),
     (
         "intervals",
         "Mean over seeds with a 95% Student-t interval (scipy.stats). Each seed is one observation, assumed to be "
@@ -32,9 +34,9 @@ METHOD = (
         "difference only if the interval excludes 0. The intervals are not corrected for comparing several groups.",
     ),
     (
-        "tokens to the baseline's best",
-        "Tokens at which each mean curve first reaches the baseline's highest mean accuracy. These curves average "
-        "the tokens and the accuracy of the seeds at each evaluation. The ratio is resampled "
+        "cost of the baseline's best",
+        "The cost at which each mean curve first reaches the baseline's highest mean accuracy. These curves average "
+        "the cost and the accuracy of the seeds at each evaluation. The ratio is resampled "
         "over seeds (percentile bootstrap). If seeds are paired, pairs stay together, and the smallest and largest "
         "ratio of a single pair, each with its own best, are given in brackets. With few seeds the bootstrap is too "
         "narrow. The best of noisy evaluations is hard to reach, which favours the baseline.",
@@ -76,12 +78,12 @@ def coarse_remarks(groups: Sequence[Group], comparison: Comparison) -> list[str]
     """A remark on each run whose accuracy is read off the line from its first evaluation to a much later second."""
     found = []
     for run in (run for group in groups for run in group.runs):
-        tokens = [total_tokens(line) for line, _, _ in run.curve(comparison.evaluation_set)[:2]]
-        if tokens[0] < comparison.tokens < _NEAR * tokens[-1]:
+        costs = costs_of_evaluations(run, comparison.evaluation_set, comparison.cost.spent)[:2]
+        if costs[0] < comparison.limit < _NEAR * costs[-1]:
             found.append(
-                f"{run.directory} was not evaluated between {tokens[0]:,} and {tokens[-1]:,} tokens. Accuracy rarely "
-                "rises in a straight line, so its interpolated value may be far off; lower "
-                "spec.evaluation.everyIterations."
+                f"{run.directory} was not evaluated between {costs[0]:,.0f} and {costs[-1]:,.0f} "
+                f"{comparison.cost.unit}. Accuracy rarely rises in a straight line, so its interpolated value may be "
+                "far off; lower spec.evaluation.everyIterations."
             )
     return found
 
@@ -100,16 +102,16 @@ def _about_end(run: Run) -> str:
 
 def result_table(comparison: Comparison) -> Table:
     """Header and one row per group."""
-    base, header = comparison.baseline, f"accuracy at {comparison.tokens:,.0f} tokens"
+    base, unit = comparison.baseline, comparison.cost.unit
     rows: Table = [
         (
             "group",
             "policy",
             "seeds",
-            header,
+            f"accuracy at {comparison.limit:,.0f} {unit}",
             f"difference from {base}",
-            f"tokens to {comparison.best:.1%}",
-            "fewer tokens",
+            f"{unit} to {comparison.best:.1%}",
+            f"fewer {unit}",
         )
     ]
     return rows + [
@@ -121,30 +123,43 @@ def result_table(comparison: Comparison) -> Table:
             "baseline"
             if result.difference is None
             else _mark(comparison.is_difference_interpolated(result)) + _points(result.difference),
-            _reached(comparison, result.tokens_to_best),
+            _reached(comparison, result.cost_to_best),
             _ratio(result),
         )
         for result in comparison.results
     ]
 
 
+def savings_table(comparisons: Mapping[CostName, Comparison | None]) -> Table:
+    """Header and a row for each group but the baseline: how many times more the baseline spent, by each cost."""
+    known = next((each for each in comparisons.values() if each is not None), None)
+    if known is None:
+        return []
+    rows = [
+        (result.label, *("unknown" if each is None else _ratio(each.results[at]) for each in comparisons.values()))
+        for at, result in enumerate(known.results)
+        if result.label != known.baseline
+    ]
+    return [("saving in", *(COSTS[name].name for name in comparisons)), *rows] if rows else []
+
+
 def caption(comparison: Comparison) -> str:
     """The text below the table."""
+    unit = comparison.cost.unit
     return (
         f"Accuracy on {comparison.evaluation_set}. ~ marks what is interpolated between two evaluations, not measured. "
-        "Tokens to an accuracy and their ratio always are. ± and intervals: 95%, Student's t over seeds. "
-        f"{comparison.best:.1%} is {comparison.baseline}'s best mean accuracy. Fewer tokens: how many times "
+        f"{unit.capitalize()} to an accuracy and their ratio always are. ± and intervals: 95%, Student's t over seeds. "
+        f"{comparison.best:.1%} is {comparison.baseline}'s best mean accuracy. Fewer {unit}: how many times "
         "as many the baseline needed, with a 95% bootstrap interval and, if seeds are paired, the smallest and "
-        f"largest pair in brackets. None: not within {comparison.tokens:,.0f} tokens."
+        f"largest pair in brackets. None: not within {comparison.limit:,.0f} {unit}."
     )
 
 
 def run_table(groups: Sequence[Group], comparison: Comparison) -> Table:
     """Header and one row per run."""
-    rows: Table = [
-        ("run", "group", "policy", "seed", "at equal tokens", "at the end", "iterations", "samples", "tokens")
-    ]
-    for group, curves in zip(groups, comparison.by_tokens.curves, strict=True):
+    equal = f"at equal {comparison.cost.unit}"
+    rows: Table = [("run", "group", "policy", "seed", equal, "at the end", "iterations", "samples", "tokens")]
+    for group, curves in zip(groups, comparison.by_cost.curves, strict=True):
         for run, seed, accuracy in zip(group.runs, group.seeds, curves[:, -1], strict=True):
             rows.append(_run_row(run, group.label, seed, float(accuracy), comparison))
     return rows
@@ -158,7 +173,7 @@ def _run_row(run: Run, label: str, seed: int, accuracy: float, comparison: Compa
         label,
         run.job.spec.allocation.policy,
         str(seed),
-        f"{_mark(is_interpolated(run, name, comparison.tokens))}{accuracy:.1%}",
+        f"{_mark(is_interpolated(run, name, comparison.cost.spent, comparison.limit))}{accuracy:.1%}",
         f"{at_end:.1%}",
         f"{last.iteration:,}",
         f"{total_samples(last):,}",
@@ -170,10 +185,10 @@ def _mark(is_between: bool) -> str:
     return "~" if is_between else ""
 
 
-def _reached(comparison: Comparison, tokens: float) -> str:
-    if math.isnan(tokens):
-        return f"not within {comparison.tokens:,.0f}"
-    return f"~{tokens:,.0f}" if tokens > 0 else "from the start"
+def _reached(comparison: Comparison, cost: float) -> str:
+    if math.isnan(cost):
+        return f"not within {comparison.limit:,.0f}"
+    return f"~{cost:,.0f}" if cost > 0 else "from the start"
 
 
 def _percent(interval: Interval) -> str:

@@ -16,11 +16,11 @@ def verdicts(comparison: Comparison) -> list[str]:
 def _verdict(comparison: Comparison, result: Result) -> list[str]:
     assert result.difference is not None
     assert result.ratio is not None
-    return [_about_accuracy(comparison, result, result.difference), _about_tokens(comparison, result, result.ratio)]
+    return [_about_accuracy(comparison, result, result.difference), _about_cost(comparison, result, result.ratio)]
 
 
 def _about_accuracy(comparison: Comparison, result: Result, difference: Interval) -> str:
-    base, place = comparison.baseline, f"At {comparison.tokens:,.0f} generated tokens"
+    base, place = comparison.baseline, f"At {comparison.limit:,.0f} {comparison.cost.name}"
     points = f"{100 * difference.mean:+.1f} points"
     points += " (interpolated)" if comparison.is_difference_interpolated(result) else ""
     if math.isnan(difference.half):
@@ -37,15 +37,16 @@ def _about_accuracy(comparison: Comparison, result: Result, difference: Interval
     return f"{place} {result.label} is {'more' if difference.mean > 0 else 'less'} accurate than {base}: {interval}."
 
 
-def _about_tokens(comparison: Comparison, result: Result, ratio: Ratio) -> str:
+def _about_cost(comparison: Comparison, result: Result, ratio: Ratio) -> str:
     best = f"{comparison.baseline}'s best mean accuracy ({comparison.best:.1%})"
+    unit = comparison.cost.unit
     if math.isnan(ratio.estimate):
-        return f"{comparison.baseline} was best before training, so there is no ratio of tokens."
-    if math.isnan(result.tokens_to_best) or ratio.estimate == 0:
-        return f"{result.label} does not reach {best} within {comparison.tokens:,.0f} tokens."
+        return f"{comparison.baseline} was best before training, so there is no ratio of {unit}."
+    if math.isnan(result.cost_to_best) or ratio.estimate == 0:
+        return f"{result.label} does not reach {best} within {comparison.limit:,.0f} {unit}."
     if math.isinf(ratio.estimate):
-        return f"{result.label} is at {best} from the start, so there is no ratio of tokens."
-    text = f"{result.label} reaches {best} with {times(ratio.estimate)} tokens"
+        return f"{result.label} is at {best} from the start, so there is no ratio of {unit}."
+    text = f"{result.label} reaches {best} with {times(ratio.estimate)} {unit}"
     if ratio.num_seeds < 2:
         return f"{text}; one seed has no spread."
     if math.isnan(ratio.low):
@@ -55,7 +56,7 @@ def _about_tokens(comparison: Comparison, result: Result, ratio: Ratio) -> str:
         )
     spread = f"95% bootstrap interval {bounds(ratio.low, ratio.high)}"
     if ratio.low == 0:
-        spread += f", none: not within {comparison.tokens:,.0f} tokens"
+        spread += f", none: not within {comparison.limit:,.0f} {unit}"
     if ratio.low <= 1 <= ratio.high:
         return f"{text}, but this is within the spread over seeds ({spread})."
     if ratio.num_seeds < ENOUGH_SEEDS:
@@ -69,7 +70,7 @@ def times(ratio: float) -> str:
 
 
 def bounds(low: float, high: float) -> str:
-    """An interval of ratios. "none" stands for seeds that did not reach the accuracy within the compared tokens."""
+    """An interval of ratios. "none" stands for seeds that did not reach the accuracy within the compared cost."""
     return f"{_bound(low)} to {_bound(high)}"
 
 

@@ -21,8 +21,8 @@ from gvm_api.status import JobStatus
 from gvm_operator.children import manifests
 
 _MAY_CHANGE = (
-    "algorithm.maxIterations", "allocator.", "evaluation.everyIterations", "managedBy", "runPolicy.", "storage.",
-    "suspend", "weightSync.parityTolerance", "weightSync.timeoutSeconds",
+    "algorithm.maxIterations", "allocator.", "code", "commonMetadata", "evaluation.everyIterations", "managedBy",
+    "runPolicy.", "storage.", "suspend", "weightSync.parityTolerance", "weightSync.timeoutSeconds",
     "learner.collectiveTimeoutSeconds", "learner.env", "learner.gradientCheckpointing", "learner.microBatchTokens",
     "learner.offload", "learner.processesPerNode", "learner.resources", "learner.zeroStage",
     "learner.deepspeed.optimizer", "learner.deepspeed.scheduler",  # earlier releases accepted and ignored them

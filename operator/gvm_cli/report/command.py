@@ -8,17 +8,18 @@ import typer
 
 from gvm_api.run_directory import RunDirectory
 from gvm_cli.files import check_page_name, replace_file
-from gvm_cli.records.run import read_run
+from gvm_cli.records.location import NAMESPACE_HELP, Location, RunArgument, located
 from gvm_cli.terminal import exit_on_problems
 
 
 @exit_on_problems()
 def report(
-    run_dir: Annotated[Path, typer.Argument(help="Run directory, e.g. runs/arithmetic.")],
+    run_dir: RunArgument,
     output: Annotated[
         Path | None,
         typer.Option("--output", "-o", help="The page to write, NAME.html. Its plots go to NAME-plots next to it."),
     ] = None,
+    namespace: Annotated[str | None, typer.Option("--namespace", "-n", help=NAMESPACE_HELP)] = None,
 ) -> None:
     """Write a report of a run.
 
@@ -28,11 +29,19 @@ def report(
     failures, some samples, and how to reproduce the run. Runs that are still going
     or were stopped are reported as far as they got.
 
+    The report of a job in a cluster goes to JOB.html. This needs kubectl, and also
+    works after the job has ended.
+
     Example: gvm report runs/arithmetic
 
     Example: gvm report runs/arithmetic -o arithmetic.html
+
+    Example: gvm report arithmetic -n research
     """
-    typer.echo(write_report(run_dir, output))
+    if output is not None:
+        check_page_name(output)
+    with located(run_dir, namespace) as location:
+        typer.echo(_write(location, output or (Path(f"{run_dir}.html") if location.files else None)))
 
 
 def write_report(run_dir: Path, output: Path | None = None) -> Path:
@@ -41,14 +50,19 @@ def write_report(run_dir: Path, output: Path | None = None) -> Path:
     Raises:
         ValueError: `run_dir` has no completed iteration, `output` is not NAME.html, or a file cannot be written.
     """
+    if output is not None:
+        check_page_name(output)
+    return _write(Location(name=run_dir, directory=run_dir), output)
+
+
+def _write(location: Location, output: Path | None) -> Path:
     # Imported here, because matplotlib takes a second to load.
     from gvm_cli.drawing.plots import to_png
     from gvm_cli.report import page, plots, plots_allocation
     from gvm_cli.report.samples import newest_samples
 
-    if output is not None:
-        check_page_name(output)
-    run = read_run(run_dir)
+    run, run_dir = location.read(), location.directory
+    location.fetch([RunDirectory(run_dir).latest_samples])
     samples, num_torn = newest_samples(run_dir)
     run = replace(run, num_unreadable=run.num_unreadable + num_torn)
     drawn = {
@@ -63,7 +77,7 @@ def write_report(run_dir: Path, output: Path | None = None) -> Path:
     path = output or RunDirectory(run_dir).report
     # With --output nothing is written to the run directory, which may be read-only.
     folder = run_dir / "plots" if output is None else path.with_name(f"{path.stem}-plots")
-    replace_file(path, page.render(run, drawn, samples))
+    replace_file(path, page.render(run, drawn, samples, arguments=location.arguments))
     for plot in (plot for section in drawn.values() for plot in section):
         replace_file(folder / f"{plot.name}.png", plot.png)
     convergence = plots.convergence(run)

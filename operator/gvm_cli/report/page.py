@@ -1,6 +1,5 @@
 """The report of a run as one HTML page. Pure."""
 
-import shlex
 from collections.abc import Mapping, Sequence
 
 from gvm_api.status import TERMINAL
@@ -32,8 +31,8 @@ Plots = Mapping[str, Sequence[Plot]]
 """By section: accuracy, cost, allocation, variance, health, time, problems."""
 
 
-def render(run: Run, drawn: Plots, samples: Sequence[Row]) -> str:
-    """The report as HTML."""
+def render(run: Run, drawn: Plots, samples: Sequence[Row], *, arguments: str) -> str:
+    """The report as HTML. `arguments` name the run in a command."""
     sections = {
         "Accuracy": _accuracy(run, drawn),
         "Cost": _cost(run, drawn),
@@ -42,7 +41,7 @@ def render(run: Run, drawn: Plots, samples: Sequence[Row]) -> str:
         "Training health": [plots(drawn["health"], size="small")],
         "Time by stage": [beside(table(cost.stage_table(run), kind="numbers"), plots(drawn["time"]))],
         "Failures": [table(cost.problem_table(run), has_header=False), plots(drawn["problems"])],
-        "Samples": _samples(run, samples),
+        "Samples": _samples(samples, arguments),
         "How to reproduce": _reproduction(run),
         "Glossary": [definitions(TERMS)],
     }
@@ -135,10 +134,10 @@ def _allocation(run: Run, drawn: Plots) -> list[str]:
     ]
 
 
-def _samples(run: Run, samples: Sequence[Row]) -> list[str]:
+def _samples(samples: Sequence[Row], arguments: str) -> list[str]:
     if not samples:
         return []
-    command = f"gvm samples {shlex.quote(str(run.directory))}"
+    command = f"gvm samples {arguments}"
     about = f"Some samples of iteration {samples[0]['iteration']}, from hard to easy prompts. To see all: {command}"
     return [paragraph(about, kind="muted"), cards([sample_card(row) for row in varied(samples)])]
 

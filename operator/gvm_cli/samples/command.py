@@ -1,12 +1,15 @@
 """`gvm samples`: read what the model wrote, and how it was judged."""
 
 import sys
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
+from gvm_api.run_directory import RunDirectory
 from gvm_api.summary import counted
+from gvm_cli.records.location import NAMESPACE_HELP, RunArgument, located
 from gvm_cli.records.sample_query import ALL_COLUMNS, COLUMNS, Outcome, Query, SortKey, Stage, choose, sample_files
 from gvm_cli.records.samples import count, find
 from gvm_cli.samples.view import sample_json, sample_text
@@ -15,7 +18,7 @@ from gvm_cli.terminal import exit_on_problems, new_console
 
 @exit_on_problems()
 def samples(
-    run_dir: Annotated[Path, typer.Argument(help="Run directory, e.g. runs/arithmetic.")],
+    run_dir: RunArgument,
     iteration: Annotated[
         str | None,
         typer.Option("--iteration", "-i", help="An iteration, a range such as 3-5, or all. Default: the last one."),
@@ -42,6 +45,7 @@ def samples(
     ascending: Annotated[bool, typer.Option("--ascending", help="Sort in ascending order.")] = False,
     limit: Annotated[int, typer.Option("--limit", "-n", min=0, help="Number of samples to print; 0 prints all.")] = 10,
     as_json: Annotated[bool, typer.Option("--json", help="Print JSON lines with all columns.")] = False,
+    namespace: Annotated[str | None, typer.Option(help=NAMESPACE_HELP)] = None,
 ) -> None:
     """Print samples of a run.
 
@@ -65,6 +69,10 @@ def samples(
     The longest responses, for jq:
 
     Example: gvm samples runs/arithmetic --sort tokens --json | jq .completion
+
+    Of a job in a cluster, also after it has ended:
+
+    Example: gvm samples arithmetic --namespace research
     """
     query = Query(
         prompt_id=prompt,
@@ -77,7 +85,15 @@ def samples(
         is_ascending=ascending,
         limit=limit,
     )
-    files = choose(sample_files(run_dir), iteration)
+    with located(run_dir, namespace) as location:
+        location.list_samples()
+        files = choose(sample_files(location.directory), iteration)
+        location.fetch([*files.values(), *map(RunDirectory(location.directory).plan_file, files)])
+        wider = "" if iteration == "all" else ", or add --iteration all"
+        _print(location.directory, files, query, wider, as_json=as_json)
+
+
+def _print(run_dir: Path, files: Mapping[int, Path], query: Query, wider: str, *, as_json: bool) -> None:
     num_shown = 0
     console = new_console()
     for row in find(run_dir, files, query, ALL_COLUMNS if as_json else COLUMNS):
@@ -86,8 +102,7 @@ def samples(
             sys.stdout.write(sample_json(row) + "\n")
         else:
             console.print(sample_text(row))
-    if not num_shown or num_shown == limit:
-        wider = "" if iteration == "all" else ", or add --iteration all"
+    if not num_shown or num_shown == query.limit:
         _remark(num_shown, count(run_dir, files, query), count(run_dir, files, Query()), wider)
 
 

@@ -61,7 +61,7 @@ class Reporter:
         self._retries = {names.ROLLOUT: 0, names.ALLOCATOR: 0}
         self._prices = prices
         self._work_total: Work | None = Work()
-        """Up to the newest record, which a checkpoint contains. None if the release that began the run did not count."""
+        """Up to the newest record, which a checkpoint contains. None if an earlier release began the run."""
         self.stopwatch = Stopwatch()
         """Measures the current iteration."""
         self.mirror: Callable[[], Mirror | None] = lambda: None

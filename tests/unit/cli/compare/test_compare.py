@@ -12,7 +12,8 @@ import yaml
 from cluster_in_memory import new_job
 
 from gvm_api.status import JobStatus
-from gvm_cli.compare.comparison import Comparison, compare_groups, iterations, overlay, pairs
+from gvm_cli.compare.comparison import ITERATIONS, Comparison, compare_groups, overlay, pairs
+from gvm_cli.compare.costs import of_each
 from gvm_cli.compare.groups import Group, read_groups
 from gvm_cli.compare.page import comparison_plots, render
 from gvm_cli.compare.tables import caption, coarse_remarks, remarks, result_table, run_table
@@ -81,28 +82,28 @@ def test_a_run_that_lost_its_first_evaluations_is_neither_faster_nor_slower(tmp_
 
 def test_curves_are_compared_where_the_cheapest_run_ends(tmp_path: Path) -> None:
     groups = groups_of(tmp_path, uniform=[rising(0.6), rising(0.8)], gvm=[rising(0.6, tokens=3000)])
-    shown = overlay(groups, total_tokens)
+    shown = overlay(groups, of_each(total_tokens))
     assert (shown.x[0], shown.x[-1]) == (0, 3000)
     np.testing.assert_allclose(shown.curves[0][:, -1], [0.2 + 0.75 * 0.4, 0.2 + 0.75 * 0.6])
     np.testing.assert_allclose(shown.curves[1][:, -1], [0.6])
     assert len(shown.points[0][0]) == 10
-    assert overlay(groups, total_samples).x[-1] == 256
-    assert overlay(groups, iterations).x[-1] == 8
+    assert overlay(groups, of_each(total_samples)).x[-1] == 256
+    assert overlay(groups, ITERATIONS).x[-1] == 8
     comparison = compare_groups(groups)
-    assert (comparison.tokens, comparison.baseline, comparison.evaluation_set) == (3000, "uniform", "held-out")
+    assert (comparison.limit, comparison.baseline, comparison.evaluation_set) == (3000, "uniform", "held-out")
     assert comparison.best == pytest.approx(0.575)
 
 
 def test_runs_with_evaluations_at_other_iterations_are_compared_between_them(tmp_path: Path) -> None:
     dense: Curve = [(0, 0.2), (1000, 0.3), (2000, 0.4), (4000, 0.6)]
     groups = groups_of(tmp_path, uniform=[[(0, 0.2), (4000, 0.6)]], gvm=[dense])
-    np.testing.assert_allclose(*overlay(groups, total_tokens).curves, atol=1e-12)
+    np.testing.assert_allclose(*overlay(groups, of_each(total_tokens)).curves, atol=1e-12)
 
 
 def test_a_baseline_that_stops_improving_is_not_charged_for_the_rest_of_its_run(tmp_path: Path) -> None:
     uniform: list[Curve] = [[(0, 0.2), (peak, 0.6), (3000, 0.5), (4000, 0.6)] for peak in (1800, 2200)]
     base, gvm = compare_groups(groups_of(tmp_path, uniform=uniform, gvm=[rising(0.6, share=0.25)] * 2)).results
-    assert (base.tokens_to_best, gvm.tokens_to_best) == (2000, 1000)
+    assert (base.cost_to_best, gvm.cost_to_best) == (2000, 1000)
     assert gvm.ratio is not None
     assert (gvm.ratio.smallest, gvm.ratio.estimate, gvm.ratio.largest) == pytest.approx((1.8, 2, 2.2))
 
@@ -110,12 +111,12 @@ def test_a_baseline_that_stops_improving_is_not_charged_for_the_rest_of_its_run(
 def test_a_group_with_an_unfinished_run_counts_as_far_as_that_run_got(tmp_path: Path) -> None:
     comparison = compare_groups(groups_of(tmp_path, uniform=[rising(0.6), rising(0.6)[:3]], gvm=[rising(1.0)] * 2))
     assert comparison.best == pytest.approx(0.4)
-    assert [result.tokens_to_best for result in comparison.results] == pytest.approx([2000, 1000])
+    assert [result.cost_to_best for result in comparison.results] == pytest.approx([2000, 1000])
 
 
 def test_a_run_that_needs_more_iterations_for_the_same_tokens_counts_to_its_end(tmp_path: Path) -> None:
     groups = groups_of(tmp_path, uniform=[rising(0.58)] * 2, gvm=[rising(0.6), rising(0.6)[::2]])
-    assert compare_groups(groups).results[1].tokens_to_best == pytest.approx(3800)
+    assert compare_groups(groups).results[1].cost_to_best == pytest.approx(3800)
 
 
 def test_the_table_has_accuracy_difference_and_tokens_with_their_intervals(twice_as_fast: tuple[Group, ...]) -> None:
@@ -243,7 +244,7 @@ def test_with_other_seeds_every_column_is_of_all_runs_and_no_pair_is_named(tmp_p
     assert gvm.ratio is not None
     assert gvm.difference.mean == pytest.approx(0.07), "the fourth seed counts"
     assert gvm.difference.mean == pytest.approx(gvm.accuracy.mean - comparison.results[0].accuracy.mean)
-    assert gvm.ratio.estimate == pytest.approx(4000 / gvm.tokens_to_best)
+    assert gvm.ratio.estimate == pytest.approx(4000 / gvm.cost_to_best)
     assert math.isnan(gvm.ratio.smallest)
     assert "[" not in result_table(comparison)[2][-1]
     assert "seeds not paired" in verdicts(comparison)[0]
@@ -314,7 +315,7 @@ def test_runs_that_were_evaluated_before_training_only_have_a_table(tmp_path: Pa
 
 def page_of(groups: tuple[Group, ...]) -> tuple[Comparison, str]:
     comparison = compare_groups(groups)
-    return comparison, render(groups, comparison, comparison_plots(groups, comparison), ["a remark <b>"])
+    return comparison, render(groups, comparison, comparison_plots(groups, comparison), ["a remark <b>"], [])
 
 
 def test_the_page_has_verdict_remarks_three_plots_runs_and_the_method(twice_as_fast: tuple[Group, ...]) -> None:

@@ -207,7 +207,7 @@ def run(tmp_path: Path) -> Run:
 
 def text_of(run: Run) -> str:
     """The page without its plots, which take seconds to draw."""
-    return render(run, defaultdict(list), [])
+    return render(run, defaultdict(list), [], arguments="")
 
 
 def html_of(run_dir: Path) -> str:

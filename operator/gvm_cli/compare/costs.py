@@ -1,0 +1,79 @@
+"""The costs over which runs are compared. Pure."""
+
+import math
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import accumulate, pairwise
+from typing import Literal
+
+from gvm_api.cost import GPU_LIKE
+from gvm_api.iteration import IterationRecord
+from gvm_api.spending import cost_of
+from gvm_cli.records.figures import total_tokens
+from gvm_cli.records.run import or_nan
+
+CostName = Literal["tokens", "price", "seconds"]
+Spent = Callable[[Sequence[IterationRecord]], Sequence[float]]
+"""The total up to and including each of a run's records. NaN where it is unknown."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class CostKind:
+    """One way to count what a run has spent."""
+
+    spent: Spent
+    name: str
+    """Follows a number, as in 3,000 generated tokens."""
+    unit: str
+    """The same in short."""
+    meaning: str
+
+
+def of_each(read: Callable[[IterationRecord], float]) -> Spent:
+    """A cost whose total is in every record."""
+    return lambda lines: [read(line) for line in lines]
+
+
+def _price(line: IterationRecord) -> float:
+    if line.iteration == 0:
+        return 0.0
+    return math.nan if line.work_total is None else cost_of(line.work_total, GPU_LIKE).total
+
+
+def _seconds(lines: Sequence[IterationRecord]) -> list[float]:
+    """After a record that was lost, the sum is unknown."""
+    numbers = pairwise([0, *(line.iteration for line in lines)])
+    own = [
+        _own_seconds(line) if now <= before + 1 else math.nan
+        for line, (before, now) in zip(lines, numbers, strict=True)
+    ]
+    return list(accumulate(own))
+
+
+def _own_seconds(line: IterationRecord) -> float:
+    aside = sum(line.stage_seconds(stage) or 0.0 for stage in ("evaluate", "checkpoint"))
+    return or_nan(line.stage_seconds("total")) - aside if line.iteration else 0.0
+
+
+COSTS: Mapping[CostName, CostKind] = {
+    "tokens": CostKind(
+        spent=of_each(total_tokens),
+        name="generated tokens",
+        unit="tokens",
+        meaning="Response tokens of all stages, including any pilot.",
+    ),
+    "price": CostKind(
+        spent=of_each(_price),
+        name="tokens at GPU-like prices",
+        unit="priced tokens",
+        meaning=f"A generated token counts 1, a prefilled one {GPU_LIKE.prefilled:g} and a trained one "
+        f"{GPU_LIKE.trained:g}, whatever hardware the runs had.",
+    ),
+    "seconds": CostKind(
+        spent=_seconds,
+        name="seconds of training",
+        unit="seconds",
+        meaning="Time of the iterations, without start-up, evaluations and checkpoints. Only compare runs that had "
+        "the same hardware and load.",
+    ),
+}
