@@ -7,7 +7,8 @@ Tokens and log-probabilities are arrays from the server's answer to the optimise
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from typing import Literal, NamedTuple, Self
+from itertools import pairwise
+from typing import Any, Literal, NamedTuple, Self
 
 import numpy as np
 from numpy.typing import NDArray
@@ -40,6 +41,24 @@ class SequenceScore(NamedTuple):
     """‖∇ Σ_t log π‖ over the monitored parameters; None if only log-probabilities were needed."""
 
 
+@dataclass(frozen=True, kw_only=True, slots=True)
+class EpisodeRecord:
+    """What happened in a rollout with tools or an agent, for the run's records."""
+
+    messages: list[dict[str, Any]]
+    """The chat messages after the prompt."""
+    num_turns: int
+    num_tool_calls: int
+    num_tool_errors: int = 0
+    """Calls that raised an exception, which the policy then got as their result."""
+    tool_error: str = ""
+    """The first of them, in one line."""
+    num_tool_tokens: int = 0
+    """Tokens between the policy's turns."""
+    tool_seconds: float = 0.0
+    """Time spent in the tools or in the agent."""
+
+
 @dataclass(frozen=True, kw_only=True, slots=True, eq=False)
 class Rollout:
     """Everything that followed a prompt in one attempt, and how it was judged.
@@ -60,6 +79,8 @@ class Rollout:
     """[T], as the server computed them under `policy_version`; 0 outside the loss mask."""
     loss_mask: Mask
     """[T]: which tokens the policy sampled. The others are only its context, and carry no loss."""
+    starts: tuple[int, ...] = ()
+    """See `TokenSequence.starts`."""
     text: str
     """What the reward reads."""
     finish_reason: FinishReason
@@ -75,6 +96,8 @@ class Rollout:
     """Why the rollout could not be judged, in one line."""
     score: SequenceScore | None = None
     """None until the learner has scored the rollout, or if no score is needed."""
+    episode: EpisodeRecord | None = None
+    """None for a single turn."""
 
     def __post_init__(self) -> None:
         assert len(self.token_ids) == len(self.logprobs) == len(self.loss_mask), "one entry per token"
@@ -229,6 +252,16 @@ class TokenSequence:
     response_token_ids: TokenIds
     loss_mask: Mask | None = None
     """[T]: the tokens to score; None is all of them."""
+    starts: tuple[int, ...] = ()
+    """Places in the response from which on the policy saw nothing of what came before, because an agent began its
+    conversation anew. With 0 among them it did not see the prompt's tokens. The sample remains one."""
+
+    @property
+    def part_lengths(self) -> list[int]:
+        """Lengths of the parts that the model reads separately. Without `starts` there is one, with the prompt."""
+        ends = [*self.starts, len(self.response_token_ids)]
+        lengths = [end - start for start, end in pairwise([-len(self.prompt_token_ids), *ends])]
+        return lengths[1:] if 0 in self.starts else lengths
 
     @property
     def is_scored(self) -> Mask:
@@ -257,6 +290,7 @@ class TrainingSample(TokenSequence):
             prompt_token_ids=prompt.token_ids,
             response_token_ids=rollout.token_ids,
             loss_mask=rollout.loss_mask,
+            starts=rollout.starts,
             old_logprobs=rollout.logprobs,
             rollout_logprobs=rollout.logprobs,
             advantages=np.broadcast_to(advantage, len(rollout.token_ids)),

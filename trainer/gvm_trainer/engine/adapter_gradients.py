@@ -101,10 +101,11 @@ class _Tap(torch.autograd.Function):
 def _groups(tokens: TokenBatch, *, is_padded: bool) -> Iterator[tuple[Tensor, Tensor, Tensor]]:
     """Sequences [b] whose lengths differ by less than a factor of two, places [b, L] of their tokens, and a mask."""
     lengths, device = tokens.lengths, tokens.input_ids.device
-    starts = torch.arange(len(lengths)) * lengths.max() if is_padded else lengths.cumsum(0) - lengths
+    starts = lengths.cumsum(0) - lengths
+    in_layer = tokens.mask.flatten().nonzero()[:, 0] if is_padded else torch.arange(int(lengths.sum()), device=device)
     sizes = lengths.log2().floor()
     for size in sorted(set(sizes.tolist())):
         (rows,) = torch.where(sizes == size)
         places = torch.arange(int(lengths[rows].max()))
         mask = places < lengths[rows, None]
-        yield rows.to(device), (starts[rows, None] + places * mask).to(device), mask.to(device)
+        yield rows.to(device), in_layer[(starts[rows, None] + places * mask).to(device)], mask.to(device)

@@ -175,7 +175,7 @@ class Engine:
         return scatter(
             self.gang,
             kind,
-            [len(sequence.prompt_token_ids) + len(sequence.response_token_ids) for sequence in sequences],
+            [sum(sequence.part_lengths) for sequence in sequences],
             collated,
             max_tokens=self.spec.learner.micro_batch_tokens,
             width=self.policy.model.config.get_text_config().hidden_size,

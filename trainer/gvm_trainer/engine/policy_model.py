@@ -98,7 +98,7 @@ class TokenLogprobs(nn.Module):
                 input_ids=tokens.input_ids[None],
                 position_ids=tokens.positions[None],
                 cu_seq_lens_q=tokens.boundaries,
-                max_length_q=int(tokens.lengths.max()),
+                max_length_q=int(tokens.part_lengths.max()),
                 use_cache=False,
             )
         else:

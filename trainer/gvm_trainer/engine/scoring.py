@@ -24,7 +24,10 @@ async def scored(
     prompts = {group.prompt.id: group.prompt for group in groups}
     sequences = [
         TokenSequence(
-            prompt_token_ids=prompts[r.prompt_id].token_ids, response_token_ids=r.token_ids, loss_mask=r.loss_mask
+            prompt_token_ids=prompts[r.prompt_id].token_ids,
+            response_token_ids=r.token_ids,
+            loss_mask=r.loss_mask,
+            starts=r.starts,
         )
         for r in rollouts
     ]

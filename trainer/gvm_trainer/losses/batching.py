@@ -37,6 +37,8 @@ class TokenBatch:
     """[R] int64: the loss mask, as the position in the row of the token that predicts each token in it."""
     lengths: Tensor
     """[B] int64: tokens of prompt and response."""
+    part_lengths: Tensor
+    """[P] int64: the same, unless a sequence has parts that do not attend to each other (`TokenSequence.starts`)."""
     scored_lengths: Tensor
     """[B] int64: tokens in the loss mask."""
 
@@ -47,13 +49,14 @@ class TokenBatch:
 
     @cached_property
     def positions(self) -> Tensor:
-        """[N] position of each token in its sequence."""
-        return _counted(self.lengths).to(self.input_ids.device)
+        """[N] position of each token in its part."""
+        return _counted(self.part_lengths).to(self.input_ids.device)
 
     @cached_property
     def boundaries(self) -> Tensor:
-        """[B+1] int32: where each sequence begins, and where the last one ends."""
-        return torch.cat([self.lengths.new_zeros(1), self.lengths.cumsum(0)]).to(self.input_ids.device, torch.int32)
+        """[P+1] int32: where each part begins, and where the last one ends."""
+        ends = self.part_lengths.cumsum(0)
+        return torch.cat([ends.new_zeros(1), ends]).to(self.input_ids.device, torch.int32)
 
     @cached_property
     def targets(self) -> Tensor:
@@ -72,8 +75,8 @@ class TokenBatch:
 
     @cached_property
     def mask(self) -> Tensor:
-        """[B, L] bool: which positions hold tokens if the sequences are padded on the right."""
-        return (torch.arange(int(self.lengths.max())) < self.lengths[:, None]).to(self.input_ids.device)
+        """[P, L] bool: which positions hold tokens if the parts are padded on the right."""
+        return (torch.arange(int(self.part_lengths.max())) < self.part_lengths[:, None]).to(self.input_ids.device)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -210,11 +213,14 @@ def _by_rank(batches: Sequence[list[int]], work: Sequence[float], num_ranks: int
 
 def token_tensors(sequences: Sequence[TokenSequence]) -> dict[str, Tensor]:
     """The fields of a `TokenBatch`, see `collate_tokens`."""
-    tokens, in_mask, lengths, scored_lengths = [], [], [], []
+    tokens, in_mask, lengths, part_lengths, scored_lengths = [], [], [], [], []
     for i, sequence in enumerate(sequences or [_NO_SEQUENCE]):
         prompt, is_scored = sequence.prompt_token_ids, sequence.is_scored
         if not prompt:
             raise ValueError(f"sequences[{i}] has an empty prompt: give it at least one token, as a BOS")
+        if 0 in sequence.starts:
+            prompt = ()
+        part_lengths += sequence.part_lengths
         tokens += [np.asarray(prompt), sequence.response_token_ids]
         in_mask += [np.zeros(len(prompt), np.bool_), is_scored]
         lengths.append(len(prompt) + len(is_scored))
@@ -223,6 +229,7 @@ def token_tensors(sequences: Sequence[TokenSequence]) -> dict[str, Tensor]:
         "input_ids": torch.from_numpy(_joined(tokens, np.int64)),
         "contexts": torch.from_numpy(np.flatnonzero(_joined(in_mask, np.bool_)) - 1),
         "lengths": torch.tensor(lengths),
+        "part_lengths": torch.tensor(part_lengths),
         "scored_lengths": torch.tensor(scored_lengths),
     }
 

@@ -24,6 +24,7 @@ def one_token(advantage: float, weight: float = 1.0, rollout: float = -1.0) -> T
         input_ids=torch.tensor([0, 1]),
         contexts=torch.tensor([0]),
         lengths=torch.tensor([2]),
+        part_lengths=torch.tensor([2]),
         scored_lengths=torch.tensor([1]),
         old_logprobs=torch.tensor([-1.0], dtype=torch.float64),
         rollout_logprobs=torch.tensor([rollout], dtype=torch.float64),
