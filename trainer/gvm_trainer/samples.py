@@ -20,7 +20,7 @@ from gvm_trainer.prompt import Prompt as Prompt
 
 TokenIds = NDArray[np.int32]
 Logprobs = NDArray[np.float32]
-"""log π(token | tokens before it) at temperature 1, in nats."""
+"""log π(token | tokens before it) at rollout.temperature, in nats."""
 Mask = NDArray[np.bool_]
 
 Stage = Literal["pilot", "main"]
@@ -269,6 +269,19 @@ class TokenSequence:
         return np.ones(len(self.response_token_ids), bool) if self.loss_mask is None else self.loss_mask
 
 
+NUM_TOKEN_FEATURES = 10
+"""Number of features that `losses.control_variate` computes for a token."""
+
+
+class TokenBaseline(NamedTuple):
+    """Q = low + span·σ(intercept + coefficients·features): the advantage to expect of a sample after a token."""
+
+    low: float
+    span: float
+    intercept: float
+    coefficients: tuple[float, ...]
+
+
 @dataclass(frozen=True, kw_only=True, slots=True, eq=False)
 class TrainingSample(TokenSequence):
     """A rollout to train on. The loss of a token in the mask is multiplied by its advantage and by `weight`."""
@@ -281,6 +294,13 @@ class TrainingSample(TokenSequence):
     advantages: NDArray[np.float64]
     """[T]"""
     weight: float
+    token_baseline: TokenBaseline | None = None
+    """What the loss subtracts from the advantages, with `algorithm.baseline: token`."""
+
+    @property
+    def is_replayed(self) -> bool:
+        """Whether it is a stored response from an earlier iteration."""
+        return self.key[1] == "replay"
 
     @classmethod
     def of(cls, prompt: Prompt, rollout: Rollout, *, advantage: float, weight: float) -> Self:

@@ -41,11 +41,11 @@ from gvm_trainer.engine.scatter import Batch, Shard, scatter
 from gvm_trainer.engine.scoring_batch import ScoringBatch, collate_scoring
 from gvm_trainer.engine.signed_gradients import SignedGradientSum
 from gvm_trainer.engine.sketches import HeadSketch, SketchSum
-from gvm_trainer.estimator.algorithms import ALGORITHMS
+from gvm_trainer.estimator.choice import loss_of
 from gvm_trainer.losses.batching import TokenBatch, TrainingBatch, collate
-from gvm_trainer.losses.policy_loss import PolicyLoss
+from gvm_trainer.losses.control_variate import NUM_LIKELY, examples
 from gvm_trainer.losses.stats import LossStats
-from gvm_trainer.losses.terms import Clip, TokenScores
+from gvm_trainer.losses.terms import TokenScores
 from gvm_trainer.samples import Logprobs, Mask, SequenceScore, TokenSequence, TrainingSample
 
 
@@ -61,6 +61,10 @@ class UpdateStats:
     """means over response tokens by name, see `LossStats`"""
     sketches: np.ndarray | None = None
     """[num_samples, K] sketches of the score gradients before the step, see `engine.sketches`; None if unused"""
+    for_baseline: np.ndarray | None = None
+    """[num_samples, …] what `algorithm.baseline` is fitted on: squared norms, or `examples`; None with group"""
+    masked: np.ndarray | None = None
+    """[num_samples] which samples `algorithm.maskMismatchAbove` left out; None if it is unset"""
 
     @property
     def is_skipped(self) -> bool:
@@ -95,19 +99,13 @@ class Engine:
                 _parameter_groups(policy, spec.learner.weight_decay),
                 lr=spec.learner.learning_rate,
                 betas=spec.learner.adam_betas,
+                eps=spec.learner.adam_epsilon,
                 fused=True,  # otherwise a step takes up to 8 bytes per parameter for intermediate results
             ),
             config=self.config,
         )
         self.reference = self._load_reference() if spec.algorithm.kl_coefficient > 0 else None
-        algorithm = spec.algorithm
-        self.loss = PolicyLoss(
-            formula=ALGORITHMS[algorithm.name].loss,
-            clip=Clip(low=algorithm.clip_low, high=algorithm.clip_high, dual=algorithm.dual_clip),
-            kl_coefficient=algorithm.kl_coefficient,
-            importance_cap=algorithm.importance_cap,
-            old_logprobs=algorithm.old_logprobs,
-        )
+        self.loss = loss_of(spec.algorithm)
         self.num_updates = 0
         self.head_sketch = self._head_sketch()
 
@@ -128,15 +126,15 @@ class Engine:
         samples = samples or ()
         shard = self._scatter(TrainingBatch, samples, lambda indices: collate([samples[i] for i in indices]))
         total = torch.zeros(1 + len(LossStats.__dataclass_fields__), dtype=torch.float64)
-        sketches = []
+        rows: list[Tensors] = []
+        num_likely = NUM_LIKELY if self.spec.algorithm.baseline == "token" else 0
         for number, batch in enumerate(shard.batches, start=1):
             self.engine.set_gradient_accumulation_boundary(number == len(shard.batches))
             batch = batch.to(self.gang.device)
             sketch = SketchSum(self.head_sketch, num_samples=len(batch.lengths)) if self.head_sketch else None
             reference_logprobs = self._reference_logprobs(batch)  # first, while there are no activations in memory
-            scores = self.engine(batch, sketch)
-            if sketch is not None:
-                sketches.append(sketch.sketches())
+            scores = self.engine(batch, sketch, num_likely=num_likely)
+            rows.append(self._per_sample(scores, batch, sketch))
             loss, stats = self.loss(scores, batch, reference_logprobs)
             # DeepSpeed averages over ranks, but the loss is a sum. An infinite loss can have finite gradients.
             self.engine.backward(loss * self.gang.size * torch.where(loss.isfinite(), 1.0, math.nan))
@@ -153,12 +151,25 @@ class Engine:
             learning_rate=float(self.engine.optimizer.param_groups[0]["lr"]),
             num_samples=len(samples),
             means=LossStats.from_stacked(total[1:]).means(),
-            sketches=self._gather_rows(shard, sketches) if sketches else None,
+            **{name: self._gather_rows(shard, [each[name] for each in rows]) for name in rows[0]},
         )
         self.num_updates += not done.is_skipped
         if done.is_skipped:
             self._forget_gradients()
         return done
+
+    def _per_sample(self, scores: TokenScores, batch: TrainingBatch, sketch: SketchSum | None) -> Tensors:
+        """The rows of a micro-batch in the arrays of `UpdateStats` that the job needs."""
+        rows = {}
+        if sketch is not None and self.spec.allocation.sketches_gradients:
+            rows["sketches"] = sketch.sketches()
+        if sketch is not None and self.spec.algorithm.baseline == "weighted":
+            rows["for_baseline"] = sketch.sketches().square().sum(dim=1)
+        if self.spec.algorithm.baseline == "token":
+            rows["for_baseline"] = examples(scores, batch.scored_lengths)
+        if (masked := self.loss.masked(scores, batch)) is not None:
+            rows["masked"] = masked
+        return rows
 
     def _forget_gradients(self) -> None:
         """With an optimiser in the host's memory, DeepSpeed would add the next gradients to those of a skipped step."""
@@ -188,13 +199,17 @@ class Engine:
         return np.stack(shard.in_order(found.numpy())) if self.gang.is_leader else None
 
     def _head_sketch(self) -> HeadSketch | None:
-        if not self.spec.allocation.sketches_gradients:
+        if not (self.spec.allocation.sketches_gradients or self.spec.algorithm.baseline == "weighted"):
             return None
         num_vocab, width = whole_shape(self.policy.head.weight)
         return HeadSketch(num_vocab=num_vocab, width=width, seed=self.spec.algorithm.seed).to(self.gang.device)
 
     def score(
-        self, sequences: Sequence[TokenSequence] | None, coefficients: np.ndarray | None, with_norms: bool
+        self,
+        sequences: Sequence[TokenSequence] | None,
+        coefficients: np.ndarray | None,
+        with_norms: bool,
+        temperature: float | None = None,
     ) -> tuple[list[SequenceScore], list[float]]:
         """Log-probabilities, gradient norms, and ‖Σ_b c[b, k]·g_b‖² for each column of `coefficients`.
 
@@ -204,6 +219,7 @@ class Engine:
             sequences: B sequences.
             coefficients: [B, K], or None for no sums.
             with_norms: False only computes log-probabilities, which takes a single forward pass.
+            temperature: None is the policy's own, rollout.temperature.
         """
         self.engine.eval()
         sequences = sequences or ()
@@ -212,7 +228,10 @@ class Engine:
             ScoringBatch, sequences, lambda at: collate_scoring([sequences[i] for i in at], columns[at])
         )
         signed = self._signed_sum(shard.batches[0].coefficients.shape[1])
-        scored = [self._scored(batch.to(self.gang.device), signed, with_norms=with_norms) for batch in shard.batches]
+        with self.policy.at_temperature(temperature):
+            scored = [
+                self._scored(batch.to(self.gang.device), signed, with_norms=with_norms) for batch in shard.batches
+            ]
         found = self.gang.gather({name: torch.cat([each[name] for each in scored]).cpu() for name in scored[0]})
         sums: list[float] = []
         if signed is not None:
@@ -347,7 +366,7 @@ class Engine:
         model = self._load()
         num_vocab = model.config.get_text_config().vocab_size
         chunks = head_chunks(num_tokens=self.spec.learner.micro_batch_tokens, num_vocab=num_vocab)
-        return TokenLogprobs(model, head_chunks=chunks)
+        return TokenLogprobs(model, head_chunks=chunks, temperature=self.spec.rollout.temperature)
 
     def _load_reference(self) -> Callable[..., TokenScores]:
         if self.spec.model.lora is not None:

@@ -1,4 +1,7 @@
-"""Scaled and soft-capped logits: from the head's inputs h and matrix W, some architectures compute c·tanh(W(s·h)/c)."""
+"""Scaled and soft-capped logits: from the head's inputs h and matrix W, some architectures compute c·tanh(W(s·h)/c).
+
+The policy that is sampled and trained divides them by a temperature.
+"""
 
 from dataclasses import dataclass
 from typing import Any, Self
@@ -14,16 +17,18 @@ _CAPS = ("final_logit_softcapping", "logits_soft_cap", "output_logit_soft_cap") 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class LogitTransform:
-    """The two numbers. By default, logits are W h."""
+    """The three numbers. By default, logits are W h."""
 
     scale: float = 1.0
     """s, the factor of the head's inputs"""
     cap: float | None = None
     """c, the bound of the logits; None if there is none"""
+    temperature: float = 1.0
+    """the divisor of the logits, after the bound"""
 
     @classmethod
-    def of(cls, config: PretrainedConfig) -> Self:
-        """Read them from a model's configuration."""
+    def of(cls, config: PretrainedConfig, temperature: float = 1.0) -> Self:
+        """Read scale and bound from a model's configuration."""
         text: Any = config.get_text_config()
         scale = 1.0
         for name in _FACTORS:
@@ -31,12 +36,16 @@ class LogitTransform:
         divisor = getattr(text, _DIVISOR, None) or 1.0
         scale *= divisor if text.model_type.startswith("hyperclovax") else 1.0 / divisor
         caps = [value for name in _CAPS if (value := getattr(text, name, None))]
-        return cls(scale=scale, cap=caps[0] if caps else None)
+        return cls(scale=scale, cap=caps[0] if caps else None, temperature=temperature)
 
     def capped(self, logits: Tensor) -> Tensor:
-        """Apply the bound to logits."""
-        return logits if self.cap is None else torch.tanh(logits / self.cap) * self.cap
+        """Apply the bound and the temperature to logits."""
+        if self.cap is not None:
+            return torch.tanh(logits / self.cap) * (self.cap / self.temperature)
+        return logits if self.temperature == 1.0 else logits / self.temperature
 
     def slope(self, capped: Tensor) -> Tensor | None:
-        """Derivative of capped logits with respect to those before the bound; None if there is no bound."""
-        return None if self.cap is None else 1.0 - (capped / self.cap).square()
+        """Derivative of `capped` logits with respect to the head's outputs; None if they are the same."""
+        if self.cap is not None:
+            return (1.0 - (capped / (self.cap / self.temperature)).square()).div_(self.temperature)
+        return None if self.temperature == 1.0 else capped.new_full((), 1.0 / self.temperature).expand_as(capped)

@@ -5,6 +5,10 @@ logits of all tokens never exist together. Every parameter is used only inside i
 is called equally often for every batch, so that ZeRO-3's collective calls match on all ranks.
 """
 
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from functools import partial
 from typing import cast
 
 import torch
@@ -34,13 +38,13 @@ class TokenLogprobs(nn.Module):
     with unequal batches must gather the head equally often.
     """
 
-    def __init__(self, model: PreTrainedModel, *, head_chunks: int = _FEWEST_CHUNKS) -> None:
+    def __init__(self, model: PreTrainedModel, *, head_chunks: int = _FEWEST_CHUNKS, temperature: float = 1.0) -> None:
         super().__init__()
         if head_chunks < 1:
             raise ValueError(f"head_chunks is {head_chunks}: give a number of parts, 1 or more")
         self.model = model
         self.head_chunks = head_chunks
-        self.transform = LogitTransform.of(model.config)
+        self.transform = LogitTransform.of(model.config, temperature)
         self.takes_rows = use_packed_attention(model)
         if not isinstance(self.head, nn.Linear):
             raise ValueError(f"{type(model).__name__} has no linear head: give a causal language model")
@@ -67,7 +71,7 @@ class TokenLogprobs(nn.Module):
         return self.embedding.weight is self.head.weight
 
     def forward(
-        self, tokens: TokenBatch, sketch: SketchSum | None = None, *, without_head: bool = False
+        self, tokens: TokenBatch, sketch: SketchSum | None = None, *, num_likely: int = 0, without_head: bool = False
     ) -> TokenScores | Tensor:
         """Scores of the R response tokens, or the head's inputs at all N tokens, [N, d], if `without_head`.
 
@@ -76,17 +80,34 @@ class TokenLogprobs(nn.Module):
         Args:
             tokens: prompts and responses.
             sketch: is given the responses' gradients, one row per sample.
+            num_likely: also score this many of the most likely tokens at each position.
             without_head: stop before the head.
         """
         hidden = self._hidden(tokens)
         if without_head:
             return hidden
         columns = (hidden[tokens.contexts], tokens.targets, tokens.rows)
+        chosen: dict[int, Tensor] = {}
+        score = partial(self._scores, sketch=sketch, num_likely=num_likely, chosen=chosen)
         parts = [
-            checkpoint(self._scores, part, *of_part, sketch, use_reentrant=False, preserve_rng_state=False)
+            checkpoint(score, part, *of_part, use_reentrant=False, preserve_rng_state=False)
             for part, of_part in enumerate(zip(*(c.tensor_split(self.head_chunks) for c in columns), strict=True))
         ]
-        return TokenScores(*(torch.cat(column) for column in zip(*parts, strict=True)))
+        logprobs, entropy = (torch.cat(column) for column in zip(*parts, strict=True))
+        if not num_likely:
+            return TokenScores(logprobs[:, 0], entropy)
+        ids = torch.cat(list(chosen.values()))
+        return TokenScores(logprobs[:, 0], entropy, logprobs[:, 1:], (ids[:, 1:] == ids[:, :1]).any(dim=1))
+
+    @contextmanager
+    def at_temperature(self, temperature: float | None) -> Iterator[None]:
+        """Score at another temperature during the block. None keeps the policy's own."""
+        own = self.transform
+        self.transform = own if temperature is None else replace(own, temperature=temperature)
+        try:
+            yield
+        finally:
+            self.transform = own
 
     def in_row(self, values: Tensor, tokens: TokenBatch) -> Tensor:
         """The decoder's values for each token, [N, …], without padding."""
@@ -108,18 +129,40 @@ class TokenLogprobs(nn.Module):
         return hidden if self.transform.scale == 1.0 else hidden * self.transform.scale
 
     def _scores(
-        self, part: int, inputs: Tensor, targets: Tensor, rows: Tensor, sketch: SketchSum | None
-    ) -> TokenScores:
-        """Scores of one part's targets, in float32 or wider."""
+        self,
+        part: int,
+        inputs: Tensor,
+        targets: Tensor,
+        rows: Tensor,
+        *,
+        sketch: SketchSum | None,
+        num_likely: int,
+        chosen: dict[int, Tensor],
+    ) -> tuple[Tensor, Tensor]:
+        """Log-probabilities [n, 1 + K] of a part's targets and its likely tokens, and entropy [n], in float32 or wider.
+
+        `chosen` keeps these tokens by part, so that the backward pass does not search for them again.
+        """
         logits = self.head(inputs)
         logits = self.transform.capped(logits.to(torch.promote_types(logits.dtype, torch.float32)))
         log_probs = logits.log_softmax(dim=-1)
+        if part not in chosen:
+            chosen[part] = _with_likely(targets, log_probs.detach(), num_likely)
+        logprobs = log_probs.gather(-1, chosen[part])
+        # The backward pass recomputes a part only up to the last tensor that it needs, so it skips the rest.
         with torch.no_grad():
             probs = log_probs.exp()
             entropy = -(probs * log_probs).sum(dim=-1)
             if sketch is not None:
                 sketch.add(part, rows, probs, targets, inputs, self.transform.slope(logits))
-        return TokenScores(log_probs.gather(-1, targets[:, None]).squeeze(-1), entropy)
+        return logprobs, entropy
+
+
+def _with_likely(targets: Tensor, log_probs: Tensor, count: int) -> Tensor:
+    """[n, 1 + K]: each target, and the `count` most likely tokens in its place, or all if there are fewer."""
+    if not count:
+        return targets[:, None]
+    return torch.cat([targets[:, None], log_probs.topk(min(count, log_probs.shape[1]), sorted=False).indices], dim=1)
 
 
 def head_chunks(*, num_tokens: int, num_vocab: int) -> int:

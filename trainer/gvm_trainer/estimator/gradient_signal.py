@@ -57,7 +57,7 @@ def agreement(samples: Sequence[TrainingSample], sketches: dict[TrainingKey, np.
     contributions: dict[str, np.ndarray] = {}
     for sample in samples:
         sketch = sketches.get(sample.key)
-        if sample.key[1] == "replay" or sketch is None or not np.isfinite(sketch).all():
+        if sample.is_replayed or sketch is None or not np.isfinite(sketch).all():
             continue
         # A sketch is of the whole response, so its tokens count with their mean advantage.
         own = sample.weight * np.mean(sample.advantages, where=sample.is_scored) * np.asarray(sketch, dtype=np.float64)

@@ -13,10 +13,13 @@ Samples that could not be judged count for the rule, which sees how many were dr
 integers of any size, so nothing overflows.
 """
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import lru_cache
+from typing import Self
 
 from gvm_api.stopping import StoppingRule
+from gvm_trainer.samples import Rollout
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -34,10 +37,16 @@ class Stopped:
     """For each sample, in the order in which they were started, whether it could be judged."""
     num_accepted: int
 
+    @classmethod
+    def of(cls, rollouts: Sequence[Rollout], rule: StoppingRule) -> Self:
+        """From all rollouts of a prompt, in the order in which they were started."""
+        is_judged = tuple(rollout.is_judged for rollout in rollouts)
+        return cls(rule=rule, is_judged=is_judged, num_accepted=sum(rollout.is_accepted for rollout in rollouts))
+
     @property
     def accept_rate(self) -> float:
         """An unbiased estimate of p."""
-        return self._share((True,))
+        return self.share(True)
 
     @property
     def spread(self) -> float:
@@ -51,9 +60,10 @@ class Stopped:
                 f"first_round is {self.rule.first_round}: p(1 − p) has an unbiased estimate only where a rule draws "
                 "2 samples or more"
             )
-        return self._share((True, False))
+        return self.share(True, False)
 
-    def _share(self, beginning: tuple[bool, ...]) -> float:
+    def share(self, *beginning: bool) -> float:
+        """The share of paths that begin with these results, True for accepted."""
         if sum(self.is_judged) < len(beginning):
             return 0.0
         num_paths = _paths(self.rule, self.is_judged, ())[self.num_accepted]

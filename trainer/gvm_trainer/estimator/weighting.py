@@ -14,12 +14,13 @@ Weights, with m prompts in the mini-batch (including those without accepted samp
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from typing import Literal
+from typing import Any, Literal
 
+from gvm_api.spec.training import Weighting as Weighting
+from gvm_trainer.estimator.advantages.alone import Alone
 from gvm_trainer.estimator.advantages.base import Advantage
-from gvm_trainer.samples import Group, Prompt, Rollout, TrainingSample
-
-Weighting = Literal["prompt_mean", "sequence_mean", "token_mean"]
+from gvm_trainer.estimator.baselines.base import Baseline
+from gvm_trainer.samples import Group, Rollout, TrainingSample
 
 Strata = list[tuple[float, tuple[Rollout, ...]]]
 """The parts of a group whose rollouts are compared with each other, each with its share of the prompt's weight."""
@@ -35,6 +36,8 @@ class Estimator:
     """How rollouts become a gradient estimate. Fixed before any of them is drawn."""
 
     advantage: Advantage
+    baseline: Baseline[Any] | None = None
+    """Subtracted from the advantages, if they are plain rewards. It is fitted again after each iteration."""
     weighting: Weighting = "prompt_mean"
     strata: Callable[[Group], Strata] = as_one
     """Given by the schedule. The shares must not depend on results."""
@@ -66,22 +69,23 @@ def training_samples(groups: Sequence[Group], estimator: Estimator) -> list[Trai
     if estimator.weighting == "token_mean" and any(share != 1.0 for _, share, _ in strata):
         raise ValueError("weighting token_mean cannot weigh stages: set pilot_reuse to pooled or discard")
     graded = [
-        (group.prompt, rollout, advantage, share / len(groups) / divisor)
+        (group, rollout, advantage, share / len(groups) / divisor)
         for group, share, rollouts in strata
         for rollout, advantage, divisor in estimator.advantage.grade(rollouts, group.rule)
         if not (estimator.masks_truncated and rollout.finish_reason == "length")
     ]
     num_tokens = sum(rollout.num_generated for _, rollout, _, _ in graded)
     if estimator.weighting == "token_mean":
-        graded = [(prompt, rollout, advantage, 1.0) for prompt, rollout, advantage, _ in graded]
+        graded = [(group, rollout, advantage, 1.0) for group, rollout, advantage, _ in graded]
     common = num_tokens if estimator.weighting == "token_mean" else estimator.response_length
     by_length = estimator.weighting == "sequence_mean"
+    keeps_zero = estimator.keeps_zero_advantage or estimator.baseline is not None
     return [
         _training_sample(
-            prompt, rollout, advantage, weight / (rollout.num_generated if by_length else common), estimator
+            group, rollout, advantage, weight / (rollout.num_generated if by_length else common), estimator
         )
-        for prompt, rollout, advantage, weight in graded
-        if rollout.num_generated and (advantage != 0.0 or estimator.keeps_zero_advantage)
+        for group, rollout, advantage, weight in graded
+        if rollout.num_generated and (advantage != 0.0 or keeps_zero)
     ]
 
 
@@ -95,8 +99,11 @@ def unfiltered(groups: Sequence[Group], advantage: Advantage) -> list[Group]:
     """The groups that an update averages over.
 
     These are all groups, except those whose results are alike if policy dapo_filter removes them. Advantages that
-    compare rollouts do so by their rewards, which can differ although all are accepted or all rejected.
+    compare rollouts do so by their rewards, which can differ although all are accepted or all rejected. A fitted
+    baseline learns from such groups too, and would be biased without them.
     """
+    if isinstance(advantage, Alone):
+        return list(groups)
     compares = advantage.trains_on_rejected
     return [group for group in groups if not (group.needs_both_verdicts and _are_alike(group, compares))]
 
@@ -108,9 +115,11 @@ def _are_alike(group: Group, compares_rewards: bool) -> bool:
 
 
 def _training_sample(
-    prompt: Prompt, rollout: Rollout, advantage: float, weight: float, estimator: Estimator
+    group: Group, rollout: Rollout, advantage: float, weight: float, estimator: Estimator
 ) -> TrainingSample:
-    sample = TrainingSample.of(prompt, rollout, advantage=advantage, weight=weight)
+    sample = TrainingSample.of(group.prompt, rollout, advantage=advantage, weight=weight)
+    if estimator.baseline is not None:
+        sample = estimator.baseline.subtracted(sample, group.accept_rate)
     if estimator.old_logprobs == "learner" and rollout.score is not None:
         return replace(sample, old_logprobs=rollout.score.logprobs)
     return sample

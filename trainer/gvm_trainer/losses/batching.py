@@ -5,7 +5,7 @@ Ranks make collective calls once per micro-batch, so a rank without samples trai
 
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, field, fields
 from functools import cached_property
 from heapq import heappush, heapreplace
 from typing import Any, Self
@@ -15,7 +15,7 @@ import torch
 from numpy.typing import NDArray
 from torch import Tensor
 
-from gvm_trainer.samples import TokenSequence, TrainingSample
+from gvm_trainer.samples import NUM_TOKEN_FEATURES, TokenSequence, TrainingSample
 
 _NO_SEQUENCE = TokenSequence(prompt_token_ids=(0,), response_token_ids=np.empty(0, np.int32))
 """Stands in for a batch without sequences, because models need at least one token."""
@@ -44,7 +44,7 @@ class TokenBatch:
 
     def to(self, device: torch.device | str) -> Self:
         """The same on another device."""
-        tensors = {field.name: getattr(self, field.name) for field in fields(self)}
+        tensors = {each.name: getattr(self, each.name) for each in fields(self)}
         return type(self)(**{n: t if n.endswith("lengths") else t.to(device) for n, t in tensors.items()})
 
     @cached_property
@@ -91,6 +91,10 @@ class TrainingBatch(TokenBatch):
     """[R] float32"""
     weights: Tensor
     """[R] float32"""
+    is_replayed: Tensor = field(default_factory=lambda: torch.zeros(1, dtype=torch.bool))
+    """[B] bool, or [1] for all."""
+    token_baselines: Tensor = field(default_factory=lambda: torch.zeros(0))
+    """[B, 3 + F] float64: each sample's `TokenBaseline` as a row, with 0 if it has none."""
 
 
 def collate_tokens(pairs: Sequence[tuple[Sequence[int], Sequence[int]]]) -> TokenBatch:
@@ -113,7 +117,16 @@ def collate(samples: Sequence[TrainingSample]) -> TrainingBatch:
         "weights": (np.broadcast_to(s.weight, len(s.response_token_ids)) for s in samples),
     }
     floats = {name: torch.from_numpy(_joined(column, np.float32)[is_scored]) for name, column in columns.items()}
-    return TrainingBatch(**token_tensors(samples), **floats)
+    baselines = np.zeros((max(len(samples), 1), 3 + NUM_TOKEN_FEATURES))
+    for row, sample in zip(baselines, samples, strict=False):
+        if (own := sample.token_baseline) is not None:
+            row[:] = own.low, own.span, own.intercept, *own.coefficients
+    return TrainingBatch(
+        **token_tensors(samples),
+        **floats,
+        is_replayed=torch.tensor([s.is_replayed for s in samples] or [False]),
+        token_baselines=torch.from_numpy(baselines),
+    )
 
 
 def micro_batches(

@@ -17,8 +17,7 @@ probabilities is used depends on the loss:
 The cap limits the variance but causes a bias. So does weighting token by token: only the product over the whole
 response would be exact, with a variance that grows with its length. Weights are near 1 unless something is wrong, which
 the parity check after each sync would detect. With algorithm.maxStaleness they also contain the updates that the
-servers lack. All log-probabilities are at temperature 1, so this does not correct for sampling at another
-temperature or with top_p. The KL term is not weighted.
+servers lack. All log-probabilities are at rollout.temperature. The KL term is not weighted.
 
 Sources: F. Yao et al., Your Efficient RL Framework Secretly Brings You Off-Policy RL Training (2025); truncation,
 E. Ionides (2008). TRL calls the cap vllm_importance_sampling_cap, verl rollout_is_threshold.

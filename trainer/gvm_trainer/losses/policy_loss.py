@@ -4,16 +4,17 @@ It is a sum, −Σ_a weight_a Σ_t term(a, t), so the total over micro-batches a
 is split.
 """
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Literal
 
 from torch import Tensor
 
 from gvm_trainer.losses.batching import TrainingBatch
+from gvm_trainer.losses.control_variate import control_variate
 from gvm_trainer.losses.importance import ImportanceWeights, importance_weights
 from gvm_trainer.losses.reference_kl import reference_kl_loss
 from gvm_trainer.losses.stats import LossStats, token_stats
-from gvm_trainer.losses.terms import Clip, TokenLoss, TokenScores, weighted_sum
+from gvm_trainer.losses.terms import Clip, TokenLoss, TokenScores, bounded_log_ratio, sequence_means, weighted_sum
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -28,6 +29,8 @@ class PolicyLoss:
     """Largest weight of a token when correcting for the server's probabilities; 0 turns the correction off."""
     old_logprobs: Literal["learner", "rollout"] = "learner"
     """Whether the old log-probabilities in batches are the server's or the learner's."""
+    mask_mismatch_above: float | None = None
+    """See `masked`."""
 
     def __post_init__(self) -> None:
         if 0.0 < self.importance_cap < 1.0 or self.importance_cap < 0.0:
@@ -41,20 +44,39 @@ class PolicyLoss:
         """Sum of the loss over the micro-batch (a scalar), and detached statistics.
 
         Args:
-            scores: scores of the batch under the current policy, [R].
+            scores: scores of the batch under the current policy, [R]. With likely tokens, the token baseline is used.
             batch: tokens, log-probabilities, advantages and weights.
             reference_logprobs: [R], needed unless `kl_coefficient` is 0.
         """
         if self.kl_coefficient > 0.0 and reference_logprobs is None:
             raise ValueError("kl_coefficient is not 0: give reference_logprobs")
+        if (masked := self.masked(scores, batch)) is not None:
+            batch = replace(batch, weights=batch.weights * ~masked[batch.rows])
+        control = None if scores.likely is None else control_variate(scores, batch)
+        if control is not None:
+            batch = replace(batch, advantages=batch.advantages - control.values)
         terms = self.formula.terms(scores, batch, self.clip)
         importance = self._importance(scores, batch)
-        values = terms.values if importance is None else terms.values * importance.values
+        values = terms.values if control is None else terms.values - control.sampled
+        values = values if importance is None else values * importance.values
+        values = values if control is None else values + control.exact  # it is not sampled, so it needs no correction
         loss, stats = -weighted_sum(values, batch), token_stats(scores, terms, importance)
         if reference_logprobs is None:
             return loss, stats
         penalty, stats = reference_kl_loss(scores, batch, reference_logprobs, stats)
         return loss + self.kl_coefficient * penalty, stats
+
+    def masked(self, scores: TokenScores, batch: TrainingBatch) -> Tensor | None:
+        """Which samples [B] are left out, because |mean_t log π_learner/π_server| is too large. None without a limit.
+
+        π_learner is π_old if the learner has computed it, and otherwise the current policy. Stored responses are off
+        policy by design, and stay. The mean does not grow with the length, as a sum would.
+        """
+        if self.mask_mismatch_above is None:
+            return None
+        learner = batch.old_logprobs if self.old_logprobs == "learner" else scores.logprobs
+        mismatch = sequence_means(bounded_log_ratio(learner, batch.rollout_logprobs), batch).abs()
+        return (mismatch > self.mask_mismatch_above) & ~batch.is_replayed
 
     def _importance(self, scores: TokenScores, batch: TrainingBatch) -> ImportanceWeights | None:
         if not self.importance_cap:

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from torch import Tensor
+from torch.nn.functional import pad
 
 from gvm_trainer.losses.batching import TrainingBatch
 
@@ -22,6 +23,8 @@ class Clip:
     """ε in the upper bound 1 + ε."""
     dual: float = 3.0
     """c > 1: if A < 0, the ratio counts at most c times."""
+    cap: float = 5.0
+    """CISPO's only bound."""
 
     def __post_init__(self) -> None:
         for name in ("low", "high"):
@@ -38,10 +41,14 @@ class TokenScores(NamedTuple):
 
     logprobs: [R] log π(token | prefix), nats, float32 or wider, differentiable.
     entropy: [R] entropy of the same distribution, nats, without gradient.
+    likely: [R, K] log-probabilities of its K most likely tokens, differentiable; None unless requested.
+    is_likely: [R] whether the token is one of them.
     """
 
     logprobs: Tensor
     entropy: Tensor
+    likely: Tensor | None = None
+    is_likely: Tensor | None = None
 
 
 class TokenTerms(NamedTuple):
@@ -67,6 +74,14 @@ class TokenLoss(NamedTuple):
 def bounded_log_ratio(numerator: Tensor, denominator: Tensor) -> Tensor:
     """Logarithm of the ratio of two probabilities, limited to ±20."""
     return (numerator - denominator).clamp(-_MAX_LOG_RATIO, _MAX_LOG_RATIO)
+
+
+def sequence_means(values: Tensor, batch: TrainingBatch) -> Tensor:
+    """Each sequence's mean [B] of values [R], without gradient; 0 if it has no tokens."""
+    sums = pad(values.detach().double(), (1, 0)).cumsum(dim=0)  # index_add would be in any order on GPUs
+    lengths = batch.scored_lengths.to(values.device)
+    ends = lengths.cumsum(0)
+    return ((sums[ends] - sums[ends - lengths]) / lengths.clamp(min=1)).to(values.dtype)
 
 
 def weighted_sum(values: Tensor, batch: TrainingBatch) -> Tensor:

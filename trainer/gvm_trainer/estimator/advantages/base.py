@@ -49,8 +49,8 @@ class TwoSided(Advantage):
     These differ in the weight of each prompt.
 
     The divisor of every judged rollout is n. Without a rule, advantages are computed from rewards, which can be any
-    numbers. Under a rule the reward is the result itself, because only results make the weights exact: A·n/k and
-    −A·n/(n − k).
+    numbers. Under a rule the reward is the result itself, with the advantages A·n/k and −A·n/(n − k); `partial_credit`
+    extends this to any rewards.
     """
 
     trains_on_rejected = True
@@ -78,6 +78,5 @@ class TwoSided(Advantage):
         n, k = len(verdicts), sum(verdicts)
         if k in (0, n):
             return [0.0] * n
-        is_judged = tuple(rollout.is_judged for rollout in rollouts)
-        contrast = self.contrast(Stopped(rule=rule, is_judged=is_judged, num_accepted=k))
+        contrast = self.contrast(Stopped.of(rollouts, rule))
         return [contrast * n / k if is_accepted else -contrast * n / (n - k) for is_accepted in verdicts]

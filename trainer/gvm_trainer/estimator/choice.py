@@ -1,0 +1,55 @@
+"""Puts together the estimator and the loss that a job asks for."""
+
+from collections.abc import Callable
+from typing import Any
+
+from gvm_api.spec import AlgorithmSpec, JobSpec
+from gvm_trainer.estimator.advantages.alone import Alone
+from gvm_trainer.estimator.advantages.base import Advantage
+from gvm_trainer.estimator.advantages.partial_credit import PartialCredit
+from gvm_trainer.estimator.algorithms import ALGORITHMS
+from gvm_trainer.estimator.baselines.base import Baseline
+from gvm_trainer.estimator.baselines.token import Token
+from gvm_trainer.estimator.baselines.weighted import Weighted
+from gvm_trainer.estimator.weighting import Estimator, Strata, as_one
+from gvm_trainer.losses.cispo import CISPO
+from gvm_trainer.losses.gspo import GSPO
+from gvm_trainer.losses.policy_loss import PolicyLoss
+from gvm_trainer.losses.terms import Clip
+from gvm_trainer.samples import Group
+
+_BASELINES: dict[str, type[Baseline[Any]]] = {"weighted": Weighted, "token": Token}
+_LOSSES = {"gspo": GSPO, "cispo": CISPO}
+
+
+def estimator_of(spec: JobSpec, strata: Callable[[Group], Strata] = as_one) -> Estimator:
+    """The gradient estimator of a job. Only its baseline changes, and only between iterations."""
+    algorithm = spec.algorithm
+    standardises = algorithm.name == "grpo"
+    advantage: Advantage = ALGORITHMS[algorithm.name].advantage
+    if algorithm.fits_baseline:
+        advantage = Alone()
+    elif spec.stops_by_verdicts and spec.counts_rewards:
+        advantage = PartialCredit(advantage, standardises=standardises)
+    return Estimator(
+        advantage=advantage,
+        baseline=_BASELINES[algorithm.baseline](standardises=standardises) if algorithm.fits_baseline else None,
+        weighting=algorithm.weighting,
+        strata=strata,
+        response_length=spec.rollout.max_response_tokens,
+        keeps_zero_advantage=algorithm.kl_coefficient > 0,
+        masks_truncated=algorithm.mask_truncated,
+        old_logprobs=algorithm.old_logprobs,
+    )
+
+
+def loss_of(algorithm: AlgorithmSpec) -> PolicyLoss:
+    """The loss of a job. With `loss: clip`, the formula is the algorithm's own."""
+    return PolicyLoss(
+        formula=_LOSSES.get(algorithm.loss, ALGORITHMS[algorithm.name].loss),
+        clip=Clip(low=algorithm.clip_low, high=algorithm.clip_high, dual=algorithm.dual_clip, cap=algorithm.cispo_cap),
+        kl_coefficient=algorithm.kl_coefficient,
+        importance_cap=algorithm.importance_cap,
+        old_logprobs=algorithm.old_logprobs,
+        mask_mismatch_above=algorithm.mask_mismatch_above,
+    )
