@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 from pydantic import BaseModel
 
 from gvm_api.spec import BUILT_IN, JobSpec
+from gvm_api.spec.training import WITH_BASELINES
 
 _OF_TWO_STAGES = "pilotSamples revisitPilotSamples pilotReuse minSamples alpha beta gradNorm"
 _ALWAYS_WRITTEN = {"alpha", "beta", "discount", "gradNorm", "maxSamples", "measureVariance", "parity", "prior"}
@@ -84,6 +85,8 @@ def _allocation(spec: JobSpec) -> Iterator[_Unused]:
         )
     else:
         yield unused("exploration", f"with policy {policy}, only with gvm")
+    if policy != "gvm" and allocation.cost == "total" and not spec.predicts_accept_rates:
+        yield unused("cost", f"with policy {policy}, which has no price and predicts no acceptance rates here")
     if not facts.has_group:
         yield unused("groupSize", f"with policy {policy}, which samples no groups")
     if policy == "gvm_paper":
@@ -94,7 +97,8 @@ def _allocation(spec: JobSpec) -> Iterator[_Unused]:
         yield unused(names, f"with policy {policy}, only with gvm_paper")
     if not facts.uses_rates and policy != "gvm_paper":
         yield unused("maxSamples" if _is_never_capped(spec) else "", f"with policy {policy}, whose sizes are fixed")
-        if allocation.tokens_per_prompt is None:  # otherwise earlier results predict the lengths
+        # Otherwise earlier results predict the lengths, or the rates from which a baseline starts.
+        if allocation.tokens_per_prompt is None and not spec.algorithm.fits_baseline:
             yield unused(
                 "prior discount discountPer memory", f"on the sizes of policy {policy}, which uses no acceptance rates"
             )
@@ -130,6 +134,18 @@ def _paper(spec: JobSpec) -> Iterator[tuple[str, str]]:
 
 def _algorithm(spec: JobSpec) -> Iterator[_Unused]:
     algorithm = spec.algorithm
+    if algorithm.loss == "cispo":
+        yield _Unused("algorithm", "clipLow clipHigh dualClip", "with loss cispo", "its only bound is cispoCap")
+    else:
+        yield _Unused("algorithm", "cispoCap", f"with loss {algorithm.loss}, only with cispo")
+    if algorithm.loss == "gspo":
+        yield _Unused("algorithm", "dualClip", "with loss gspo, which has no second bound")
+    if algorithm.weighting != algorithm.weights:
+        yield _Unused("algorithm", "weights", f"with loss gspo, which reads it as {algorithm.weighting}")
+    if algorithm.name not in WITH_BASELINES:
+        yield _Unused("algorithm", "partialCredit", f"with {algorithm.name}, only with {', '.join(WITH_BASELINES)}")
+    elif algorithm.fits_baseline or not spec.stops_by_verdicts:
+        yield _Unused("algorithm", "partialCredit", "with this policy and baseline, where rewards always count in full")
     if algorithm.name == "raft":
         yield _Unused("algorithm", "clipLow clipHigh dualClip", "with raft, which does not clip", "use name: raftpp")
     if algorithm.name == "raftpp":

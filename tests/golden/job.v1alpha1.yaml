@@ -45,13 +45,18 @@ spec:
     pattern: \\boxed\{{answer}\}
   algorithm:
     name: raftpp
+    baseline: group
+    partialCredit: false
     maxIterations: 90
     promptsPerIteration: 4096
     updatesPerIteration: 4
     weights: prompt_mean
+    loss: clip
     clipLow: 0.2
     clipHigh: 0.2
     dualClip: 3.0
+    cispoCap: 5.0
+    maskMismatchAbove: 0.5
     klCoefficient: 0.0
     maskTruncated: false
     replay:

@@ -41,6 +41,8 @@ COLOCATED = {
     "spec/learner/resources/limits": {"nvidia.com/gpu": 2, "cpu": 32},
 }
 PAPER = {"policy": "gvm_paper", "schedule": "two_stage"}
+FITTED = {"name": "grpo", "baseline": "token"}
+GSPO = {"loss": "gspo", "oldLogprobs": "learner"}
 ROLES = ("rollout", "learner", "allocator")
 BAD: list[tuple[Changes, str, str]] = [
     ({"metadata/name": "a" * 64}, "", "metadata.name"),
@@ -118,6 +120,14 @@ BAD: list[tuple[Changes, str, str]] = [
         "spec.algorithm",
         "updatesPerIteration exceeds",
     ),
+    ({"spec/algorithm": {"name": "raft", "loss": "cispo"}}, "spec.algorithm", "but name raft has none"),
+    ({"spec/algorithm/loss": "gspo"}, "spec.algorithm", "set oldLogprobs: learner"),
+    ({"spec/algorithm/baseline": "token"}, "spec.algorithm", "is for grpo, dr_grpo, rloo"),
+    ({"spec/algorithm": FITTED | {"weights": "sequence_mean"}}, "spec.algorithm", "set weights: prompt_mean"),
+    ({"spec/algorithm": FITTED | {"maskTruncated": True}}, "spec.algorithm", "is biased with maskTruncated"),
+    ({"spec/algorithm": FITTED | GSPO}, "spec.algorithm", "is biased with loss gspo"),
+    ({"spec/algorithm": FITTED, "spec/allocation": PAPER}, "spec", "is biased with allocation.schedule two_stage"),
+    ({"spec/algorithm": FITTED, "spec/allocation/policy": "dapo_filter"}, "spec", "which drops samples"),
     ({"spec/algorithm/importanceCap": 0.5}, "spec.algorithm", "importanceCap below 1"),
     (
         {"spec/algorithm": {"maxStaleness": 1, "importanceCap": 0, "oldLogprobs": "learner"}},
@@ -341,6 +351,9 @@ OF_0_1: list[tuple[Changes, Changes]] = [
 ]
 """What only release 0.1.0 accepted, and the same in today's spelling."""
 GOOD_CHANGES: list[Changes] = [
+    {"spec/algorithm": FITTED, "spec/allocation": {"policy": "uniform", "samplesPerPrompt": 1}},
+    {"spec/algorithm": FITTED | {"baseline": "weighted", "loss": "cispo"}, "spec/allocation/maxSamples": 1},
+    {"spec/algorithm": GSPO | {"name": "grpo", "partialCredit": True, "maskMismatchAbove": 0.1}},
     *(old for old, _ in OF_0_1),
     {"metadata/name": "a"},
     {"metadata/name": "a-7-b"},

@@ -14,6 +14,7 @@ from gvm_api.spec.mirror import SECRETS
 from gvm_api.spec.model import SERVED_RANKS
 from gvm_api.spec.policies import BUILT_IN, only_for, those_that, usual_size
 from gvm_api.spec.roles import GPUS, OUR_VARIABLES, OUR_VOLUMES
+from gvm_api.spec.training import WITH_BASELINES
 from tools.crd import immutability
 from tools.crd.immutability import Rule
 
@@ -50,6 +51,7 @@ def rules() -> dict[str, tuple[Rule, ...]]:
 
 
 _IS_RAFT = "self.algorithm.name in ['raft', 'raftpp']"
+_FITS_BASELINE = "self.algorithm.baseline != 'group'"
 
 
 def _in(policies: tuple[str, ...]) -> str:
@@ -93,10 +95,21 @@ _SPEC = (
         "allocation.parity reference needs policy gvm_paper; set policy: gvm_paper",
     ),
     Rule(
-        f"{_IS_RAFT} || !(self.allocation.policy {_EVEN}) || !has(self.allocation.samplesPerPrompt) "
-        "|| self.allocation.samplesPerPrompt != 1.0",
+        f"{_IS_RAFT} || {_FITS_BASELINE} || !(self.allocation.policy {_EVEN}) "
+        "|| !has(self.allocation.samplesPerPrompt) || self.allocation.samplesPerPrompt != 1.0",
         "allocation.samplesPerPrompt 1 leaves this algorithm nothing to compare a sample with; "
-        "set samplesPerPrompt: 2 or more, or algorithm.name: raftpp",
+        "set samplesPerPrompt: 2 or more, algorithm.baseline: token, or algorithm.name: raftpp",
+    ),
+    Rule(
+        f"!({_FITS_BASELINE}) || self.allocation.schedule == 'sequential'",
+        "algorithm.baseline weighted or token is biased with allocation.schedule two_stage, where the pilot's own "
+        "results decide its estimates and sizes; set schedule: sequential with policy gvm or uniform, or "
+        "baseline: group",
+    ),
+    Rule(
+        f"!({_FITS_BASELINE}) || self.allocation.policy != 'dapo_filter'",
+        "algorithm.baseline weighted or token is biased with allocation.policy dapo_filter, which drops samples "
+        "because of their results; set policy: gvm or uniform, or baseline: group",
     ),
     Rule(
         "self.learner.microBatchTokens >= self.dataset.maxPromptTokens + self.rollout.maxResponseTokens",
@@ -113,7 +126,8 @@ _SPEC = (
         for role in ("rollout", "learner")
     ),
     Rule(
-        f"self.allocation.policy != 'gvm' || {_IS_RAFT} || self.allocation.maxSamples >= 4 || ({_IS_GVM_OF_0_1})",
+        f"self.allocation.policy != 'gvm' || {_IS_RAFT} || {_FITS_BASELINE} || self.allocation.maxSamples >= 4 "
+        f"|| ({_IS_GVM_OF_0_1})",
         "allocation.maxSamples is too low: this algorithm starts with 4 samples per prompt; raise it to 4 or more",
     ),
     *(
@@ -245,6 +259,31 @@ _ALGORITHM = (
     Rule(
         "self.maxStaleness == 0 || self.importanceCap > 0.0 || (self.name != 'raft' && self.oldLogprobs == 'rollout')",
         "maxStaleness above 0 trains on samples from an older policy, which nothing corrects for; set importanceCap: 2",
+    ),
+    Rule(
+        "self.loss == 'clip' || self.name != 'raft'",
+        "loss gspo or cispo limits an importance ratio, but name raft has none; set name: raftpp, or remove loss",
+    ),
+    Rule(
+        "self.loss != 'gspo' || self.oldLogprobs == 'learner'",
+        "loss gspo does not work with oldLogprobs rollout, because the difference between server and learner would "
+        "fill its narrow bounds; set oldLogprobs: learner",
+    ),
+    Rule(
+        f"self.baseline == 'group' || self.name {_in(WITH_BASELINES)}",
+        f"baseline weighted or token is for {', '.join(WITH_BASELINES)}; set name: grpo, or remove baseline",
+    ),
+    *(
+        Rule(
+            f"self.baseline == 'group' || {is_fit}",
+            f"baseline weighted or token is biased with {setting}, because a baseline does not cancel out if a "
+            f"response's weight depends on its length; set {fix}, or baseline: group",
+        )
+        for is_fit, setting, fix in (
+            ("self.weights == 'prompt_mean'", "these weights", "weights: prompt_mean"),
+            ("self.loss != 'gspo'", "loss gspo", "loss: clip"),
+            ("!self.maskTruncated", "maskTruncated true", "maskTruncated: false"),
+        )
     ),
 )
 

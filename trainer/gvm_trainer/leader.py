@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from transformers import PreTrainedTokenizerBase
 
 from gvm_api import env
+from gvm_api.cost import prices_of
 from gvm_api.spec import GVMTrainingJob
 from gvm_trainer.allocation.client import AllocatorClient
 from gvm_trainer.checkpointing import Checkpointer
@@ -118,6 +119,7 @@ async def lead(
             records=records,
             metrics=measures,
             trackers=trackers,
+            prices=prices_of(spec, collective.engine.policy.model.config.to_dict()),
         )
         if damaged:
             reporter.warn(damaged)

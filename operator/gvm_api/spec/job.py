@@ -16,7 +16,7 @@ from gvm_api.spec.policies import BUILT_IN, PolicyFacts, those_that
 from gvm_api.spec.reward import RewardSpec
 from gvm_api.spec.roles import AllocatorSpec, LearnerSpec, RolloutSpec
 from gvm_api.spec.running import RunPolicySpec, StorageSpec, WeightSyncSpec
-from gvm_api.spec.training import AlgorithmSpec
+from gvm_api.spec.training import WITH_BASELINES, AlgorithmSpec
 
 API_VERSION = "gvm.rlhflow.dev/v1alpha1"
 KIND = "GVMTrainingJob"
@@ -108,7 +108,7 @@ class JobSpec(SpecPart):
             )
         if self.allocation.parity == "reference" and self.allocation.pilot_samples < 1:
             raise ValueError("allocation.parity reference needs a pilot; set allocation.pilotSamples: 8")
-        if self.allocation.policy == "gvm" and is_contrast and self.allocation.max_samples < 4:
+        if self.allocation.policy == "gvm" and self.algorithm.needs_groups and self.allocation.max_samples < 4:
             raise ValueError(
                 f"allocation.maxSamples {self.allocation.max_samples} is too low: "
                 f"{self.algorithm.name} compares samples of the same prompt and starts with 4; raise it to 4 or more"
@@ -118,17 +118,17 @@ class JobSpec(SpecPart):
                 f"allocation.policy {self.allocation.policy} does not work with {self.algorithm.name}: "
                 f"{policy.why_not}; set allocation.policy: gvm, or algorithm.name: {_ALGORITHM_OF[policy.families[0]]}"
             )
-        stops_by_verdicts = self.allocation.schedule == "sequential" and not policy.is_settled
-        if stops_by_verdicts and self.algorithm.weights == "token_mean":
+        if self.stops_by_verdicts and self.algorithm.weights == "token_mean":
             raise ValueError(
                 f"algorithm.weights token_mean is biased under policy {self.allocation.policy}, whose sample sizes "
                 "can depend on the results; set weights: prompt_mean, or allocation.policy: uniform"
             )
         is_even = self.allocation.policy in those_that("gives_all_alike")
-        if is_contrast and is_even and self.allocation.samples_per_prompt == 1:
+        if self.algorithm.needs_groups and is_even and self.allocation.samples_per_prompt == 1:
             raise ValueError(
                 f"allocation.samplesPerPrompt 1 leaves {self.algorithm.name} nothing to compare a sample with, so "
-                "nothing would be learned; set samplesPerPrompt: 2 or more, or algorithm.name: raftpp"
+                "nothing would be learned; set samplesPerPrompt: 2 or more, algorithm.baseline: token, or "
+                "algorithm.name: raftpp"
             )
         if self.algorithm.max_staleness and self.allocation.schedule == "two_stage":
             raise ValueError(
@@ -145,6 +145,21 @@ class JobSpec(SpecPart):
             raise ValueError(
                 f"allocation.minSamples {self.allocation.min_samples} is too low for pilotReuse fixed, because "
                 f"{self.algorithm.name} compares the samples of each stage; set minSamples: 2"
+            )
+
+    @rule
+    def _fits_the_baseline(self) -> None:
+        baseline = self.algorithm.baseline
+        if self.algorithm.fits_baseline and self.allocation.schedule == "two_stage":
+            raise ValueError(
+                f"algorithm.baseline {baseline} is biased with allocation.schedule two_stage, where the pilot's own "
+                "results decide its estimates and sizes; set schedule: sequential with policy gvm or uniform, or "
+                "baseline: group"
+            )
+        if self.algorithm.fits_baseline and self.allocation.policy == "dapo_filter":
+            raise ValueError(
+                f"algorithm.baseline {baseline} is biased with allocation.policy dapo_filter, which drops samples "
+                "because of their results; set policy: gvm or uniform, or baseline: group"
             )
 
     @rule
@@ -239,6 +254,23 @@ class JobSpec(SpecPart):
         return is_due or is_evaluated or self.checkpoints_after(iteration)
 
     @property
+    def stops_by_verdicts(self) -> bool:
+        """Whether a prompt's own results can decide how often it is sampled."""
+        is_settled = BUILT_IN.get(self.allocation.policy, PolicyFacts()).is_settled
+        return self.allocation.schedule == "sequential" and not is_settled
+
+    @property
+    def counts_rewards(self) -> bool:
+        """Whether training follows the values of rewards, and not only which responses were accepted."""
+        algorithm = self.algorithm
+        if algorithm.family == "raft":
+            return False
+        if algorithm.fits_baseline or not self.stops_by_verdicts:
+            return True
+        is_wanted = bool(self.reward.parts) if algorithm.partial_credit is None else algorithm.partial_credit
+        return is_wanted and algorithm.name in WITH_BASELINES
+
+    @property
     def replays(self) -> bool:
         """Whether the job trains again on stored responses."""
         return self.num_replayed(num_samples=1) > 0
@@ -250,14 +282,20 @@ class JobSpec(SpecPart):
             return chosen
         if self.allocation.policy in BUILT_IN and self.allocation.policy != "gvm":
             return 0
+        if self.algorithm.loss == "gspo":  # its narrow bounds would clip nearly every stored response
+            return 0
         return min(2 * num_samples, self.algorithm.prompts_per_iteration)
 
     @property
     def predicts_accept_rates(self) -> bool:
-        """Whether acceptance rates are predicted from hidden states: only if the policy allocates by them."""
+        """Whether acceptance rates are predicted: only if the policy allocates by them, or a baseline needs them."""
         allocation = self.allocation
         uses_rates = BUILT_IN.get(allocation.policy, PolicyFacts()).uses_rates
-        return uses_rates and allocation.schedule == "sequential" and allocation.prior.source == "predicted"
+        return (
+            (uses_rates or self.algorithm.fits_baseline)
+            and allocation.schedule == "sequential"
+            and allocation.prior.source == "predicted"
+        )
 
     @property
     def pilot_reuse(self) -> Literal["pooled", "fixed", "discard"]:
