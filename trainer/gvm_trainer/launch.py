@@ -12,6 +12,7 @@ from gvm_api import env
 from gvm_api.load import load_job
 from gvm_api.parent_end import signal_at_parent_end
 from gvm_api.spec import LearnerSpec
+from gvm_trainer.pod_files import keep_output
 
 _TORCHRUN_PID = "GVM_TORCHRUN_PID"
 """Environment variable by which a rank recognises its parent."""
@@ -46,6 +47,7 @@ def end_with_torchrun() -> None:
 
 def main() -> None:
     """Replace this process by torchrun."""
+    keep_output()
     settings = env.learner_env()
     job = load_job(settings.job_file, is_recorded=True, skips_unknown=True)
     os.environ.setdefault("OMP_NUM_THREADS", str(_threads(job.spec.learner)))

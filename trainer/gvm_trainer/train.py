@@ -9,6 +9,7 @@ import torch
 
 from gvm_api import env
 from gvm_api.spec import JobSpec, LearnerSpec
+from gvm_api.user_code import with_code
 from gvm_trainer.colocation import put_to_sleep
 from gvm_trainer.engine.collective import open_collective
 from gvm_trainer.engine.engine import Engine
@@ -38,6 +39,7 @@ def _run() -> None:
     settings = env.learner_env()
     job = job_to_run(settings.job_file, settings.run_dir)
     with as_invalid_input():
+        job = with_code(job)
         check_model(job.spec)
     check_gpus(job.spec.learner)
     gang = Gang(collective_timeout_seconds=job.spec.learner.collective_timeout_seconds)
