@@ -2,6 +2,7 @@
 
 import copy
 import functools
+from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -214,6 +215,32 @@ def test_logits_of_the_whole_batch_never_exist(name: str) -> None:
     with LargestTensor() as largest:
         policy(batch).logprobs.sum().backward()
     assert largest.num_elements == 20 * 5000, "80 response tokens in 4 parts; matrices have 16 × 5000"
+
+
+class WholeTensors(TorchDispatchMode):
+    """Counts the operations, by name, that read a value for each of 5,000 tokens at 20 positions."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.counts: Counter[str] = Counter()
+
+    def __torch_dispatch__(self, func: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
+        if args and getattr(args[0], "shape", None) == (20, 5000):
+            self.counts[func.__name__.partition(".")[0]] += 1
+        return func(*args, **(kwargs or {}))
+
+
+def test_likely_tokens_cost_one_search_and_the_backward_pass_repeats_neither_it_nor_the_entropy() -> None:
+    policy = TokenLogprobs(Qwen2ForCausalLM(Qwen2Config(**SIZES | {"vocab_size": 5000})), head_chunks=4)
+    batch = collate_tokens([([3], list(range(4, 44)))] * 2)
+    with WholeTensors() as plain:
+        policy(batch).logprobs.sum().backward()
+    with WholeTensors() as with_likely:
+        scores = policy(batch, num_likely=32)
+        (scores.logprobs.sum() + scores.likely.sum()).backward()
+    assert (plain.counts["_log_softmax"], plain.counts["exp"]) == (8, 4)
+    assert (with_likely.counts - plain.counts).keys() - {"detach"} == {"topk"}
+    assert with_likely.counts["topk"] == 4
 
 
 def test_long_micro_batches_over_large_vocabularies_have_more_parts() -> None:

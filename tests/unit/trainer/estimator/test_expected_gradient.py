@@ -1,0 +1,203 @@
+"""Expected gradients of the real head and loss, over every response of a small transformer.
+
+A response has up to three of four tokens, and ends with END. After its first token a tool adds one that the policy did
+not sample. Rewards have partial credit. Only two tokens count as likely, so that the others take the shortcut.
+"""
+
+import copy
+import itertools
+import math
+from dataclasses import replace
+from functools import cache
+
+import numpy as np
+import pytest
+import torch
+from drawn_samples import rollout_of
+from torch import Tensor
+from transformers import Qwen2Config, Qwen2ForCausalLM
+
+from gvm_api.spec import JobSpec
+from gvm_trainer.engine.gradients import score_batch
+from gvm_trainer.engine.policy_model import TokenLogprobs
+from gvm_trainer.engine.sketches import HeadSketch, SketchSum
+from gvm_trainer.estimator.baselines.base import Responses
+from gvm_trainer.estimator.baselines.token import TokenFit, fit_token
+from gvm_trainer.estimator.baselines.weighted import Moments, WeightedFit, fit_weighted
+from gvm_trainer.estimator.choice import estimator_of, loss_of
+from gvm_trainer.estimator.weighting import training_samples
+from gvm_trainer.losses.batching import collate, collate_tokens
+from gvm_trainer.losses.control_variate import control_variate, examples
+from gvm_trainer.samples import Group, Prompt, TrainingSample
+
+END, LIKELY = 0, 2
+PROMPT = Prompt(id="x", text="", token_ids=(1, 2), answer="")
+DRAWN = [
+    tokens
+    for length in (1, 2, 3)
+    for tokens in itertools.product(range(4), repeat=length)
+    if END not in tokens[:-1] and (length == 3 or tokens[-1] == END)
+]
+TOKENS = [(ys[0], 3 - ys[0], *ys[1:]) if len(ys) > 1 else ys for ys in DRAWN]
+MASKS = [np.arange(len(tokens)) != 1 for tokens in TOKENS]
+REWARDS = np.array([(sum(ys) % 3 == 0) + 0.1 * len(ys) - 0.4 * (ys[0] == 2) for ys in DRAWN])
+FITS = {
+    "weighted": WeightedFit(Moments(2.0, 1.3), Moments(7.0, -0.2)),
+    "token": TokenFit(-1.0, 3.0, np.random.default_rng(0).normal(size=12) * 0.4, mean=0.0),
+}
+
+
+@cache
+def model(change: float = 0.0) -> Qwen2ForCausalLM:
+    torch.manual_seed(0)
+    sizes = {"hidden_size": 8, "intermediate_size": 8, "num_attention_heads": 1, "num_key_value_heads": 1}
+    made = Qwen2ForCausalLM(Qwen2Config(vocab_size=4, num_hidden_layers=1, initializer_range=0.4, **sizes))
+    made.lm_head.weight.data += change * torch.randn(4, 8)
+    return made.double().eval()
+
+
+def policy(temperature: float = 1.0, change: float = 0.0) -> TokenLogprobs:
+    return TokenLogprobs(copy.deepcopy(model(change)), head_chunks=2, temperature=temperature)
+
+
+@cache
+def logprobs(temperature: float = 1.0, change: float = 0.0) -> list[Tensor]:
+    """Of every response, from the whole logits, with 0 for the tool's token."""
+    ids = torch.tensor([(*PROMPT.token_ids, *tokens, *[0] * (4 - len(tokens))) for tokens in TOKENS])
+    every = (model(change)(ids).logits[:, 1:-1] / temperature).log_softmax(-1).gather(2, ids[:, 2:, None])[..., 0]
+    return [own[: len(mask)] * torch.from_numpy(mask) for own, mask in zip(every, MASKS, strict=True)]
+
+
+def chances(temperature: float = 1.0, change: float = 0.0) -> Tensor:
+    return torch.stack([own.sum().exp() for own in logprobs(temperature, change)])
+
+
+def gradient(value: Tensor, owner: torch.nn.Module) -> Tensor:
+    return torch.cat([each.flatten() for each in torch.autograd.grad(value, [*owner.parameters()], retain_graph=True)])
+
+
+def truth(temperature: float = 1.0) -> Tensor:
+    return gradient(chances(temperature) @ torch.from_numpy(REWARDS), model())
+
+
+def job(**algorithm: object) -> JobSpec:
+    spec = {"model": {"path": "m"}, "dataset": {"path": "d"}, "rollout": {"maxResponseTokens": 1}}
+    return JobSpec.model_validate(spec | {"algorithm": {"name": "rloo", **algorithm}})
+
+
+def each_alone(spec: JobSpec, fit: object, *, temperature: float = 1.0, rate: float = 0.3) -> list[TrainingSample]:
+    """Every response as the only sample of the prompt, with its probability as its weight."""
+    estimator, samples = estimator_of(spec), []
+    estimator.baseline.fit = fit
+    for tokens, mask, reward, own in zip(TOKENS, MASKS, REWARDS, logprobs(temperature), strict=True):
+        outcome = "accepted" if reward > 0.6 else "rejected"
+        rollout = rollout_of(outcome, "x", token_ids=tokens, loss_mask=mask, logprobs=own.tolist(), reward=reward)
+        (sample,) = training_samples([Group(prompt=PROMPT, rollouts=(rollout,), accept_rate=rate)], estimator)
+        samples.append(replace(sample, weight=sample.weight * own.sum().exp().item()))
+    return samples
+
+
+def estimate(spec: JobSpec, samples: list[TrainingSample], learner: TokenLogprobs) -> Tensor:
+    batch = collate(samples)
+    scores = learner(batch, num_likely=LIKELY if spec.algorithm.baseline == "token" else 0)
+    return -gradient(loss_of(spec.algorithm)(scores, batch)[0], learner)
+
+
+def assert_same(found: Tensor, expected: Tensor) -> None:
+    assert expected.norm() > 0.05
+    assert (found - expected).norm() < 1e-5 * expected.norm()
+
+
+def test_these_are_all_responses() -> None:
+    assert chances().sum().item() == pytest.approx(1.0)
+    assert (truth(0.6) - truth()).norm() > 0.2 * truth().norm()
+
+
+@pytest.mark.parametrize("temperature", [1.0, 0.6])
+@pytest.mark.parametrize("loss", ["clip", "cispo"])
+@pytest.mark.parametrize("is_fitted", [False, True])
+@pytest.mark.parametrize("baseline", FITS)
+def test_with_any_fit_one_sample_follows_the_expected_reward(
+    baseline: str, is_fitted: bool, loss: str, temperature: float
+) -> None:
+    spec = job(baseline=baseline, loss=loss)
+    samples = each_alone(spec, FITS[baseline] if is_fitted else None, temperature=temperature)
+    assert_same(estimate(spec, samples, policy(temperature)), truth(temperature))
+
+
+@pytest.mark.parametrize(("rate", "spread"), [(0.3, 0.21), (0.001, 7 / 64), (1.0, 7 / 64)])
+@pytest.mark.parametrize("baseline", FITS)
+def test_grpo_divides_by_the_expected_spread_but_not_by_a_tiny_one(baseline: str, rate: float, spread: float) -> None:
+    spec = job(name="grpo", baseline=baseline)
+    assert_same(estimate(spec, each_alone(spec, FITS[baseline], rate=rate), policy()), truth() / math.sqrt(spread))
+
+
+def test_off_policy_the_control_variate_leaves_the_clipped_objective_as_it_is() -> None:
+    spec, learner = job(baseline="token"), policy(change=0.1)
+    batch = collate(each_alone(spec, FITS["token"]))
+    scores, loss = learner(batch, num_likely=LIKELY), loss_of(spec.algorithm)
+    whole, stats = loss(scores, batch)
+    parts = control_variate(scores, batch)
+    plain, _ = loss(scores._replace(likely=None), replace(batch, advantages=batch.advantages - parts.values))
+    assert stats.means()["clipped"] > 0.1
+    assert gradient((parts.exact * batch.weights).sum(), learner).norm() > 0.05
+    assert_same(gradient(whole, learner), gradient(plain, learner))
+
+
+def test_a_stored_response_is_trained_on_as_without_the_token_baseline() -> None:
+    stored = [replace(sample, token_baseline=None) for sample in each_alone(job(baseline="token"), None)[:9]]
+    assert_same(estimate(job(baseline="token"), stored, policy()), estimate(job(), stored, policy()))
+
+
+def variance(spec: JobSpec, fit: object) -> float:
+    learner = policy()
+    return sum(
+        float((estimate(spec, [sample], learner) / sample.weight - truth()).square().sum()) * sample.weight
+        for sample in each_alone(spec, fit, rate=rate())
+    )
+
+
+def rate() -> float:
+    return float(chances().detach().numpy()[REWARDS > 0.6].sum())
+
+
+def population(measured: Tensor) -> Responses:
+    return Responses(REWARDS, REWARDS > 0.6, np.full(len(DRAWN), rate()), chances().detach().numpy(), measured.numpy())
+
+
+def test_the_weighted_baseline_is_the_number_with_the_least_variance() -> None:
+    squares = torch.stack([gradient(own.sum(), model()).square().sum() for own in logprobs()])
+    best = fit_weighted(population(squares)).baseline(rate())
+    noise = [(chances() * squares).detach().numpy() @ (REWARDS - best - step) ** 2 for step in (-1e-3, 0.0, 1e-3)]
+    assert noise[1] < min(noise[0], noise[2])
+
+
+def test_the_fitted_token_baseline_has_less_variance_than_the_expected_reward() -> None:
+    spec = job(baseline="token")
+    batch = collate(each_alone(spec, None))
+    fit = fit_token(population(examples(policy()(batch, num_likely=LIKELY), batch.scored_lengths)))
+    constant = Moments(1.0, fit.mean)
+    assert variance(spec, fit) < 0.9 * variance(job(baseline="weighted"), WeightedFit(constant, constant))
+
+
+@pytest.mark.parametrize("cap", [None, 2.0])
+def test_norms_and_sketches_are_those_of_the_policy_at_its_temperature(cap: float | None) -> None:
+    learner, batch = policy(0.6).float(), collate_tokens([(PROMPT.token_ids, (3, 1, 2))])
+    learner.transform = replace(learner.transform, cap=cap)
+    maps = HeadSketch(num_vocab=4, width=8, seed=1)
+    sketch = SketchSum(maps, num_samples=1)
+    scores = learner(batch, sketch)
+    (head,) = torch.autograd.grad(scores.logprobs.sum(), learner.head.weight)
+    scored = score_batch(learner, batch, parameters="head")
+    torch.testing.assert_close(scored.logprobs, scores.logprobs.detach())
+    torch.testing.assert_close(scored.sq_norms[0], head.square().sum())
+    buckets = (torch.arange(4)[:, None] + maps.width_buckets) % 256
+    signed = head * maps.vocab_signs[:, None] * maps.width_signs
+    torch.testing.assert_close(sketch.sketches()[0], torch.zeros(256).index_add(0, buckets.flatten(), signed.flatten()))
+
+
+def test_the_policy_can_be_asked_at_another_temperature_for_a_moment() -> None:
+    learner, batch = policy(0.6), collate_tokens([(PROMPT.token_ids, (END,))])
+    with learner.at_temperature(1.0):
+        assert learner(batch).logprobs.item() == pytest.approx(logprobs()[0].item())
+    assert learner(batch).logprobs.item() == pytest.approx(logprobs(0.6)[0].item())

@@ -1,0 +1,91 @@
+"""GSPO, CISPO and the mask for mismatched responses, against their formulas, written for one response at a time."""
+
+from dataclasses import replace
+
+import numpy as np
+import pytest
+import torch
+from drawn_samples import named, rollout_of
+
+from gvm_api.spec import AlgorithmSpec, JobSpec
+from gvm_trainer.estimator.choice import estimator_of, loss_of
+from gvm_trainer.estimator.weighting import training_samples
+from gvm_trainer.losses.batching import collate
+from gvm_trainer.losses.terms import TokenScores
+from gvm_trainer.samples import Group, TrainingSample
+
+LOG_RATIOS = [[0.5, -0.4], [0.2, 0.1, 0.3], [-0.3], [2.0, 0.1, -0.9, 0.0], [-0.2, -0.4], [0.01, 0.02]]
+ADVANTAGES = [1.0, 0.5, 2.0, -1.0, -0.7, -0.3]
+
+
+def samples() -> list[TrainingSample]:
+    """Each begins with a token outside the loss mask, and has the weight 1/length."""
+    rollouts = [
+        rollout_of("accepted", token_ids=[1] * (n + 1), logprobs=[0] + [-3] * n, loss_mask=[0] + [1] * n)
+        for n in map(len, LOG_RATIOS)
+    ]
+    return [
+        TrainingSample.of(named("a"), rollout, advantage=advantage, weight=1 / rollout.num_generated)
+        for rollout, advantage in zip(rollouts, ADVANTAGES, strict=True)
+    ]
+
+
+def leaves() -> list[torch.Tensor]:
+    return [(torch.tensor(own, dtype=torch.float64) - 3).requires_grad_() for own in LOG_RATIOS]
+
+
+def ours(given: list[TrainingSample], **algorithm: object) -> tuple[float, list[torch.Tensor], float]:
+    """Value, gradients by response, and the share of clipped tokens."""
+    each, loss = leaves(), loss_of(AlgorithmSpec.model_validate({"name": "grpo", **algorithm}))
+    value, stats = loss(TokenScores(torch.cat(each), torch.cat(each).detach()), collate(given))
+    return value.item(), list(torch.autograd.grad(value, each)), stats.means()["clipped"]
+
+
+def test_gspo_clips_the_geometric_mean_of_a_responses_ratios() -> None:
+    each = leaves()
+    ratios, advantages = torch.stack([(own + 3).mean().exp() for own in each]), torch.tensor(ADVANTAGES)
+    formula = -torch.minimum(ratios * advantages, ratios.clamp(0.9, 1.15) * advantages).sum()
+    value, gradients, clipped = ours(samples(), loss="gspo", oldLogprobs="learner", clipLow=0.1, clipHigh=0.15)
+    assert value == pytest.approx(formula.item())
+    torch.testing.assert_close(gradients, list(torch.autograd.grad(formula, each)))
+    assert [bool(own.any()) for own in gradients] == [True, False, True, True, False, True]
+    assert clipped == pytest.approx(5 / 14)
+
+
+def test_gspo_divides_by_each_length_and_does_not_replay_unless_told_to() -> None:
+    algorithm = {"name": "rloo", "loss": "gspo", "oldLogprobs": "learner"}
+    spec = JobSpec.model_validate({"model": {"path": "m"}, "dataset": {"path": "d"}, "algorithm": algorithm})
+    rollouts = (rollout_of("accepted", token_ids=(1, 2)), rollout_of("rejected", index=1, token_ids=(1, 2, 3, 4, 5)))
+    found = training_samples([Group(prompt=named("a"), rollouts=rollouts)], estimator_of(spec))
+    assert [sample.weight for sample in found] == pytest.approx([1 / 2 / 2, 1 / 2 / 5])
+    assert not spec.replays
+
+
+@pytest.mark.parametrize("cap", [5.0, 1.3])
+def test_cispo_weighs_every_token_by_its_ratio_up_to_the_cap(cap: float) -> None:
+    _, gradients, clipped = ours(samples(), loss="cispo", cispoCap=cap)
+    for found, log_ratios, advantage in zip(gradients, LOG_RATIOS, ADVANTAGES, strict=True):
+        np.testing.assert_allclose(found, -np.minimum(np.exp(log_ratios), cap) * advantage / len(found), rtol=1e-6)
+    assert clipped == pytest.approx((np.exp(np.concatenate(LOG_RATIOS)) > cap).mean())
+
+
+def test_the_mask_drops_new_responses_by_their_mean_log_ratio_and_leaves_the_others_as_they_were() -> None:
+    given = samples()
+    given[2] = replace(given[2], key=("a", "replay", 0))
+    _, whole, _ = ours(given, loss="cispo")
+    _, masked, _ = ours(given, loss="cispo", maskMismatchAbove=0.25)
+    is_kept = [True, True, True, False, False, True]  # means of .05, .2, a stored one, .3, −.3 and .015
+    torch.testing.assert_close(masked, [own * kept for own, kept in zip(whole, is_kept, strict=True)])
+
+
+def test_with_the_learners_old_probabilities_the_mask_ignores_the_updates_since() -> None:
+    given = samples()
+    given[0] = replace(given[0], old_logprobs=given[0].old_logprobs + np.float32(0.3))
+    _, gradients, _ = ours(given, loss="cispo", oldLogprobs="learner", maskMismatchAbove=0.25)
+    assert [bool(own.any()) for own in gradients] == [False] + [True] * 5
+
+
+@pytest.mark.parametrize("loss", ["gspo", "cispo"])
+def test_a_rank_without_samples_has_no_loss(loss: str) -> None:
+    algorithm = AlgorithmSpec.model_validate({"loss": loss, "oldLogprobs": "learner", "maskMismatchAbove": 0.1})
+    assert loss_of(algorithm)(TokenScores(torch.zeros(0), torch.zeros(0)), collate([]))[0] == 0
