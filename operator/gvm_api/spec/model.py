@@ -1,6 +1,6 @@
 """What to train: `model`."""
 
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 
 from pydantic import Field
 
@@ -70,6 +70,10 @@ class ModelSpec(SpecPart):
 
     chat_template_args: dict[str, str | int | float | bool] = Field(default={}, max_length=32)
     """Another name for chatTemplateKwargs. If both set a variable, this one counts."""
+
+    response_template: dict[str, Any] | None = None
+    """How tool calls are read from a response, as a `response_template` of transformers. Unset: the tokenizer's own, or
+    the one that TRL has for its chat template. Only used with `environment`."""
 
     lora: LoraSpec | None = None
     """Train a low-rank adapter (LoRA) instead of all weights; `{}` uses the defaults below. It needs less memory, and

@@ -53,6 +53,10 @@ class PromptRenderer:
             return self._apply_chat_template(messages, problem.variables)
         return "\n\n".join(message["content"] for message in messages)
 
+    def messages(self, problem: Problem) -> list[Message]:
+        """The conversation before the chat template is applied, without marks."""
+        return [{**each, "content": self.special.unmarked(each["content"])} for each in self._conversation(problem)]
+
     def token_ids(self, texts: Sequence[str]) -> list[list[int]]:
         """The token IDs of rendered texts, with one BOS if the model has one."""
         before = self._before

@@ -88,7 +88,7 @@ class RolloutClient:
             raise ValueError("urls: at least one rollout server is needed")
         self._names = Names(urls, lookup_seconds=lookup_seconds)
         self._model = model
-        self._training = SamplingParams(max_tokens=max_tokens, temperature=temperature, top_p=top_p)
+        self.training = SamplingParams(max_tokens=max_tokens, temperature=temperature, top_p=top_p)
         self._timeout_seconds = timeout_seconds
         self._retries = retries
         self._stop = Stop(token_ids=tuple(stop_token_ids), strings=tuple(stop_strings))
@@ -168,7 +168,7 @@ class RolloutClient:
 
     def stream(self, params: SamplingParams | None = None) -> AbstractAsyncContextManager[SampleStream]:
         """A stream of samples. `params` defaults to those of training. `SampleStream.draw` describes the errors."""
-        params = params or self._training
+        params = params or self.training
         silence = samples_api.silence_limit(params.max_tokens, floor_seconds=self._timeout_seconds)
         return self._stream(
             partial(
