@@ -174,7 +174,11 @@ def _model(spec: JobSpec) -> Iterator[_Unused]:
     if spec.model.path.startswith(("/", ".", "~")) or spec.model.path.count("/") > 1:
         yield _Unused("model", "revision", "for a directory, only for a hub ID")
     if not spec.dataset.use_chat_template:
-        yield _Unused("model", "chatTemplate chatTemplateKwargs", "on training with dataset.useChatTemplate false")
+        yield _Unused(
+            "model",
+            "chatTemplate chatTemplateKwargs chatTemplateArgs",
+            "on training with dataset.useChatTemplate false",
+        )
     sets = {f"evaluation.datasets.{index}": data for index, data in enumerate(spec.evaluation.datasets)}
     for section, data in {"dataset": spec.dataset, **sets}.items():
         if data.path.lower().removesuffix(".gz").endswith((".jsonl", ".json", ".parquet", ".csv", ".tsv")):

@@ -10,6 +10,8 @@ spec:
     trustRemoteCode: false
     revision: v1.0
     chatTemplate: '{{ messages }}'
+    chatTemplateArgs:
+      reasoning_effort: low
     chatTemplateKwargs:
       enable_thinking: false
     lora:
@@ -43,6 +45,15 @@ spec:
     includeThinking: true
     requireFinished: true
     pattern: \\boxed\{{answer}\}
+  environment:
+    tools:
+    - task:search
+    class: task:Notebook
+    maxTurns: 8
+    stepTimeoutSeconds: 60.0
+    maxToolResultTokens: 256
+    concurrency: 128
+    workerMemoryGib: 1.0
   algorithm:
     name: raftpp
     baseline: group
@@ -121,6 +132,10 @@ spec:
     maxResponseTokens: 3072
     temperature: 1.0
     topP: 1.0
+    stop:
+    - </answer>
+    stopTokenIds:
+    - 151643
     concurrency: 256
     requestTimeoutSeconds: 600.0
     requestRetries: 3
@@ -159,6 +174,7 @@ spec:
     warmupSteps: 0
     learningRateSchedule: constant
     weightDecay: 0.01
+    adamEpsilon: 1.0e-15
     adamBetas:
     - 0.9
     - 0.999

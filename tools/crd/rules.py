@@ -37,6 +37,7 @@ def rules() -> dict[str, tuple[Rule, ...]]:
         "spec.model.lora": _LORA,
         "spec.dataset": _DATASET,
         "spec.reward": _REWARD,
+        "spec.environment": _ENVIRONMENT,
         "spec.algorithm": _ALGORITHM,
         "spec.allocation": _ALLOCATION,
         "spec.rollout": _ROLLOUT,
@@ -359,12 +360,11 @@ _ALLOCATION = (
     ),
 )
 
-_ROLLOUT = tuple(
+_ROLLOUT = (
     Rule(
-        f"self.{field} == 1.0",
-        f"{field} other than 1 would sample from a different distribution than the one being trained; set {field}: 1",
-    )
-    for field in ("temperature", "topP")
+        "self.topP == 1.0",
+        "topP other than 1 would sample from a different distribution than the one being trained; set topP: 1",
+    ),
 )
 
 _LEARNER = (
@@ -395,6 +395,12 @@ _STORAGE = (
         "!self.volume.exists(k, k in ['emptyDir', 'ephemeral'])",
         "volume must be one that the job's pods can share; use a claim, nfs or hostPath",
     ),
+)
+
+_HAS_TOOLS = "(has(self.class) || size(self.tools) > 0)"
+_ENVIRONMENT = (
+    Rule(f"has(self.agent) || {_HAS_TOOLS}", "needs `tools`, `class` or `agent`; add tools: [package.module:function]"),
+    Rule(f"!has(self.agent) || !{_HAS_TOOLS}", "agent calls its own tools; remove `tools` and `class`, or `agent`"),
 )
 
 _CODE = (

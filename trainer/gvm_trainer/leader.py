@@ -66,7 +66,8 @@ async def over_the_network(
             concurrency=spec.rollout.concurrency * spec.rollout.data_parallel_size,
             timeout_seconds=spec.rollout.request_timeout_seconds,
             retries=spec.rollout.request_retries,
-            stop_token_ids=() if turn_end is None else (turn_end,),
+            stop_token_ids=(*spec.rollout.stop_token_ids, *(() if turn_end is None else (turn_end,))),
+            stop_strings=spec.rollout.stop,
             on_stale=sync.restore,
         )
     )
@@ -123,7 +124,7 @@ async def lead(
         )
         if damaged:
             reporter.warn(damaged)
-        text = ResponseText(tokenizer, spec.reward)
+        text = ResponseText(tokenizer, spec.reward, spec.rollout.stop)
         environment = SingleTurn(text, reward)
         schedule = SCHEDULES[spec.allocation.schedule](
             spec=spec,

@@ -12,6 +12,7 @@ from gvm_api.spec.data import DatasetSpec, EvaluationSpec
 from gvm_api.spec.metadata import CommonMetadataSpec
 from gvm_api.spec.mirror import SECRETS
 from gvm_api.spec.model import ModelSpec
+from gvm_api.spec.environment import EnvironmentSpec
 from gvm_api.spec.policies import BUILT_IN, PolicyFacts, those_that
 from gvm_api.spec.reward import RewardSpec
 from gvm_api.spec.roles import AllocatorSpec, LearnerSpec, RolloutSpec
@@ -39,6 +40,9 @@ class JobSpec(SpecPart):
     code: CodeSpec | None = None
     """Your own rewards, tools and agents, without building an image. Unset: modules are imported from the learner's
     working directory and its PYTHONPATH."""
+
+    environment: EnvironmentSpec | None = None
+    """Tools or an agent, for episodes of several turns. Unset: the model answers once."""
 
     algorithm: AlgorithmSpec = AlgorithmSpec()
     """The update rule, and how long to train."""
