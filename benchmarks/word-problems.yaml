@@ -1,0 +1,46 @@
+# The proving ground of docs/convergence.md: a pretrained model on real word problems, which it solves in its own words.
+# The data is not part of the project. `--data FOLDER` of the benchmarks links runs/data to it.
+apiVersion: gvm.rlhflow.dev/v1alpha1
+kind: GVMTrainingJob
+metadata:
+  name: real-word-problems
+spec:
+  model:
+    path: HuggingFaceTB/SmolLM2-360M-Instruct
+    revision: a10cc1512eabd3dde888204e902eca88bddb4951
+    dtype: float32
+    lora: {}                                # so that two runs fit into 24 GiB
+  dataset:
+    path: runs/data/train.jsonl
+    idField: id
+    systemPrompt: Solve briefly.
+    maxPromptTokens: 160
+  reward:
+    type: math
+    pattern: '(-?\d+(?:,\d{3})*(?:\.\d+)?)\D*$'   # the last number
+    requireFinished: true
+  algorithm:
+    name: raftpp
+    maxIterations: 8
+    promptsPerIteration: 128
+    updatesPerIteration: 4
+  allocation:
+    policy: uniform
+    samplesPerPrompt: 1
+  rollout:
+    maxResponseTokens: 128
+    env:
+    - {name: OMP_NUM_THREADS, value: "1"}
+    - {name: VLLM_CPU_KVCACHE_SPACE, value: "3"}
+  learner:
+    learningRate: 2.0e-4
+    microBatchTokens: 1024
+    env:
+    - {name: OMP_NUM_THREADS, value: "1"}
+  evaluation:
+    everyIterations: 4
+    datasets:
+    - {name: sampled, path: runs/data/eval.jsonl, idField: id, temperature: 1.0}
+    - {name: greedy, path: runs/data/eval.jsonl, idField: id}
+  storage:
+    checkpointEveryIterations: 1
