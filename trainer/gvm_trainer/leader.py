@@ -124,7 +124,7 @@ async def lead(
         )
         if damaged:
             reporter.warn(damaged)
-        text = ResponseText(tokenizer, spec.reward, spec.rollout.stop)
+        text = ResponseText(tokenizer, spec.reward)
         environment = SingleTurn(text, reward)
         schedule = SCHEDULES[spec.allocation.schedule](
             spec=spec,
