@@ -55,6 +55,12 @@ class ReplayBuffer:
         """Number of prompts with at least one stored response."""
         return len(self._stored)
 
+    @property
+    def mean_tokens(self) -> float:
+        """Mean length of a drawn response together with its prompt. There must be one."""
+        newest = (own[-1] for own in self._stored.values())
+        return sum(len(r.prompt.token_ids) + len(r.rollout.token_ids) for r in newest) / self.num_prompts
+
     def add(self, iteration: int, groups: Iterable[Group]) -> None:
         """Store the accepted responses of an iteration, and discard those that are too old."""
         if not self.is_on:
@@ -106,8 +112,9 @@ class ReplayBuffer:
             "logprobs": np.concatenate([np.empty(0, np.float32), *(r.logprobs for r in rollouts)]),
             "loss_mask": np.concatenate([np.empty(0, np.bool_), *(r.loss_mask for r in rollouts)]),
         }
-        texts = json.dumps([[p.id, p.text, p.answer] for p in prompts])
-        save_file(arrays, directory / _FILE, metadata={"prompts": texts, "reward": reward})
+        # Not in the metadata, which is limited to 100 MB.
+        arrays["prompts"] = np.frombuffer(json.dumps([[p.id, p.text, p.answer] for p in prompts]).encode(), np.uint8)
+        save_file(arrays, directory / _FILE, metadata={"reward": reward})
 
     def load(self, directory: Path, *, reward: str = "", may_begin: bool = True) -> None:
         """Restore what `save` wrote. Without a file, or if the reward function was edited since, the buffer is empty.
@@ -129,7 +136,9 @@ class ReplayBuffer:
                 if metadata.get("reward", reward) != reward:  # earlier releases did not record it
                     logger.warning("the reward function was edited, so responses that it accepted before are discarded")
                     return
-                self._fill({name: content.get_tensor(name) for name in content.offset_keys()}, metadata["prompts"])
+                arrays = {name: content.get_tensor(name) for name in content.offset_keys()}
+                # Releases before 0.4.0 have the texts in the metadata.
+                self._fill(arrays, arrays["prompts"].tobytes().decode() if "prompts" in arrays else metadata["prompts"])
         except (OSError, KeyError, ValueError, IndexError, SafetensorError) as error:
             raise ValueError(f"{file} is damaged: {error}") from error
 

@@ -7,6 +7,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 from drawn_samples import plain, rollout_of, training_sample
+from safetensors.numpy import load_file, save_file
 
 from gvm_trainer.estimator.replay import KEPT_PER_PROMPT, ReplayBuffer, StoredResponse, with_replay
 from gvm_trainer.estimator.weighting import Weighting
@@ -102,6 +103,27 @@ def test_a_buffer_that_was_saved_and_loaded_draws_the_same(tmp_path: Path) -> No
         return plain([samples, [(each.prompt, each.iteration) for each in stored]])
 
     assert [trained_on(buffer, seed) for seed in range(20)] == [trained_on(loaded, seed) for seed in range(20)]
+
+
+def test_prompts_can_be_saved_whose_texts_exceed_the_100_mb_of_a_header(tmp_path: Path) -> None:
+    buffer, text = ReplayBuffer(max_age=8), "数" * 6_000_000  # six bytes each in JSON
+    long = [Prompt(id=name, text=text, token_ids=(1,), answer=[name]) for name in "abc"]
+    buffer.add(1, [Group(prompt=each, rollouts=(sample(each.id, 0),)) for each in long])
+    buffer.save(tmp_path)
+    buffer.load(tmp_path)
+    stored = buffer.draw(3, without=(), generator=np.random.default_rng(0))
+    assert sorted((each.prompt for each in stored), key=lambda each: each.id) == long
+
+
+def test_a_buffer_with_the_texts_in_its_header_as_up_to_release_0_3_is_read(tmp_path: Path) -> None:
+    buffer, file = filled(), tmp_path / "replay.safetensors"
+    buffer.save(tmp_path)
+    arrays = load_file(file)
+    texts = arrays.pop("prompts").tobytes().decode()
+    save_file(arrays, file, metadata={"prompts": texts, "reward": ""})
+    loaded = ReplayBuffer(max_age=8)
+    loaded.load(tmp_path)
+    assert drawn(loaded, 3) == drawn(buffer, 3) != []
 
 
 def test_responses_are_dropped_if_the_reward_function_was_edited(tmp_path: Path) -> None:
