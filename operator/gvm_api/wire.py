@@ -4,6 +4,7 @@ Every request that changes something carries (iteration, block, key). Repeating 
 nothing.
 """
 
+from collections.abc import Sized
 from typing import Annotated, Any, Literal, Self
 
 from pydantic import BeforeValidator, Field, model_validator
@@ -11,6 +12,7 @@ from pydantic import BeforeValidator, Field, model_validator
 from gvm_api.base import Contract
 from gvm_api.recorded import upgraded_allocation
 from gvm_api.spec import MAX_PROMPTS, AllocationSpec, Family
+from gvm_api.spec.policies import EstimatorKind, estimator_kind
 from gvm_api.stopping import StoppingRule
 
 Count = Annotated[int, Field(ge=0, le=2**53)]
@@ -25,6 +27,19 @@ PriorSource = Literal["fixed", "population", "predicted"]
 
 Square = Annotated[float, Field(ge=0, le=1e200, allow_inf_nan=False)]
 Product = Annotated[float, Field(ge=-1e200, le=1e200, allow_inf_nan=False)]
+
+
+def _unless(default: Any) -> Any:
+    """A field that is left out while it has its default, so that requests without it keep the digest in a ledger."""
+    return Field(default=default, exclude_if=lambda value: value == default)
+
+
+def _check_one_each(num_prompts: int, **entries: Sized) -> None:
+    for name, given in entries.items():
+        if len(given) not in (0, num_prompts):
+            raise ValueError(
+                f"{name} has {len(given)} entries for {num_prompts} prompts; give one for each prompt, or none at all"
+            )
 
 
 def _with_parity_of_first_release(allocation: Any) -> Any:
@@ -78,6 +93,9 @@ class PromptOutcome(Contract):
 
     predicted_rate: Rate | None = None
     """The acceptance rate predicted before sampling, if there was a prediction."""
+
+    source: str = _unless("")
+    """Name of the prompt's source, if the data set is a mixture."""
 
     @model_validator(mode="after")
     def _counts_fit(self) -> Self:
@@ -152,6 +170,19 @@ class Plan(Contract):
     num_at_cap: Count
 
 
+class SampleCosts(Contract):
+    """What a sample costs besides its generated tokens, in generated tokens."""
+
+    prefilled: Annotated[float, Field(ge=0, le=1e6)]
+    """A token of a prompt on a server."""
+
+    trained: Annotated[float, Field(ge=0, le=1e6)]
+    """A token of a prompt or of a response that is trained on."""
+
+    prompt_tokens: tuple[Count, ...]
+    """The length of each prompt."""
+
+
 class RulesRequest(Mutation):
     """POST /v1/jobs/{job}/rules: get stopping rules for an iteration's prompts, with the sequential schedule."""
 
@@ -176,12 +207,27 @@ class RulesRequest(Mutation):
     response_tokens: Cost = 1.0
     """Assumed length of a response until one has been seen, in tokens. Only matters for a budget in tokens."""
 
+    fits_baseline: bool = _unless(False)
+    """Whether family rloo compares a reward with a fitted baseline, so that a single sample has a gradient."""
+
+    costs: SampleCosts | None = _unless(None)
+    """With these, a sample's benefit is set against its total cost, and without them against its generated tokens."""
+
+    sources: tuple[str, ...] = _unless(())
+    """Name of each prompt's source. Each source has its own prior, lengths and exploration. Empty: there is one."""
+
+    @property
+    def estimator(self) -> EstimatorKind:
+        """The family together with its baseline."""
+        return estimator_kind(self.family, fits_baseline=self.fits_baseline)
+
     @model_validator(mode="after")
-    def _predicts_each_prompt(self) -> Self:
-        if len(self.predicted_rates) not in (0, len(self.prompt_ids)):
+    def _describes_each_prompt(self) -> Self:
+        m = len(self.prompt_ids)
+        _check_one_each(m, predictedRates=self.predicted_rates, sources=self.sources)
+        if self.costs is not None and len(self.costs.prompt_tokens) != m:
             raise ValueError(
-                f"predictedRates has {len(self.predicted_rates)} entries for {len(self.prompt_ids)} prompts; "
-                "give one for each prompt, or none at all"
+                f"costs.promptTokens has {len(self.costs.prompt_tokens)} entries for {m} prompts; give one for each"
             )
         return self
 
@@ -352,6 +398,17 @@ class GradientsRequest(Mutation):
     gradients: Annotated[tuple[PromptGradients, ...], Field(max_length=2 * MAX_PROMPTS)]
     """For the iteration's prompts, and for others whose stored responses were trained on again."""
 
+    fits_baseline: bool = _unless(False)
+    """As in the request for the rules."""
+
+    sources: tuple[str, ...] = _unless(())
+    """As in the request for the rules."""
+
+    @property
+    def estimator(self) -> EstimatorKind:
+        """The family together with its baseline."""
+        return estimator_kind(self.family, fits_baseline=self.fits_baseline)
+
     @model_validator(mode="after")
     def _verdicts_fit(self) -> Self:
         if not len(self.prompt_ids) == len(self.num_judged) == len(self.num_accepted):
@@ -359,11 +416,7 @@ class GradientsRequest(Mutation):
                 f"promptIds, numJudged and numAccepted have {len(self.prompt_ids)}, {len(self.num_judged)} and "
                 f"{len(self.num_accepted)} entries; give one of each for every prompt"
             )
-        if len(self.predicted_rates) not in (0, len(self.prompt_ids)):
-            raise ValueError(
-                f"predictedRates has {len(self.predicted_rates)} entries for {len(self.prompt_ids)} prompts; "
-                "give one for each prompt, or none at all"
-            )
+        _check_one_each(len(self.prompt_ids), predictedRates=self.predicted_rates, sources=self.sources)
         for prompt_id, n, k in zip(self.prompt_ids, self.num_judged, self.num_accepted, strict=True):
             if k > n:
                 raise ValueError(
@@ -482,6 +535,9 @@ class Progress(Contract):
 
     unjudged_message: str = ""
     """The most frequent reason for this."""
+
+    troubles: dict[str, str] = Field(default={})
+    """What is wrong with a part of the run, by the type of the condition that shows it. Empty: the part works."""
 
     message: str = ""
     waiting: Waiting | None = None

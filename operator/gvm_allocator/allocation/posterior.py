@@ -15,8 +15,9 @@ import numpy.typing as npt
 from gvm_allocator.allocation.arrays import BoolArray, FloatArray, IntArray
 from gvm_allocator.allocation.lengths import Lengths, lengths_of, usual_lengths
 from gvm_allocator.allocation.moments import PairSums, tenth
-from gvm_allocator.allocation.prior import Prior, fit_prior, fit_strength, log_likelihood
-from gvm_allocator.allocation.rows import COLUMNS, Rows
+from gvm_allocator.allocation.prior import Prior
+from gvm_allocator.allocation.prior_choice import prior_of
+from gvm_allocator.allocation.rows import COLUMNS, Rows, source_numbers
 from gvm_allocator.allocation.visit_log import VisitLog
 from gvm_api.spec import AllocationSpec
 from gvm_api.wire import GradientsRequest, ObserveRequest, PriorSource, PromptPosterior
@@ -148,6 +149,7 @@ class Posterior:
         outcomes = request.outcomes
         at = self._place([outcome.id for outcome in outcomes])
         self._begin_visits(np.unique(at), request, allocation)
+        self._rows["source"][at] = source_numbers([outcome.source for outcome in outcomes])
         samples = np.array([outcome.num_samples for outcome in outcomes], dtype=np.int64)
         accepted = np.array([outcome.num_accepted for outcome in outcomes], dtype=np.int64)
         unjudged = np.array([outcome.num_unjudged for outcome in outcomes], dtype=np.int64)
@@ -240,24 +242,24 @@ class Posterior:
         policy_version: int,
         predicted_rates: Sequence[float] = (),
         response_tokens: float = 1.0,
+        sources: Sequence[str] = (),
     ) -> BetaBelief:
         """Beta estimates for a visit at `policy_version`, from earlier visits alone. Nothing is changed.
 
         The prior comes from `predicted_rates`, one for each prompt, if `allocation.prior.source` asks for them and
         their predictions have been more likely so far than the Beta distribution of all prompts. Otherwise it is that
         distribution (`prior.fit_prior`, fitted to the newest visits), or a fixed one if the source is fixed.
-        `response_tokens` is the expected length until there are responses.
+        `response_tokens` is the expected length until there are responses. With `sources`, one for each prompt, the
+        prior and the usual lengths are those of the prompt's source.
         """
-        rows, everyone = self._gather(ids), self._everyone
+        rows = self._gather(ids)
+        rows["source"][:] = source_numbers(sources) if sources else 0
         a, b, prior = self._beta(rows, allocation, policy_version, predicted_rates)
         rates = _accept_rates(rows, allocation, policy_version)
-        usual = usual_lengths(
-            everyone["accepted"], everyone["rejected"], _judged_tokens(everyone), default=response_tokens
-        )
         return BetaBelief(
             a=a,
             b=b,
-            lengths=lengths_of(rows["accepted"], rows["rejected"], _judged_tokens(rows), usual),
+            lengths=self._lengths(rows, default=response_tokens),
             grad_norm=self._grad_norm(rows, rates, allocation, policy_version, before=None),
             num_observed=rows["num_judged"],
             num_visits=rows["num_visits"],
@@ -265,6 +267,19 @@ class Posterior:
             prior=prior.source,
             prior_strength=prior.strength,
         )
+
+    def _lengths(self, rows: Rows, *, default: float) -> Lengths:
+        """Expected lengths for these rows, from their own responses and the usual ones of their source."""
+        everyone, lengths = self._everyone, Lengths(accepted=np.empty(len(rows)), rejected=np.empty(len(rows)))
+        seen = (everyone["accepted"], everyone["rejected"], _judged_tokens(everyone))
+        own = (rows["accepted"], rows["rejected"], _judged_tokens(rows))
+        for source in np.unique(rows["source"]):
+            is_alike, at = everyone["source"] == source, rows["source"] == source
+            alike = is_alike if source and is_alike.any() else slice(None)
+            usual = usual_lengths(seen[0][alike], seen[1][alike], seen[2][alike], default=default)
+            found = lengths_of(own[0][at], own[1][at], own[2][at], usual)
+            lengths.accepted[at], lengths.rejected[at] = found.accepted, found.rejected
+        return lengths
 
     def _grad_norm(
         self, rows: Rows, rates: FloatArray, allocation: AllocationSpec, policy_version: int, *, before: int | None
@@ -283,24 +298,10 @@ class Posterior:
         self, rows: Rows, allocation: AllocationSpec, policy_version: int, predicted_rates: Sequence[float] = ()
     ) -> tuple[FloatArray, FloatArray, Prior]:
         """a and b of `BetaBelief` for these rows, shape (m,) each, and the prior that they include."""
-        prior = self._prior(allocation, policy_version, np.array(predicted_rates, dtype=np.float64))
+        predicted = np.array(predicted_rates, dtype=np.float64)
+        prior = prior_of(self.visit_log, allocation.prior, policy_version, predicted, rows["source"])
         worth = _worth(rows, allocation, policy_version)
         return prior.a + worth * rows["accepted"], prior.b + worth * rows["rejected"], prior
-
-    def _prior(self, allocation: AllocationSpec, policy_version: int, predicted_rates: FloatArray) -> Prior:
-        default = (allocation.prior.accepted, allocation.prior.rejected)
-        if allocation.prior.source == "fixed" or not len(self.visit_log):
-            return Prior.of_all("fixed", *default)
-        population = Prior.of_all("population", *fit_prior(self.visit_log.visits(policy_version), default=default))
-        if allocation.prior.source == "population" or not predicted_rates.size:
-            return population
-        visits, predicted = self.visit_log.predicted_visits(policy_version)
-        if not predicted.size:
-            return population
-        strength, likelihood = fit_strength(visits, predicted)
-        if likelihood <= log_likelihood(visits, population.a, population.b):
-            return population
-        return Prior.predicted(predicted_rates, strength)
 
     def believe_pilot(self, ids: Sequence[str], iteration: int) -> Belief:
         """The reference's p̂ = accepted/N' and Ĝ = mean of norms (0 if there are none) of this iteration's pilot.
@@ -356,6 +357,7 @@ class Posterior:
             had_rejected=self._rows["rejected"][at],
             judged=judged.astype(np.float64),
             accepted=accepted.astype(np.float64),
+            sources=self._rows["source"][at],
         )
 
     def _begin_visits(self, at: IntArray, request: ObserveRequest, allocation: AllocationSpec) -> None:

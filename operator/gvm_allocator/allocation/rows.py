@@ -1,5 +1,6 @@
 """What is stored of every prompt, as one array for each column: in memory, in the database and in snapshots."""
 
+import zlib
 from collections.abc import Sequence
 from typing import Any
 
@@ -41,6 +42,7 @@ ROW = np.dtype(
         ("pair_squares", np.float64),
         ("pair_shares", np.float64),
         ("pairs_version", np.int64),
+        ("source", np.int64),  # see `source_numbers`
     ]
 )
 """The state of one prompt. All zeros means that it was never visited."""
@@ -55,6 +57,12 @@ _MOST = 2**53
 _SIGNED = ("earlier_alike", "pair_products")
 _SUMS = ("earlier_square", "visit_square_sum", "pilot_norm_sum", "pair_products", "pair_squares")
 """Columns with norms, squares and products, which can be of any size."""
+
+
+def source_numbers(names: Sequence[str]) -> IntArray:
+    """A number for the source of each prompt that is the same in every request, and 0 for the empty name."""
+    numbers = {name: zlib.crc32(name.encode(errors="replace")) for name in set(names)}
+    return np.array([numbers[name] for name in names], dtype=np.int64)
 
 
 class Rows:

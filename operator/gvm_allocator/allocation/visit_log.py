@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from gvm_allocator.allocation.arrays import FloatArray
+from gvm_allocator.allocation.arrays import FloatArray, IntArray
 from gvm_allocator.allocation.prior import Visits, clipped
 
 MOST_VISITS = 4096
@@ -19,7 +19,7 @@ _DISCOUNT = 0.9
 
 NUM_COLUMNS = 6
 """Policy version, predicted rate (0: none), accepted and rejected samples before the visit, and judged and accepted
-samples of the visit."""
+samples of the visit. In a mixture, the number of the prompt's source follows."""
 
 
 class VisitLog:
@@ -30,16 +30,24 @@ class VisitLog:
     """
 
     def __init__(self, rows: Sequence[Sequence[float]] = ()) -> None:
-        if any(len(row) != NUM_COLUMNS for row in rows):
+        if any(len(row) not in (NUM_COLUMNS, NUM_COLUMNS + 1) for row in rows):
             raise ValueError(f"a visit does not have {NUM_COLUMNS} numbers; restore an unmodified snapshot")
-        self._rows: FloatArray = np.array([tuple(row) for row in rows], dtype=np.float64).reshape(-1, NUM_COLUMNS)
+        filled = [(*row, 0.0)[: NUM_COLUMNS + 1] for row in rows]
+        self._rows: FloatArray = np.array(filled, dtype=np.float64).reshape(-1, NUM_COLUMNS + 1)
 
     def __len__(self) -> int:
         return len(self._rows)
 
     def rows(self) -> list[list[float]]:
         """The whole log as plain numbers."""
-        return self._rows.tolist()  # type: ignore[no-any-return]  # numpy types tolist as Any
+        rows = self._rows if self._rows[:, NUM_COLUMNS].any() else self._rows[:, :NUM_COLUMNS]
+        return rows.tolist()  # type: ignore[no-any-return]  # numpy types tolist as Any
+
+    def of(self, source: int) -> "VisitLog":
+        """The visits to the prompts of one source."""
+        log = VisitLog()
+        log._rows = self._rows[self._rows[:, NUM_COLUMNS] == source]
+        return log
 
     def add(
         self,
@@ -50,6 +58,7 @@ class VisitLog:
         had_rejected: FloatArray,
         judged: FloatArray,
         accepted: FloatArray,
+        sources: IntArray | int = 0,
     ) -> None:
         """Record visits, shape (m,) each. Those without judged samples are ignored.
 
@@ -57,7 +66,8 @@ class VisitLog:
         """
         version = np.full(predicted.size, float(policy_version))
         rates = np.where(predicted > 0, clipped(predicted), 0.0)
-        new = np.stack([version, rates, had_accepted, had_rejected, judged, accepted], axis=1)
+        source = np.broadcast_to(sources, predicted.shape)
+        new = np.stack([version, rates, had_accepted, had_rejected, judged, accepted, source], axis=1)
         self._rows = np.concatenate([self._rows, new[judged > 0]])[-MOST_VISITS:]
 
     def visits(self, policy_version: int) -> Visits:
@@ -77,7 +87,7 @@ class VisitLog:
 
 
 def _as_visits(rows: FloatArray, policy_version: int) -> Visits:
-    version, _, had_accepted, had_rejected, judged, accepted = rows.T
+    version, _, had_accepted, had_rejected, judged, accepted, _ = rows.T
     return Visits(
         judged=judged,
         accepted=accepted,

@@ -15,6 +15,14 @@ ones (all other algorithms)."""
 
 BOTH: Final[tuple[Family, ...]] = ("raft", "rloo")
 
+EstimatorKind = Family | Literal["baseline"]
+"""The family, with rloo told apart by what a reward is compared with: other samples (rloo), or a fitted baseline."""
+
+
+def estimator_kind(family: Family, *, fits_baseline: bool) -> EstimatorKind:
+    """What decides the worth of a sample, and the error of a prompt's gradient."""
+    return "baseline" if fits_baseline and family == "rloo" else family
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PolicyFacts:

@@ -233,6 +233,7 @@ def _replay(
     from gvm_cli.records.run import read_run
     from gvm_cli.simulation.experiment import recorded_policy
     from gvm_cli.simulation.jobs import base_manifest, own_policy, simulated_jobs, uniform_job
+    from gvm_cli.simulation.run import estimator_of
     from gvm_cli.simulation.setting import describe, headline, replayed
 
     unused = next((name for name, value in world.items() if value is not None), None)
@@ -258,7 +259,7 @@ def _replay(
     setting = replayed(run, both, widths, most_iterations=most_iterations)
     chosen = [run.job.spec.algorithm.seed + each for each in range(seeds)]
     policies = [
-        recorded_policy(setting.record, run.job.spec.algorithm.family, chosen),
+        recorded_policy(setting.record, estimator_of(run.job.spec), chosen),
         *_played(setting, jobs, chosen),
     ]
     _show(policies, jobs, [headline(setting), *describe(setting), *remarks, *_remarks(jobs)], chosen, as_json, output)

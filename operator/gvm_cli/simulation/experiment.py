@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from multiprocessing import active_children, get_context, parent_process
 
-from gvm_api.spec import Family
+from gvm_api.spec.policies import EstimatorKind
 from gvm_cli.simulation.allocator import InMemoryAllocator
 from gvm_cli.simulation.figures import Policy, Run
 from gvm_cli.simulation.jobs import SimulatedJob
@@ -80,9 +80,9 @@ def play(setting: Setting, jobs: Sequence[SimulatedJob], seeds: Sequence[int]) -
     ]
 
 
-def recorded_policy(record: Record, family: Family, seeds: Sequence[int]) -> Policy:
+def recorded_policy(record: Record, estimator: EstimatorKind, seeds: Sequence[int]) -> Policy:
     """The figures of the recorded run itself, with the acceptance rates drawn for each seed."""
-    return Policy(label="recorded", runs=tuple(recorded_outcomes(record, family, seed) for seed in seeds))
+    return Policy(label="recorded", runs=tuple(recorded_outcomes(record, estimator, seed) for seed in seeds))
 
 
 def _runs(tasks: Sequence[_Task]) -> list[Run]:

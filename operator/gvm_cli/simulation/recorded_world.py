@@ -10,7 +10,7 @@ from functools import cached_property
 import numpy as np
 
 from gvm_allocator.allocation.arrays import FloatArray
-from gvm_api.spec import Family
+from gvm_api.spec.policies import EstimatorKind
 from gvm_cli.simulation.errors import estimate
 from gvm_cli.simulation.record import Record
 from gvm_cli.simulation.run import Outcome, outcome
@@ -20,7 +20,7 @@ _RECORD = 6
 """Separates this stream of random numbers from others with the same seed."""
 
 
-def recorded_outcomes(record: Record, family: Family, seed: int) -> list[Outcome]:
+def recorded_outcomes(record: Record, estimator: EstimatorKind, seed: int) -> list[Outcome]:
     """The figures of the recorded run itself, with the acceptance rates drawn for this seed.
 
     Its stopping rules are not recorded, so weights are those of fixed sample sizes.
@@ -29,8 +29,8 @@ def recorded_outcomes(record: Record, family: Family, seed: int) -> list[Outcome
     outcomes = []
     for iteration, recorded in enumerate(record.batches, start=1):
         batch = world.batch(iteration, len(recorded.ids))
-        found = estimate(family, batch, recorded.sizes, recorded.accepted, None)
-        outcomes.append(outcome(family, batch, recorded.sizes, recorded.accepted, recorded.num_tokens, found))
+        found = estimate(estimator, batch, recorded.sizes, recorded.accepted, None)
+        outcomes.append(outcome(estimator, batch, recorded.sizes, recorded.accepted, recorded.num_tokens, found))
     return outcomes
 
 

@@ -11,7 +11,8 @@ import numpy as np
 
 from gvm_allocator.allocation.arrays import FloatArray, IntArray
 from gvm_api import wire
-from gvm_api.spec import Family, JobSpec
+from gvm_api.spec import JobSpec
+from gvm_api.spec.policies import EstimatorKind, estimator_kind
 from gvm_cli.simulation.allocator import InMemoryAllocator
 from gvm_cli.simulation.drawing import accepted_after, follow
 from gvm_cli.simulation.errors import estimate, even_errors, squared_errors
@@ -56,11 +57,16 @@ class Outcome:
     """Mean p of all prompts after the update. None if the model does not learn."""
 
 
+def estimator_of(spec: JobSpec) -> EstimatorKind:
+    """How the job's samples become a gradient."""
+    return estimator_kind(spec.algorithm.family, fits_baseline=spec.algorithm.fits_baseline)
+
+
 def simulate(
     spec: JobSpec, world: World, allocator: InMemoryAllocator, *, seed: int, num_iterations: int
 ) -> list[Outcome]:
     """Spend a job's budget on a world."""
-    run = _Run(spec=spec, world=world, allocator=allocator, seed=seed, family=spec.algorithm.family)
+    run = _Run(spec=spec, world=world, allocator=allocator, seed=seed, estimator=estimator_of(spec))
     return [run.iterate(iteration) for iteration in range(1, num_iterations + 1)]
 
 
@@ -80,7 +86,7 @@ class _Run:
     world: World
     allocator: InMemoryAllocator
     seed: int
-    family: Family
+    estimator: EstimatorKind
 
     def iterate(self, iteration: int) -> Outcome:
         batch = self.world.batch(iteration, self.spec.algorithm.prompts_per_iteration)
@@ -88,7 +94,7 @@ class _Run:
         sampled = by_schedule(batch, iteration)
         self.world.learn(batch, sampled.estimate)
         return outcome(
-            self.family,
+            self.estimator,
             batch,
             sampled.sizes,
             sampled.accepted,
@@ -112,13 +118,13 @@ class _Run:
         self._observe(batch, iteration, "main", sizes, accepted, tokens, predicted)
         if self.spec.allocation.measure_variance:
             self._observe_gradients(batch, iteration, sizes, accepted, predicted)
-        stopped = [rules.rule(at) for at in range(sizes.size)] if self.family == "rloo" else None
+        stopped = [rules.rule(at) for at in range(sizes.size)] if self.estimator == "rloo" else None
         is_filtered = ((accepted == 0) | (accepted == sizes)) & rules.needs_both_verdicts
         return _Sampled(
             sizes=sizes,
             accepted=accepted,
             num_tokens=int(tokens.sum()),
-            estimate=estimate(self.family, batch, sizes, accepted, stopped).without(is_filtered),
+            estimate=estimate(self.estimator, batch, sizes, accepted, stopped).without(is_filtered),
         )
 
     def _in_stages(self, batch: PromptBatch, iteration: int) -> _Sampled:
@@ -138,7 +144,7 @@ class _Run:
             sizes=pilot + main,
             accepted=accepted + main_accepted,
             num_tokens=int(pilot_tokens.sum() + main_tokens.sum()),
-            estimate=estimate(self.family, batch, kept[0] + main, kept[1] + main_accepted, None),
+            estimate=estimate(self.estimator, batch, kept[0] + main, kept[1] + main_accepted, None),
         )
 
     def _observe(
@@ -177,7 +183,7 @@ class _Run:
         """Sums over sketches, as in the learner: of accepted responses, and of rejected ones if they are trained on."""
         right = self._responses(batch, accepted, 1.0 - batch.rates, iteration, "accepted")
         wrong: dict[int, FloatArray] = {}
-        if self.family == "rloo":
+        if self.estimator != "raft":
             wrong = self._responses(batch, sizes - accepted, -batch.rates, iteration, "rejected")
         gradients = tuple(
             wire.PromptGradients(
@@ -191,7 +197,8 @@ class _Run:
                     iteration=iteration,
                     key="gradients",
                     policy_version=iteration - 1,
-                    family=self.family,
+                    family=self.spec.algorithm.family,
+                    fits_baseline=self.spec.algorithm.fits_baseline,
                     prompt_ids=batch.ids,
                     num_judged=tuple(sizes.tolist()),
                     num_accepted=tuple(accepted.tolist()),
@@ -231,7 +238,7 @@ _KINDS = ("pilot", "main", "accepted", "rejected")
 
 
 def outcome(
-    family: Family,
+    estimator: EstimatorKind,
     batch: PromptBatch,
     sizes: IntArray,
     accepted: IntArray,
@@ -247,8 +254,8 @@ def outcome(
         sizes=sizes,
         accepted=accepted,
         num_tokens=num_tokens,
-        error=float(squared_errors(family, batch, found).sum()) / m**2,
-        error_uniform=float(even_errors(family, batch, even).sum()) / m**2,
+        error=float(squared_errors(estimator, batch, found).sum()) / m**2,
+        error_uniform=float(even_errors(estimator, batch, even).sum()) / m**2,
         effective_prompts=_effective_prompts(batch, found),
         mean_rate=mean_rate,
     )

@@ -13,6 +13,7 @@ import numpy as np
 from gvm_allocator.allocation.arrays import BoolArray, FloatArray, IntArray
 from gvm_allocator.allocation.lengths import Lengths
 from gvm_api.spec import AllocationSpec, Family
+from gvm_api.wire import SampleCosts
 
 CEILING = 8.0
 """An iteration never draws more than this multiple of `Block.budget`, whatever the results. This protects memory."""
@@ -91,6 +92,15 @@ class Block:
 
     memory: tuple[float, ...] = ()
     """`Decision.memory` of the previous iteration; empty at first."""
+
+    fits_baseline: bool = False
+    """Whether family rloo compares a reward with a fitted baseline, so that a single sample has a gradient."""
+
+    costs: SampleCosts | None = None
+    """What prefill and training cost, with `allocation.cost: total`. They do not count against the budget."""
+
+    sources: IntArray | None = None
+    """A number for each prompt's source, shape (m,), or None unless the data set is a mixture."""
 
     def __post_init__(self) -> None:
         # What a policy changed here would also be missing from the record of its decision.

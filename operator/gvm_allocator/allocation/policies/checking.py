@@ -93,13 +93,13 @@ def _check_rules(decided: str, policy: Policy, block: Block, decision: Decision)
             f"policy {policy.name} has is_settled True, but prompt {block.prompt_ids[int(goes_on.argmax())]!r} "
             "can continue after its first round; set its limits to 0, or is_settled to False"
         )
-    alone = first == 1
-    if not policy.is_settled and block.family == "rloo" and alone.any():
+    alone, needs_groups = first == 1, block.family == "rloo" and not block.fits_baseline
+    if not policy.is_settled and needs_groups and alone.any():
         raise ValueError(
             f"{decided} a first round of 1 for prompt {block.prompt_ids[int(alone.argmax())]!r}; algorithms that "
             "compare accepted with rejected responses need 2 or more"
         )
-    if block.family == "rloo" and policy.name not in BUILT_IN and first.max(initial=0) == 1:
+    if needs_groups and policy.name not in BUILT_IN and first.max(initial=0) == 1:
         raise ValueError(
             f"{decided} a single sample for every prompt, but algorithms that compare accepted with rejected responses "
             "need 2 or more, and would learn nothing; give fewer prompts larger first rounds"

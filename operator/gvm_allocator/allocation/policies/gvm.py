@@ -3,13 +3,14 @@
     continue while Δ(n, k)/c ≥ λ·f
 
 Δ is the expected reduction of the mean squared error of the prompt's gradient estimate (see `sequential.gains`), c the
-expected tokens of a sample, λ the price at which the expected total meets the budget, and f a random factor for each
+expected cost of a sample, λ the price at which the expected total meets the budget, and f a random factor for each
 prompt. Part of the budget explores, and a little of it compares gradients. Our own method, following GVM
 (arXiv 2505.02391), which plans in two stages (policy gvm_paper). docs/algorithm.md derives it.
 
 Sound for both families: a rule depends on earlier visits, random numbers and the prompt's own results.
 """
 
+from dataclasses import replace
 from functools import partial
 
 import numpy as np
@@ -19,9 +20,10 @@ from gvm_allocator.allocation.lengths import Lengths
 from gvm_allocator.allocation.policies.base import Block, Decision, Policy
 from gvm_allocator.allocation.sequential.comparing import drawn_twice, share_of_budget, with_comparisons
 from gvm_allocator.allocation.sequential.price import solve
-from gvm_allocator.allocation.sequential.rules import MAX_LEVELS, Worth, worth
+from gvm_allocator.allocation.sequential.rules import MAX_LEVELS, Worth, settled_worth, worth
+from gvm_allocator.allocation.sequential.total_cost import total_cost
 from gvm_api.spec import AllocationSpec, Family
-from gvm_api.spec.policies import BOTH
+from gvm_api.spec.policies import BOTH, estimator_kind
 
 LEAST_NOISE = 0.1
 """Smallest σ²/‖δ‖² to assume if first accepted responses cannot use up the budget, so that later ones have some
@@ -43,6 +45,9 @@ iteration waits. Compared with deciding after every one of up to eight samples, 
 per sample, and four (1, 2, 4, 8) lose 7 %.
 """
 
+_FOR_REPORTS = 0.4
+"""With `cost: total`, the share of the usual comparisons that are paid for if no decision needs them."""
+
 _COMPARING = 1
 """Separates the random numbers for comparisons from those for prices."""
 
@@ -56,20 +61,18 @@ class Gvm(Policy):
     def decide(self, block: Block) -> Decision:
         """The rules at the price that meets the budget."""
         mean_size = block.asked / float(block.cost.sum())
-        first_round = first_size(block.family, mean_size, block.allocation)
+        first_round = 1 if block.fits_baseline else first_size(block.family, mean_size, block.allocation)
         has_one_round = first_round == 1 and mean_size <= FEW
         looks = (1,) if has_one_round else growing(first_round, block.cap(first_round))
-        lengths = block.lengths or Lengths.same(np.ones(block.num_prompts))
-        if block.judged_share is not None:  # the price is one of judged responses
-            lengths = lengths.times(1.0 / block.judged_share)
+        lengths = _costs(block, first_round)
 
         def worth_of(part: slice | IntArray, *, noise: float) -> Worth:
             a, b = block.a[part], block.b[part]
+            if block.fits_baseline:
+                return settled_worth(a, b, lengths.of(part), cap=looks[-1])
             return worth(a, b, lengths.of(part), np.full(a.size, noise), family=block.family, looks=looks)
 
-        for_pairs = 0.0
-        if first_round == 1 and block.is_measured and block.allocation.max_samples > 1:  # larger rounds compare anyway
-            for_pairs = block.budget * share_of_budget(block.num_pairs)
+        for_pairs = _for_pairs(block, first_round, has_one_round=has_one_round)
         shown = 0.0 if block.noise is None else block.noise
         for noise in dict.fromkeys((shown, max(shown, LEAST_NOISE))):
             priced = solve(
@@ -80,10 +83,14 @@ class Gvm(Policy):
                 has_one_round=has_one_round,
                 exploration=block.allocation.exploration,
                 generator=block.generator(),
+                sources=block.sources,
             )
             if priced.is_met:
                 break
         first_rounds = np.where(priced.is_sampled, first_round, 0)
+        if block.fits_baseline:
+            first_rounds = np.rint(priced.sizes).astype(np.int64)
+            priced = replace(priced, limits=np.zeros_like(priced.limits))
         if priced.is_met and for_pairs and has_one_round:
             first_rounds += drawn_twice(priced, block.cost, for_pairs, generator=block.generator(_COMPARING))
         elif priced.is_met and for_pairs:
@@ -99,12 +106,30 @@ class Gvm(Policy):
         return Decision(
             first_rounds=first_rounds,
             limits=priced.limits,
-            looks=looks[1:],
+            looks=() if block.fits_baseline else looks[1:],
             price=priced.price,
             is_explored=priced.is_explored,
             bound="" if priced.is_met else _what_bounds(block, looks[-1], float((block.cost * priced.sizes).sum())),
             noise=noise,
         )
+
+
+def _costs(block: Block, first_round: int) -> Lengths:
+    """What a judged sample of each prompt is expected to cost, by its result."""
+    lengths = block.lengths or Lengths.same(np.ones(block.num_prompts))
+    if block.costs is not None:
+        estimator = estimator_kind(block.family, fits_baseline=block.fits_baseline)
+        lengths = total_cost(lengths, block.costs, block.a, block.b, estimator=estimator, first_round=first_round)
+    return lengths if block.judged_share is None else lengths.times(1.0 / block.judged_share)
+
+
+def _for_pairs(block: Block, first_round: int, *, has_one_round: bool) -> float:
+    """The part of the budget for second samples that measure how much gradients vary."""
+    has_pairs_anyway = first_round > 1 or (block.fits_baseline and not has_one_round)
+    if has_pairs_anyway or not block.is_measured or block.allocation.max_samples == 1:
+        return 0.0
+    is_only_reported = has_one_round and block.costs is not None  # the worth of a first sample does not depend on it
+    return block.budget * share_of_budget(block.num_pairs) * (_FOR_REPORTS if is_only_reported else 1.0)
 
 
 def first_size(family: Family, mean_size: float, allocation: AllocationSpec) -> int:

@@ -13,14 +13,15 @@ from gvm_allocator.allocation.moments import Population, PromptMoments, populati
 from gvm_allocator.allocation.posterior import BetaBelief, Posterior
 from gvm_allocator.allocation.sequential.gains import ERRORS
 from gvm_allocator.allocation.sequential.rules import Expected, expected
-from gvm_api.spec import AllocationSpec, Family
+from gvm_api.spec import AllocationSpec
+from gvm_api.spec.policies import EstimatorKind
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class BatchErrors:
     """Errors for the m prompts of an iteration, from their estimates and moments; all of shape (m,)."""
 
-    family: Family
+    estimator: EstimatorKind
     belief: BetaBelief
     moments: PromptMoments
 
@@ -71,7 +72,7 @@ class BatchErrors:
         scale, noise = self.moments.scale, self.moments.noise
         if a.ndim == 2:  # one row per prompt, one column per number of accepted samples
             scale, noise = scale[:, None], noise[:, None]
-        return scale * ERRORS[self.family](a, b, n, k, noise / scale)
+        return scale * ERRORS[self.estimator](a, b, n, k, noise / scale)
 
 
 def measured(posterior: Posterior, allocation: AllocationSpec, *, policy_version: int) -> Population | None:

@@ -13,9 +13,13 @@ import numpy as np
 
 from gvm_allocator.allocation.arrays import FloatArray
 from gvm_api.spec import Family
+from gvm_api.spec.policies import EstimatorKind
 
 Gain = Callable[[FloatArray, FloatArray, FloatArray, FloatArray, FloatArray], FloatArray]
 """(a, b, n, k, noise) → benefit of one more sample. All arguments are broadcast together."""
+
+REJECTED_NOISE = 2.4
+"""Squared gradient of a rejected response, relative to that of an accepted one, as measured on SmolLM2-135M."""
 
 
 def raft_gain(a: FloatArray, b: FloatArray, n: FloatArray, k: FloatArray, noise: FloatArray) -> FloatArray:
@@ -71,6 +75,26 @@ def _recovered(alpha: FloatArray, beta: FloatArray, whole: FloatArray, n: FloatA
     return recovered
 
 
+def baseline_gain(a: FloatArray, b: FloatArray, n: FloatArray) -> FloatArray:
+    """p q (q + p/ρ), divided by n(n + 1) after the first: the benefit of a sample with a fitted baseline.
+
+    The first factor is the squared gradient ‖pqδ‖² over the variance that the best baseline leaves, if a rejected
+    response has ρ times the squared gradient of an accepted one. As ρ grows it becomes the p q² of RAFT. Prompts count
+    equally in an update, so a further sample only lowers the prompt's variance, from 1/n to 1/(n + 1) of one sample's.
+    """
+    s = a + b
+    pq = a * b / (s * (s + 1.0))
+    gain: FloatArray = pq * (b + 1.0 + (a + 1.0) / REJECTED_NOISE) / (s + 2.0) / np.maximum(n * (n + 1.0), 1.0)
+    return gain
+
+
+def baseline_error(a: FloatArray, b: FloatArray, n: FloatArray, k: FloatArray, noise: FloatArray) -> FloatArray:
+    """Squared error of the mean of (r − p)·s over n samples: α/n, or ‖pqδ‖² without a sample."""
+    alpha, _, whole = _rloo_moments(a + k, b + n - k, noise)
+    error: FloatArray = np.where(n < 1, whole, alpha / np.maximum(n, 1.0))
+    return error
+
+
 def raft_error(a: FloatArray, b: FloatArray, n: FloatArray, k: FloatArray, noise: FloatArray) -> FloatArray:
     """Squared error of the accepted mean for a prompt that stopped at (n, k): σ²/k, or ‖μ‖² if k = 0."""
     a, b = a + k, b + n - k
@@ -100,4 +124,4 @@ def _rloo_moments(a: FloatArray, b: FloatArray, noise: FloatArray) -> tuple[Floa
 
 
 GAINS: Final[dict[Family, Gain]] = {"raft": raft_gain, "rloo": rloo_gain}
-ERRORS: Final[dict[Family, Gain]] = {"raft": raft_error, "rloo": rloo_error}
+ERRORS: Final[dict[EstimatorKind, Gain]] = {"raft": raft_error, "rloo": rloo_error, "baseline": baseline_error}

@@ -2,7 +2,7 @@
 
 Every prompt has a random price factor, so that prompts with equal estimates do not all switch at the same price.
 Without it the total would jump, and a feedback on it would oscillate. Prompts below the price get a share of the budget
-for exploration: a single first round for a few random ones.
+for exploration: a single first round for a few random ones. The sources of a mixture get equal parts of it.
 
 If prompts get a single round, the budget covers few of them, and the best could all be of one kind while the model
 unlearns the others. Factors then vary so much that a prompt that is worth the share x of the price is still sampled
@@ -65,6 +65,7 @@ def solve(
     has_one_round: bool,
     exploration: float,
     generator: np.random.Generator,
+    sources: IntArray | None = None,
 ) -> Priced:
     """Find the price by bisection, choose prompts to explore, and create the rules.
 
@@ -76,20 +77,24 @@ def solve(
         has_one_round: whether this is all that a prompt gets.
         exploration: share of the budget for prompts below the price, from 0 to below 1.
         generator: source of the price factors and of the choice of prompts.
+        sources: a number for each prompt's source, shape (m,), or None if there is only one.
     """
     m = cost.size
+    kinds = np.zeros(m, dtype=np.int64) if sources is None else np.unique(sources, return_inverse=True)[1]
     factors = generator.weibull(SHARPNESS, m) if has_one_round else np.exp(PRICE_SPREAD * generator.standard_normal(m))
     lots = generator.random(m)
     # A sample of the prompts is enough for the price, because the next iteration corrects the difference.
     some = np.arange(m) if m <= _MANY else np.sort(generator.choice(m, _MANY, replace=False))
-    price, is_met = _bisected(worth_of(some), factors[some], cost[some], budget * some.size / m, exploration)
+    price, is_met = _bisected(
+        worth_of(some), factors[some], cost[some], kinds[some], budget * some.size / m, exploration
+    )
     parts = [
         _at(price, worth_of(part), factors[part])
         for part in (slice(start, start + _MANY) for start in range(0, m, _MANY))
     ]
     is_sampled, limits, sizes = (np.concatenate(column) for column in zip(*parts, strict=True))
     first_cost = cost * first_round
-    is_explored = ~is_sampled & (lots < _explored_share(is_sampled, first_cost, exploration * budget))
+    is_explored = ~is_sampled & (lots < _explored_share(is_sampled, first_cost, kinds, exploration * budget))
     return Priced(
         price=price,
         is_sampled=is_sampled | is_explored,
@@ -114,13 +119,13 @@ def _at(price: float, worth: Worth, factors: FloatArray) -> _Ruled:
 
 
 def _bisected(
-    worth: Worth, factors: FloatArray, cost: FloatArray, budget: float, exploration: float
+    worth: Worth, factors: FloatArray, cost: FloatArray, sources: IntArray, budget: float, exploration: float
 ) -> tuple[float, bool]:
     """The largest price whose expected total (nearly) meets the budget, and whether there is one."""
 
     def total(price: float) -> float:
         is_sampled, _, sizes = _at(price, worth, factors)
-        share = _explored_share(is_sampled, cost * worth.looks[0], exploration * budget)
+        share = _explored_share(is_sampled, cost * worth.looks[0], sources, exploration * budget)
         return float((cost * sizes * np.where(is_sampled, 1.0, share)).sum())
 
     dearest = max(float((worth.first / factors).max()), float((worth.later / factors[:, None, None]).max()))
@@ -136,7 +141,12 @@ def _bisected(
     return low, True
 
 
-def _explored_share(is_sampled: BoolArray, first_cost: FloatArray, budget: float) -> float:
-    """Share of the remaining prompts whose first rounds cost `budget` together."""
-    left_out = float(first_cost[~is_sampled].sum())
-    return min(1.0, budget / left_out) if left_out > 0 else 0.0
+def _explored_share(is_sampled: BoolArray, first_cost: FloatArray, sources: IntArray, budget: float) -> FloatArray:
+    """For each prompt, the share of its source's other prompts whose first rounds cost their part of `budget`.
+
+    `sources` count from 0.
+    """
+    num_sources = int(sources.max()) + 1
+    left_out = [float(first_cost[~is_sampled & (sources == source)].sum()) for source in range(num_sources)]
+    shares = np.array([min(1.0, budget / num_sources / cost) if cost > 0 else 0.0 for cost in left_out])
+    return shares[sources]

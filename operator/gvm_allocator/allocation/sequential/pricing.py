@@ -11,6 +11,7 @@ from gvm_allocator.allocation.policies import Block, Decision, Policy, get_polic
 from gvm_allocator.allocation.policies.base import CEILING
 from gvm_allocator.allocation.policies.checking import decide
 from gvm_allocator.allocation.posterior import BetaBelief, Posterior
+from gvm_allocator.allocation.rows import source_numbers
 from gvm_allocator.allocation.sequential.errors import BatchErrors, alike, measured, moments_of
 from gvm_allocator.allocation.sequential.rules import Expected
 from gvm_api.spec import BUILT_IN, AllocationSpec
@@ -45,6 +46,7 @@ def make_rules(allocation: AllocationSpec, posterior: Posterior, totals: LedgerT
         policy_version=request.policy_version,
         predicted_rates=request.predicted_rates,
         response_tokens=request.response_tokens,
+        sources=request.sources,
     )
     of_all = measured(posterior, allocation, policy_version=request.policy_version)
     spent = spent_budget(totals, allocation)
@@ -70,11 +72,14 @@ def make_rules(allocation: AllocationSpec, posterior: Posterior, totals: LedgerT
         is_measured=allocation.measure_variance and posterior.may_measure,
         newest=posterior.visit_log.newest(),
         memory=totals.memory.values if totals.memory.policy == policy.name else (),
+        fits_baseline=request.estimator == "baseline",
+        costs=request.costs,
+        sources=source_numbers(request.sources) if request.sources else None,
     )
     decision = decide(policy, block)
     noise = USUAL_NOISE if decision.noise is None else decision.noise
     errors = BatchErrors(
-        family=request.family,
+        estimator=request.estimator,
         belief=belief,
         moments=_moments(request, posterior, allocation, of_all, noise),
     )
@@ -137,13 +142,14 @@ def _rules(
     # Fixed numbers of samples are spent exactly, so there is nothing to correct.
     is_exact = policy.is_settled and block.allocation.tokens_per_prompt is None
     even = min(block.asked / float(block.cost.mean()) / m, float(block.allocation.max_samples))
+    limits = _trimmed(decision)
     return Rules(
         policy=policy.name,
         price=float(decision.price),
         prompt_ids=block.prompt_ids,
         first_rounds=tuple(decision.first_rounds.tolist()),
         looks=tuple(map(int, decision.looks)),
-        limits=_trimmed(decision),
+        limits=limits,
         expected_sizes=tuple(promised.sizes.tolist()),
         accept_rates=tuple((belief.a / (belief.a + belief.b)).tolist()),
         grad_norms=tuple(belief.grad_norm.tolist()),
@@ -157,7 +163,7 @@ def _rules(
         prior_strength=belief.prior_strength,
         pacing=Pacing() if is_exact else pacing.model_copy(update={"expected": cost}),
         bound=decision.bound or _difference(policy, cost, block.asked),
-        is_settled=policy.is_settled,
+        is_settled=policy.is_settled or (block.fits_baseline and not any(limits)),
         needs_both_verdicts=policy.needs_both_verdicts,
         memory=PolicyMemory(policy=policy.name, values=tuple(map(float, decision.memory)))
         if decision.memory

@@ -25,9 +25,11 @@ def realised(allocation: AllocationSpec, posterior: Posterior, request: Gradient
             realised_variance=None,
             realised_variance_uniform=None,
         )
-    belief = posterior.believe_beta(ids, allocation, policy_version=version, predicted_rates=request.predicted_rates)
+    belief = posterior.believe_beta(
+        ids, allocation, policy_version=version, predicted_rates=request.predicted_rates, sources=request.sources
+    )
     errors = BatchErrors(
-        family=request.family,
+        estimator=request.estimator,
         belief=belief,
         moments=moments_of(ids, posterior, allocation, of_all, policy_version=version),
     )

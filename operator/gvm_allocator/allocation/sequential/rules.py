@@ -13,7 +13,7 @@ import numpy as np
 
 from gvm_allocator.allocation.arrays import BoolArray, FloatArray, IntArray
 from gvm_allocator.allocation.lengths import Lengths
-from gvm_allocator.allocation.sequential.gains import GAINS, rloo_first_gain
+from gvm_allocator.allocation.sequential.gains import GAINS, baseline_gain, rloo_first_gain
 from gvm_api.spec import Family
 
 MAX_LEVELS = 16
@@ -77,6 +77,16 @@ def worth(
     if family == "rloo":
         first = rloo_first_gain(a, b, first_round, cap, noise) / lengths.expected(a, b)
     return Worth(first=first, later=later, a=a, b=b, looks=looks)
+
+
+def settled_worth(a: FloatArray, b: FloatArray, lengths: Lengths, *, cap: int) -> Worth:
+    """The same with a fitted baseline, where a prompt's number of samples is fixed before the first.
+
+    Its rule takes no notice of results, which is that of a prompt whose samples are never accepted.
+    """
+    n = np.arange(cap, dtype=float)[:, None]
+    later = baseline_gain(a[:, None, None], b[:, None, None], n) / lengths.expected(a, b)[:, None, None]
+    return Worth(first=later[:, 0, 0], later=later, a=np.zeros(a.size), b=b, looks=tuple(range(1, cap + 1)))
 
 
 def limits_at(worth: Worth, price: FloatArray) -> tuple[BoolArray, IntArray]:
