@@ -4,9 +4,12 @@ from collections.abc import Callable, Sequence
 
 import numpy as np
 
+from gvm_api.cost import prices_of
+from gvm_api.iteration import Decision
 from gvm_api.spec import JobSpec
 from gvm_trainer.allocation.client import AllocatorClient
 from gvm_trainer.allocation.gradient_reports import GradientReporter, Sketches, keyed
+from gvm_trainer.allocation.replay_size import replay_size
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.engine.engine import UpdateStats
 from gvm_trainer.engine.scoring import scored
@@ -56,7 +59,8 @@ class Updater:
         """Train, report the gradients to the allocator, and store responses for replay."""
         groups = await self._with_old_logprobs(batch.groups)
         with self._reporter.timed("train"):
-            replayed = self._replayed(batch.iteration, groups)
+            decision = self._replay_size(groups)
+            replayed = self._replayed(batch.iteration, groups, decision)
             done = await self._updates(batch.iteration, groups, replayed)
             sketches: Sketches = {}
             agreed = Agreement()
@@ -75,6 +79,7 @@ class Updater:
             replayed=replay_metrics(replayed, iteration=batch.iteration, replay_size=len(self.replay)),
             realised=batch.realised or realised,
             num_with_gradient=len({s.key[0] for samples, _ in done for s in samples if s.key[1] != "replay"}),
+            decisions={"replay": decision} if decision else {},
             work=training_work(groups, done, measures_grad_norms=self._spec.allocation.measures_grad_norms),
         )
 
@@ -87,10 +92,30 @@ class Updater:
             groups, _ = await scored(self._collective, groups, unscored)
         return groups
 
-    def _replayed(self, iteration: int, groups: Sequence[Group]) -> list[StoredResponse]:
+    def _replay_size(self, groups: Sequence[Group]) -> Decision | None:
+        """How many stored responses pay. None unless the job economises its total cost and leaves the number open."""
+        spec = self._spec
+        if spec.allocation.cost != "total" or spec.algorithm.replay.responses_per_iteration is not None:
+            return None
+        if not len(self.replay):
+            return Decision(value=0, reason="no response is stored yet") if spec.replays else None
+        estimator = self._estimator
+        new = training_samples(unfiltered(groups, estimator.advantage), estimator)
+        return replay_size(
+            groups,
+            most=min(self._usual_replay_size(groups), self.replay.num_prompts),
+            stored_tokens=self.replay.mean_tokens,
+            trained_tokens=sum(len(sample.prompt_token_ids) + len(sample.response_token_ids) for sample in new),
+            prices=prices_of(spec, self._collective.engine.policy.model.config.to_dict()),
+        )
+
+    def _usual_replay_size(self, groups: Sequence[Group]) -> int:
+        return self._spec.num_replayed(num_samples=sum(len(group.rollouts) for group in groups))
+
+    def _replayed(self, iteration: int, groups: Sequence[Group], size: Decision | None) -> list[StoredResponse]:
         """Stored responses to prompts without a new accepted one. Repeating the iteration gives the same ones."""
         return self.replay.draw(
-            self._spec.num_replayed(num_samples=sum(len(group.rollouts) for group in groups)),
+            self._usual_replay_size(groups) if size is None else int(size.value or 0),
             without={group.prompt.id for group in groups if group.num_accepted},
             generator=np.random.default_rng((self._spec.algorithm.seed, iteration - 1)),
         )

@@ -56,6 +56,8 @@ class GradientReporter:
                 key="gradients",
                 policy_version=policy_version,
                 family=self.spec.algorithm.family,
+                fits_baseline=self.spec.algorithm.fits_baseline,
+                sources=tuple(group.prompt.source for group in groups if group.prompt.source),
                 prompt_ids=tuple(group.prompt.id for group in groups),
                 num_judged=tuple(group.num_judged for group in groups),
                 num_accepted=tuple(group.num_accepted for group in groups),

@@ -1,6 +1,7 @@
-"""Predicts a prompt's acceptance rate from the model's hidden states: an online Bayesian logistic regression.
+"""Predicts a prompt's acceptance rate from its features: an online Bayesian logistic regression.
 
-Prompts that were not sampled recently resemble others that were, because hidden states show what makes a prompt hard.
+Prompts that were not sampled recently resemble others that were, if features such as the model's hidden states show
+what makes a prompt hard.
 Uses only NumPy and no random numbers, so that a resumed run repeats its predictions.
 """
 
@@ -10,8 +11,8 @@ from pathlib import Path
 
 import numpy as np
 import numpy.typing as npt
-from safetensors import SafetensorError, safe_open
-from safetensors.numpy import save_file
+
+from gvm_trainer.allocation.saved_arrays import load_arrays, save_arrays
 
 FloatArray = npt.NDArray[np.float64]
 
@@ -37,7 +38,6 @@ _MAX_STEPS, _MAX_HALVINGS = 50, 20
 _CLOSE = 1e-6
 """Newton's method stops when a step improves the objective by less than this, in nats."""
 
-_FILE = "predictor.safetensors"
 _NAMES = ("centre", "scale", "mean", "precision")
 
 
@@ -60,14 +60,22 @@ class _Learnt:
 
 
 class Predictor:
-    """Log odds w·x of D standardised features and a constant, with a Gaussian estimate N(mean, precision⁻¹) of w."""
+    """Log odds w·x of D standardised features and a constant, with a Gaussian estimate N(mean, precision⁻¹) of w.
 
-    def __init__(self) -> None:
+    Args:
+        name: of its file in a checkpoint.
+        spread: standard deviation of w·x between prompts, before any result is known.
+    """
+
+    def __init__(self, name: str = "predictor", *, spread: float = _SPREAD) -> None:
+        self._file, self._spread = f"{name}.safetensors", spread
         self._learnt: _Learnt | None = None
         self._has_warned = False
+        self.fault = ""
+        """Why the last call of `observe` forgot everything. Empty if it did not."""
 
-    def predict(self, features: npt.NDArray[np.floating]) -> FloatArray | None:
-        """Predicted acceptance rates for prompts with these features [m, D], shape (m,).
+    def predict(self, features: npt.NDArray[np.floating], *, offsets: FloatArray | float = 0.0) -> FloatArray | None:
+        """Predicted acceptance rates for prompts with these features [m, D], shape (m,). `offsets` add to the log odds.
 
         The mean over the estimate of w, by the probit approximation: E σ(z) ≈ σ(E z/√(1 + π/8 Var z)). None if nothing
         has been learned yet, or if a feature is NaN.
@@ -76,10 +84,15 @@ class Predictor:
             return None
         x = self._learnt.rows(features)
         variance = np.einsum("ij,ji->i", x, np.linalg.solve(self._learnt.precision, x.T))
-        return _sigmoid(x @ self._learnt.mean / np.sqrt(1.0 + np.pi / 8.0 * variance))
+        return _sigmoid(offsets + x @ self._learnt.mean / np.sqrt(1.0 + np.pi / 8.0 * variance))
 
     def observe(
-        self, features: npt.NDArray[np.floating], judged: npt.NDArray[np.floating], accepted: npt.NDArray[np.floating]
+        self,
+        features: npt.NDArray[np.floating],
+        judged: npt.NDArray[np.floating],
+        accepted: npt.NDArray[np.floating],
+        *,
+        offsets: FloatArray | float = 0.0,
     ) -> None:
         """Learn from an iteration's results. If that fails, everything learned so far is forgotten.
 
@@ -89,17 +102,19 @@ class Predictor:
                 the results: prompts with similar features still differ, and if failures led to more samples, the harder
                 ones would count for more.
             accepted: number of accepted samples among them, shape (m,).
+            offsets: as in `predict`.
         """
-        is_judged = judged > 0
+        self.fault, is_judged = "", judged > 0
         if not is_judged.any():
             return
         if not np.isfinite(features).all():
             self._start_again("the policy's hidden states are not all numbers")
             return
-        learnt = self._learnt or _nothing_learnt(features.astype(np.float64))
+        learnt = self._learnt or _nothing_learnt(features.astype(np.float64), self._spread)
         n, k = judged[is_judged].astype(np.float64), accepted[is_judged].astype(np.float64)
-        before = _drifted(FORGETTING * learnt.precision + (1.0 - FORGETTING) * _prior(learnt.mean.size))
-        found = _most_likely(learnt.rows(features[is_judged]), n, k, learnt.mean, before)
+        before = _drifted(FORGETTING * learnt.precision + (1.0 - FORGETTING) * _prior(learnt.mean.size, self._spread))
+        given = np.broadcast_to(offsets, judged.shape)[is_judged]
+        found = _most_likely(learnt.rows(features[is_judged]), given, n, k, learnt.mean, before)
         if found is None:
             self._start_again("the regression did not converge")
             return
@@ -109,7 +124,7 @@ class Predictor:
     def save(self, directory: Path) -> None:
         """Write the state into `directory`, if there is any."""
         if self._learnt is not None:
-            save_file(dict(zip(_NAMES, astuple(self._learnt), strict=True)), directory / _FILE)
+            save_arrays(directory / self._file, **dict(zip(_NAMES, astuple(self._learnt), strict=True)))
 
     def load(self, directory: Path) -> None:
         """Restore what `save` wrote. Without a file, nothing has been learned.
@@ -117,25 +132,17 @@ class Predictor:
         Raises:
             ValueError: the file is damaged.
         """
-        self._learnt = None
-        file = directory / _FILE
-        if not file.exists():
-            return
-        try:
-            with safe_open(file, framework="numpy") as content:
-                arrays = {name: np.array(content.get_tensor(name), dtype=np.float64) for name in _NAMES}
-        except (OSError, KeyError, ValueError, SafetensorError) as error:
-            raise ValueError(f"{file} is damaged: {error}") from error
-        self._learnt = _Learnt(**arrays)
+        arrays = load_arrays(directory / self._file, *_NAMES)
+        self._learnt = _Learnt(**arrays) if arrays else None
 
     def _start_again(self, why: str) -> None:
-        self._learnt = None
+        self._learnt, self.fault = None, why
         if not self._has_warned:
             logger.warning("acceptance rates are not predicted until the predictor has been trained again: %s", why)
         self._has_warned = True
 
 
-def _nothing_learnt(features: FloatArray) -> _Learnt:
+def _nothing_learnt(features: FloatArray, spread_of_odds: float) -> _Learnt:
     """The state before the first result, with the features [m, D] of the first prompts."""
     spread = features.std(axis=0)
     is_constant = spread <= _SMALLEST_SPREAD * np.abs(features).max(axis=0)
@@ -144,14 +151,14 @@ def _nothing_learnt(features: FloatArray) -> _Learnt:
         centre=features.mean(axis=0),
         scale=np.where(is_constant, np.inf, spread),
         mean=np.zeros(size),
-        precision=_prior(size),
+        precision=_prior(size, spread_of_odds),
     )
 
 
-def _prior(size: int) -> FloatArray:
+def _prior(size: int, spread: float) -> FloatArray:
     """Precision of the weights before any result: the features share the spread of the log odds."""
-    diagonal = np.full(size, (size - 1) / _SPREAD**2)
-    diagonal[0] = 1.0 / _SPREAD**2
+    diagonal = np.full(size, (size - 1) / spread**2)
+    diagonal[0] = 1.0 / spread**2
     return np.diag(diagonal)
 
 
@@ -163,7 +170,7 @@ def _drifted(precision: FloatArray) -> FloatArray:
 
 
 def _most_likely(
-    x: FloatArray, n: FloatArray, k: FloatArray, mean: FloatArray, precision: FloatArray
+    x: FloatArray, offsets: FloatArray, n: FloatArray, k: FloatArray, mean: FloatArray, precision: FloatArray
 ) -> tuple[FloatArray, FloatArray] | None:
     """Laplace's approximation of the estimate after k of n samples were accepted.
 
@@ -171,17 +178,17 @@ def _most_likely(
 
     Args:
         x: [m, D].
-        n, k: (m,).
+        offsets, n, k: (m,).
         mean, precision: of the previous estimate, (D,) and (D, D).
     """
 
     def gain(w: FloatArray) -> float:
-        z, moved = x @ w, w - mean
+        z, moved = offsets + x @ w, w - mean
         return float(k @ z - n @ np.logaddexp(0.0, z) - 0.5 * moved @ precision @ moved)
 
     w, reached = mean, gain(mean)
     for _ in range(_MAX_STEPS):
-        p = _sigmoid(x @ w)
+        p = _sigmoid(offsets + x @ w)
         gradient = x.T @ (k - n * p) - precision @ (w - mean)
         curvature = precision + (x * (n * p * (1.0 - p))[:, None]).T @ x
         try:

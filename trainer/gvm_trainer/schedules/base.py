@@ -136,4 +136,5 @@ def _outcome(group: Group, own: Sequence[Rollout]) -> wire.PromptOutcome:
         num_tokens=sum(r.num_generated for r in own),
         grad_norms=tuple(norm for norm in norms if norm is not None),
         predicted_rate=group.predicted_rate,
+        source=group.prompt.source,
     )

@@ -25,6 +25,8 @@ class Requests:
         predicted_rates: Sequence[float] = (),
         expected_rate: float | None = None,
         response_tokens: float,
+        costs: wire.SampleCosts | None = None,
+        sources: Sequence[str] = (),
     ) -> wire.RulesRequest:
         """Asks for stopping rules that spend the iteration's budget."""
         return wire.RulesRequest(
@@ -38,6 +40,9 @@ class Requests:
             predicted_rates=tuple(predicted_rates),
             expected_rate=expected_rate,
             response_tokens=response_tokens,
+            fits_baseline=self.spec.algorithm.fits_baseline,
+            costs=costs,
+            sources=tuple(sources) if any(sources) else (),
         )
 
     def plan(self, prompt_ids: Sequence[str], pilot_sizes: Sequence[int]) -> wire.PlanRequest:

@@ -2,13 +2,16 @@
 
 import logging
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from contextlib import nullcontext
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import numpy as np
 
 from gvm_api import wire
-from gvm_trainer.allocation.predictor import Predictor
+from gvm_api.cost import Prices, prices_of
+from gvm_api.iteration import Decision
+from gvm_trainer.allocation.forecasts import Forecaster, ReadsAll, ReadsWhatPays
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.samples import Group, PlanFigures, SampledBatch, Variances
 from gvm_trainer.schedules.base import SamplingPlan, Schedule
@@ -21,16 +24,28 @@ logger = logging.getLogger(__name__)
 class Sequential(Schedule):
     """Samples by stopping rules, which come from earlier results and from the policy's view of the prompts."""
 
-    predictor: Predictor = field(default_factory=Predictor)
-    """Unused unless `spec.predicts_accept_rates`."""
-    _features: np.ndarray | None = field(default=None, init=False)
-    """Hidden states of the last plan's prompts, see `Engine.prompt_features`."""
+    _prices: Prices | None = field(default=None, init=False)
+    """None unless the job economises its total cost."""
+    _forecaster: Forecaster | None = field(default=None, init=False)
+    """None unless the job predicts acceptance rates."""
+    _tokens_read: int = field(default=0, init=False)
+
+    def __post_init__(self) -> None:
+        if self.spec.allocation.cost == "total":
+            self._prices = prices_of(self.spec, self.collective.engine.policy.model.config.to_dict())
+        if self.spec.predicts_accept_rates:
+            self._forecaster = ReadsAll() if self._prices is None else ReadsWhatPays(self.spec, self._prices)
 
     async def plan(self, prompts: Sequence[Prompt], *, iteration: int, policy_version: int) -> SamplingPlan:
         """See `Schedule.plan`."""
-        rates = await self._predict(prompts)
+        forecaster, self._tokens_read = self._forecaster, 0
+        with self.reporter.timed("score") if forecaster else nullcontext():
+            predicted = forecaster and await forecaster.predict(prompts, self._read, iteration)
+        rates = () if predicted is None else tuple(predicted.tolist())
         with self.reporter.timed("plan"):
             answer = await self._rules(prompts, rates, iteration, policy_version)
+        with self.reporter.timed("score") if forecaster else nullcontext():
+            decision = forecaster and await forecaster.follow(np.flatnonzero(answer.first_rounds).tolist(), self._read)
         rules = [answer.rule(at) for at in range(len(prompts))]
         figures = PlanFigures(
             policy=answer.policy,
@@ -41,6 +56,8 @@ class Sequential(Schedule):
             num_explored=answer.num_explored,
             prior=answer.prior,
             prior_strength=answer.prior_strength,
+            tokens_predicted=self._tokens_read,
+            decisions={"predictor": decision} if decision else {},
         )
         return SamplingPlan(
             iteration=iteration,
@@ -52,34 +69,38 @@ class Sequential(Schedule):
         )
 
     async def finish(self, batch: SampledBatch) -> SampledBatch:
-        """See `Schedule.finish`. The predictor only learns from first rounds, see `Group.first_round`."""
+        """See `Schedule.finish`."""
         with self.reporter.timed("plan", shown_as="main"):
             await self.reporter.planned(batch.iteration, batch.plan, batch.groups)
             await self._report(batch.groups, "main", batch.iteration, batch.policy_version)
-            if self._features is not None:
-                judged = np.array([sum(r.is_judged for r in group.first_round) for group in batch.groups])
-                accepted = np.array([sum(r.is_accepted for r in group.first_round) for group in batch.groups])
-                self.predictor.observe(self._features, judged, accepted)
-        return batch
+            fault = self._forecaster.learn(batch.groups) if self._forecaster else ""
+        return _with_fault(batch, fault) if fault else batch
 
     def save(self, directory: Path) -> None:
         """See `Schedule.save`."""
-        if self.spec.predicts_accept_rates:
-            self.predictor.save(directory)
+        if self._forecaster:
+            self._forecaster.save(directory)
 
     def load(self, directory: Path) -> None:
         """See `Schedule.load`."""
-        self.predictor.load(directory)
+        if self._forecaster:
+            self._forecaster.load(directory)
 
-    async def _predict(self, prompts: Sequence[Prompt]) -> tuple[float, ...]:
-        """Acceptance rates from the prompts' hidden states. Empty if they are unused, and before the first results."""
-        if not self.spec.predicts_accept_rates:
-            return ()
-        with self.reporter.timed("score"):
-            token_ids = [prompt.token_ids for prompt in prompts]
-            self._features = features = await self.collective.call(self.collective.engine.prompt_features, token_ids)
-            rates = self.predictor.predict(features)
-        return () if rates is None else tuple(rates.tolist())
+    async def _read(self, prompts: Sequence[Prompt]) -> np.ndarray:
+        token_ids = [prompt.token_ids for prompt in prompts]
+        self._tokens_read += sum(map(len, token_ids))
+        features: np.ndarray = await self.collective.call(self.collective.engine.prompt_features, token_ids)
+        return features
+
+    def _costs(self, prompts: Sequence[Prompt]) -> wire.SampleCosts | None:
+        if (prices := self._prices) is None:
+            return None
+        is_scored = self.spec.algorithm.old_logprobs == "learner"
+        return wire.SampleCosts(
+            prefilled=prices.prefilled,
+            trained=prices.of(trained=1, prefilled=is_scored),
+            prompt_tokens=tuple(len(prompt.token_ids) for prompt in prompts),
+        )
 
     async def _rules(
         self, prompts: Sequence[Prompt], rates: tuple[float, ...], iteration: int, policy_version: int
@@ -91,11 +112,20 @@ class Sequential(Schedule):
             predicted_rates=rates,
             expected_rate=self.first_score.accuracy,
             response_tokens=min(self.first_score.response_tokens_mean or longest / 2, longest),
+            costs=self._costs(prompts),
+            sources=[prompt.source for prompt in prompts],
         )
         rules = await self.allocator.rules(request)
         if rules.bound:
             logger.warning("iteration %d: %s", iteration, rules.bound)
         return rules
+
+
+def _with_fault(batch: SampledBatch, fault: str) -> SampledBatch:
+    """The batch with a record that the predictor starts again."""
+    decided = batch.plan.decisions.get("predictor", Decision(value=len(batch.groups)))
+    decision = decided.model_copy(update={"reason": f"the predictor starts again, because {fault}"})
+    return replace(batch, plan=replace(batch.plan, decisions={**batch.plan.decisions, "predictor": decision}))
 
 
 def ruled(prompts: Sequence[Prompt], rules: wire.Rules, predicted_rates: Sequence[float] = ()) -> list[Group]:

@@ -297,15 +297,24 @@ def test_rates_are_predicted_from_the_iterations_before_and_travel_with_the_outc
 
 def test_the_first_round_teaches_the_predictor_and_what_verdicts_asked_for_does_not() -> None:
     """a has one sample in its first round, accepted, then two more; c two, then three more; all of c's rejected."""
-    schedule, _, _, _ = schedule_of(SEQUENTIAL)
+    schedule, allocator, _, _ = schedule_of(SEQUENTIAL)
     iterate(schedule, 5)
+    iterate(schedule, 6)
     expected = Predictor()
     features = np.array([[0.0, 1.0], [1.0, 1.0], [2.0, 1.0]])
     expected.observe(features, np.array([1, 0, 2]), np.array([1, 0, 0]))
-    learnt, known = schedule.predictor.predict(features), expected.predict(features)
-    assert learnt is not None
+    known = expected.predict(features)
     assert known is not None
-    assert learnt.tolist() == known.tolist()
+    assert list(allocator.ruled[1].predicted_rates) == known.tolist()
+
+
+def test_a_predictor_that_starts_again_says_so_in_the_record_beside_the_tokens_that_were_read() -> None:
+    schedule, _, engine, _ = schedule_of(SEQUENTIAL)
+    engine.prompt_features = lambda prompts: np.full((len(prompts), 2), np.nan)
+    plan = iterate(schedule, 5).plan
+    assert plan.tokens_predicted == sum(len(prompt.token_ids) for prompt in PROMPTS)
+    reason = "the predictor starts again, because the policy's hidden states are not all numbers"
+    assert plan.decisions["predictor"].reason == reason
 
 
 def test_a_resumed_run_asks_for_the_same_rules(tmp_path: Path) -> None:

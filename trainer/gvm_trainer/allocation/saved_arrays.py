@@ -1,0 +1,27 @@
+"""Named arrays in a file of a checkpoint."""
+
+from pathlib import Path
+
+import numpy as np
+from safetensors import SafetensorError, safe_open
+from safetensors.numpy import save_file
+
+
+def save_arrays(file: Path, **arrays: np.ndarray) -> None:
+    """Write the arrays."""
+    save_file(arrays, file)
+
+
+def load_arrays(file: Path, *names: str) -> dict[str, np.ndarray]:
+    """Copies of these arrays. Empty if there is no such file, because the run had nothing to save in it.
+
+    Raises:
+        ValueError: the file is damaged.
+    """
+    if not file.exists():
+        return {}
+    try:
+        with safe_open(file, framework="numpy") as content:
+            return {name: np.array(content.get_tensor(name)) for name in names}
+    except (OSError, KeyError, ValueError, SafetensorError) as error:
+        raise ValueError(f"{file} is damaged: {error}") from error
