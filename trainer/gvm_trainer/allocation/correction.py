@@ -17,6 +17,8 @@ _SPREAD = 1.5
 """Standard deviation of the log odds that the given rates are expected to miss."""
 
 _PRIOR_TRUST, _PRIOR_INFORMATION = 0.5, 4.0
+_MOST_TRUST = 2.0
+"""A regression is too timid for a while if features begin to predict that did not before."""
 _LEAST = 0.02
 """Distance from 0 and 1 at which a rate's variance is taken, so that no single result outweighs all others."""
 
@@ -37,19 +39,16 @@ class Evidence:
 
     @property
     def trust(self) -> float:
-        """The share of a proposed change that is expected to be real, 0 to 1."""
+        """The real change that is expected, as a multiple of the proposed one."""
         slope = (self.products + _PRIOR_TRUST * _PRIOR_INFORMATION) / (self.information + _PRIOR_INFORMATION)
-        return min(max(slope, 0.0), 1.0)
+        return min(max(slope, 0.0), _MOST_TRUST)
 
     def explained(self, *, errors: float) -> float | None:
-        """The share of a result's variance that the features explain, with the slope moved by some standard errors.
-
-        A slope above 1 means that the regression is still too timid. Only an upper bound counts on it catching up.
-        """
+        """The share of a result's variance that the features explain, with the slope moved by some standard errors."""
         if self.information <= 0:
             return None
         slope = self.products / self.information + errors / np.sqrt(self.information)
-        return float(np.clip(slope, 0.0, np.inf if errors > 0 else 1.0) ** 2 * self.squares / self.num_prompts)
+        return float(np.clip(slope, 0.0, _MOST_TRUST) ** 2 * self.squares / self.num_prompts)
 
 
 class Correction:
@@ -62,7 +61,7 @@ class Correction:
 
     def corrected(self, rates: FloatArray, features: FloatArray) -> FloatArray:
         """Better rates for prompts with the given ones (m,) and these features [m, D]."""
-        return rates + self.evidence.trust * self._changes(rates, features)
+        return np.clip(rates + self.evidence.trust * self._changes(rates, features), rates / 8.0, (rates + 7.0) / 8.0)
 
     def observe(self, rates: FloatArray, features: FloatArray, judged: FloatArray, accepted: FloatArray) -> None:
         """Learn from first rounds, see `Predictor.observe`. `rates` are those from before these results."""

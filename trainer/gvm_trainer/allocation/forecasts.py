@@ -114,7 +114,7 @@ class ReadsWhatPays:
         if now.features:
             known, features = list(now.features), np.stack(list(now.features.values()))
             rates[known] = self._hidden.corrected(rates[known], features)
-        return np.clip(rates, 0.0, 1.0)
+        return rates
 
     async def follow(self, sampled: Sequence[int], read: Read, /) -> Decision:
         """See `Forecaster`. Reads some of the sampled prompts, to find out how much hidden states would predict."""

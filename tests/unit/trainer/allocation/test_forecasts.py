@@ -150,7 +150,7 @@ def test_a_prompt_that_comes_back_is_not_read_again() -> None:
     assert (decision.value, decision.measured["num_reused"], run.tokens_read[-1]) == (0, NUM_CONSIDERED, 0)
 
 
-@pytest.mark.parametrize("prices", [CHEAP, Prices(prefilled=0.15, trained=0.4)])
+@pytest.mark.parametrize("prices", [CHEAP, Prices(prefilled=0.09, trained=0.4)])
 def test_a_resumed_run_reads_and_predicts_the_same(tmp_path, prices) -> None:
     through, resumed = (Run(prices, by_hidden=3.0, num_prompts=3 * NUM_CONSIDERED) for _ in range(2))
     resumed.iterate(4)
@@ -176,7 +176,7 @@ def test_hidden_states_that_are_no_numbers_leave_the_other_predictions_and_are_n
     assert np.isfinite(run.rates).all()
 
 
-@pytest.mark.parametrize(("strength", "trust"), [(0.0, (0.0, 0.35)), (2.0, (0.8, 1.0))])
+@pytest.mark.parametrize(("strength", "trust"), [(0.0, (0.0, 0.35)), (2.0, (0.8, 1.2))])
 def test_a_correction_is_trusted_and_credited_as_far_as_it_is_true(strength, trust) -> None:
     correction, draw = Correction("c"), np.random.default_rng(0)
     for _ in range(20):
