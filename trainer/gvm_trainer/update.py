@@ -1,6 +1,6 @@
 """Training in one iteration: divides its prompts among the updates, on new rollouts and on stored ones."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
 import numpy as np
 
@@ -14,28 +14,15 @@ from gvm_trainer.engine.collective import Collective
 from gvm_trainer.engine.engine import UpdateStats
 from gvm_trainer.engine.scoring import scored
 from gvm_trainer.engine.update_watch import UpdateWatch, skipped_message
-from gvm_trainer.estimator.algorithms import ALGORITHMS
+from gvm_trainer.estimator.choice import estimator_of as estimator_of
 from gvm_trainer.estimator.gradient_signal import Agreement, agreement
 from gvm_trainer.estimator.replay import ReplayBuffer, StoredResponse, with_replay
-from gvm_trainer.estimator.weighting import Estimator, Strata, as_one, trained_on, training_samples, unfiltered
+from gvm_trainer.estimator.weighting import Estimator, trained_on, training_samples, unfiltered
 from gvm_trainer.records.iteration_metrics import Trained, replay_metrics, update_metrics
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.work import training_work
 from gvm_trainer.samples import Group, SampledBatch, TrainingSample
 from gvm_trainer.termination import InvalidInputError
-
-
-def estimator_of(spec: JobSpec, strata: Callable[[Group], Strata] = as_one) -> Estimator:
-    """The gradient estimator of a job. It is the same for every iteration, so it does not depend on data."""
-    return Estimator(
-        advantage=ALGORITHMS[spec.algorithm.name].advantage,
-        weighting=spec.algorithm.weights,
-        strata=strata,
-        response_length=spec.rollout.max_response_tokens,
-        keeps_zero_advantage=spec.algorithm.kl_coefficient > 0,
-        masks_truncated=spec.algorithm.mask_truncated,
-        old_logprobs=spec.algorithm.old_logprobs,
-    )
 
 
 class Updater:
@@ -73,15 +60,27 @@ class Updater:
             )
         if self._spec.replays:
             self.replay.add(batch.iteration, groups)
+        decisions = self._fit_baseline(groups, done) | ({"replay": decision} if decision else {})
         return Trained(
             step=self._collective.engine.num_updates,
             updated=update_metrics(self._spec.algorithm, [stats for _, stats in done], signal=agreed.signal),
             replayed=replay_metrics(replayed, iteration=batch.iteration, replay_size=len(self.replay)),
             realised=batch.realised or realised,
-            num_with_gradient=len({s.key[0] for samples, _ in done for s in samples if s.key[1] != "replay"}),
-            decisions={"replay": decision} if decision else {},
+            num_with_gradient=len({s.key[0] for samples, _ in done for s in samples if not s.is_replayed}),
             work=training_work(groups, done, measures_grad_norms=self._spec.allocation.measures_grad_norms),
+            decisions=decisions,
         )
+
+    def _fit_baseline(
+        self, groups: Sequence[Group], done: Sequence[tuple[list[TrainingSample], UpdateStats]]
+    ) -> dict[str, Decision]:
+        """Fit the next iteration's baseline, if the job has one, and return which this iteration used."""
+        if (baseline := self._estimator.baseline) is None:
+            return {}
+        used = baseline.decision
+        if message := baseline.learn(groups, [(samples, stats.for_baseline) for samples, stats in done]):
+            self._reporter.warn(message)
+        return {"baseline": used}
 
     async def _with_old_logprobs(self, groups: list[Group]) -> list[Group]:
         """Compute the learner's log-probabilities before the first update, if they are needed and not known yet."""

@@ -11,9 +11,10 @@ from drawn_samples import rollout_of
 
 from gvm_api.spec import JobSpec
 from gvm_trainer.engine.engine import UpdateStats
+from gvm_trainer.estimator.choice import estimator_of
 from gvm_trainer.losses.stats import LossStats
 from gvm_trainer.samples import Group, PlanFigures, Prompt, SampledBatch, SequenceScore, TokenSequence, TrainingSample
-from gvm_trainer.update import Updater, estimator_of
+from gvm_trainer.update import Updater
 
 
 def group(name: str, verdicts: str, *, filters: bool) -> Group:

@@ -70,7 +70,9 @@ class ReplayBuffer:
             prompt = replace(group.prompt, row={})
             own = self._stored.pop(prompt.id, [])
             own += [
-                StoredResponse(prompt=prompt, rollout=replace(rollout, text="", score=None), iteration=iteration)
+                StoredResponse(
+                    prompt=prompt, rollout=replace(rollout, text="", score=None, episode=None), iteration=iteration
+                )
                 for rollout in group.rollouts
                 if rollout.is_accepted
                 and rollout.num_generated
@@ -112,6 +114,9 @@ class ReplayBuffer:
             "logprobs": np.concatenate([np.empty(0, np.float32), *(r.logprobs for r in rollouts)]),
             "loss_mask": np.concatenate([np.empty(0, np.bool_), *(r.loss_mask for r in rollouts)]),
         }
+        if any(r.starts for r in rollouts):
+            arrays["num_starts"] = np.array([len(r.starts) for r in rollouts], dtype=np.int64)
+            arrays["starts"] = np.array([start for r in rollouts for start in r.starts], dtype=np.int64)
         # Not in the metadata, which is limited to 100 MB.
         arrays["prompts"] = np.frombuffer(json.dumps([[p.id, p.text, p.answer] for p in prompts]).encode(), np.uint8)
         save_file(arrays, directory / _FILE, metadata={"reward": reward})
@@ -151,12 +156,14 @@ class ReplayBuffer:
         # Format 1 has wider numbers with the same values, and no mask.
         tokens, logprobs = content["tokens"].astype(np.int32), content["logprobs"].astype(np.float32)
         loss_mask = content.get("loss_mask", np.ones(len(tokens), np.bool_))
+        num_starts = content.get("num_starts", np.zeros_like(content["lengths"]))
         rows = zip(
             *(content[name].tolist() for name in ("owners", "iterations", "indices")),
             *(_split(flat, content["lengths"]) for flat in (tokens, logprobs, loss_mask)),
+            _split(content.get("starts", np.empty(0, np.int64)), num_starts),
             strict=True,
         )
-        for owner, iteration, index, own_tokens, own_logprobs, own_mask in rows:
+        for owner, iteration, index, own_tokens, own_logprobs, own_mask, own_starts in rows:
             prompt = prompts[owner]
             rollout = Rollout(
                 prompt_id=prompt.id,
@@ -164,6 +171,7 @@ class ReplayBuffer:
                 token_ids=own_tokens,
                 logprobs=own_logprobs,
                 loss_mask=own_mask,
+                starts=tuple(own_starts.tolist()),
                 text="",
                 finish_reason="stop",
                 policy_version=iteration - 1,
