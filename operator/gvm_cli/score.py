@@ -1,5 +1,7 @@
 """`gvm score`: try a reward on responses."""
 
+import importlib.util
+import os
 import signal
 import sys
 from pathlib import Path
@@ -8,46 +10,63 @@ from typing import Annotated, Literal
 import typer
 from pydantic import ValidationError
 
-from gvm_api.load import describe_problem
+from gvm_api.load import describe_problem, load_job
 from gvm_api.spec import RewardSpec
+from gvm_cli.job_inputs import learner_variables
 from gvm_cli.packages import missing_package
 
 
 def score(
-    reward: Annotated[Literal["math", "exact", "regex", "python"], typer.Option(help="Type of reward.")] = "math",
+    job: Annotated[
+        Path | None, typer.Option(help="A job file, whose reward is used with all its parts, in place of the options.")
+    ] = None,
+    reward: Annotated[
+        Literal["math", "exact", "regex", "python", "http"], typer.Option(help="Type of reward.")
+    ] = "math",
     pattern: Annotated[
         str | None, typer.Option(help="Regular expression. math, exact: its group is the answer. regex: it must match.")
     ] = None,
     function: Annotated[
         str | None, typer.Option(help="Your function as package.module:function, for the type python.")
     ] = None,
+    url: Annotated[str | None, typer.Option(help="Address of your service, for the type http.")] = None,
     include_thinking: Annotated[
         bool | None,
         typer.Option(help="Whether the reward sees <think>...</think>. Default: as reward.includeThinking."),
     ] = None,
     timeout: Annotated[float, typer.Option(help="Seconds allowed for judging one response.")] = 5.0,
     workers: Annotated[int, typer.Option(help="Number of processes that judge responses.")] = 2,
+    settings: Annotated[str | None, typer.Option(hidden=True, help="A job's `reward` as JSON.")] = None,
 ) -> None:
     """Judge responses with a reward.
 
+    Reads one JSON object per line: a row of your data set, with the response as "completion".
+
     Example: echo '{"completion": "so \\\\boxed{1/2}", "answer": "0.5"}' | gvm score --reward math
     """
-    # Imported here, because the verifier needs the trainer's dependencies, and other commands do not.
-    try:
-        from gvm_trainer.rewards import Verifier, read_lines, score_lines
-    except ModuleNotFoundError as error:
-        typer.echo(f"gvm: {missing_package(error.name or str(error))}", err=True)
-        raise typer.Exit(2) from error
+    from gvm_trainer.rewards import Verifier, read_lines, score_lines  # other commands need not wait for this
 
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # so that the workers end too
-    if reward == "python":
-        # The learner finds functions there, because it is started with `python -m`. Installed commands do not.
-        sys.path.insert(0, str(Path.cwd()))
     try:
-        chosen = {"type": reward, "pattern": pattern, "function": function, "includeThinking": include_thinking}
-        spec = RewardSpec.model_validate(chosen | {"timeoutSeconds": timeout, "workers": workers})
-        with Verifier(spec) as verifier:
-            for line in score_lines(read_lines(sys.stdin.buffer), verifier):
+        chosen = {"type": reward, "pattern": pattern, "function": function, "url": url}
+        chosen_too = {"includeThinking": include_thinking, "timeoutSeconds": timeout, "workers": workers}
+        spec = RewardSpec.model_validate_json(settings) if settings else RewardSpec.model_validate(chosen | chosen_too)
+        whole = None
+        if job is not None:
+            if spec != RewardSpec():
+                raise ValueError("--job: takes the reward from the file; leave out the other options")
+            loaded = load_job(job)
+            whole, spec = loaded.spec, loaded.spec.reward
+            os.environ.update(learner_variables(loaded))
+            sys.path[:0] = filter(None, os.environ["PYTHONPATH"].split(os.pathsep))
+        types = {part.type for part in spec.resolved_parts}
+        if "math" in types and importlib.util.find_spec("math_verify") is None:
+            raise ValueError(missing_package("math_verify"))
+        if "python" in types:
+            # The learner finds functions there, because it is started with `python -m`. Installed commands do not.
+            sys.path.insert(0, str(Path.cwd()))
+        with Verifier(spec, whole) as verifier:
+            for line in score_lines(read_lines(sys.stdin.buffer), verifier, whole.dataset if whole else None):
                 typer.echo(line)
     except ValidationError as error:
         for each in error.errors(include_url=False):

@@ -1,8 +1,8 @@
 """A prompt, as the data set gives it to the rest of the learner."""
 
-from collections.abc import Mapping
-from dataclasses import dataclass, field
-from typing import Any
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any, Self
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -20,5 +20,17 @@ class Prompt:
     """Text, or the list, object or boolean that the row has. A number is its text."""
     row: Mapping[str, Any] = field(default_factory=dict, compare=False)
     """All columns of the prompt's row."""
+    question: str | list[dict[str, Any]] = field(default="", compare=False)
+    """The row's text or chat messages, before any template."""
+    messages: Sequence[dict[str, Any]] = field(default=(), compare=False)
+    """The conversation that the chat template rendered. Empty without one."""
+    variables: Mapping[str, Any] = field(default_factory=dict, compare=False)
+    """The row's variables for the chat template."""
     source: str = ""
-    """Name of the evaluation set; empty for the training set."""
+    """Name of the evaluation set, or of the entry of `dataset.sources`. Otherwise empty."""
+    rewards: Sequence[str] = field(default=(), compare=False)
+    """The parts of the reward that judge it, of which the first decides acceptance. Empty: all."""
+
+    def for_training(self) -> Self:
+        """The prompt without what is only needed until its rollouts have been judged."""
+        return replace(self, row={}, question="", messages=(), variables={}, rewards=())

@@ -1,20 +1,32 @@
 """How responses are judged: `reward`."""
 
 import re
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 
 from pydantic import Field
 
 from gvm_api.base import SpecPart, rule
 from gvm_api.spec.values import Name, Positive, Template, refuse_escapes
 
+URL = r"https?://[^\s/@?#]+([/?]\S*)?"
+HEADER_NAME = r"[A-Za-z0-9_-]+"
+HEADER_VALUE = r"[ -~]*\$\{[A-Za-z_][A-Za-z0-9_]*\}[ -~]*"
+LONGEST_PAUSE_SECONDS = 30.0
+"""Between two requests to a service for the same response."""
 
-class RewardSpec(SpecPart):
-    """How responses are judged. Rewards run in worker processes, so one that hangs or crashes cannot stop the run."""
+Label = Annotated[str, Field(min_length=1, max_length=40, pattern=r"^[a-z0-9]([a-z0-9_-]*[a-z0-9])?$")]
+"""A name in metrics and reports."""
+Seconds = Annotated[float, Field(gt=0)]
+Concurrency = Annotated[int, Field(ge=1, le=4096)]
 
-    type: Literal["math", "exact", "regex", "python"] = "math"
+
+class Judge(SpecPart):
+    """What gives a response a number."""
+
+    type: Literal["math", "exact", "regex", "python", "http", "environment"] = "math"
     """math: compare numbers and LaTeX expressions with math-verify. exact: compare the extracted answer as text. regex:
-    search the response for a pattern. python: call your own function."""
+    search the response for a pattern. python: call your own function. http: ask a service. environment: take what the
+    environment or the agent gives."""
 
     pattern: Template | None = None
     """Regular expression. math and exact: its one group captures the final answer; the last match counts. Unset: math
@@ -22,38 +34,33 @@ class RewardSpec(SpecPart):
     matches is accepted; `{answer}` is replaced by the row's answer."""
 
     function: Name | None = None
-    """Function for the type python, as `package.module:function`. Called as function(completion, answer), it returns a
-    number or a bool."""
+    """Function for the type python, as `package.module:function`, plain or async. It takes (completion, answer) and
+    returns a number or a bool, or has the signature of a reward for TRL or verl."""
 
-    skip_special_tokens: bool = True
-    """Remove the tokenizer's special tokens from a response before it is judged. Set it to false if your answer tag is
-    one of them. The tags around thoughts, such as `<think>`, always stay, and the token that ends a response never
-    does."""
+    arguments: dict[str, Any] = Field(default_factory=dict)
+    """python: further keyword arguments. A function or class that takes just these is called once, and has to return
+    the reward function. http: further fields of each request."""
+
+    url: Annotated[str, Field(max_length=2048)] | None = None
+    """Address for the type http. It gets a POST with the JSON fields prompt, response, label (the answer) and row, and
+    replies with a number, or an object with `score` or `reward`."""
+
+    headers: Annotated[dict[Name, Name], Field(max_length=8)] = Field(default_factory=dict)
+    """Headers for the type http, with variables of the learner in place of keys: {Authorization: "Bearer ${KEY}"}."""
+
+    retries: Annotated[int, Field(ge=0, le=10)] = 3
+    """For the type http: further attempts after a timeout, a lost connection, or the status 408, 429 or 5xx. If all
+    fail, the response is not judged."""
 
     include_thinking: bool | None = None
     """Whether the reward sees a response's thoughts (`<think>...</think>`). If not, it gets what follows them, and
-    nothing if they never end. Unset: only the type python sees them, and a `pattern` that contains one of the tags."""
+    nothing if they never end. Unset: only the types python and http see them, and a `pattern` that contains one of the
+    tags."""
 
-    require_finished: bool = False
-    """Reject a response that was cut off at the token limit, with the reward 0, in training and in evaluations. Set it
-    if the reward takes the last number, which an unfinished response gets right by luck."""
-
-    accept_threshold: float = 1.0
-    """Responses with at least this reward count as accepted. raft and raftpp train only on accepted responses. Other
-    algorithms train on the reward itself, except with policies such as gvm that stop sampling a prompt depending on its
-    results: then it only matters whether a response is accepted."""
-
-    timeout_seconds: Annotated[float, Field(gt=0)] = 5.0
-    """Seconds allowed for judging one response. After that the worker is killed, and the response counts as a timeout,
-    not as a wrong answer."""
-
-    workers: Positive = 2
-    """Number of processes that judge responses. Raise it if the metric gvm_queue_depth shows a growing verifier
-    queue."""
-
-    worker_memory_gib: Annotated[float, Field(ge=0.25)] = 4.0
-    """Memory of one verifier process (GiB). One that takes more is killed, and the outcome is `error`. Raise it for a
-    function that loads a model; all workers together have to fit into the learner's memory."""
+    @property
+    def is_built_in(self) -> bool:
+        """Whether it compares the response with the answer by our own rules, and gives 0 or 1."""
+        return self.type in ("math", "exact", "regex")
 
     @rule
     def _fits_its_type(self) -> None:
@@ -61,15 +68,33 @@ class RewardSpec(SpecPart):
             raise ValueError("type regex needs `pattern`; add pattern: '...{answer}...'")
         if self.type == "python" and self.function is None:
             raise ValueError("type python needs `function`; add function: package.module:function")
-        if self.type == "python" and self.pattern is not None:
+        if not self.is_built_in and self.pattern is not None:
             raise ValueError(f"pattern {self.pattern!r} is not used by type {self.type}; remove it")
         if self.type != "python" and self.function is not None:
             raise ValueError(f"function {self.function!r} is only used by type python; remove it, or set type: python")
         if self.function is not None and not re.fullmatch(r"[\w.]+:\w+", self.function):
             raise ValueError(f"function {self.function!r} is not a function's name; write package.module:function")
+        if self.type == "http" and self.url is None:
+            raise ValueError("type http needs `url`; add url: http://judge:8000/score")
+        if self.type != "http" and (self.url is not None or self.headers):
+            raise ValueError("url and headers are only used by type http; remove them, or set type: http")
+        if self.type not in ("python", "http") and self.arguments:
+            raise ValueError(f"arguments are not used by type {self.type}; remove them")
+        self._check_service()
         refuse_escapes("pattern", self.pattern)
         if self.pattern is not None:
             self._check_pattern(self.pattern)
+
+    def _check_service(self) -> None:
+        """The messages leave out the values, which may be keys."""
+        if self.url is not None and not re.fullmatch(URL, self.url):
+            raise ValueError("url is not an address without a password; write http://HOST:PORT/PATH, and use headers")
+        for name, value in self.headers.items():
+            if not re.fullmatch(HEADER_NAME, name) or not re.fullmatch(HEADER_VALUE, value):
+                raise ValueError(
+                    "headers need a variable in each value, because a job is no place for keys; write Authorization: "
+                    "'Bearer ${JUDGE_KEY}', and set JUDGE_KEY in learner.env"
+                )
 
     def _check_pattern(self, pattern: str) -> None:
         try:
@@ -78,3 +103,123 @@ class RewardSpec(SpecPart):
             raise ValueError(f"pattern {pattern!r} is not a regular expression ({error}); correct it") from error
         if self.type != "regex" and num_groups != 1:
             raise ValueError(f"pattern {pattern!r} has {num_groups} groups; use exactly one, around the final answer")
+
+
+class RewardPart(Judge):
+    """One term of a reward that is a weighted sum."""
+
+    name: Label
+    """Name of the part in `acceptBy`, metrics and reports."""
+
+    weight: float = 1.0
+    """Factor of this part in the sum. With 0 it is only reported, or only decides acceptance."""
+
+    accept_threshold: float | None = None
+    """What this part has to reach, before its weight, if it decides acceptance. Unset: reward.acceptThreshold."""
+
+    timeout_seconds: Seconds | None = None
+    """Seconds allowed for one response. Unset: reward.timeoutSeconds."""
+
+    concurrency: Concurrency | None = None
+    """Responses that this part judges at the same time. Unset: reward.concurrency."""
+
+    @property
+    def header_variables(self) -> list[str]:
+        """Names of the variables in the headers."""
+        return [name for value in self.headers.values() for name in re.findall(r"\$\{(\w+)\}", value)]
+
+    @property
+    def threshold(self) -> float:
+        """`accept_threshold` of one of the `resolved_parts`."""
+        assert self.accept_threshold is not None
+        return self.accept_threshold
+
+    @property
+    def seconds(self) -> float:
+        """`timeout_seconds` of one of the `resolved_parts`."""
+        assert self.timeout_seconds is not None
+        return self.timeout_seconds
+
+    @property
+    def most_seconds(self) -> float:
+        """The time that one response can take, with all attempts."""
+        return (self.retries + 1) * (self.seconds + LONGEST_PAUSE_SECONDS) if self.type == "http" else self.seconds
+
+
+class RewardSpec(Judge):
+    """How responses are judged. Rewards run in worker processes, so one that hangs or crashes cannot stop the run."""
+
+    parts: Annotated[tuple[RewardPart, ...], Field(max_length=16)] = ()
+    """Several rewards in place of `type`. A response gets their weighted sum, and is not judged if one of them fails. A
+    function for TRL that returns None is left out of the sum."""
+
+    accept_by: Label | None = None
+    """The part that decides whether a response is accepted. Required with several parts, so that a reward for the
+    format cannot make a wrong answer count as right."""
+
+    skip_special_tokens: bool = True
+    """Remove the tokenizer's special tokens from a response before it is judged. Set it to false if your answer tag is
+    one of them. The tags around thoughts, such as `<think>`, always stay, and the token that ends a response never
+    does."""
+
+    require_finished: bool = False
+    """Reject a response that was cut off at the token limit, with the reward 0, in training and in evaluations. Set it
+    if the reward takes the last number, which an unfinished response gets right by luck."""
+
+    accept_threshold: float = 1.0
+    """Responses with at least this reward count as accepted; with `parts`, the reward of `acceptBy` counts, before its
+    weight. The budget is divided by acceptance rates, and raft and raftpp train only on accepted responses."""
+
+    timeout_seconds: Seconds = 5.0
+    """Seconds allowed for judging one response, or for one request to a service. After that the response counts as a
+    timeout, not as a wrong answer."""
+
+    workers: Positive = 2
+    """Number of processes that judge responses, for each part. Raise it if the metric gvm_queue_depth shows a growing
+    verifier queue."""
+
+    concurrency: Concurrency | None = None
+    """Responses that are judged at the same time, by each part. Unset: 512 for services and async functions, and one
+    per worker for plain functions. Above `workers`, plain functions run in threads, which helps if they wait."""
+
+    worker_memory_gib: Annotated[float, Field(ge=0.25)] = 4.0
+    """Memory of one verifier process (GiB). One that takes more is killed, and the outcome is `error`. Raise it for a
+    function that loads a model; all workers together have to fit into the learner's memory."""
+
+    @property
+    def resolved_parts(self) -> tuple[RewardPart, ...]:
+        """The parts with what they inherit. Without `parts`, the reward is the only one."""
+        own = {name: getattr(self, name) for name in Judge.model_fields}
+        inherited = ("include_thinking", "accept_threshold", "timeout_seconds", "concurrency")
+        return tuple(
+            part.model_copy(update={name: getattr(self, name) for name in inherited if getattr(part, name) is None})
+            for part in self.parts or [RewardPart.model_construct(name="reward", **own)]
+        )
+
+    @property
+    def deciding(self) -> RewardPart:
+        """The one of the `resolved_parts` that decides acceptance."""
+        return next(part for part in self.resolved_parts if part.name == self.deciding_first[0])
+
+    @property
+    def deciding_first(self) -> list[str]:
+        """Names of the `resolved_parts`, beginning with the one that decides acceptance."""
+        return sorted([part.name for part in self.parts], key=lambda name: name != self.accept_by) or ["reward"]
+
+    @property
+    def header_variables(self) -> list[str]:
+        """Names of the variables in the headers of all services."""
+        return [name for part in self.resolved_parts for name in part.header_variables]
+
+    @rule
+    def _parts_fit(self) -> None:
+        names = [part.name for part in self.parts]
+        if names and (self.type != "math" or self.pattern is not None):
+            raise ValueError("parts replace type and its settings; move them into a part")
+        if twice := [name for name in names if names.count(name) > 1]:
+            raise ValueError(f"parts use the name {twice[0]!r} twice; give each part a different name")
+        if len(names) > 1 and self.accept_by is None:
+            raise ValueError(f"parts need acceptBy, the part that says if an answer is right; add acceptBy: {names[0]}")
+        if self.accept_by is not None and self.accept_by not in names:
+            fix = f"write one of {', '.join(names)}" if names else "remove it"
+            raise ValueError(f"acceptBy {self.accept_by!r} is not the name of a part; {fix}")

@@ -170,11 +170,11 @@ class JobProblems:
         for each in sets:
             found += [*each.rows.remarks_on_files(field=each.field_name, known=known), *each.remarks()]
             known |= {file.resolve() for file in each.rows.left_out}
-            if each.first_object and self.spec.reward.type != "python":
+            if each.first_object and self.spec.reward.deciding.is_built_in:
                 found.append(
-                    f"{each.field_name}.answerField: the reward {self.spec.reward.type} cannot judge an answer that is "
-                    f"an object, as in {each.rows.where(each.first_object)}; name one of its entries, like "
-                    f"{each.data.answer_field}.NAME, or set spec.reward.type: python"
+                    f"{each.field_name}.answerField: the reward {self.spec.reward.deciding.type} cannot judge an "
+                    f"answer that is an object, as in {each.rows.where(each.first_object)}; name one of its "
+                    f"entries, like {each.data.answer_field}.NAME, or set spec.reward.type: python"
                 )
         return found
 

@@ -190,7 +190,10 @@ class _LazyPrompts(Sequence[Prompt]):
             text=self._renderer.special.unmarked(text),
             token_ids=tuple(self._renderer.token_ids([text])[0]),
             answer=problem.answer,
-            row=plain(self._problems.rows.rows[number - 1]),
+            row=dict.fromkeys(self._problems.rows.columns) | plain(self._problems.rows.rows[number - 1]),
+            question=plain(problem.question),
+            messages=self._renderer.messages(problem) if self._renderer.is_chat else (),
+            variables=problem.variables,
             source=self._source,
         )
         if self._num_tokens < _MAX_REMEMBERED_TOKENS:

@@ -1,8 +1,10 @@
 """The interface of a reward, as environments and the loop see it."""
 
+from dataclasses import replace
 from typing import Protocol
 
 from gvm_trainer.prompt import Prompt
+from gvm_trainer.rewards.context import Ending as Ending
 from gvm_trainer.rewards.verifier import Verdict
 from gvm_trainer.samples import Rollout
 
@@ -20,6 +22,18 @@ class Reward(Protocol):
         """Number of rollouts waiting to be judged."""
         ...
 
-    async def score(self, prompt: Prompt, rollout: Rollout) -> Verdict:
+    async def score(self, prompt: Prompt, rollout: Rollout, ending: Ending | None = None) -> Verdict:
         """Judge one rollout, within a time limit. A failure is a verdict without a reward, and no exception."""
         ...
+
+
+def judged(rollout: Rollout, verdict: Verdict) -> Rollout:
+    """The rollout with its verdict."""
+    return replace(
+        rollout,
+        reward=verdict.reward,
+        outcome=verdict.outcome,
+        message=verdict.message,
+        reward_parts=verdict.parts,
+        reward_metrics=verdict.metrics,
+    )

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from gvm_api.spec import RewardSpec
+from gvm_api.spec.reward import RewardPart, RewardSpec
 from gvm_trainer.rewards import thinking
 from gvm_trainer.rewards.answers import after_hashes, declares_answer
 from gvm_trainer.rewards.built_in import references
@@ -31,7 +31,7 @@ class JudgedResponse:
     """See `ResponseText.removed_tokens`."""
 
 
-def diagnose(responses: Sequence[JudgedResponse], reward: RewardSpec, run_dir: Path | str) -> str | None:
+def diagnose(responses: Sequence[JudgedResponse], reward: RewardSpec | RewardPart, run_dir: Path | str) -> str | None:
     """A remark that names the likely causes with their shares, the largest first.
 
     None if some responses are accepted, and no single cause rejects more than half of all.
@@ -59,7 +59,7 @@ def diagnose(responses: Sequence[JudgedResponse], reward: RewardSpec, run_dir: P
     return ". ".join([*sentences, f"`gvm samples {shlex.quote(str(run_dir))} --outcome rejected` shows them"])
 
 
-def _causes(response: JudgedResponse, reward: RewardSpec) -> Iterator[str]:
+def _causes(response: JudgedResponse, reward: RewardSpec | RewardPart) -> Iterator[str]:
     if response.is_cut_off:
         yield "were cut off; raise rollout.maxResponseTokens"
     elif tags := _removed_tags(response, reward):
@@ -69,19 +69,19 @@ def _causes(response: JudgedResponse, reward: RewardSpec) -> Iterator[str]:
         )
     elif fix := _why_no_answer(response, reward):
         yield f"have no answer that the reward can find; {fix}"
-    if reward.type != "python" and any(_DECIMAL_COMMA.fullmatch(text) for text in _references(response)):
+    if reward.is_built_in and any(_DECIMAL_COMMA.fullmatch(text) for text in _references(response)):
         yield "have a decimal comma in their reference, as in 3,5; write 3.5 in the data set"
 
 
-def _removed_tags(response: JudgedResponse, reward: RewardSpec) -> list[str]:
+def _removed_tags(response: JudgedResponse, reward: RewardSpec | RewardPart) -> list[str]:
     tokens = sorted(response.removed_tokens)
     if reward.pattern is not None:
         return [token for token in tokens if token in reward.pattern.replace("\\", "")]
     return [] if reward.type == "math" and declares_answer(response.text) else tokens
 
 
-def _why_no_answer(response: JudgedResponse, reward: RewardSpec) -> str | None:
-    if reward.type == "python":
+def _why_no_answer(response: JudgedResponse, reward: RewardSpec | RewardPart) -> str | None:
+    if not reward.is_built_in:
         return None
     text = response.text if thinking.is_included(reward) else thinking.reply(response.text)
     if text is None:
@@ -100,7 +100,7 @@ def _why_no_answer(response: JudgedResponse, reward: RewardSpec) -> str | None:
     return rf"ask for \boxed{{}} in dataset.systemPrompt, or take the last number with reward.pattern '{LAST_NUMBER}'"
 
 
-def _threshold(rejected: Sequence[JudgedResponse], reward: RewardSpec) -> list[str]:
+def _threshold(rejected: Sequence[JudgedResponse], reward: RewardSpec | RewardPart) -> list[str]:
     rewards = {response.reward for response in rejected if response.reward is not None}
     if len(rewards) < 2 and max(rewards) <= 0:
         return []

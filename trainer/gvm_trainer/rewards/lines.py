@@ -11,7 +11,9 @@ from concurrent.futures import Future
 from typing import IO, Any
 
 from gvm_api.limits import numbered_lines, parse_json
-from gvm_trainer.prompts.cells import WrittenFloat, WrittenInt, as_answer, value_of
+from gvm_api.spec import DatasetSpec
+from gvm_trainer.prompts.cells import WrittenFloat, WrittenInt, as_answer, plain, value_of
+from gvm_trainer.rewards.context import Context
 from gvm_trainer.rewards.verifier import Verdict, Verifier
 
 _MOST_IN_FLIGHT = 1024  # lines, so that endless input needs limited memory
@@ -37,11 +39,11 @@ def read_lines(stream: IO[bytes]) -> Iterator[str]:
         yield line
 
 
-def score_lines(lines: Iterable[str], verifier: Verifier) -> Iterator[str]:
+def score_lines(lines: Iterable[str], verifier: Verifier, dataset: DatasetSpec | None = None) -> Iterator[str]:
     """Score lines {"completion": ..., "answer": ...} into {"reward": ..., "outcome": ...}, in their order.
 
-    Other keys are ignored, and blank lines skipped. "message" is only included if there is one. Lines before an invalid
-    one are scored before the error is raised.
+    The other keys are the row, whose columns may have the names of `dataset`. "message", "parts" and "metrics" are only
+    included if there are any. Blank lines are skipped. Lines before an invalid one are scored before the error.
 
     Raises:
         ValueError: a line is invalid. The message names its number (from 1), the key and the fix.
@@ -50,7 +52,7 @@ def score_lines(lines: Iterable[str], verifier: Verifier) -> Iterator[str]:
     try:
         for number, line in enumerate(lines, start=1):
             if text := line.lstrip("\ufeff").strip():  # each of several joined files can start with a byte-order mark
-                waiting.append(verifier.submit(*_read_pair(number, text)))
+                waiting.append(verifier.submit(*_read(number, text, dataset, needs_answer=verifier.needs_answer)))
             if len(waiting) >= _MOST_IN_FLIGHT:
                 yield _as_line(waiting.popleft().result())
     except ValueError:
@@ -59,7 +61,7 @@ def score_lines(lines: Iterable[str], verifier: Verifier) -> Iterator[str]:
     yield from (_as_line(future.result()) for future in waiting)
 
 
-def _read_pair(number: int, line: str) -> tuple[str, Any]:
+def _read(number: int, line: str, dataset: DatasetSpec | None, *, needs_answer: bool) -> tuple[str, Any, Context]:
     try:
         record = parse_json(line, line=number, decoder=_DECODER)
     except json.JSONDecodeError as error:
@@ -68,16 +70,27 @@ def _read_pair(number: int, line: str) -> tuple[str, Any]:
         raise ValueError(f"line {number}: not JSON ({cause}); {_ONE_PER_LINE}") from error
     if not isinstance(record, dict):
         raise ValueError(f"line {number}: {line[:40]!r} is not an object; {_ONE_PER_LINE}")
-    completion, answer = value_of(record, "completion"), value_of(record, "answer")
+    completion = value_of(record, "completion")
+    answer = _first(record, dataset.answer_field if dataset else None, "answer", "reward_model.ground_truth")
     if not isinstance(completion, str):
         raise ValueError(f'line {number}: key "completion" {_given(completion)}; write it as a string')
-    if answer is None:
+    if answer is None and needs_answer:
         raise ValueError(f'line {number}: key "answer" is missing; write the correct answer')
     try:
         expected = as_answer(answer)  # as in a data set
     except ValueError as error:
         raise ValueError(f'line {number}: key "answer" {error}') from error
-    return str(completion), "" if expected is None else expected
+    row = plain({name: value for name, value in record.items() if name not in ("completion", "completion_ids")})
+    question = _first(row, dataset.prompt_field if dataset else None, "prompt") or ""
+    token_ids = plain(record.get("completion_ids") or [])
+    if not isinstance(token_ids, list):
+        raise ValueError(f'line {number}: key "completion_ids" {_given(token_ids)}; write a list of token IDs')
+    context = Context(question=question if isinstance(question, list) else str(question), row=row, token_ids=token_ids)
+    return str(completion), "" if expected is None else expected, context
+
+
+def _first(record: dict[str, Any], *columns: str | None) -> Any:
+    return next((value for column in columns if column and (value := value_of(record, column)) is not None), None)
 
 
 def _given(value: Any) -> str:
@@ -86,4 +99,5 @@ def _given(value: Any) -> str:
 
 def _as_line(verdict: Verdict) -> str:
     record = {"reward": verdict.reward, "outcome": verdict.outcome}
-    return json.dumps(record | ({"message": verdict.message} if verdict.message else {}), ensure_ascii=False)
+    optional = {"message": verdict.message, "parts": verdict.parts, "metrics": verdict.metrics}
+    return json.dumps(record | {name: value for name, value in optional.items() if value}, ensure_ascii=False)

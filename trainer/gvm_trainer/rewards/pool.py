@@ -1,16 +1,17 @@
-"""The reward that calls `function(completion, answer)`, built in or the user's, in a pool of worker processes."""
+"""The reward that has rollouts judged by the worker processes of a verifier."""
 
 import asyncio
 from dataclasses import dataclass
 
 from gvm_trainer.prompt import Prompt
+from gvm_trainer.rewards.context import Context, Ending
 from gvm_trainer.rewards.verifier import Verdict, Verifier
 from gvm_trainer.samples import Rollout
 
 
 @dataclass(frozen=True, slots=True)
 class PoolReward:
-    """A `Reward` that shows a verifier the rollout's text and the prompt's answer."""
+    """A `Reward` that shows a verifier the rollout's text, and the prompt with its answer and row."""
 
     verifier: Verifier
 
@@ -24,8 +25,17 @@ class PoolReward:
         """See `Reward.num_waiting`."""
         return self.verifier.num_waiting
 
-    async def score(self, prompt: Prompt, rollout: Rollout) -> Verdict:
+    async def score(self, prompt: Prompt, rollout: Rollout, ending: Ending | None = None) -> Verdict:
         """See `Reward.score`."""
         if self.verifier.spec.require_finished and rollout.finish_reason != "stop":
             return Verdict(reward=0.0, outcome="rejected")
-        return await asyncio.wrap_future(self.verifier.submit(rollout.text, prompt.answer))
+        context = Context(
+            question=prompt.question,
+            row=prompt.row,
+            source=prompt.source,
+            rewards=prompt.rewards,
+            token_ids=rollout.token_ids.tolist(),
+            policy_version=rollout.policy_version,
+            ending=ending,
+        )
+        return await asyncio.wrap_future(self.verifier.submit(rollout.text, prompt.answer, context))

@@ -1,9 +1,8 @@
-"""Creates the reward that the spec asks for."""
+"""Creates the rewards that are functions of a response and its answer."""
 
 from collections.abc import Callable
-from typing import Any, assert_never
 
-from gvm_api.spec import RewardSpec
+from gvm_api.spec.reward import Judge
 from gvm_trainer.rewards import thinking
 from gvm_trainer.rewards.exact import ExactReward
 from gvm_trainer.rewards.math import MathReward
@@ -11,12 +10,12 @@ from gvm_trainer.rewards.pattern import AnswerPattern
 from gvm_trainer.rewards.python import PythonReward
 from gvm_trainer.rewards.regex import RegexReward
 
-Reward = Callable[[str, Any], object]
-"""reward(completion, answer) → a float or a bool. Must be picklable, because it is sent to the workers."""
+Reward = Callable[..., object]
+"""reward(completion, answer) → a float or a bool."""
 
 
-def build_reward(spec: RewardSpec) -> Reward:
-    """Create the reward of a spec.
+def build_reward(spec: Judge, field: str = "reward") -> Reward:
+    """Create the reward of a spec, or of one of its parts, in this process.
 
     Raises:
         ValueError: a pattern or function cannot be used. The message names field, value and fix.
@@ -31,8 +30,6 @@ def build_reward(spec: RewardSpec) -> Reward:
         case "regex":
             return RegexReward(spec.pattern, include_thinking=include_thinking)
         case "python":
-            reward = PythonReward(spec.function, include_thinking)
-            reward.check_signature()
-            return reward
+            return PythonReward(spec.function or "", include_thinking, spec.arguments, field)
         case _:
-            assert_never(spec.type)
+            raise ValueError(f"{field}.type: {spec.type} is no function of a response and its answer; use a Verifier")

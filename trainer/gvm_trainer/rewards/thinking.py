@@ -2,7 +2,7 @@
 
 import re
 
-from gvm_api.spec import RewardSpec
+from gvm_api.spec.reward import Judge
 
 TAGS = {
     "<think>": "</think>",
@@ -33,9 +33,9 @@ def opened_by(prompt: str) -> str:
     return next((tag for tag in TAGS if text.endswith(tag)), "")
 
 
-def is_included(reward: RewardSpec) -> bool:
+def is_included(reward: Judge) -> bool:
     """Whether a reward sees the thoughts. Users' functions and patterns with a tag do, as they may check the format."""
     if reward.include_thinking is not None:
         return reward.include_thinking
     plain = (reward.pattern or "").replace("\\", "").replace("/?", "/")
-    return reward.type == "python" or bool(_OPENING.search(plain) or _CLOSING.search(plain))
+    return not reward.is_built_in or bool(_OPENING.search(plain) or _CLOSING.search(plain))

@@ -1,28 +1,22 @@
-"""A pool of worker processes that judge responses, with time limits. pebble manages the processes."""
+"""Judges responses with all parts of a reward, in worker processes, from any thread."""
 
-import multiprocessing
+import asyncio
+import math
 import threading
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from concurrent.futures import Future
-from concurrent.futures.process import BrokenProcessPool
-from contextlib import suppress
-from dataclasses import dataclass
-from types import TracebackType
+from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any, Literal, Self
 
-from pebble import ProcessExpired, ProcessPool
-from pebble.pool.process import WORKERS_NAME
-
-from gvm_api.spec import RewardSpec
-from gvm_trainer.rewards.python import PythonReward
-from gvm_trainer.rewards.registry import build_reward
-from gvm_trainer.rewards.worker import judge, prepare, resident_bytes
+from gvm_api.spec import JobSpec, RewardSpec
+from gvm_trainer.rewards.context import NO_CONTEXT, Context
+from gvm_trainer.rewards.part import Part
+from gvm_trainer.rewards.score import Score
+from gvm_trainer.workers import credentials
+from gvm_trainer.workers.text import CallError
 
 Outcome = Literal["accepted", "rejected", "timeout", "error"]
-
-_MEMORY_BYTES = 4 * 1024**3  # address space of a worker with a built-in reward
-_CHECK_SECONDS = 0.2
-_MOST_BREAKS = 3  # in a row, without a result in between
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -33,73 +27,77 @@ class Verdict:
     outcomes.
 
     Example:
-        Verdict(reward=1.0, outcome="accepted")
+        Verdict(reward=1.2, outcome="accepted", parts={"correct": 1.0, "format": 1.0})
     """
 
     reward: float | None
     outcome: Outcome
     message: str = ""
+    parts: Mapping[str, float] = field(default_factory=dict)
+    """The rewards of `reward.parts` before their weights, without those that failed or do not apply."""
+    metrics: Mapping[str, float] = field(default_factory=dict)
+    """Further numbers that functions and services reported."""
 
     def __post_init__(self) -> None:
         assert (self.reward is None) == (self.outcome in ("timeout", "error")), "a judged sample has a reward"
 
 
 class Verifier:
-    r"""Scores completions in `reward.workers` processes. One that exceeds `timeout_seconds` is killed.
+    r"""Scores completions in `reward.workers` processes for each part. Users' code is only imported there.
 
-    Workers are spawned, so they do not share threads or memory with the trainer. A spawned process imports its parent's
-    main module unless that is a package's `__main__`. So start the trainer as `python -m package`, or keep its main
-    module light, because otherwise every worker loads torch.
+    Args:
+        job: the job that the reward belongs to, whose credentials the workers do not get.
 
     Example:
         with Verifier(RewardSpec(type="math")) as verifier:
             verifier.score([(r"so \boxed{5}", "5")]) == [Verdict(reward=1.0, outcome="accepted")]
 
     Raises:
-        ValueError: the reward's pattern or function cannot be used.
+        ValueError: a function or a header cannot be used.
     """
 
-    def __init__(self, reward: RewardSpec) -> None:
+    def __init__(self, reward: RewardSpec, job: JobSpec | None = None) -> None:
         self.spec = reward
-        self._reward = build_reward(reward)
-        self.checksum = self._reward.checksum() if isinstance(self._reward, PythonReward) else ""
+        self.checksum = ""
         """Checksum of the user's files as they were imported. "" for built-in rewards."""
-        self._waiting: dict[Future[Verdict], tuple[str, Any]] = {}
-        self._lost_once: set[Future[Verdict]] = set()
-        """Completions whose first worker ended while it judged them."""
-        self._overgrown: set[int] = set()
-        """Process IDs of workers that were killed because they used too much memory."""
-        self._lock = threading.RLock()
-        self._num_breaks = 0
-        self._pool = self._new_pool()
-        self._closed = threading.Event()
-        self._watcher = threading.Thread(target=self._watch, name="verifier", daemon=True)
-        self._watcher.start()
+        self.needs_answer = True
+        self._max_iterations = job.algorithm.max_iterations if job else 1
+        self._parts: dict[str, Part] = {}
+        self._waiting: set[Future[Verdict]] = set()
+        # A loop of its own keeps the time limits while the caller's is busy.
+        self._loop = asyncio.new_event_loop()
+        self._thread = threading.Thread(target=self._loop.run_forever, name="verifier", daemon=True)
+        self._thread.start()
+        hidden = (*reward.header_variables, *(credentials.of_job(job) if job else ()))
+        try:
+            asyncio.run_coroutine_threadsafe(self._open(hidden), self._loop).result()
+        except BaseException:
+            self.close()
+            raise
 
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self.close()
 
     def close(self) -> None:
         """Stop the workers, and cancel everything still waiting."""
-        with self._lock:
-            self._closed.set()
-            waiting = list(self._waiting)
-        self._watcher.join()
-        for future in waiting:
+        if self._loop.is_closed():
+            return
+        for future in list(self._waiting):
             future.cancel()
-        _stop(self._pool)
+        asyncio.run_coroutine_threadsafe(self._close(), self._loop).result()
+        self._loop.call_soon_threadsafe(self._loop.stop)
+        self._thread.join()
+        self._loop.close()
 
     @property
     def num_waiting(self) -> int:
         """Number of responses waiting to be judged."""
         return len(self._waiting)
 
-    def submit(self, completion: str, answer: Any) -> Future[Verdict]:
+    def submit(self, completion: str, answer: Any, context: Context = NO_CONTEXT) -> Future[Verdict]:
         """Queue one completion. The future's result is always a verdict. Cancelling it frees the worker.
 
         The time limit starts when a worker begins, so a long queue does not cause timeouts.
@@ -107,12 +105,12 @@ class Verifier:
         Raises:
             RuntimeError: the verifier is closed.
         """
-        future: Future[Verdict] = Future()
-        with self._lock:
-            if self._closed.is_set():
-                raise RuntimeError("the verifier is closed")
-            self._waiting[future] = (completion, answer)
-            self._schedule(future)
+        if self._loop.is_closed():
+            raise RuntimeError("the verifier is closed")
+        context = replace(context, max_iterations=self._max_iterations)
+        future = asyncio.run_coroutine_threadsafe(self._judge(completion, answer, context), self._loop)
+        self._waiting.add(future)
+        future.add_done_callback(self._waiting.discard)
         return future
 
     def score(self, pairs: Sequence[tuple[str, Any]]) -> list[Verdict]:
@@ -120,104 +118,31 @@ class Verifier:
         futures = [self.submit(completion, answer) for completion, answer in pairs]
         return [future.result() for future in futures]
 
-    def _new_pool(self) -> ProcessPool:
-        # A user's function may reserve far more memory than it uses, as GPU libraries do, so the watcher limits it.
-        memory_bytes = None if self.spec.type == "python" else _MEMORY_BYTES
-        return ProcessPool(
-            max_workers=self.spec.workers,
-            initializer=prepare,
-            initargs=(self._reward, memory_bytes),
-            context=multiprocessing.get_context("spawn"),
-        )
+    async def _open(self, hidden: Sequence[str]) -> None:
+        self._parts = {each.name: Part(self.spec, at, hidden) for at, each in enumerate(self.spec.resolved_parts)}
+        abouts = [await part.about() for part in self._parts.values()]
+        self.checksum = "-".join(about.checksum for about in abouts if about.checksum)
+        self.needs_answer = any(about.needs_answer for about in abouts)
 
-    def _schedule(self, future: Future[Verdict]) -> None:
-        with suppress(RuntimeError):  # the pool has just broken; the watcher schedules everything again
-            task = self._pool.schedule(
-                judge, args=(self._reward, *self._waiting[future]), timeout=self.spec.timeout_seconds
-            )
-            self._tie(task, future)
+    async def _close(self) -> None:
+        await asyncio.gather(*(part.close() for part in self._parts.values()))
 
-    def _tie(self, task: Future[tuple[float | None, str]], future: Future[Verdict]) -> None:
-        task.add_done_callback(lambda done: self._finish(done, future))
-        future.add_done_callback(lambda done: task.cancel() if done.cancelled() else None)
-
-    def _finish(self, task: Future[tuple[float | None, str]], future: Future[Verdict]) -> None:
-        """Pass the result of a finished task to its future. Runs in one of pebble's threads."""
-        error = None if task.cancelled() else task.exception()
-        if isinstance(error, BrokenProcessPool):
-            return  # no result yet; the watcher schedules it again
-        with self._lock:
-            if isinstance(error, ProcessExpired) and future in self._waiting and future not in self._lost_once:
-                self._lost_once.add(future)  # this completion may not have caused it
-                self._schedule(future)
-                return
-            self._lost_once.discard(future)
-            is_first = self._waiting.pop(future, None) is not None
-            self._num_breaks = 0
-        if is_first and future.set_running_or_notify_cancel():
-            future.set_result(self._verdict(task))
-
-    def _verdict(self, task: Future[tuple[float | None, str]]) -> Verdict:
-        name = self.spec.function or f"reward {self.spec.type}"
-        error = task.exception()
-        if isinstance(error, TimeoutError):
-            return _no_verdict("timeout", f"{name} took longer than {self.spec.timeout_seconds:g} s")
-        if isinstance(error, ProcessExpired) and error.pid in self._overgrown:
-            most = self.spec.worker_memory_gib
-            return _no_verdict("error", f"{name} used more than the {most:g} GiB of reward.workerMemoryGib")
-        if isinstance(error, ProcessExpired):
-            return _no_verdict("error", f"{name} crashed its worker with exit code {error.exitcode}")
-        if error is not None:
-            return _no_verdict("error", f"{name} raised {type(error).__name__}: {error}")
-        reward, message = task.result()
-        if reward is None:
-            return _no_verdict("error", f"{name} {message}")
-        is_accepted = reward >= self.spec.accept_threshold
-        return Verdict(reward=reward, outcome="accepted" if is_accepted else "rejected")
-
-    def _watch(self) -> None:
-        """Kill workers that use too much memory, and replace a broken pool.
-
-        pebble gives up a whole pool if a worker dies between two tasks, and never resolves the tasks that were still
-        queued. Without this, their futures would wait forever.
-        """
-        while not self._closed.wait(_CHECK_SECONDS):
-            self._end_overgrown()
-            if _is_broken(self._pool):
-                broken = self._replace()
-                _stop(broken)  # without the lock, because its threads may be about to call _finish
-
-    def _end_overgrown(self) -> None:
-        most = self.spec.worker_memory_gib * 2**30
-        for worker in multiprocessing.active_children():
-            if worker.name == WORKERS_NAME and worker.pid and resident_bytes(worker.pid) > most:
-                self._overgrown.add(worker.pid)
-                worker.kill()
-
-    def _replace(self) -> ProcessPool:
-        with self._lock:
-            broken, self._pool = self._pool, self._new_pool()
-            self._num_breaks += 1
-            waiting = list(self._waiting)
-            for future in waiting:
-                if self._num_breaks < _MOST_BREAKS:
-                    self._schedule(future)
-                elif self._waiting.pop(future, None) and future.set_running_or_notify_cancel():
-                    future.set_result(_no_verdict("error", "workers end before they judge a sample"))
-        return broken
-
-
-def _no_verdict(outcome: Outcome, message: str) -> Verdict:
-    return Verdict(reward=None, outcome=outcome, message=message)
-
-
-def _is_broken(pool: ProcessPool) -> bool:
-    try:
-        return not pool.active
-    except RuntimeError:  # it could not start its workers
-        return True
-
-
-def _stop(pool: ProcessPool) -> None:
-    pool.stop()  # type: ignore[no-untyped-call]  # pebble has no type hints here
-    pool.join()
+    async def _judge(self, completion: str, answer: Any, context: Context) -> Verdict:
+        parts = [self._parts[name] for name in context.rewards or self.spec.deciding_first]
+        results = await asyncio.gather(*(part.score(completion, answer, context) for part in parts))
+        scores = {part.spec.name: each for part, each in zip(parts, results, strict=True) if isinstance(each, Score)}
+        values = {name: score.value for name, score in scores.items() if score.value is not None}
+        if self.spec.parts:
+            metrics = {f"{name}/{key}": each for name, score in scores.items() for key, each in score.metrics.items()}
+            verdict = partial(Verdict, parts=values, metrics=metrics)
+        else:
+            verdict = partial(Verdict, metrics={k: each for s in scores.values() for k, each in s.metrics.items()})
+        for part, result in zip(parts, results, strict=True):
+            if isinstance(result, CallError):
+                outcome: Outcome = "timeout" if result.is_timeout else "error"
+                return verdict(reward=None, outcome=outcome, message=f"{part.label} {result}")
+        deciding = parts[0].spec
+        if deciding.name not in values:
+            return verdict(reward=None, outcome="error", message=f"{parts[0].label} returned None, so nothing decides")
+        reward = math.fsum(self._parts[name].spec.weight * value for name, value in values.items())
+        return verdict(reward=reward, outcome="accepted" if values[deciding.name] >= deciding.threshold else "rejected")

@@ -60,8 +60,11 @@ class RewardWatch:
         """What the user should know about the first iteration's rewards, although the run can go on."""
         if batch.iteration != 1:
             return []
-        responses = [self._judged(group, rollout) for group in batch.groups for rollout in group.rollouts]
-        found = [remark] if (remark := diagnose(responses, self._reward, self._run_dir)) else []
+        deciding = self._reward.deciding
+        responses = [
+            self._judged(group, rollout, deciding.name) for group in batch.groups for rollout in group.rollouts
+        ]
+        found = [remark] if (remark := diagnose(responses, deciding, self._run_dir)) else []
         if self._spec.algorithm.family == "rloo" and _is_ruled(batch) and has_partial_credit(batch.rollouts):
             found.append(
                 "rewards differ among accepted or among rejected samples, but with allocation.policy "
@@ -70,13 +73,13 @@ class RewardWatch:
             )
         return found
 
-    def _judged(self, group: Group, rollout: Rollout) -> JudgedResponse:
+    def _judged(self, group: Group, rollout: Rollout, part: str) -> JudgedResponse:
         is_cut_off = rollout.finish_reason != "stop"
         return JudgedResponse(
             text=rollout.text,
             answer=group.prompt.answer,
             is_cut_off=is_cut_off,
-            reward=rollout.reward,
+            reward=rollout.reward_parts.get(part, rollout.reward) if rollout.is_judged else None,
             is_accepted=rollout.is_accepted,
             removed_tokens=self._text.removed_tokens(rollout.token_ids.tolist(), is_cut_off=is_cut_off),
         )
@@ -100,6 +103,10 @@ class RewardWatch:
         num_errors = sum(rollout.outcome == "error" for rollout in rollouts)
         if num_timeouts > num_errors:
             return "raise reward.timeoutSeconds, or use a faster reward"
+        if self._reward.parts or self._reward.type == "http":
+            return "correct that, and try it on a response with `gvm score --job FILE`"
+        if self._reward.type == "environment":
+            return "correct the environment"
         field = "reward.function" if self._reward.type == "python" else "reward"
         options = {"function": self._reward.function, "pattern": self._reward.pattern}
         given = "".join(f" --{name} {shlex.quote(value)}" for name, value in options.items() if value)

@@ -9,11 +9,13 @@ from zipfile import ZipFile
 import pytest
 
 from gvm_api.spec import RewardSpec
+from gvm_trainer.rewards.context import Context
 from gvm_trainer.rewards.exact import ExactReward
 from gvm_trainer.rewards.pattern import AnswerPattern
 from gvm_trainer.rewards.python import PythonReward
 from gvm_trainer.rewards.regex import RegexReward
 from gvm_trainer.rewards.registry import build_reward
+from gvm_trainer.rewards.score import as_score
 from gvm_trainer.rewards.thinking import TAGS
 
 
@@ -179,12 +181,10 @@ def signatures(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.usefixtures("signatures")
 @pytest.mark.parametrize("name", ["verl", "verl_with_defaults", "decorated", "trl", "trl_with_columns", "trl_with_two"])
-def test_a_function_for_another_trainer_is_refused_with_a_wrapper_that_works(name: str) -> None:
-    with pytest.raises(ValueError, match="TRL's signature" if "trl" in name else "verl's signature") as caught:
-        build_reward(RewardSpec(type="python", function=f"signatures:{name}"))
-    module = dict(vars(sys.modules["signatures"]))
-    exec(str(caught.value).rpartition("instead: ")[2], module)
-    assert (module["reward"]("It is 42.", "42"), module["reward"]("It is 7.", "42")) == (1.0, 0.0)
+def test_a_function_for_another_trainer_is_called_in_its_way(name: str) -> None:
+    reward = build_reward(RewardSpec(type="python", function=f"signatures:{name}"))
+    context = Context(question="6 times 7?", row={"solution": "42", "answer": "42"})
+    assert [as_score(reward(text, "42", context)).value for text in ("It is 42.", "It is 7.")] == [1.0, 0.0]
 
 
 @pytest.mark.usefixtures("signatures")
@@ -247,10 +247,6 @@ def test_python_calls_the_function_with_completion_and_answer() -> None:
             ["reward.function", "'no.such'", "PYTHONPATH"],
         ),
         (RewardSpec.model_construct(type="python", function="json:nope"), ["reward.function", "'nope'", "module:func"]),
-        (
-            RewardSpec.model_construct(type="python", function="asyncio:sleep"),
-            ["reward.function", "async", "asyncio.run"],
-        ),
         (RewardSpec.model_construct(type="python", function="math:pi"), ["reward.function", "'pi'", "module:func"]),
     ],
 )
@@ -285,11 +281,11 @@ def test_an_edited_helper_gives_the_function_another_checksum(tmp_path: Path, mo
         first = PythonReward("judging:f").checksum()
 
 
-def test_a_worker_reads_no_files_when_it_receives_the_function_with_a_response(monkeypatch: pytest.MonkeyPatch) -> None:
-    sent = pickle.dumps(PythonReward("fnmatch:fnmatch"))
+def test_a_worker_reads_no_files_for_a_response(monkeypatch: pytest.MonkeyPatch) -> None:
+    reward = PythonReward("fnmatch:fnmatch")
     with monkeypatch.context() as patched:
         patched.delattr(Path, "open")
-        assert pickle.loads(sent)("12", "1?")
+        assert reward("12", "1?")
 
 
 def test_a_function_can_come_from_an_archive(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

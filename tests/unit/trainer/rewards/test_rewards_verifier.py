@@ -216,14 +216,17 @@ def test_a_worker_that_dies_between_samples_is_replaced(verifier: Verifier) -> N
 def test_workers_that_cannot_start_are_an_error_and_no_endless_wait(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    (tmp_path / "reward_in_parent_only.py").write_text(
-        "import multiprocessing, os\n"
-        "if multiprocessing.current_process().name != 'MainProcess':\n    os._exit(7)\n"
-        "def judge(completion, answer):\n    return 1.0\n"
+    (tmp_path / "reward_that_starts_once.py").write_text(
+        "import os\n"
+        "if os.path.exists(__file__ + '.ran'):\n    os._exit(7)\n"
+        "def judge(completion, answer):\n    open(__file__ + '.ran', 'w')\n    os._exit(1)\n"
     )
     monkeypatch.syspath_prepend(tmp_path)
-    with Verifier(RewardSpec(type="python", function="reward_in_parent_only:judge", workers=1)) as verifier:
+    spec = RewardSpec(type="python", function="reward_that_starts_once:judge", workers=1)
+    with Verifier(spec) as verifier:
         verdict = verifier.submit("5", "5").result(SECONDS)
+    with pytest.raises(ValueError, match=r"^reward\.function: .* cannot be imported .*exit code 7"):
+        Verifier(spec)
     assert (verdict.outcome, verdict.reward) == ("error", None)
     assert "end before" in verdict.message
 
@@ -257,13 +260,11 @@ def _run_python(*arguments: str, cwd: Path) -> str:
 
 def test_a_worker_cannot_take_more_memory_than_it_may(tmp_path: Path) -> None:
     code = (
-        "import os\nfrom gvm_trainer.rewards.worker import judge, prepare\n"
-        "results = os.dup(1)\n"
-        "reward = lambda completion, answer: len(bytearray(2**31)) > 0\n"
-        "prepare(reward, 2**30)\n"
-        "os.write(results, repr(judge(reward, '', '')).encode())"
+        "from gvm_api.spec import RewardSpec\nfrom gvm_trainer.rewards.worker import load\n"
+        "load(RewardSpec(type='exact').deciding, 'reward', False)\n"
+        "try:\n    bytes(2**32)\nexcept MemoryError:\n    print('refused')"
     )
-    assert _run_python("-c", code, cwd=tmp_path) == "(None, 'raised MemoryError')"
+    assert _run_python("-c", code, cwd=tmp_path) == "refused"
 
 
 def test_importing_the_rewards_loads_no_heavy_package(tmp_path: Path) -> None:

@@ -1,0 +1,149 @@
+"""Functions that were written for TRL or verl, called as they are."""
+
+import asyncio
+import sys
+
+import pytest
+from tests.support.judging import part_of
+
+from gvm_trainer.rewards.context import Context, Ending
+from gvm_trainer.rewards.python import PythonReward
+from gvm_trainer.rewards.score import Score
+from gvm_trainer.rewards.worker import load
+from gvm_trainer.workers.text import CallError
+
+FUNCTIONS = """
+import asyncio, functools
+
+def compute_score(data_source, solution_str, ground_truth, extra_info=None, bonus=0.0):
+    assert (data_source, extra_info["index"]) == ("openai/gsm8k", 7)
+    found = int(solution_str.rpartition("####")[2])
+    return {"score": (found == ground_truth) + bonus, "acc": found == ground_truth, "pred": str(found)}
+
+async def compute_later(data_source, solution_str, ground_truth, extra_info, **kwargs):
+    await asyncio.sleep(0)
+    return compute_score(data_source, solution_str, ground_truth, extra_info, **kwargs)
+
+def without_source(solution_str, ground_truth, extra_info):
+    return extra_info["index"]
+
+seen = []
+def record(**keywords):
+    seen.append(keywords)
+    return [None]
+def everything(completions, **kwargs): return record(completions=completions, **kwargs)
+
+async def logs(completions, log_metric, log_extra, **kwargs):
+    log_metric("length", len(completions[0][0]["content"]))
+    log_extra("found", ["text"])
+    log_extra("digits", [2])
+    return [0.5]
+
+def only_two(prompts, completions): return [prompts[0] + completions[0] == "ab"]
+def needs_column(completions, solution, **kwargs): return [1]
+def returns(completions, value, **kwargs): return value[0]
+def in_own_loop(completion, answer): return asyncio.run(asyncio.sleep(0, 0.25))
+def scaled(completion, answer, factor): return factor * len(completion)
+
+class Judge:
+    def __init__(self, factor): self.factor = factor
+    async def __call__(self, completions, **kwargs): return [self.factor]
+
+@functools.wraps(logs)
+def decorated(*args, **kwargs): return logs(*args, **kwargs)
+def broken_factory(size): return 1 / size
+"""
+VERL = Context(row={"data_source": "openai/gsm8k", "reward_model": {"ground_truth": 72}, "extra_info": {"index": 7}})
+CHAT = Context(question=[{"role": "user", "content": "6 times 7?"}], row={"solution": "42"}, token_ids=[5, 6, 5, 6, 2])
+
+
+@pytest.fixture(autouse=True)
+def functions(tmp_path, monkeypatch):
+    (tmp_path / "brought.py").write_text(FUNCTIONS)
+    monkeypatch.syspath_prepend(tmp_path)
+    yield
+    sys.modules.pop("brought", None)
+
+
+def scored(function, completion, context, answer="72", **arguments):
+    path = function if ":" in function else f"brought:{function}"
+    handler, _ = load(part_of(type="python", function=path, arguments=arguments), "reward", False)
+    result = handler(completion, answer, context)
+    return asyncio.run(result) if asyncio.iscoroutine(result) else result
+
+
+@pytest.mark.parametrize("function", ["compute_score", "compute_later"])
+def test_a_function_for_verl_gets_its_row_and_reports_its_numbers(function):
+    assert scored(function, "so #### 72", VERL) == Score(1.0, {"acc": 1.0})
+    assert scored(function, "so #### 71", VERL, bonus=0.25) == Score(0.25, {"acc": 0.0})
+
+
+def test_a_function_for_verl_gets_only_what_it_takes():
+    assert scored("without_source", "", VERL).value == 7
+
+
+def test_a_function_for_trl_gets_lists_of_one():
+    context = Context(question="q", row={"prompt": "q", "level": 3}, token_ids=[4, 2], policy_version=5)
+    assert scored("everything", "a", context) == Score(None)
+    (seen,) = sys.modules["brought"].seen
+    assert seen.pop("trainer_state").global_step == 5
+    assert {name: value for name, value in seen.items() if not callable(value)} == {
+        "prompts": ["q"],
+        "completions": ["a"],
+        "completion_ids": [[4, 2]],
+        "level": [3],
+    }
+
+
+def test_a_function_for_trl_gets_an_episodes_messages_and_environment():
+    messages = [{"role": "assistant", "content": ""}, {"role": "tool", "content": "4"}]
+    ending = Ending(messages=messages, transcript="4", reward=None, state={"calls": 1})
+    scored("everything", "", Context(question=CHAT.question, ending=ending))
+    (seen,) = sys.modules["brought"].seen
+    assert (seen["prompts"], seen["completions"], seen["environments"][0].calls) == ([CHAT.question], [messages], 1)
+
+
+@pytest.mark.parametrize("function", ["logs", "decorated"])
+@pytest.mark.parametrize("context", [CHAT, Context(question="plain text")])
+def test_a_function_that_reads_messages_gets_them_from_any_row(function, context):
+    assert scored(function, "42", context) == Score(0.5, {"length": 2.0, "digits": 2.0})
+
+
+def test_other_kinds_of_function():
+    assert scored("only_two", "b", Context(question="a")).value == 1
+    assert scored("in_own_loop", "", CHAT).value == 0.25
+    assert scored("scaled", "abc", CHAT, factor=2).value == 6
+    assert scored("Judge", "", CHAT, factor=3).value == 3
+
+
+def test_trls_own_functions():
+    assert scored("trl.rewards:think_format_reward", "<think>a</think>42", CHAT).value == 1
+    assert scored("trl.rewards:think_format_reward", "42", Context(question="plain text")).value == 0
+    lengths = {"max_completion_len": 6, "soft_punish_cache": 2}
+    assert scored("trl.rewards:get_soft_overlong_punishment", "", CHAT, **lengths).value == -0.5
+    assert scored("trl.rewards:get_repetition_penalty_reward", "", CHAT, ngram_size=2).value == -0.25
+
+
+def test_a_missing_column_is_named():
+    with pytest.raises(CallError, match="needs the column 'solution', but the row has data_source, reward_model"):
+        scored("needs_column", "", VERL)
+
+
+@pytest.mark.parametrize("value", [1.0, [], [1, 0], None, "1", ["1"], [float("nan")], [1e40], [{"acc": 1}]])
+def test_anything_but_a_list_with_one_number_is_refused(value):
+    with pytest.raises(CallError, match=r"^returned .*; return a"):
+        scored("returns", "", Context(row={"value": value}))
+
+
+@pytest.mark.parametrize(
+    ("function", "arguments", "words"),
+    [
+        ("scaled", {}, r"takes \(completion, answer, factor\); .* a value in `arguments`"),
+        ("compute_score", {"bonsu": 1}, r"is given the arguments \(bonsu\)"),
+        ("broken_factory", {"size": 0}, "raised ZeroDivisionError"),
+        ("broken_factory", {"size": 1}, r"takes \(size\)"),
+    ],
+)
+def test_arguments_that_do_not_fit_are_refused(function, arguments, words):
+    with pytest.raises(ValueError, match=rf"^reward\.parts\[1\]\.function: .*{words}"):
+        PythonReward(f"brought:{function}", True, arguments, "reward.parts[1]")

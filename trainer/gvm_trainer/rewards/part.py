@@ -1,0 +1,82 @@
+"""One part of a reward, with the workers that compute it."""
+
+import os
+from collections.abc import Collection
+from functools import partial
+from typing import Any
+from urllib.parse import urlsplit
+
+from gvm_api.spec import RewardSpec
+from gvm_trainer.rewards.context import NO_CONTEXT, Context
+from gvm_trainer.rewards.score import MOST_METRICS, Score, as_score
+from gvm_trainer.rewards.worker import About, load
+from gvm_trainer.workers import credentials
+from gvm_trainer.workers.pool import Pool
+from gvm_trainer.workers.text import CallError
+from gvm_trainer.workers.worker import LostError, Worker
+
+_CONCURRENCY = 512
+
+
+class Part:
+    """Starts the workers of `reward.resolved_parts[index]`, without the variables in `hidden`."""
+
+    def __init__(self, reward: RewardSpec, index: int, hidden: Collection[str]) -> None:
+        self.spec = spec = reward.resolved_parts[index]
+        self._field = f"reward.parts[{index}]" if reward.parts else "reward"
+        url = urlsplit(spec.url or "")._replace(query="", fragment="").geturl()  # a query may hold a key
+        what = spec.function or url
+        self.label = (f"{spec.name} ({what or spec.type})" if reward.parts else what) or f"reward {spec.type}"
+        self._metric_names: set[str] = set()
+        self._pool = None
+        if spec.type == "environment":
+            return
+        environment = credentials.environment(hidden) | {
+            name: os.environ[name] for name in spec.header_variables if name in os.environ
+        }
+        self._pool = Pool(
+            partial(Worker, name=self.label, environment=environment, memory_gib=reward.worker_memory_gib),
+            load,
+            spec,
+            self._field,
+            (spec.concurrency or 0) > reward.workers,
+            size=reward.workers,
+            concurrency=spec.concurrency or max(_CONCURRENCY, reward.workers),
+        )
+
+    async def about(self) -> About:
+        """Wait until the user's function or service is set up. Raises ValueError if that fails."""
+        if self._pool is None or self.spec.is_built_in:
+            return About(needs_answer=self.spec.is_built_in)
+        try:
+            about: About = await self._pool.about()
+        except (LostError, OSError) as error:
+            raise ValueError(
+                f"{self._field}.function: {self.label} cannot be imported ({error}); correct it"
+            ) from error
+        return about
+
+    async def score(self, completion: str, answer: Any, context: Context) -> Score | CallError:
+        """This part's result for one response, or why it has none."""
+        try:
+            if self._pool is None:
+                if context.ending is None or context.ending.reward is None:
+                    raise CallError(
+                        "got no reward from the environment; define get_reward, or let the agent return one"
+                    )
+                return as_score(context.ending.reward)
+            shown = NO_CONTEXT if self.spec.is_built_in else context
+            score: Score = await self._pool.call(completion, answer, shown, seconds=self.spec.most_seconds)
+        except CallError as error:
+            return error
+        for name in score.metrics:
+            if len(self._metric_names) < MOST_METRICS:
+                self._metric_names.add(name)
+        return score._replace(
+            metrics={name: each for name, each in score.metrics.items() if name in self._metric_names}
+        )
+
+    async def close(self) -> None:
+        """End the workers."""
+        if self._pool is not None:
+            await self._pool.close()

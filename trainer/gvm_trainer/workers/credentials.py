@@ -1,0 +1,39 @@
+"""Keeps credentials out of users' code, and out of what it says."""
+
+import os
+import re
+from collections.abc import Collection, Iterable
+
+from gvm_api import env
+from gvm_api.spec import JobSpec
+from gvm_api.spec.mirror import is_credential
+
+_ALWAYS = (
+    env.ALLOCATOR_TOKEN,
+    *(f"WANDB_{name}" for name in ("API_KEY", "IDENTITY_TOKEN_FILE")),
+    *(f"MLFLOW_TRACKING_{name}" for name in ("TOKEN", "USERNAME", "PASSWORD")),
+)
+_SECRET_NAME = re.compile(r"(KEY|TOKEN|SECRET|PASSWORD|CREDENTIALS?|AUTH)(_|$)", re.IGNORECASE)
+_SHORTEST_SECRET = 8  # characters; shorter values, such as "true", occur in ordinary text
+
+
+def of_job(spec: JobSpec) -> tuple[str, ...]:
+    """The variables that this job's judges and mirror use. Without a mirror, keys of a cloud are the user's own."""
+    return (*spec.reward.header_variables, *(filter(is_credential, os.environ) if spec.storage.mirror else ()))
+
+
+def environment(hidden: Collection[str] = ()) -> dict[str, str]:
+    """This process's variables, without the job's token, the trackers' keys and those in `hidden`."""
+    return {name: value for name, value in os.environ.items() if name not in (*_ALWAYS, *hidden)}
+
+
+def secrets() -> list[str]:
+    """The values of the variables that are named like keys."""
+    return [v for name, v in os.environ.items() if _SECRET_NAME.search(name) and len(v.strip()) >= _SHORTEST_SECRET]
+
+
+def redacted(text: str, values: Iterable[str]) -> str:
+    """The text with *** for each of the values."""
+    for value in sorted(filter(None, map(str.strip, values)), key=len, reverse=True):
+        text = text.replace(value, "***")
+    return text

@@ -1,0 +1,50 @@
+"""Imports what a job names as "package.module:name"."""
+
+import importlib
+import sys
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+from gvm_trainer.checksums import sha256
+
+_INSTALLED = "site-packages"
+_FIX = 'write "package.module:function", with the package on PYTHONPATH'
+
+
+def resolve(path: str, *, field: str) -> Callable[..., Any]:
+    """The function or class.
+
+    Raises:
+        ValueError: it cannot be imported, or is not callable. The message starts with `field`.
+    """
+    module_name, _, name = path.partition(":")
+    if not module_name or not name:
+        raise ValueError(f"{field}: {path!r} is not a function's name; {_FIX}")
+    try:
+        found = getattr(importlib.import_module(module_name), name, None)  # a lazy module imports only now
+    except (Exception, SystemExit) as error:  # importing a user's module may raise anything
+        cause = " ".join(f"{type(error).__name__}: {error}".split())
+        raise ValueError(f"{field}: {module_name!r} in {path!r} cannot be imported ({cause}); {_FIX}") from error
+    if not callable(found):
+        raise ValueError(f"{field}: {module_name!r} has no function {name!r}; {_FIX}")
+    return found  # type: ignore[no-any-return]  # results are checked at each call
+
+
+def checksum(path: str) -> str:
+    """Reads the user's files, which may be edited while a run is stopped. Call it after `resolve`."""
+    return "-".join(sha256(file) for file in _own_files(path.partition(":")[0]))
+
+
+def _own_files(module_name: str) -> list[Path]:
+    """The module's file and those of the modules beside it that are loaded. None of a module in an archive."""
+    file = Path(getattr(sys.modules[module_name], "__file__", None) or "")
+    if not file.is_file():
+        return []
+    folder = file.parents[module_name.count(".") + (file.name == "__init__.py")]  # from which it was imported
+    if folder.name == _INSTALLED:
+        folder /= module_name.partition(".")[0]
+    others = [module for name, module in [*sys.modules.items()] if not name.startswith("gvm_")]
+    loaded = [Path(path) for other in others if (path := getattr(other, "__file__", None))]
+    beside = {p for p in loaded if p.is_relative_to(folder) and _INSTALLED not in p.relative_to(folder).parts}
+    return sorted({file, *filter(Path.is_file, beside)})

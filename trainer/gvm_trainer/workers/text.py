@@ -1,0 +1,31 @@
+"""What users' code says, as one line that is safe to show and to record."""
+
+from gvm_trainer.workers.credentials import redacted, secrets
+
+_LONGEST = 300  # characters; an exception may quote a whole response
+
+
+class CallError(Exception):
+    """A call has no result. The message continues a sentence that starts with the name of what was called."""
+
+    def __init__(self, message: str, *, is_timeout: bool = False) -> None:
+        super().__init__(message)
+        self.is_timeout = is_timeout
+
+
+def line(text: str) -> str:
+    """The beginning of a text, without control characters and keys."""
+    begun = redacted(text[: 100 * _LONGEST], secrets())[: 10 * _LONGEST]  # all of it may be megabytes
+    shown = " ".join("".join(c if c.isprintable() else " " for c in begun).split())
+    return shown if len(shown) <= _LONGEST else f"{shown[: _LONGEST - 1]}…"
+
+
+def raised(error: BaseException) -> str:
+    """An exception as in "raised KeyError: 'answer'"."""
+    text = str(error)
+    return line(text if isinstance(error, CallError) else f"raised {type(error).__name__}{text and ': '}{text}")
+
+
+def took_longer(seconds: float) -> str:
+    """The message of a timeout."""
+    return f"took longer than {seconds:g} s"

@@ -1,0 +1,199 @@
+"""A worker process, as its parent sees it."""
+
+import asyncio
+import itertools
+import pickle
+import resource
+import socket
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import IO, Any, NamedTuple
+
+import psutil
+
+from gvm_trainer.workers.credentials import redacted, secrets
+from gvm_trainer.workers.serve import SIZE_BYTES, Reply
+from gvm_trainer.workers.text import CallError, took_longer
+
+Load = Callable[..., tuple[Callable[..., Any], Any]]
+"""Runs in the new process. Returns the handler of its calls, and what the parent should know about it."""
+
+_START = "import sys; sys.path[:] = sys.argv[2:]; from gvm_trainer.workers.serve import main; main(int(sys.argv[1]))"
+_LOADING_SECONDS = 900.0
+_CHECK_SECONDS = 0.1
+_GRACE_SECONDS = 1.0
+"""For an async handler to report a timeout by itself, which costs no other call."""
+_OUTPUT_BYTES = 2**20
+"""What a process may print per minute."""
+
+
+class LostError(CallError):
+    """The process ended during a call. With `company` above 1, another of its calls may have been the cause."""
+
+    company = 1
+
+
+class _Call(NamedTuple):
+    reply: asyncio.Future[Reply]
+    sent: float
+    seconds: float
+
+
+class Worker:
+    """A new interpreter that shares no threads, memory or imports with its parent.
+
+    A plain handler takes one call at a time, in the main thread. An async one takes any number. The process is killed
+    if it neither answers nor reports a timeout, or uses more than `memory_gib`.
+
+    Example:
+        worker = Worker(name="judge", environment=credentials.environment(), memory_gib=4)
+        await worker.load(load_judge, "rewards:judge")
+        await worker.call("It is 5.", "5", seconds=5)
+    """
+
+    def __init__(self, *, name: str, environment: Mapping[str, str], memory_gib: float) -> None:
+        self._socket, theirs = socket.socketpair()
+        with theirs:
+            self._process = subprocess.Popen(
+                [sys.executable, "-u", "-c", _START, str(theirs.fileno()), *map(str, sys.path)],
+                env=environment,
+                pass_fds=[theirs.fileno()],
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.STDOUT,
+            )
+        self._output = threading.Thread(target=forward, args=(self._process.stdout, name), daemon=True)
+        self._output.start()
+        self._memory_gib = memory_gib
+        self._calls: dict[int, _Call] = {}
+        self._numbers = itertools.count(1)
+        self._last_reply = 0.0
+        self._is_stuck = False
+        self._tasks: list[asyncio.Task[None]] = []
+        self._writer: asyncio.StreamWriter | None = None
+        self.is_concurrent = False
+        self.ended = asyncio.Event()
+
+    @property
+    def is_usable(self) -> bool:
+        """Whether it takes further calls."""
+        return not (self.ended.is_set() or self._is_stuck)
+
+    async def load(self, load: Load, *arguments: Any) -> Any:
+        """Call `load` in the process, and return the second of its results.
+
+        Raises:
+            ValueError: `load` raised it.
+            LostError: the process ended.
+        """
+        reader, self._writer = await asyncio.open_connection(sock=self._socket)
+        self._tasks = [asyncio.create_task(self._read(reader)), asyncio.create_task(self._watch())]
+        reply = await self._request(0, (load, arguments), _LOADING_SECONDS)
+        if reply.failure:
+            raise ValueError(reply.failure)
+        self.is_concurrent, about = reply.result
+        return about
+
+    async def call(self, *arguments: Any, seconds: float) -> Any:
+        """What the handler returns for these arguments. Raises CallError if it returns nothing in time."""
+        number = next(self._numbers)
+        reply = await self._request(number, (number, arguments, seconds), seconds)
+        if reply.failure:
+            raise CallError(reply.failure, is_timeout=reply.is_timeout)
+        return reply.result
+
+    async def close(self) -> None:
+        """End the process, and pass on the rest of its output."""
+        self._end("was closed")
+        await asyncio.to_thread(self._process.wait)
+        await asyncio.to_thread(self._output.join, 1.0)  # a process that it left behind may hold the pipe
+
+    async def _request(self, number: int, message: object, seconds: float) -> Reply:
+        if self._writer is None or self.ended.is_set():
+            raise LostError("lost its worker")
+        self._writer.write(pickle.dumps(message))
+        call = self._calls[number] = _Call(asyncio.get_running_loop().create_future(), time.monotonic(), seconds)
+        try:
+            return await call.reply
+        except asyncio.CancelledError:
+            if not self.is_concurrent:
+                self._end("was cancelled")
+            raise
+
+    async def _read(self, reader: asyncio.StreamReader) -> None:
+        with suppress(asyncio.IncompleteReadError, ConnectionError):
+            while True:
+                size = int.from_bytes(await reader.readexactly(SIZE_BYTES))
+                reply: Reply = pickle.loads(await reader.readexactly(size))
+                self._last_reply = time.monotonic()
+                self._is_stuck |= reply.is_stuck
+                if not (waiting := self._calls.pop(reply.number).reply).done():
+                    waiting.set_result(reply)
+        self._is_stuck = True  # `_watch` finds out why
+
+    async def _watch(self) -> None:
+        while True:
+            await asyncio.sleep(_CHECK_SECONDS)
+            # A call may wait behind others that block the process, so it is overdue only if none of them is answered.
+            now = time.monotonic() - _GRACE_SECONDS * self.is_concurrent
+            overdue = [c for c in self._calls.values() if now > max(c.sent, self._last_reply) + c.seconds]
+            if (code := self._process.poll()) is not None:
+                self._end(f"crashed its worker with exit code {code}")
+            elif overdue:
+                self._end(took_longer(overdue[0].seconds), is_timeout=True)
+            elif resident_bytes(self._process.pid) > self._memory_gib * 2**30:
+                self._end(f"used more than the {self._memory_gib:g} GiB of reward.workerMemoryGib")
+            elif self._is_stuck and not self._calls:
+                self._end("was replaced")
+
+    def _end(self, why: str, *, is_timeout: bool = False) -> None:
+        if self.ended.is_set():
+            return
+        self.ended.set()
+        if self._process.poll() is None:
+            _kill_with_children(self._process.pid)
+        for task in self._tasks:
+            task.cancel()
+        if self._writer is None:
+            self._socket.close()
+        else:
+            self._writer.transport.abort()
+        for call in self._calls.values():
+            if not call.reply.done():
+                error = LostError(why, is_timeout=is_timeout)
+                error.company = len(self._calls)
+                call.reply.set_exception(error)
+
+
+def forward(pipe: IO[bytes], name: str) -> None:
+    """Copy what a process prints to the log, without keys and up to a limit, until the pipe is closed."""
+    hidden, begun, num_bytes = secrets(), time.monotonic(), 0
+    with pipe, suppress(OSError), open(2, "w", encoding="utf-8", buffering=1, closefd=False) as log:
+        while data := pipe.readline(_OUTPUT_BYTES):
+            if time.monotonic() > begun + 60:
+                begun, num_bytes = time.monotonic(), 0
+            if num_bytes <= _OUTPUT_BYTES:
+                num_bytes += len(data)
+                too_much = f"{name} prints more than 1 MiB a minute; the rest of this minute is left out\n"
+                log.write(redacted(data.decode(errors="replace"), hidden) if num_bytes <= _OUTPUT_BYTES else too_much)
+
+
+def resident_bytes(pid: int) -> int:
+    """Memory used by a process alone. 0 if the system does not report it, or if the process has ended."""
+    with suppress(OSError, ValueError):
+        _, resident, shared, *_ = map(int, Path(f"/proc/{pid}/statm").read_text().split())
+        return (resident - shared) * resource.getpagesize()
+    return 0
+
+
+def _kill_with_children(pid: int) -> None:
+    with suppress(psutil.NoSuchProcess):
+        process = psutil.Process(pid)
+        for each in [process, *process.children(recursive=True)]:
+            with suppress(psutil.Error):
+                each.kill()
