@@ -158,8 +158,8 @@ def _messages(values: list[Any]) -> list[Message]:
         raise ValueError("contains no message; fill it in, or remove the row")
     if not messages[-1]["content"].strip():
         raise ValueError("ends with an empty message; fill it in, or remove the row")
-    if messages[-1]["role"] == "assistant":
-        raise ValueError("ends with an assistant message, which the model would see; remove that message")
+    if messages[-1]["role"] == "assistant" and (len(messages) == 1 or messages[-2]["role"] in ("system", "assistant")):
+        raise ValueError("ends with an assistant message that follows no question; remove that message")
     return messages
 
 

@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 
 from gvm_api.spec import DataSpec, EvaluationDataset, JobSpec
 from gvm_trainer.prompts.cells import Message, as_answer, as_variables, folded
+from gvm_trainer.prompts.prefill import is_solution, without_prefill
 from gvm_trainer.prompts.rows import Rows, open_rows
 from gvm_trainer.prompts.template import Placeholder, find_placeholders, remarks_on_template
 
@@ -55,6 +56,9 @@ class Problems:
     first_header: int = field(default=0, init=False)
     """The first row that repeats the header, as in tables that were joined. 0: none."""
 
+    first_prefill: int = field(default=0, init=False)
+    """The first row that ends with an assistant message. 0: none."""
+
     def __post_init__(self) -> None:
         self._has_variables = VARIABLES_COLUMN in self.rows.columns
         self._answer_header = folded(self.data.answer_field)
@@ -85,6 +89,8 @@ class Problems:
             )
 
     def _note(self, problem: Problem) -> None:
+        if not isinstance(problem.question, str) and problem.question[-1]["role"] == "assistant":
+            self.first_prefill = self.first_prefill or problem.number
         if not isinstance(problem.answer, str):
             if not self.first_object and _has_object(problem.answer):
                 self.first_object = problem.number
@@ -102,8 +108,13 @@ class Problems:
         if isinstance(question, str):
             texts = (question,) * self._uses_of_question
         else:
-            *before, last = (message["content"] for message in question)
-            texts = (*before, *[last] * self._uses_of_question)
+            (*before, last), prefill = ([each["content"] for each in part] for part in without_prefill(question))
+            if prefill and is_solution(prefill[0], answer):
+                raise ValueError(
+                    f"{rows.where(number)}, column {data.prompt_field!r} ends with an assistant message that gives the "
+                    "answer, which the model would see; remove that message, or keep only its beginning"
+                )
+            texts = (*before, *[last] * self._uses_of_question, *prefill)
         values: tuple[str, ...] = ()
         if self.placeholders:
             values = tuple(rows.cell(number, each.column, each.meaning) for each in self.placeholders)
@@ -147,6 +158,11 @@ class Problems:
             yield f"{self.field_name}.answerField: {counted} left out because the answer is empty, first {first}"
         if self.first_header:
             yield f"{self.field_name}.path: {self.rows.where(self.first_header)} repeats the header; remove such rows"
+        if self.first_prefill:
+            yield (
+                f"{self.field_name}.path: {self.rows.where(self.first_prefill)} ends with an assistant message, which "
+                "the model reads and continues; remove such messages if they are solutions"
+            )
         if "enable_thinking" in self.rows.columns:
             yield (
                 f"{self.field_name}.path: the column enable_thinking has no effect; set spec.model.chatTemplateKwargs, "

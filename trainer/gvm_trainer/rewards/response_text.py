@@ -20,14 +20,15 @@ class ResponseText:
     """Decodes responses as vLLM does, but keeps the tags around thoughts even if they are special tokens.
 
     Other special tokens are removed unless `reward.skip_special_tokens` is false. The token that ended the response is
-    always removed. If the prompt opens the thoughts, the text begins with that tag.
+    removed, unless it completes one of the texts in `stop`. If the prompt opens the thoughts, the text begins with that
+    tag.
 
     Example:
         ResponseText(tokenizer, RewardSpec()).decode(prompt, [19, 2], is_cut_off=False) == "4"
     """
 
-    def __init__(self, tokenizer: "PreTrainedTokenizerBase", reward: RewardSpec) -> None:
-        self._tokenizer = tokenizer
+    def __init__(self, tokenizer: "PreTrainedTokenizerBase", reward: RewardSpec, stop: Sequence[str] = ()) -> None:
+        self._tokenizer, self._stop = tokenizer, stop
         special = {number: token.content for number, token in tokenizer.added_tokens_decoder.items() if token.special}
         tags = {*thinking.TAGS, *thinking.TAGS.values()}
         self._shown = {n: text for n, text in special.items() if text in tags or not reward.skip_special_tokens}
@@ -35,7 +36,7 @@ class ResponseText:
 
     def decode(self, prompt: Prompt, token_ids: Sequence[int], *, is_cut_off: bool) -> str:
         """The text of a response. Unless it was cut off, its last token is the one that ended it."""
-        kept = [number for number in _written(token_ids, is_cut_off) if number not in self._removed]
+        kept = [number for number in self._written(token_ids, is_cut_off) if number not in self._removed]
         if hasattr(self._tokenizer, "backend_tokenizer"):
             text = self._decode_stepwise(prompt, kept)
         else:
@@ -44,7 +45,7 @@ class ResponseText:
 
     def removed_tokens(self, token_ids: Sequence[int], *, is_cut_off: bool) -> frozenset[str]:
         """The special tokens inside a response that `decode` leaves out."""
-        return frozenset(self._removed[n] for n in _written(token_ids, is_cut_off) if n in self._removed)
+        return frozenset(self._removed[n] for n in self._written(token_ids, is_cut_off) if n in self._removed)
 
     def _decode_stepwise(self, prompt: Prompt, token_ids: list[int]) -> str:
         """Token by token, like vLLM, which shows where UTF-8 is invalid."""
@@ -70,6 +71,13 @@ class ResponseText:
                 pieces.append(stream.step(backend, token_id))
         return "".join(piece or "" for piece in pieces)
 
+    def _written(self, token_ids: Sequence[int], is_cut_off: bool) -> list[int]:
+        written = list(map(int, token_ids))
+        return written if is_cut_off or self._ends_with_stop(written) else written[:-1]
 
-def _written(token_ids: Sequence[int], is_cut_off: bool) -> list[int]:
-    return list(map(int, token_ids if is_cut_off else token_ids[:-1]))
+    def _ends_with_stop(self, token_ids: list[int]) -> bool:
+        if not self._stop:
+            return False
+        end = token_ids[-1 - max(len(stop.encode()) for stop in self._stop) :]  # a token has at least one byte
+        text = self._tokenizer.decode(end, skip_special_tokens=False, clean_up_tokenization_spaces=False)
+        return any(stop in text for stop in self._stop)
