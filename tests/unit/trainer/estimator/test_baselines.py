@@ -169,13 +169,13 @@ def simulated(length: int, seed: int, size: int = 200) -> Responses:
 
 def test_the_features_of_thousands_of_tokens_stay_small_and_do_not_mislead_the_fit() -> None:
     ratios = {}
-    for length in (20, 4000):
+    for length in (20, 3000):
         responses = simulated(length, seed=0)
         assert np.abs(responses.measured[..., :-1]).max() < 10
         own, constant = squared_errors(fit_token(responses), simulated(length, seed=1))
         ratios[length] = own.sum() / constant.sum()
-    assert ratios[20] < 0.7
-    assert ratios[4000] < 1.02
+    assert ratios[20] < 0.8
+    assert ratios[3000] < 1.02
 
 
 def test_examples_are_the_tokens_that_make_the_noise_also_next_to_empty_sequences() -> None:

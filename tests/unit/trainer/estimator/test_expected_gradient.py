@@ -48,7 +48,7 @@ FITS = {
 
 
 @cache
-def model(change: float = 0.0) -> Qwen2ForCausalLM:
+def model(change: float) -> Qwen2ForCausalLM:
     torch.manual_seed(0)
     sizes = {"hidden_size": 8, "intermediate_size": 8, "num_attention_heads": 1, "num_key_value_heads": 1}
     made = Qwen2ForCausalLM(Qwen2Config(vocab_size=4, num_hidden_layers=1, initializer_range=0.4, **sizes))
@@ -76,8 +76,9 @@ def gradient(value: Tensor, owner: torch.nn.Module) -> Tensor:
     return torch.cat([each.flatten() for each in torch.autograd.grad(value, [*owner.parameters()], retain_graph=True)])
 
 
+@cache
 def truth(temperature: float = 1.0) -> Tensor:
-    return gradient(chances(temperature) @ torch.from_numpy(REWARDS), model())
+    return gradient(chances(temperature) @ torch.from_numpy(REWARDS), model(0.0))
 
 
 def job(**algorithm: object) -> JobSpec:
@@ -166,7 +167,7 @@ def population(measured: Tensor) -> Responses:
 
 
 def test_the_weighted_baseline_is_the_number_with_the_least_variance() -> None:
-    squares = torch.stack([gradient(own.sum(), model()).square().sum() for own in logprobs()])
+    squares = torch.stack([gradient(own.sum(), model(0.0)).square().sum() for own in logprobs()])
     best = fit_weighted(population(squares)).baseline(rate())
     noise = [(chances() * squares).detach().numpy() @ (REWARDS - best - step) ** 2 for step in (-1e-3, 0.0, 1e-3)]
     assert noise[1] < min(noise[0], noise[2])
