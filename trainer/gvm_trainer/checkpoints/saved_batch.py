@@ -4,7 +4,7 @@ Prompts are written without their rows, which are only needed until a rollout ha
 """
 
 import base64
-from dataclasses import fields, replace
+from dataclasses import fields
 from typing import Annotated, Any
 
 import numpy as np
@@ -13,7 +13,7 @@ from pydantic.alias_generators import to_snake
 
 from gvm_api.stopping import StoppingRule
 from gvm_trainer.prompt import Prompt
-from gvm_trainer.samples import Group, PlanFigures, Rollout, SampledBatch
+from gvm_trainer.samples import EpisodeRecord, Group, PlanFigures, Rollout, SampledBatch
 
 _ARRAYS = {"token_ids": "<i4", "logprobs": "<f4", "loss_mask": "?"}
 _PLAN = TypeAdapter(PlanFigures)
@@ -27,7 +27,7 @@ def _write(batch: SampledBatch) -> dict[str, Any]:
 
 def _write_group(group: Group) -> dict[str, Any]:
     return _entries(group) | {
-        "prompt": _entries(replace(group.prompt, row={})),
+        "prompt": _entries(group.prompt.for_training()),
         "rule": group.rule and group.rule.model_dump(),
         "rollouts": [_write_rollout(rollout) for rollout in group.rollouts],
     }
@@ -36,6 +36,10 @@ def _write_group(group: Group) -> dict[str, Any]:
 def _write_rollout(rollout: Rollout) -> dict[str, Any]:
     assert rollout.score is None, "rollouts are scored by the iteration that trains on them"
     entries = _entries(rollout)
+    if rollout.episode is None:
+        del entries["starts"], entries["episode"]
+    else:
+        entries["episode"] = _entries(rollout.episode)
     packed = {name: np.asarray(entries[name], kind).tobytes() for name, kind in _ARRAYS.items()}
     return entries | {name: base64.b64encode(each).decode() for name, each in packed.items()}
 
@@ -69,6 +73,8 @@ def _read_group(saved: dict[str, Any]) -> Group:
 
 
 def _read_rollout(saved: dict[str, Any]) -> Rollout:
+    if "episode" in saved:
+        saved = saved | {"starts": tuple(saved["starts"]), "episode": EpisodeRecord(**saved["episode"])}
     return Rollout(**saved | {n: np.frombuffer(base64.b64decode(saved[n]), kind) for n, kind in _ARRAYS.items()})
 
 

@@ -1,12 +1,12 @@
 """The policy answers once, and the reward judges that answer."""
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 import numpy as np
 
 from gvm_trainer.environments.base import Generate
 from gvm_trainer.prompt import Prompt
-from gvm_trainer.rewards.base import Reward
+from gvm_trainer.rewards.base import Reward, judged
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.samples import Rollout
 
@@ -30,5 +30,4 @@ class SingleTurn:
             finish_reason=completion.finish_reason,
             policy_version=completion.policy_version,
         )
-        verdict = await self.reward.score(prompt, rollout)
-        return replace(rollout, reward=verdict.reward, outcome=verdict.outcome, message=verdict.message)
+        return judged(rollout, await self.reward.score(prompt, rollout))
