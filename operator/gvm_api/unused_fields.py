@@ -157,8 +157,11 @@ def _algorithm(spec: JobSpec) -> Iterator[_Unused]:
             f"with oldLogprobs rollout, because the clipped ratio of {algorithm.name} already corrects for the servers"
         )
         yield _Unused("algorithm", "importanceCap", why, "remove it, or set oldLogprobs: learner")
-    if spec.reward.type != "python" and 0 < spec.reward.accept_threshold < 1:
+    if all(part.is_built_in for part in spec.reward.resolved_parts) and 0 < spec.reward.accept_threshold < 1:
         yield _Unused("reward", "acceptThreshold", f"with type {spec.reward.type}, whose rewards are 0 or 1")
+    judges = {"reward": spec.reward} | {f"reward.parts.{at}": part for at, part in enumerate(spec.reward.parts)}
+    for section, judge in judges.items():
+        yield _Unused(section, "retries" if judge.type != "http" else "", "unless it is next to type http")
     if not spec.replays:
         yield _Unused("algorithm", "replay.maxAge", "without replay", "set replay.responsesPerIteration above 0")
     if not spec.evaluation.datasets:

@@ -44,6 +44,7 @@ spec:
     skipSpecialTokens: false
     includeThinking: true
     requireFinished: true
+    concurrency: 16
     pattern: \\boxed\{{answer}\}
   environment:
     tools:

@@ -44,6 +44,19 @@ PAPER = {"policy": "gvm_paper", "schedule": "two_stage"}
 FITTED = {"name": "grpo", "baseline": "token"}
 GSPO = {"loss": "gspo", "oldLogprobs": "learner"}
 ROLES = ("rollout", "learner", "allocator")
+_BAD_JUDGES = [
+    ({"type": "regex"}, "type regex needs pattern"),
+    ({"type": "python"}, "type python needs function"),
+    ({"pattern": "\bx (.+)"}, "pattern contains "),
+    ({"type": "python", "function": "a:b", "pattern": "x"}, "pattern is not used"),
+    ({"function": "a:b"}, "function is only used"),
+    ({"type": "python", "function": "a.b"}, "function is not a function's name"),
+    ({"type": "python", "function": "a/b:c"}, "function is not a function's name"),
+    ({"type": "http"}, "type http needs url"),
+    ({"url": "http://judge"}, "url and headers are only used"),
+    ({"type": "http", "url": "http://me:password@judge"}, "url is not an address"),
+    ({"type": "http", "url": "http://judge", "headers": {"Authorization": "Bearer 123"}}, "headers need a variable"),
+]
 BAD: list[tuple[Changes, str, str]] = [
     ({"metadata/name": "a" * 64}, "", "metadata.name"),
     ({"metadata/name": "7b"}, "", "metadata.name"),
@@ -106,15 +119,17 @@ BAD: list[tuple[Changes, str, str]] = [
     ),
     ({"spec/dataset/promptTemplate": "Solve!"}, "spec.dataset", "promptTemplate"),
     ({"spec/dataset/promptTemplate": "Solve {}!"}, "spec.dataset", "promptTemplate"),
-    ({"spec/reward": {"type": "regex"}}, "spec.reward", "type regex needs pattern"),
-    ({"spec/reward": {"type": "python"}}, "spec.reward", "type python needs function"),
-    ({"spec/reward": {"pattern": "\bx (.+)"}}, "spec.reward", "pattern contains "),
+    *(({"spec/reward": judge}, "spec.reward", words) for judge, words in _BAD_JUDGES),
+    *(
+        ({"spec/reward": {"parts": [judge | {"name": "a"}]}}, "spec.reward.parts[]", words)
+        for judge, words in _BAD_JUDGES
+    ),
+    ({"spec/reward": {"type": "exact", "parts": [{"name": "a"}]}}, "spec.reward", "parts replace type"),
+    ({"spec/reward": {"acceptBy": "a", "parts": [{"name": "a"}, {"name": "a"}]}}, "spec.reward", "a name twice"),
+    ({"spec/reward": {"parts": [{"name": "a"}, {"name": "b"}]}}, "spec.reward", "parts need acceptBy"),
+    ({"spec/reward": {"acceptBy": "b", "parts": [{"name": "a"}]}}, "spec.reward", "acceptBy is not the name"),
     ({"spec/dataset/systemPrompt": "Use \boxed{}."}, "spec.dataset", "systemPrompt contains "),
     ({"spec/dataset/promptTemplate": "{prompt} \frac"}, "spec.dataset", "promptTemplate contains "),
-    ({"spec/reward": {"type": "python", "function": "a:b", "pattern": "x"}}, "spec.reward", "pattern is not used"),
-    ({"spec/reward": {"function": "a:b"}}, "spec.reward", "function is only used"),
-    ({"spec/reward": {"type": "python", "function": "a.b"}}, "spec.reward", "function is not a function's name"),
-    ({"spec/reward": {"type": "python", "function": "a/b:c"}}, "spec.reward", "function is not a function's name"),
     (
         {"spec/algorithm": {"updatesPerIteration": 5, "promptsPerIteration": 4}},
         "spec.algorithm",

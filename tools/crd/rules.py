@@ -36,8 +36,9 @@ def rules() -> dict[str, tuple[Rule, ...]]:
         "spec": _SPEC,
         "spec.model.lora": _LORA,
         "spec.dataset": _DATASET,
-        "spec.reward": _REWARD,
         "spec.environment": _ENVIRONMENT,
+        "spec.reward": (*_JUDGE, *_REWARD),
+        "spec.reward.parts[]": _JUDGE,
         "spec.algorithm": _ALGORITHM,
         "spec.allocation": _ALLOCATION,
         "spec.rollout": _ROLLOUT,
@@ -224,7 +225,7 @@ _DATASET = (
 )
 
 # `function` is a reserved word in CEL, so Kubernetes surrounds it with underscores.
-_REWARD = (
+_JUDGE = (
     Rule(
         "self.type != 'regex' || has(self.pattern)",
         "type regex needs pattern; add pattern: '...{answer}...'",
@@ -234,8 +235,8 @@ _REWARD = (
         "type python needs function; add function: package.module:function",
     ),
     Rule(
-        "self.type != 'python' || !has(self.pattern)",
-        "pattern is not used by the type python; remove it",
+        "self.type in ['math', 'exact', 'regex'] || !has(self.pattern)",
+        "pattern is not used by this type; remove it",
     ),
     _no_escapes("pattern"),
     Rule(
@@ -245,6 +246,38 @@ _REWARD = (
     Rule(
         "!has(self.__function__) || self.__function__.matches('^[\\\\p{L}\\\\p{N}_.]+:[\\\\p{L}\\\\p{N}_]+$')",
         "function is not a function's name; write package.module:function",
+    ),
+    Rule("self.type != 'http' || has(self.url)", "type http needs url; add url: http://judge:8000/score"),
+    Rule(
+        "self.type == 'http' || (!has(self.url) && (!has(self.headers) || size(self.headers) == 0))",
+        "url and headers are only used by type http; remove them, or set type: http",
+    ),
+    Rule(
+        "!has(self.url) || self.url.matches('^https?://[^ /@?#]+([/?][^ ]*)?$')",
+        "url is not an address without a password; write http://HOST:PORT/PATH, and use headers",
+    ),
+    Rule(
+        "!has(self.headers) || self.headers.all(name, self.headers[name].matches('[$][{][A-Za-z_][A-Za-z0-9_]*[}]'))",
+        "headers need a variable in each value, because a job is no place for keys; write 'Bearer ${JUDGE_KEY}'",
+    ),
+)
+
+_REWARD = (
+    Rule(
+        "size(self.parts) == 0 || (self.type == 'math' && !has(self.pattern))",
+        "parts replace type and its settings; remove them, and give them to a part",
+    ),
+    Rule(
+        "self.parts.all(a, self.parts.exists_one(b, a.name == b.name))",
+        "parts use a name twice; give each part a different name",
+    ),
+    Rule(
+        "size(self.parts) < 2 || has(self.acceptBy)",
+        "parts need acceptBy; add the name of the part that says if an answer is right",
+    ),
+    Rule(
+        "!has(self.acceptBy) || self.parts.exists(part, part.name == self.acceptBy)",
+        "acceptBy is not the name of a part; write one of their names",
     ),
 )
 

@@ -101,7 +101,7 @@ async def lead(
         records.keep_job(settings.job_file)
     async with AsyncExitStack() as stack:
         with as_invalid_input():
-            reward = PoolReward(stack.enter_context(Verifier(spec.reward)))
+            reward = PoolReward(stack.enter_context(Verifier(spec.reward, spec)))
             trackers = open_trackers(job, settings.run_dir, first_iteration=checkpoints.next_iteration)
         stack.callback(trackers.close)
         peers = await connect(stack, job, settings, tokenizer)
@@ -124,7 +124,7 @@ async def lead(
         )
         if damaged:
             reporter.warn(damaged)
-        text = ResponseText(tokenizer, spec.reward)
+        text = ResponseText(tokenizer, spec.reward, spec.rollout.stop)
         environment = SingleTurn(text, reward)
         schedule = SCHEDULES[spec.allocation.schedule](
             spec=spec,
