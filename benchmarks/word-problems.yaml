@@ -40,7 +40,6 @@ spec:
   evaluation:
     everyIterations: 4
     datasets:
-    - {name: sampled, path: runs/data/eval.jsonl, idField: id, temperature: 1.0}
-    - {name: greedy, path: runs/data/eval.jsonl, idField: id}
+    - {name: heldout, path: runs/data/eval.jsonl, idField: id, temperature: 1.0}
   storage:
     checkpointEveryIterations: 1

@@ -1,4 +1,4 @@
-"""Compares allocation policies by their accuracy over generated tokens and over time.
+"""Compares allocation policies by their accuracy over generated tokens, over a GPU-like price and over time.
 
     python -m benchmarks.convergence --study all --parallel 2      # repeat docs/convergence.md; takes 16 hours
     python -m benchmarks.convergence --study sorting --reuse --variant short:algorithm.replay.maxAge=8
@@ -22,8 +22,8 @@ from benchmarks.convergence import tables
 from benchmarks.convergence.options import chosen_studies, new_parser
 from benchmarks.convergence.plots import draw
 from benchmarks.convergence.published import publish, published_run, reusable_scores
-from benchmarks.convergence.results import Results, by_design, is_timed, read_curve, shared_tokens
-from benchmarks.convergence.runs import Progress, run_trials, tune
+from benchmarks.convergence.results import Results, by_design, is_known, known_costs, read_curve, shared_tokens
+from benchmarks.convergence.runs import Progress, link_data, run_trials, tune
 from benchmarks.convergence.studies import Scores, Study
 from pydantic_core import to_json
 from tqdm import tqdm
@@ -78,7 +78,7 @@ def report(name: str, study: Study, options: argparse.Namespace, progress: Progr
     progress.clear()
     picture = options.folder / f"{name}.png"
     picture.parent.mkdir(parents=True, exist_ok=True)
-    draw(results, ["tokens", "seconds"] if is_timed(results) else ["tokens"], picture)
+    draw(results, known_costs(results), picture)
     if options.json:
         about = {"benchmark": "convergence", "study": name, "lab": study.lab, "seeds": study.seeds, "tuning": scores}
         print(to_json(about | as_json(results), inf_nan_mode="null").decode(), flush=True)
@@ -87,7 +87,9 @@ def report(name: str, study: Study, options: argparse.Namespace, progress: Progr
     if scores:
         parts.append(tables.tuning_table(scores, results))
     parts.append(tables.token_table(results))
-    if is_timed(results):
+    if is_known(results, "price"):
+        parts += [tables.cost_table(results), tables.saving_table(results, study.pairs)]
+    elif is_known(results, "seconds"):
         parts.append(tables.time_table(results))
     print(*parts, f"Picture: {picture}\n", sep="\n\n", flush=True)
 
@@ -97,6 +99,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     options = new_parser(__doc__).parse_args(arguments)
     try:
         studies = chosen_studies(options)
+        link_data(options.data, studies.values())
         total = sum(num_runs(name, study, reuse=options.reuse) for name, study in studies.items())
         with tqdm(total=total, unit="run", smoothing=0, disable=not total) as progress:
             for name, study in studies.items():

@@ -44,6 +44,7 @@ def new_parser(description: str | None) -> argparse.ArgumentParser:
     add("--lab", action="store_true", help="sample in the learner's process, which starts sooner than vLLM")
     add("--parallel", type=int, default=1, help="runs at a time")
     add("--folder", type=Path, default=Path("runs/convergence"), help="where runs and pictures are kept")
+    add("--data", type=Path, help="folder with the word problems of the pretrained model's studies")
     add("--json", action="store_true", help="print one JSON object per study")
 
     add, names = parser.add_argument_group("the studies of docs/convergence.md").add_argument, [*load_studies(), "all"]

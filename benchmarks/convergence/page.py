@@ -3,6 +3,7 @@
 In a page, a table stands between `<!-- KIND: STUDY … -->` and `<!-- end -->`.
 """
 
+import json
 import re
 from functools import cache
 
@@ -11,6 +12,7 @@ from benchmarks.convergence.plots import draw
 from benchmarks.convergence.published import RECORDS, published_run, published_scores
 from benchmarks.convergence.results import Cost, Results, by_design, shared_tokens
 from benchmarks.convergence.studies import load_studies
+from benchmarks.pool.tables import RECORD, levers_table
 
 ROOT = RECORDS.parents[1]
 README, SUMMARY, FULL_TABLES = PAGES = ROOT / "README.md", ROOT / "docs/convergence.md", RECORDS / "README.md"
@@ -65,6 +67,13 @@ def _table(kind: str, name: str) -> str:
     match kind:
         case "tokens":
             return tables.token_table(published_results(name))
+        case "costs":
+            return tables.cost_table(published_results(name))
+        case "savings":
+            return tables.saving_table(published_results(name), load_studies()[name].pairs)
+        case "levers":
+            pool, _, prices = name.partition(" ")
+            return levers_table(json.loads(RECORD.read_text())[pool], [prices])
         case "times":
             return tables.time_table(published_results(name))
         case "tuning":
@@ -76,7 +85,9 @@ def _table(kind: str, name: str) -> str:
             rows = ["tokens, against the best width", "tokens, with the same replay", "time, against the best width"]
             columns = [rows, *(_headline(each) for each in name.split())]
             return tables.table(["saving in", *name.split()], list(zip(*columns, strict=True)))
-    raise ValueError(f"a page asks for a table of kind {kind!r}; use tokens, times, tuning, summary or headline")
+    raise ValueError(
+        f"a page asks for a table of kind {kind!r}, which benchmarks.convergence.page does not know"
+    )
 
 
 def _best_width(results: Results) -> str:

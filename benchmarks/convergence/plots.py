@@ -9,7 +9,11 @@ from matplotlib.figure import Figure
 from matplotlib.rcsetup import cycler
 from matplotlib.ticker import EngFormatter
 
-_LABELS = {"tokens": "generated tokens", "seconds": "seconds of sampling and training"}
+_LABELS = {
+    "tokens": "generated tokens",
+    "price": "tokens at GPU-like prices",
+    "seconds": "seconds of sampling and training",
+}
 
 
 def draw(results: Results, costs: Sequence[Cost], file: Path) -> None:

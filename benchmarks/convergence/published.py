@@ -31,6 +31,7 @@ _EXACT = (
     "tokens_generated_pilot",
     "tokens_generated_main",
     "tokens_total",
+    "work_total",
     "policy_version",
 )
 _ROUNDED = (

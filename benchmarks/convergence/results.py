@@ -9,10 +9,17 @@ from typing import Any, Literal, NamedTuple
 import numpy as np
 from benchmarks.convergence.studies import Trial
 
+from gvm_api.cost import GPU_LIKE
+from gvm_api.iteration import Work
+from gvm_api.spending import cost_of
+from gvm_cli.compare.costs import COSTS, CostName
 from gvm_cli.compare.seed_statistics import ENOUGH_SEEDS, Curves, Interval, Ratio, difference_interval, reach_ratio
 from gvm_cli.records.curves import FloatArray
 
-Cost = Literal["tokens", "seconds"]
+Cost = CostName
+Decoding = Literal["accuracy", "greedy"]
+GREEDY = "greedy"
+"""Name of the evaluation set that repeats the first one at temperature 0."""
 
 
 class Curve(NamedTuple):
@@ -26,6 +33,11 @@ class Curve(NamedTuple):
     """Wall time without start-up, evaluations and checkpoints, or NaN if it is not known."""
 
     updates: FloatArray
+    price: FloatArray
+    """All prefilled, generated and trained tokens at GPU-like prices, or NaN if the run did not count them."""
+
+    greedy: FloatArray
+    """Accuracy at temperature 0, or NaN if it was not evaluated."""
 
 
 def read_curve(run_dir: Path) -> Curve:
@@ -47,8 +59,17 @@ def curve_of(metrics: Sequence[Mapping[str, Any]]) -> Curve:
             seconds += stages["total"] - stages["evaluate"] - stages["checkpoint"] if stages else np.nan
         if line.get("eval"):
             first, *_ = line["eval"].values()
-            points.append((first["accuracy"], line.get("tokens_total") or 0, seconds, line["step"]))
+            greedy = line["eval"].get(GREEDY, {}).get("accuracy", np.nan)
+            points.append(
+                (first["accuracy"], line.get("tokens_total") or 0, seconds, line["step"], _price(line), greedy)
+            )
     return Curve(*np.array(points, dtype=float).T)
+
+
+def _price(line: Mapping[str, Any]) -> float:
+    if not line["iteration"]:
+        return 0.0
+    return cost_of(Work(**line["work_total"]), GPU_LIKE).total if line.get("work_total") else np.nan
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,14 +97,14 @@ class Result:
         """How much more accurate this design is after `tokens`, with a paired t interval."""
         return difference_interval(self.accuracy_at(tokens), other.accuracy_at(tokens), is_paired=True)
 
-    def saving_over(self, other: "Result", cost: Cost = "tokens") -> Ratio:
+    def saving_over(self, other: "Result", cost: Cost = "tokens", decoding: Decoding = "accuracy") -> Ratio:
         """See `reach_ratio`. It has no interval if there are too few seeds to rely on one."""
-        ratio = reach_ratio(self._by(cost), other._by(cost), is_paired=True)
+        ratio = reach_ratio(self._by(cost, decoding), other._by(cost, decoding), is_paired=True)
         return ratio if ratio.num_seeds >= ENOUGH_SEEDS else replace(ratio, low=np.nan, high=np.nan)
 
-    def _by(self, cost: Cost) -> Curves:
+    def _by(self, cost: Cost, decoding: Decoding) -> Curves:
         stacked = Curve(*np.stack(self.curves, axis=1))
-        return Curves(getattr(stacked, cost), stacked.accuracy)
+        return Curves(getattr(stacked, cost), getattr(stacked, decoding))
 
 
 Results = dict[str, Result]
@@ -104,9 +125,14 @@ def shared_tokens(results: Results) -> float:
     return min(float(curve.tokens[-1]) for result in results.values() for curve in result.curves)
 
 
-def is_timed(results: Results) -> bool:
-    """Whether the times of all runs are known."""
-    return all(np.isfinite(result.mean.seconds).all() for result in results.values())
+def is_known(results: Results, figure: Cost | Decoding) -> bool:
+    """Whether all runs have this figure."""
+    return all(np.isfinite(getattr(result.mean, figure)).all() for result in results.values())
+
+
+def known_costs(results: Results) -> list[Cost]:
+    """The costs that all runs have."""
+    return [cost for cost in COSTS if is_known(results, cost)]
 
 
 def spread_of(values: FloatArray) -> FloatArray:

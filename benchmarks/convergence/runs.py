@@ -4,7 +4,7 @@ import json
 import statistics
 import subprocess
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 from typing import NoReturn, TypeAlias
@@ -18,6 +18,28 @@ from gvm_api import yaml_format
 
 Progress: TypeAlias = "tqdm[NoReturn]"
 """Counts the runs of all studies of a call."""
+
+DATA = Path("runs/data")
+"""Where job files expect data that is not part of the project, so that records name no folder of one machine."""
+
+
+def link_data(folder: Path | None, studies: Iterable[Study]) -> None:
+    """Make DATA a link to the folder, if a study reads from there.
+
+    Raises:
+        ValueError: a study needs data that is not there.
+    """
+    if not any(Path(read_job(study.job)["spec"]["dataset"]["path"]).parent == DATA for study in studies):
+        return
+    for name in ("train.jsonl", "tune.jsonl", "eval.jsonl"):
+        if not (file := (folder or DATA) / name).is_file():
+            raise ValueError(f"{file} does not exist; give --data a folder of word problems, see docs/convergence.md")
+    if folder and folder.resolve() != DATA.resolve():
+        if DATA.exists():
+            raise ValueError(f"{DATA} has other data than --data {folder}; remove it, and the runs that used it")
+        DATA.parent.mkdir(exist_ok=True)
+        DATA.unlink(missing_ok=True)
+        DATA.symlink_to(folder.resolve())
 
 
 def run_trials(

@@ -53,10 +53,22 @@ class Study(BaseModel, frozen=True, extra="forbid"):
     evaluation_samples: int | None = None
     """Per held-out prompt. By default those of the job file."""
 
+    greedy: bool = False
+    """Whether the held-out prompts are also evaluated at temperature 0."""
+
+    comparisons: list[tuple[str, str]] = []
+    """Pairs of a design and its baseline. By default the first design is compared with all others."""
+
     lab: bool = False
     """Whether to sample in the learner's process instead of with vLLM."""
 
     tuning: Tuning | None = None
+
+    @property
+    def pairs(self) -> list[tuple[str, str]]:
+        """The comparisons between designs that the study has."""
+        first, *others = self.designs
+        return [pair for pair in self.comparisons if {*pair} <= {*self.designs}] or [(first, each) for each in others]
 
     def check(self) -> None:
         """Raise ValueError if a seed is used twice or a design is not a valid job, before any run has started."""
@@ -105,7 +117,9 @@ class Study(BaseModel, frozen=True, extra="forbid"):
             "evaluation.datasets": [held_out | {"path": str(path)}],
         }
         designs = {name: settings | changes for name, settings in self.designs.items()}
-        return self.model_copy(update={"designs": designs, "seeds": tuning.seeds, "lab": tuning.lab, "tuning": None})
+        return self.model_copy(
+            update={"designs": designs, "seeds": tuning.seeds, "lab": tuning.lab, "tuning": None, "greedy": False}
+        )
 
     def _design(self, name: str) -> dict[str, Any]:
         job = read_job(self.job)
@@ -116,6 +130,8 @@ class Study(BaseModel, frozen=True, extra="forbid"):
             raise ValueError(f"{self.job}: spec.evaluation.datasets is empty; add the held-out prompts to compare on")
         if self.evaluation_samples is not None:
             datasets[0]["samples"] = self.evaluation_samples
+        if self.greedy:
+            datasets.append(datasets[0] | {"name": "greedy", "temperature": 0.0, "samples": 1})
         return job
 
     def _learning_rate(self, design: str, scores: Mapping[float, float]) -> float:

@@ -4,11 +4,13 @@ import math
 from collections.abc import Sequence
 
 import numpy as np
-from benchmarks.convergence.results import Result, Results, shared_tokens, spread_of
+from benchmarks.convergence.results import Decoding, Result, Results, is_known, known_costs, shared_tokens, spread_of
 from benchmarks.convergence.studies import Scores
 
 from gvm_cli.compare.seed_statistics import Interval, Ratio
 from gvm_cli.records.curves import FloatArray
+
+_DECODINGS: dict[Decoding, str] = {"accuracy": "sampled", "greedy": "greedy"}
 
 
 def token_table(results: Results) -> str:
@@ -28,6 +30,32 @@ def token_table(results: Results) -> str:
         for design, result in results.items()
     ]
     return table(head, rows)
+
+
+def cost_table(results: Results) -> str:
+    """What each design has spent and reached at the end."""
+    costs, decodings = known_costs(results), _decodings(results)
+    rows = [
+        [
+            design,
+            _rate(result.learning_rate),
+            *(_with_spread(_ends(result, each), digits=3).replace("0.", ".") for each in decodings),
+            *(_tokens(_ends(result, cost).mean()) for cost in costs),
+        ]
+        for design, result in results.items()
+    ]
+    return table(["design", "rate", *(_DECODINGS[each] for each in decodings), *costs], rows)
+
+
+def saving_table(results: Results, pairs: Sequence[tuple[str, str]]) -> str:
+    """How many times less of each cost a design needs to reach its baseline's best accuracy."""
+    costs = known_costs(results)
+    rows = [
+        [ours, theirs, _DECODINGS[each], *(saving(results[ours].saving_over(results[theirs], c, each)) for c in costs)]
+        for ours, theirs in pairs
+        for each in _decodings(results)
+    ]
+    return table(["design", "baseline", "accuracy", *(f"saving in {cost}" for cost in costs)], rows)
 
 
 def time_table(results: Results) -> str:
@@ -71,6 +99,14 @@ def table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
     widths = [max(map(len, column)) for column in zip(head, *rows, strict=True)]
     lines = [head, ["-" * width for width in widths], *rows]
     return "\n".join(f"| {' | '.join(map(str.ljust, line, widths))} |" for line in lines)
+
+
+def _decodings(results: Results) -> list[Decoding]:
+    return [each for each in _DECODINGS if is_known(results, each)]
+
+
+def _ends(result: Result, figure: str) -> FloatArray:
+    return np.array([getattr(curve, figure)[-1] for curve in result.curves])
 
 
 def _with_spread(values: FloatArray, digits: int) -> str:

@@ -9,7 +9,7 @@ from benchmarks.convergence import published, tables
 from benchmarks.convergence.__main__ import main, num_runs
 from benchmarks.convergence.lucky_verifier import verify
 from benchmarks.convergence.options import chosen_studies, new_parser
-from benchmarks.convergence.results import Curve, Result, read_curve
+from benchmarks.convergence.results import Curve, Result, curve_of, read_curve
 from benchmarks.convergence.studies import Trial, load_studies
 
 from gvm_api.load import validate_job
@@ -22,9 +22,11 @@ def _from_the_root(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(Path(__file__).parents[3])
 
 
-def straight(ends: list[float], tokens: float, seconds: float) -> Result:
+def straight(ends: list[float], tokens: float, seconds: float, price: float = np.nan) -> Result:
     """One straight line from an accuracy of 0.5 for each seed."""
-    return Result(1e-4, [Curve(*np.linspace([0.5, 0, 0, 0], [end, tokens, seconds, 8], 3).T) for end in ends])
+    return Result(
+        1e-4, [Curve(*np.linspace([0.5, 0, 0, 0, 0, 0.6], [end, tokens, seconds, 8, price, 0.7], 3).T) for end in ends]
+    )
 
 
 def cells(table: str, design: str) -> list[str]:
@@ -45,13 +47,31 @@ def test_a_design_that_needs_half_of_the_tokens_and_twice_the_time() -> None:
     assert cells(tables.time_table(results), "theirs") == ["30 ± 0", "0.5×"]
 
 
+def test_a_saving_is_given_for_each_cost_and_for_greedy_accuracy() -> None:
+    results = {"ours": straight([0.9], 100, 60, price=800), "theirs": straight([0.7], 100, 30, price=200)}
+    assert cells(tables.cost_table(results), "ours") == ["1e-4", ".900", ".700", "100", "800", "60"]
+    sampled, greedy = tables.saving_table(results, [("ours", "theirs")]).splitlines()[2:]
+    assert cells(sampled, "ours") == ["theirs", "sampled", "2.0×", "0.5×", "1.0×"]
+    assert cells(greedy, "ours") == ["theirs", "greedy", "1.0×", "0.2×", "0.5×"]
+
+
+def test_the_price_counts_the_predictor_and_stored_responses() -> None:
+    work = {"predicted": 100, "prefilled": 100, "generated": 50, "trained": 10, "replayed": 10}
+    scored = {"step": 0, "eval": {"heldout": {"accuracy": 0.5}, "greedy": {"accuracy": 0.75}}}
+    curve = curve_of([{"iteration": 0, **scored}, {"iteration": 1, "work_total": work, **scored}])
+    assert curve.price.tolist() == pytest.approx([0, 0.62 * 200 + 50 + 3.1 * 20])
+    assert curve.greedy.tolist() == [0.75, 0.75]
+
+
 def test_one_seed_has_no_spread_and_a_better_baseline_is_not_reached() -> None:
     results = {"ours": straight([0.7], 500, 1), "theirs": straight([0.9], 500, 1)}
     assert cells(tables.token_table(results), "theirs") == ["8", "250 .700", "500 .900", "-20.0", "ends below it"]
 
 
 def test_a_baseline_that_stops_improving_is_not_charged_for_the_rest_of_its_run() -> None:
-    curves = [Curve(*np.array([[0.5, 0.9, 0.9], [0, at, 400], [0, 1, 2], [0, 3, 7]])) for at in (180, 220)]
+    curves = [
+        Curve(*np.array([[0.5, 0.9, 0.9], [0, at, 400], [0, 1, 2], [0, 3, 7], *np.zeros((2, 3))])) for at in (180, 220)
+    ]
     results = {"ours": straight([0.9, 0.9], 100, 1), "theirs": Result(1e-4, curves)}
     _, halfway, *_, saving = cells(tables.token_table(results), "theirs")
     assert (halfway, saving) == ("200 .900 ± .000", "2.0×")
