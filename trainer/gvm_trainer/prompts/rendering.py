@@ -14,6 +14,7 @@ from transformers import PreTrainedTokenizerBase
 
 from gvm_api.spec import JobSpec
 from gvm_trainer.prompts.cells import Message
+from gvm_trainer.prompts.prefill import without_prefill
 from gvm_trainer.prompts.problems import VARIABLES_COLUMN, Problem
 from gvm_trainer.prompts.special_text import SpecialText
 from gvm_trainer.prompts.template import Placeholder, substitute
@@ -31,7 +32,8 @@ class PromptRenderer:
         self._tokenizer = tokenizer
         self._names = [each.name for each in placeholders]
         self._chat_template = spec.model.chat_template
-        self._variables = spec.model.chat_template_kwargs
+        self._variables = spec.model.template_variables
+        self._field = f"spec.model.chatTemplate{'Args' if spec.model.chat_template_args else 'Kwargs'}"
         self._template, self._system = spec.dataset.prompt_template, spec.dataset.system_prompt
         # Some templates contain the date, and a prompt must not depend on when it is drawn.
         self._strftime = datetime.now().strftime
@@ -63,10 +65,13 @@ class PromptRenderer:
         return [ids if ids[: len(before)] == before else [*before, *ids] for ids in self.special.token_ids(texts)]
 
     def check_chat_template(self, problem: Problem) -> None:
-        """Raise ValueError if the chat template silently leaves out the question or the system prompt."""
+        """Raise ValueError if the chat template silently leaves out the question, system prompt or prefill."""
         if not self.is_chat:
             return
-        *before, last = messages = self._conversation(problem)
+        messages, prefill = without_prefill(self._conversation(problem))
+        if prefill:
+            self.text(problem)
+        *before, last = messages
         text = self._apply_chat_template(messages, problem.variables)
         if self._apply_chat_template([*before, {**last, "content": f"{last['content']}?"}], problem.variables) == text:
             raise ValueError(  # a misspelt variable renders as nothing
@@ -83,19 +88,20 @@ class PromptRenderer:
         """Names the variables of the job and of a row that the chat template does not know."""
         template = str(self._chat_template or self._tokenizer.chat_template) if self.is_chat else ""
         reason = "the chat template does not use it" if self.is_chat else "no chat template is applied"
-        places = {"spec.model.chatTemplateKwargs": self._variables, f"column {VARIABLES_COLUMN}": row_variables}
+        places = {self._field: self._variables, f"column {VARIABLES_COLUMN}": row_variables}
         for place, variables in places.items():
             yield from (
                 f"{place}: {name} has no effect, because {reason}" for name in variables if name not in template
             )
 
     def _conversation(self, problem: Problem) -> list[Message]:
-        """Chat messages. The template applies to the last, and the spec's system message is added if there is none."""
+        """Chat messages. The template applies to the question. The spec's system message is added if none is there."""
         marked, question = self.special.marked, problem.question
         messages = [{"role": "user", "content": question}] if isinstance(question, str) else question
-        *before, last = [{**message, "content": marked(message["content"])} for message in messages]
+        (*before, last), prefill = without_prefill([{**each, "content": marked(each["content"])} for each in messages])
         values = dict(zip(self._names, map(marked, problem.values), strict=True))
-        messages = [*before, {**last, "content": substitute(self._template, {**values, "prompt": last["content"]})}]
+        content = substitute(self._template, {**values, "prompt": last["content"]})
+        messages = [*before, {**last, "content": content}, *prefill]
         if self._system is None or messages[0]["role"] == "system":
             return messages
         return [{"role": "system", "content": self._system}, *messages]
@@ -103,16 +109,26 @@ class PromptRenderer:
     def _apply_chat_template(self, messages: list[Message], row_variables: Mapping[str, Any]) -> str:
         variables: dict[str, Any] = {"strftime_now": self._strftime, **self._variables, **row_variables}
         if reserved := sorted(_RESERVED.intersection(variables)):
-            place = f"column {VARIABLES_COLUMN}" if reserved[0] in row_variables else "spec.model.chatTemplateKwargs"
+            place = f"column {VARIABLES_COLUMN}" if reserved[0] in row_variables else self._field
             raise ValueError(f"{place}: {reserved[0]} is not a variable of chat templates that can be set; remove it")
+        has_prefill = messages[-1]["role"] == "assistant"
+        variables |= {"add_generation_prompt": not has_prefill, "continue_final_message": has_prefill}
         try:
             text = self._tokenizer.apply_chat_template(
-                messages, chat_template=self._chat_template, add_generation_prompt=True, tokenize=False, **variables
+                messages, chat_template=self._chat_template, tokenize=False, **variables
             )
         except TemplateError as error:
             raise ValueError(
                 f"spec.model.chatTemplate: the chat template rejects the messages ({error}); check their "
                 "roles and spec.dataset.systemPrompt, or use another template"
+            ) from error
+        except ValueError as error:
+            if not has_prefill:
+                raise
+            raise ValueError(
+                "spec.model.chatTemplate: the chat template changes or leaves out the assistant message at the end of "
+                f"a prompt, {messages[-1]['content'][:60]!r}, so the model cannot continue it; remove that message, "
+                "or use another template"
             ) from error
         return str(text)
 

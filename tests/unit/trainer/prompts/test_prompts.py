@@ -348,7 +348,7 @@ def test_a_faulty_spec_is_told_its_field_and_the_fix(
         ),
         ({**ROW, "prompt": []}, {}, "PATH: row 2, column 'prompt' contains no message"),
         (
-            {**ROW, "prompt": [{"role": "user", "content": "1+1"}, {"role": "assistant", "content": "2"}]},
+            {**ROW, "prompt": [{"role": "user", "content": "9+12"}, {"role": "assistant", "content": "21"}]},
             {},
             "PATH: row 2, column 'prompt' ends with an assistant message",
         ),
