@@ -17,3 +17,6 @@ NO_CLUSTER = "no cluster (install kubectl, and set KUBECONFIG or install kube-ap
 
 HAS_COMPILER = bool(shutil.which("cc"))
 NO_COMPILER = "no C compiler (Debian: apt install gcc libc6-dev)"
+
+HAS_S3 = bool(shutil.which("weed"))
+NO_S3 = "no S3 server (conda-forge: seaweedfs)"

@@ -2,7 +2,8 @@
 
 import asyncio
 import time
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -11,20 +12,53 @@ from typing import Protocol
 from transformers import PreTrainedTokenizerBase
 
 from gvm_api.iteration import IterationRecord
-from gvm_api.spec import JobSpec
+from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.summary import RECENT_ITERATIONS
 from gvm_trainer.allocation.client import AllocatorClient
 from gvm_trainer.checkpoints import Checkpoints, LoopState, model_files, write_final
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.estimator.replay import ReplayBuffer
+from gvm_trainer.mirror.bucket import connect
+from gvm_trainer.mirror.restoring import restore
+from gvm_trainer.mirror.uploading import Uploader
 from gvm_trainer.prompts.order import PromptOrder
 from gvm_trainer.prompts.prompt_set import PromptSet
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.run_directory import Records
 from gvm_trainer.run_state import RunState
 from gvm_trainer.schedules.base import Schedule
-from gvm_trainer.termination import InvalidInputError
+from gvm_trainer.termination import InvalidInputError, as_invalid_input
 from gvm_trainer.tokenizer import end_of_turn
+
+
+async def prepare(job: GVMTrainingJob, run_dir: Path, checkpoints: Checkpoints) -> str:
+    """Make `checkpoints.latest` the one to resume from, which may come from the mirror. Returns a warning, if any.
+
+    Raises:
+        InvalidInputError: there are only damaged ones, or the mirror cannot be used as it is set up.
+        MirrorError: it is needed, and fails.
+    """
+    with as_invalid_input():
+        bucket = job.spec.storage.mirror and connect(job.spec.storage.mirror)
+    damaged = checkpoints.set_damaged_aside()
+    if bucket is None or checkpoints.latest() is not None:
+        return damaged
+    return await restore(bucket, job, run_dir, checkpoints)
+
+
+@asynccontextmanager
+async def mirroring(
+    spec: JobSpec, run_dir: Path, checkpoints: Checkpoints, reporter: Reporter
+) -> AsyncIterator[Uploader | None]:
+    """Upload during the block, if the job has a mirror."""
+    if spec.storage.mirror is None:
+        yield None
+        return
+    on_trouble = partial(reporter.trouble, "Mirrored")
+    uploader = Uploader(connect(spec.storage.mirror), run_dir, checkpoints, on_trouble=on_trouble)
+    reporter.mirror = uploader.state
+    async with uploader.in_background():
+        yield uploader
 
 
 class Part(Protocol):
@@ -54,6 +88,7 @@ class Checkpointer:
     reward_checksum: str
     tokenizer: PreTrainedTokenizerBase
     training: PromptSet
+    mirror: Uploader | None = None
     parts: Sequence[Part] = ()
     started: float = field(default_factory=time.monotonic)
     """Waiting for the servers counts as time of the run, because the learner holds its GPUs meanwhile."""
@@ -65,7 +100,10 @@ class Checkpointer:
             InvalidInputError: the checkpoint cannot be used. The records and the job file are unchanged then.
         """
         found = self.checkpoints.latest()
-        return await (self._begin() if found is None else self._resume(found))
+        state = await (self._begin() if found is None else self._resume(found))
+        if self.mirror is not None:
+            self.mirror.wake()
+        return state
 
     async def save(self, state: RunState, line: IterationRecord) -> None:
         """Write a checkpoint after the iteration whose record is `line`."""
@@ -84,10 +122,19 @@ class Checkpointer:
             ahead=state.ahead,
         )
         await self.collective.in_worker(partial(self.checkpoints.save, saved, self._write_state))
+        if self.mirror is not None:
+            self.mirror.wake()
 
     async def save_final(self) -> None:
-        """Write the trained model."""
+        """Write the trained model, and wait until the mirror has everything.
+
+        Raises:
+            MirrorError: it does not take it.
+        """
         await self.collective.in_worker(partial(write_final, self.run_dir, self._write_model))
+        if self.mirror is not None:
+            self.reporter.stage("uploading")
+            await self.mirror.finish()
 
     async def _begin(self) -> RunState:
         spec = self.spec

@@ -12,26 +12,36 @@ from typing import Any
 
 from gvm_api.run_directory import FIRST_RELEASE_RANKS
 
-_SUMS = "SHA256SUMS"
+SUMS = "SHA256SUMS"
 _AT_ONCE = 8  # files; a thread hashes about 1 GB a second
 
 
 def write_sums(directory: Path) -> None:
     """Write the checksums of all files in a directory to SHA256SUMS."""
+    (directory / SUMS).write_text(_calculated(directory))
+
+
+def sums_text(directory: Path) -> str:
+    """The content of a directory's SHA256SUMS, or what it would be if the directory has none."""
+    file = directory / SUMS
+    return file.read_text(errors="replace") if file.exists() else _calculated(directory)
+
+
+def _calculated(directory: Path) -> str:
     sums = _sums(sorted(path for path in directory.rglob("*") if path.is_file()))
-    (directory / _SUMS).write_text("".join(f"{sum_}  {path.relative_to(directory)}\n" for path, sum_ in sums.items()))
+    return "".join(f"{sum_}  {path.relative_to(directory)}\n" for path, sum_ in sums.items())
 
 
 def damage(directory: Path) -> str | None:
     """The problem with a directory: a missing or changed file. None if it is intact or has no checksums."""
-    file = directory / _SUMS
+    file = directory / SUMS
     if not file.exists():
         return _damage_of_first_release(directory)
     # If the checksums are not text, they are damaged themselves.
     written = [line.partition("  ") for line in file.read_text(errors="replace").splitlines()]
     expected = {directory / name: sum_ for sum_, _, name in written if name}
     if not expected:
-        return f"{_SUMS} is empty"
+        return f"{SUMS} is empty"
     missing = next((path for path in expected if not path.is_file()), None)
     if missing is not None:
         return f"{missing.relative_to(directory)} is missing"

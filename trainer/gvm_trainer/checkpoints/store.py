@@ -5,8 +5,11 @@ complete once. Checksums show whether it still is. A damaged one is renamed and 
 docs/run-directory.md describes its files.
 """
 
+import asyncio
 import shutil
-from collections.abc import Callable
+import threading
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from contextlib import ExitStack, asynccontextmanager, contextmanager
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -67,6 +70,9 @@ class Checkpoints:
         self._run = RunDirectory(run_dir)
         self.root = self._run.checkpoints
         self.keep_last, self.keep_best = keep_last, keep_best
+        self._best: int | None = None
+        self._held: set[int] = set()
+        self._pruning = threading.Lock()
 
     def latest(self) -> Path | None:
         """The newest checkpoint. Call `set_damaged_aside` first to make sure that it is complete."""
@@ -169,11 +175,33 @@ class Checkpoints:
 
     def prune(self, best: int | None) -> None:
         """Delete all but the newest checkpoints and that of the best iteration, as the job says."""
-        found = self._iterations()
-        kept = set(found[-self.keep_last :]) | ({best} if self.keep_best else set())
-        for iteration in found:
-            if iteration not in kept:
+        self._best = best
+        self.prune_again()
+
+    def prune_again(self) -> None:
+        """Delete those that were held when `prune` was called."""
+        with self._pruning:
+            found = self._iterations()
+            for iteration in set(found) - self.kept(found) - self._held:
                 _delete(self._run.checkpoint(iteration))
+
+    def kept(self, iterations: Sequence[int]) -> set[int]:
+        """Those of ascending iterations whose checkpoints the job wants to keep."""
+        return {*iterations[-self.keep_last :], *(each for each in iterations if self.keep_best and each == self._best)}
+
+    @asynccontextmanager
+    async def held(self, iteration: int) -> AsyncIterator[bool]:
+        """Keep a checkpoint from being deleted during the block. Gives whether it still exists."""
+
+        def hold() -> bool:
+            with self._pruning:
+                self._held.add(iteration)
+                return self._run.checkpoint(iteration).exists()
+
+        try:
+            yield await asyncio.to_thread(hold)
+        finally:
+            self._held.discard(iteration)
 
 
 def write_final(run_dir: Path, write: Callable[[Path], None]) -> Path:
@@ -191,22 +219,34 @@ def _format(text: str) -> int:
 
 def _commit(final: Path, write: Callable[[Path], None], *, needed_bytes: int | None = None) -> Path:
     """Let `write` fill a directory, and rename it once everything is on disk. Replaces an existing one."""
-    temporary = final.with_name(f".writing-{final.name}")
-    try:
-        with writing(final, needed_bytes=needed_bytes):  # it checks the free space first
-            _sweep(final.parent)
-            temporary.mkdir(parents=True)
-            write(temporary)
-            for path in [*temporary.rglob("*"), temporary]:
-                flush(path)
-            if final.exists():
-                _delete(final)
-            temporary.rename(final)
-            flush(final.parent)
-    except BaseException:
-        shutil.rmtree(temporary, ignore_errors=True)
-        raise
+    # Failures are explained before the files are removed, while the disk is still full.
+    with ExitStack() as stack, writing(final, needed_bytes=needed_bytes):
+        temporary = stack.enter_context(unfinished(final))
+        write(temporary)
+        publish(temporary, final)
     return final
+
+
+@contextmanager
+def unfinished(final: Path) -> Iterator[Path]:
+    """An empty directory beside `final`, of which nothing is left unless the block calls `publish`."""
+    temporary = final.with_name(f".writing-{final.name}")
+    _sweep(final.parent)
+    try:
+        temporary.mkdir(parents=True)
+        yield temporary
+    finally:
+        shutil.rmtree(temporary, ignore_errors=True)
+
+
+def publish(temporary: Path, final: Path) -> None:
+    """Give an `unfinished` directory its name, once everything is on disk. Replaces an existing one."""
+    for path in [*temporary.rglob("*"), temporary]:
+        flush(path)
+    if final.exists():
+        _delete(final)
+    temporary.rename(final)
+    flush(final.parent)
 
 
 def _delete(directory: Path) -> None:

@@ -1,0 +1,64 @@
+"""A run directory with small checkpoints and its mirror, without a learner."""
+
+import asyncio
+from pathlib import Path
+from typing import Any
+
+from job_cases import job_with
+
+from gvm_api.load import validate_job
+from gvm_api.spec import AllocationSpec
+from gvm_api.wire import Snapshot
+from gvm_operator.children.manifests import job_file
+from gvm_trainer.checkpoints import Checkpoints, LoopState, write_final
+from gvm_trainer.mirror.bucket import connect
+from gvm_trainer.mirror.restoring import restore
+from gvm_trainer.mirror.uploading import Uploader
+
+
+class MirroredRun:
+    """What a learner does with its run directory and the mirror."""
+
+    def __init__(self, path: Path, mirror: dict[str, Any], changes: dict[str, Any] | None = None) -> None:
+        self.path, self.job = path, validate_job(job_with({"spec/storage/mirror": mirror, **(changes or {})}))
+        assert self.job.spec.storage.mirror is not None
+        self.bucket = connect.__wrapped__(self.job.spec.storage.mirror)
+        self.checkpoints = Checkpoints(path, keep_last=2, keep_best=True)
+        self.troubles: list[str] = []
+        self.uploader = Uploader(self.bucket, path, self.checkpoints, on_trouble=self.troubles.append)
+        (path / "plans").mkdir(parents=True, exist_ok=True)
+        (path / "job.yaml").write_text(job_file(self.job))
+
+    def train(self, iteration: int, *, best: int | None = None, weights: bytes = b"weights") -> None:
+        """Write an iteration's records and its checkpoint."""
+
+        def write(directory: Path) -> None:
+            (directory / "state").mkdir()
+            (directory / "state" / "weights").write_bytes(weights)
+
+        (self.path / "plans" / f"{iteration:06}.json").write_text("{}")
+        with (self.path / "metrics.jsonl").open("a") as file:
+            file.write(f'{{"iteration": {iteration}}}\n')
+        state = LoopState(
+            **dict.fromkeys(("iteration", "step", "samples_total", "tokens_total", "elapsed_seconds"), iteration),
+            best_accuracy=best and 0.5,
+            best_iteration=best,
+            metrics_line={"iteration": iteration},
+            prompt_order={},
+            allocator=Snapshot(allocation=AllocationSpec(), state={}),
+        )
+        self.checkpoints.save(state, write)
+
+    def finish(self, model: bytes = b"model") -> None:
+        """Write the trained model, and upload everything."""
+        write_final(self.path, lambda directory: (directory / "model.safetensors").write_bytes(model))
+        asyncio.run(self.uploader.finish())
+
+    def restore(self) -> str:
+        """Fill the run directory from the mirror."""
+        return asyncio.run(restore(self.bucket, self.job, self.path, self.checkpoints))
+
+
+def checkpoint_names(run_dir: Path) -> list[str]:
+    """The checkpoints that have files."""
+    return sorted({file.relative_to(run_dir).parts[1] for file in run_dir.glob("checkpoints/**/*") if file.is_file()})

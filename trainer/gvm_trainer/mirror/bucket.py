@@ -1,0 +1,178 @@
+"""Files in an object store, through obstore, and errors in the store's own words but without its credentials."""
+
+import asyncio
+import math
+import os
+import re
+from collections import deque
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from datetime import timedelta
+from functools import cache
+from pathlib import Path
+from typing import Any
+from urllib.parse import quote
+
+from obstore.exceptions import BaseError
+from obstore.store import ObjectStore, from_url
+
+from gvm_api.load import one_line
+from gvm_api.spec.mirror import SECRETS, MirrorSpec, is_credential
+
+_PART_BYTES = 8 * 2**20
+_MOST_PARTS = 9000  # S3 allows 10,000
+_AT_ONCE = 8  # parts, which are in memory meanwhile
+_NUM_RETRIES = 3
+_VARIABLES = {"s3": "AWS_ACCESS_KEY_ID", "gs": "GOOGLE_SERVICE_ACCOUNT_KEY", "az": "AZURE_STORAGE_ACCOUNT_KEY"}
+_REFUSED = re.compile(r"status code: 40[0134]\b|Permission denied|Read-only file system")
+_NOISE = re.compile(
+    r"\s+Debug source:.*| in [0-9.]+[nµm]?s\b|, after [0-9]+ retries.*?(?= - )|<\?xml.*?\?>|\?\S*sig=\S+"
+    r"|<(RequestId|HostId|StringToSign\w*|CanonicalRequest\w*|SignatureProvided|Token-0)>.*?</\1>",
+    re.DOTALL,
+)
+"""What differs between two reports of the same failure, or repeats a request with its signature."""
+
+
+class MirrorError(RuntimeError):
+    """The store cannot be used."""
+
+    def __init__(self, message: str, *, is_lasting: bool = False) -> None:
+        super().__init__(f"spec.storage.mirror: {message}")
+        self.is_lasting = is_lasting
+        """Whether the same would happen in a minute, because the store refuses and does not fail."""
+
+
+def part_bytes(file_bytes: int) -> int:
+    """Size of the parts in which a file is sent."""
+    return max(_PART_BYTES, math.ceil(file_bytes / _MOST_PARTS))
+
+
+class Bucket:
+    """The folder of one run. Keys are relative to it, and all methods raise `MirrorError`."""
+
+    def __init__(self, spec: MirrorSpec, store: ObjectStore, secrets: Sequence[str]) -> None:
+        self.url = spec.url.rstrip("/")
+        self._store, self._secrets = store, secrets
+
+    async def sizes(self) -> dict[str, int]:
+        """Bytes of all files, by key."""
+        with _explained(f"{self.url} cannot be listed", self._secrets):
+            return {each["path"]: each["size"] async for some in self._store.list_async() for each in some}
+
+    async def read(self, key: str) -> bytes:
+        """The content of a small file."""
+        with _explained(f"{self.url}/{key} cannot be read", self._secrets):
+            return bytes(await (await self._store.get_async(key)).bytes_async())
+
+    async def write(self, key: str, content: bytes) -> None:
+        """Create or replace a small file."""
+        with _explained(f"{self.url}/{key} cannot be written", self._secrets):
+            await self._store.put_async(key, content, chunk_size=_PART_BYTES)
+
+    async def upload(self, key: str, file: Path) -> None:
+        """Create or replace a file of any size, which must not change meanwhile."""
+        with _explained(f"{self.url}/{key} cannot be written", self._secrets):
+            size = part_bytes((await asyncio.to_thread(file.stat)).st_size)
+            await self._store.put_async(key, file, chunk_size=size, max_concurrency=_AT_ONCE)
+
+    async def download(self, key: str, num_bytes: int, file: Path) -> None:
+        """Copy a file of any size. It is read in ranges, because the timeout applies to a whole request.
+
+        Raises:
+            OSError: `file` cannot be written.
+        """
+        file.parent.mkdir(parents=True, exist_ok=True)
+        parts: deque[asyncio.Task[memoryview]] = deque()
+        try:
+            with file.open("wb") as target:
+                for start in range(0, num_bytes, _PART_BYTES):
+                    parts.append(asyncio.create_task(self._range(key, start, min(start + _PART_BYTES, num_bytes))))
+                    if len(parts) == _AT_ONCE:
+                        await asyncio.to_thread(target.write, await parts.popleft())
+                while parts:
+                    await asyncio.to_thread(target.write, await parts.popleft())
+        finally:
+            for part in parts:
+                part.cancel()
+            await asyncio.gather(*parts, return_exceptions=True)
+
+    async def delete(self, keys: Sequence[str]) -> None:
+        """Delete files, in this order."""
+        for key in keys:
+            with _explained(f"{self.url}/{key} cannot be deleted", self._secrets):
+                await self._store.delete_async(key)
+
+    async def _range(self, key: str, start: int, end: int) -> memoryview:
+        with _explained(f"{self.url}/{key} cannot be read", self._secrets):
+            return memoryview(await self._store.get_range_async(key, start=start, end=end))
+
+
+@cache
+def connect(spec: MirrorSpec) -> Bucket:
+    """Take the stores' credentials out of the environment, where a user's code would find them. Sends no request.
+
+    Call it before that code is imported. Later calls return the same bucket.
+
+    Raises:
+        ValueError: the settings or the credentials are incomplete.
+    """
+    # A Secret that was made from a file ends with a line break.
+    credentials = {name: value.strip() for name, value in os.environ.items() if is_credential(name)}
+    secrets = [value for name, value in credentials.items() if value and name in (*SECRETS, "AWS_ACCESS_KEY_ID")]
+    os.environ.update(credentials)
+    try:
+        check_credentials(spec, credentials)
+        with _explained(f"{spec.url} cannot be opened", secrets):
+            return Bucket(spec, from_url(spec.url.rstrip("/"), **_options(spec)), secrets)
+    except MirrorError as error:
+        raise ValueError(str(error)) from None
+    finally:
+        for name in credentials:
+            del os.environ[name]
+
+
+def check_credentials(spec: MirrorSpec, credentials: Mapping[str, str]) -> None:
+    """Refuse an endpoint without credentials, for which the client would go and ask a cloud for the machine's.
+
+    Raises:
+        ValueError: there are none.
+    """
+    example = _VARIABLES.get(spec.url.partition(":")[0])
+    if example is None or spec.endpoint is None:
+        return
+    if not any(value and name.startswith(example.partition("_")[0]) for name, value in credentials.items()):
+        raise ValueError(
+            f"spec.storage.mirror.endpoint: there are no credentials for {spec.endpoint}; pass them through "
+            f"learner.envFrom, e.g. {example}, or export them before `gvm run`"
+        )
+
+
+def _options(spec: MirrorSpec) -> dict[str, Any]:
+    if spec.url.startswith("file:"):
+        return {"mkdir": True}
+    timeout = timedelta(seconds=spec.timeout_seconds)
+    options: dict[str, Any] = {
+        "client_options": {"timeout": timeout},
+        "retry_config": {"max_retries": _NUM_RETRIES, "retry_timeout": timeout},
+    }
+    if spec.endpoint is not None:
+        options["config"] = {"base_url" if spec.url.startswith("gs:") else "endpoint": spec.endpoint.rstrip("/")}
+        options["client_options"]["allow_http"] = spec.endpoint.startswith("http:")
+    return options
+
+
+@contextmanager
+def _explained(what: str, secrets: Sequence[str]) -> Iterator[None]:
+    try:
+        yield
+    except (BaseError, OSError, ValueError) as error:
+        whole = str(error)
+        for secret in secrets:
+            whole = whole.replace(secret, "***").replace(quote(secret, safe=""), "***")
+        # Only the details say why a request could not be sent, e.g. Connection refused.
+        cause = re.findall(r'(?:message|error): "([^"]+)"|\b(TimedOut)\b', whole.partition("Debug source:")[2])
+        words = _NOISE.sub("", whole[:100_000])
+        if "error sending request" in words and cause:
+            words += f": {''.join(cause[-1])}"
+        # Without the original error, whose traceback would show the text as it was.
+        raise MirrorError(f"{what}: {one_line(words, 600)}", is_lasting=bool(_REFUSED.search(whole))) from None

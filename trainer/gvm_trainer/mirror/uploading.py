@@ -1,0 +1,200 @@
+"""Keeps the mirror up to date in the background, beside the training loop.
+
+Each pass compares the run directory with the mirror and sends what is missing, so a pass that failed or was killed
+needs no cleaning up. If checkpoints are written faster than the store takes them, some are left out.
+"""
+
+import asyncio
+import secrets
+from collections.abc import AsyncIterator, Callable, Iterable
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+
+from gvm_api.iteration import Mirror
+from gvm_api.run_directory import RunDirectory
+from gvm_trainer.checkpoints import Checkpoints
+from gvm_trainer.checksums import SUMS, sums_text
+from gvm_trainer.mirror import layout
+from gvm_trainer.mirror.bucket import Bucket, MirrorError
+from gvm_trainer.storage import replace_text
+
+_EVERY_SECONDS = 30.0
+"""How often records are sent between checkpoints, and a failed pass is repeated."""
+_LAST_PAUSES = (1.0, 5.0, 20.0)
+"""Seconds between the attempts at the last upload."""
+
+_Version = tuple[int, int]
+"""Size and time of the last change."""
+
+
+class Uploader:
+    """Uploads one run directory.
+
+    Args:
+        on_trouble: called after every pass with what went wrong, or with an empty string.
+    """
+
+    def __init__(
+        self, bucket: Bucket, run_dir: Path, checkpoints: Checkpoints, *, on_trouble: Callable[[str], None]
+    ) -> None:
+        self._bucket, self._run, self._checkpoints = bucket, RunDirectory(run_dir), checkpoints
+        self._on_trouble = on_trouble
+        self._due, self._one_pass = asyncio.Event(), asyncio.Lock()
+        self._has_begun = False
+        self._sizes: dict[str, int] = {}
+        """The files in the mirror."""
+        self._sent: dict[str, _Version] = {}
+        """The versions of those that are known to be as they are here."""
+        self._num_bytes, self._trouble = 0, ""
+
+    def state(self) -> Mirror:
+        """The figures for an iteration's record."""
+        newest = max(layout.complete_checkpoints(self._sizes), default=None)
+        return Mirror(iteration=newest, bytes_uploaded=self._num_bytes, message=self._trouble or None)
+
+    @asynccontextmanager
+    async def in_background(self) -> AsyncIterator[None]:
+        """Upload during the block, from the first `wake` on."""
+
+        async def follow() -> None:
+            await self._due.wait()
+            while True:
+                self._due.clear()
+                with suppress(MirrorError):  # reported by the pass
+                    await self._pass()
+                with suppress(TimeoutError):
+                    await asyncio.wait_for(self._due.wait(), _EVERY_SECONDS)
+
+        task = asyncio.create_task(follow())
+        try:
+            yield
+        finally:
+            task.cancel()
+            with suppress(asyncio.CancelledError):
+                await task
+
+    def wake(self) -> None:
+        """Start a pass now, or after the current one."""
+        self._due.set()
+
+    async def finish(self) -> None:
+        """Return once everything is in the mirror, including the trained model.
+
+        Raises:
+            MirrorError: several attempts have failed.
+        """
+        for pause in _LAST_PAUSES:
+            with suppress(MirrorError):  # reported by the pass
+                return await self._pass(is_last=True)
+            await asyncio.sleep(pause)
+        return await self._pass(is_last=True)
+
+    async def _pass(self, *, is_last: bool = False) -> None:
+        async with self._one_pass:
+            try:
+                await self._send_all(is_last=is_last)
+            except OSError as error:
+                failure = MirrorError(f"{self._run.path} cannot be read: {error}")
+                self._tell(str(failure))
+                raise failure from error
+            except MirrorError as error:
+                self._tell(str(error))
+                raise
+            self._tell("")
+
+    def _tell(self, trouble: str) -> None:
+        self._trouble = trouble
+        self._on_trouble(trouble)
+
+    async def _send_all(self, *, is_last: bool) -> None:
+        await self._look()
+        found = await asyncio.to_thread(self._run.find_checkpoints)
+        if not found:
+            await self._send_records()
+        for iteration in reversed(found):
+            async with self._checkpoints.held(iteration) as is_there:
+                if is_there:
+                    await self._send_records()  # first, so that each checkpoint in the mirror has its records
+                    await self._send_folder(found[iteration])
+                    await self._prune(max(found))
+            if self._due.is_set() and not is_last:
+                return  # a newer one goes first
+        if is_last:
+            await self._send_folder(self._run.final_model)
+            await asyncio.to_thread(self._checkpoints.prune_again)
+            await self._prune(max(found, default=0))
+
+    async def _look(self) -> None:
+        """List the mirror, and make sure that it is this run's."""
+        file = self._run.path / layout.OWNER
+        if not file.exists():  # the run began without a mirror
+            replace_text(file, secrets.token_hex(16))
+        ours, sizes = file.read_bytes(), await self._bucket.sizes()
+        if layout.OWNER not in sizes or await self._bucket.read(layout.OWNER) != ours:
+            if layout.complete_checkpoints(sizes):
+                raise MirrorError(
+                    f"another run has begun or continued in {self._bucket.url}, so this one uploads nothing; give "
+                    "each run its own url"
+                )
+            await self._bucket.write(layout.OWNER, ours)
+        elif not self._has_begun:  # an iteration's files are written once, and an earlier learner has sent most
+            files = await asyncio.to_thread(_versions, layout.records, self._run.path)
+            self._sent = {key: seen for key, seen in files.items() if "/" in key and sizes.get(key) == seen[0]}
+        self._has_begun, self._sizes = True, sizes
+
+    async def _send_records(self) -> None:
+        for key, version in (await asyncio.to_thread(_versions, layout.records, self._run.path)).items():
+            if self._is_sent(key, version):
+                continue
+            path = self._run.path / key
+            if path.is_relative_to(self._run.samples):
+                await self._bucket.upload(key, path)
+            else:  # it may grow meanwhile
+                await self._bucket.write(key, await asyncio.to_thread(path.read_bytes))
+            self._note(key, version)
+
+    async def _send_folder(self, folder: Path) -> None:
+        """Send a checkpoint or the trained model. In the mirror it has no checksums until it is complete."""
+        prefix = f"{folder.relative_to(self._run.path).as_posix()}/"
+        marker, sums = prefix + SUMS, (await asyncio.to_thread(sums_text, folder)).encode()
+        if marker in self._sizes and await self._bucket.read(marker) == sums:
+            return
+        files = await asyncio.to_thread(_versions, _files, folder)
+        files.pop(SUMS, None)
+        await self._delete(key for key in self._sizes if key.startswith(prefix) and key[len(prefix) :] not in files)
+        for name, version in files.items():
+            if not self._is_sent(prefix + name, version):
+                await self._bucket.upload(prefix + name, folder / name)
+                self._note(prefix + name, version)
+        await self._bucket.write(marker, sums)
+        self._note(marker, (len(sums), 0))
+
+    async def _prune(self, newest: int) -> None:
+        """Keep as many complete checkpoints as the run directory does. Later ones are of a run that was rewound."""
+        complete = [each for each in layout.complete_checkpoints(self._sizes) if each <= newest]
+        if newest in complete:
+            kept = {None, *self._checkpoints.kept(complete), *self._run.find_checkpoints()}
+            await self._delete(key for key in self._sizes if layout.iteration_of(key) not in kept)
+
+    async def _delete(self, keys: Iterable[str]) -> None:
+        doomed = sorted(keys, key=lambda key: not key.endswith(SUMS))
+        for key in doomed:
+            del self._sizes[key]
+            self._sent.pop(key, None)
+        await self._bucket.delete(doomed)
+
+    def _is_sent(self, key: str, version: _Version) -> bool:
+        return key in self._sizes and self._sent.get(key) == version
+
+    def _note(self, key: str, version: _Version) -> None:
+        self._sizes[key], self._sent[key] = version[0], version
+        self._num_bytes += version[0]
+
+
+def _files(folder: Path) -> dict[str, Path]:
+    return {path.relative_to(folder).as_posix(): path for path in sorted(folder.rglob("*")) if path.is_file()}
+
+
+def _versions(find: Callable[[Path], dict[str, Path]], folder: Path) -> dict[str, _Version]:
+    stats = {name: path.stat() for name, path in find(folder).items()}
+    return {name: (each.st_size, each.st_mtime_ns) for name, each in stats.items()}
