@@ -23,6 +23,8 @@ COMMANDS = {
     "init": ("new_job:init", "Create a job file for your model and data."),
     "validate": ("job_file:validate", "Check a job file."),
     "plan": ("capacity.command:plan", "Check whether a job fits its GPUs, and how long it takes."),
+    "probe": ("trials.probe:probe", "Forecast what allocation saves on a job's data."),
+    "doctor": ("trials.doctor:doctor", "Check a machine or a cluster before a run."),
     "render": ("job_file:render", "Print the Kubernetes objects of a job."),
     "status": ("jobs.status:status", "Show the jobs of a cluster."),
     "page": ("jobs.live_page:page", "Open a job's live page from a cluster."),

@@ -33,12 +33,13 @@ def vllm_needs_gpu() -> bool:
 
 def exit_unless_installed(spec: JobSpec, *, has_gpus: bool) -> None:
     """Say what to install and exit with 1, unless the servers and the learner of this job can start here."""
-    if problem := _problem(spec, has_gpus=has_gpus):
+    if problem := installation_problem(spec, has_gpus=has_gpus):
         typer.echo(f"gvm: {problem}", err=True)
         raise typer.Exit(1)
 
 
-def _problem(spec: JobSpec, *, has_gpus: bool) -> str | None:
+def installation_problem(spec: JobSpec, *, has_gpus: bool) -> str | None:
+    """Why the servers or the learner of this job cannot start here, and what to install."""
     for name in _FOR_A_RUN:
         if find_spec(name) is None:
             return missing_package(name)

@@ -1,8 +1,5 @@
 """`gvm run`: run a job on this machine and show its progress."""
 
-import signal
-import sys
-from functools import partial
 from pathlib import Path
 from typing import Annotated
 
@@ -22,6 +19,7 @@ from gvm_cli.run.baseline import baseline_facts
 from gvm_cli.run.display import Display, final_table
 from gvm_cli.run.gpus import visible_gpus
 from gvm_cli.run.local import LocalRun, RunFailedError
+from gvm_cli.run.signals import end_on_signals
 from gvm_cli.terminal import new_console, printable
 
 
@@ -86,12 +84,7 @@ def _execute(job: GVMTrainingJob, chosen: run_directory.Choice, *, quiet: bool, 
     console, run_dir, files = new_console(stderr=as_json), chosen.path, RunDirectory(chosen.path)
     display = Display(console=console, run_dir=run_dir, spec=job.spec, quiet=quiet, as_json=as_json)
     local = LocalRun(job=job, run_dir=run_dir, on_poll=display.show)
-    # Shells start background jobs with SIGINT ignored, but whoever sends it to a run wants it to stop.
-    ending = [signal.SIGINT, signal.SIGTERM]
-    if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:  # without nohup, a closed terminal ends the run
-        ending.append(signal.SIGHUP)
-    for number in ending:
-        signal.signal(number, partial(_end, local))
+    end_on_signals(local)
     if not quiet:
         verb, hint = ("resuming", "; use --new to start a new run") if chosen.resumes else ("starting", "")
         console.print(f"{verb} {job.metadata.name} in {run_dir}{chosen.why}; logs in {files.logs}{hint}")
@@ -114,18 +107,6 @@ def _execute(job: GVMTrainingJob, chosen: run_directory.Choice, *, quiet: bool, 
     console.print(final_table(lines, {**baseline_facts(job, lines), **facts}))
     if unchanged := unchanged_message(lines):
         console.print(unchanged, style="yellow", soft_wrap=False)
-
-
-def _end(local: LocalRun, number: int, _: object) -> None:
-    """End the run. While it stops its processes, an exception could leave some behind, so it is only told to hurry."""
-    if number == signal.SIGHUP:
-        signal.signal(signal.SIGHUP, signal.SIG_IGN)  # the shell and the kernel both send it
-    if local.is_stopping:
-        local.is_hurried = True
-    elif number == signal.SIGINT:
-        raise KeyboardInterrupt
-    else:
-        sys.exit(128 + number)
 
 
 def _write_report(run_dir: Path) -> str:

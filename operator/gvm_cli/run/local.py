@@ -28,7 +28,7 @@ from gvm_api.wire import Progress
 from gvm_cli.records import run_directory
 from gvm_cli.run import gpus, ports, processes, temporary
 from gvm_cli.run.processes import Process
-from gvm_cli.run.restarts import Restarts
+from gvm_cli.run.restarts import MAX_RESTARTS, Restarts
 from gvm_operator.children import manifests
 from gvm_operator.children.site import Site
 from gvm_operator.decision.observed import stamp
@@ -56,6 +56,8 @@ class LocalRun:
     run_dir: Path
     on_poll: Callable[[JobStatus, Progress | None], None]
     token: str = field(default_factory=lambda: secrets.token_urlsafe(24))
+    most_restarts: int = MAX_RESTARTS
+    """How often in a row a server or the allocator is restarted."""
     clock: Callable[[], float] = time.monotonic
     """Seconds."""
     started: float = field(init=False)
@@ -110,7 +112,9 @@ class LocalRun:
         # With trust_env, the token would go to a proxy.
         bearer = {"Authorization": f"Bearer {self.token}"}
         self._allocator = httpx.Client(base_url=self._site.allocator_url, headers=bearer, timeout=2.0, trust_env=False)
-        self._restarts = {name: Restarts(clock=self.clock) for name in (names.ALLOCATOR, *servers)}
+        self._restarts = {
+            name: Restarts(clock=self.clock, most=self.most_restarts) for name in (names.ALLOCATOR, *servers)
+        }
         self._gang = Restarts(clock=self.clock, most=None)  # limited by the job's backoffLimit
         containers = manifests.main_containers(manifests.children(self.job, self._site, token=self.token))
         self._gpus = self._shared_gpus(servers, learners)
@@ -346,9 +350,8 @@ class LocalRun:
     def _start_later(self, name: str, reason: str) -> None:
         pause = self._restarts[name].ended()
         if pause is None:
-            raise RunFailedError(
-                f"{reason} (after {counted(self._restarts[name].count, 'restart')})\n{self.running[name].last_lines()}"
-            )
+            after = f" (after {counted(self.most_restarts, 'restart')})" if self.most_restarts else ""
+            raise RunFailedError(f"{reason}{after}\n{self.running[name].last_lines()}")
         self._set(message=f"{reason}; restarting in {pause:.0f} s")
 
     def _check_deadlines(self) -> None:

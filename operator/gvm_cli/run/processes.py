@@ -249,6 +249,15 @@ def record(processes: Sequence[Process], path: Path) -> None:
     replace_file(path, content.model_dump_json())
 
 
+def runner_of(path: Path) -> psutil.Process | None:
+    """The process that has written a `record`. None if it has ended, or if there is no readable record."""
+    try:
+        runner = _Record.model_validate_json(path.read_bytes()).runner
+    except (FileNotFoundError, ValidationError):
+        return None
+    return runner.running() if runner else None
+
+
 def end_recorded(path: Path) -> int:
     """Kill recorded processes that are still running. Returns their number, including descendants.
 

@@ -1,0 +1,98 @@
+"""One job in a cluster, with the caller's kubeconfig and permissions: creating it, reading it, and ending it."""
+
+import logging
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from dataclasses import dataclass
+from typing import Self
+
+import urllib3
+from kubernetes import client
+
+from gvm_api import names
+from gvm_api.load import one_line
+from gvm_api.spec import KIND, GVMTrainingJob
+from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL
+from gvm_operator.clients.cluster import Cluster, ClusterError, Manifest, connect_as_user
+
+_ANSWER_SECONDS = 30
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterJob:
+    """A GVMTrainingJob by its name.
+
+    All methods raise ValueError without a kubeconfig, and ClusterError if the cluster rejects or ignores a request.
+    """
+
+    name: str
+    namespace: str
+
+    @classmethod
+    def named(cls, name: str, namespace: str | None = None) -> Self:
+        """The job in `namespace`, by default that of the kubeconfig's context."""
+        names.check_job_name(name)
+        with _connected() as (_, default):
+            return cls(name, namespace or default)
+
+    @classmethod
+    def create(cls, job: GVMTrainingJob, namespace: str | None = None) -> Self:
+        """Create the job like kubectl: in `namespace`, or else in its own, or else in that of the context."""
+        manifest = job.model_dump(mode="json", exclude_unset=True, exclude_none=True, exclude={"status"})
+        own = cls.named(job.metadata.name, namespace or manifest["metadata"].get("namespace"))
+        manifest["metadata"]["namespace"] = own.namespace
+        with _connected() as (api, _):
+            try:
+                Cluster(api).create(manifest)
+            except ClusterError as error:
+                if error.reason != "NotJson" or error.code != 404:  # a missing namespace is named in JSON
+                    raise
+                message = "the cluster has no GVMTrainingJobs; install the operator (docs/install.md)"
+                raise ClusterError(error.code, error.reason, message) from error
+        return own
+
+    def read(self) -> Manifest:
+        """The job with its status."""
+        with _connected() as (api, _):
+            return Cluster(api).get(KIND, self.namespace, self.name)
+
+    def suspend(self) -> None:
+        """Stop its pods, and keep its checkpoints."""
+        with _connected() as (api, _):
+            Cluster(api).patch(KIND, self.namespace, self.name, {"spec": {"suspend": True}})
+
+    def delete(self) -> None:
+        """Delete it with its pods."""
+        with _connected() as (api, _):
+            Cluster(api).delete(KIND, self.namespace, self.name)
+
+    def learner_log(self) -> str:
+        """The output of the newest pod with the learner's rank 0. Empty if it has not started, or is gone."""
+        first = f"{JOB_LABEL}={self.name},{ROLE_LABEL}={names.LEARNER},batch.kubernetes.io/job-completion-index in (0)"
+        with _connected() as (api, _):
+            core = client.CoreV1Api(api)
+            try:
+                pods = core.list_namespaced_pod(self.namespace, label_selector=first, _request_timeout=_ANSWER_SECONDS)
+                if not pods.items:
+                    return ""
+                name = max(pods.items, key=lambda pod: pod.metadata.creation_timestamp).metadata.name
+                log = core.read_namespaced_pod_log(
+                    name, self.namespace, container=names.LEARNER, _request_timeout=_ANSWER_SECONDS
+                )
+            except client.ApiException as error:
+                if error.status in (400, 404):
+                    return ""
+                message = f"the learner's log cannot be read: {error.body or error.reason}"
+                raise ClusterError(error.status or 0, "NoLog", one_line(message)) from error
+            except urllib3.exceptions.HTTPError as error:
+                raise ClusterError(0, "Unreachable", f"the learner's log cannot be read: {error}") from error
+        return str(log or "")
+
+
+@contextmanager
+def _connected() -> Iterator[tuple[client.ApiClient, str]]:
+    """A new connection each time, because a job may outlast a token."""
+    logging.getLogger("urllib3").setLevel(logging.ERROR)  # it would log each attempt
+    api, namespace = connect_as_user()
+    with closing(api):
+        yield api, namespace

@@ -1,0 +1,92 @@
+"""Runs a trial as a job in a cluster, and deletes that job afterwards."""
+
+import signal
+import sys
+import time
+from contextlib import suppress
+from dataclasses import replace
+from datetime import UTC, datetime
+
+import typer
+
+from gvm_api.spec import GVMTrainingJob
+from gvm_api.status import TERMINAL, JobStatus
+from gvm_cli.cluster_job import ClusterJob
+from gvm_cli.jobs.hints import next_steps
+from gvm_cli.jobs.view import read_status
+from gvm_cli.terminal import printable
+from gvm_cli.trials.running import Outcome
+from gvm_operator.clients.cluster import ClusterError
+
+_POLL_SECONDS = 1.0
+_OPERATOR_SECONDS = 60.0
+_HOPELESS = (
+    *("ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName"),
+    *("CreateContainerConfigError", "CrashLoopBackOff"),
+)
+"""Reasons of conditions for which a job would wait until its deadline, although somebody has to step in."""
+
+
+def run_in_cluster(job: GVMTrainingJob, *, namespace: str | None, timeout: int) -> Outcome:
+    """Run a `trial_job`, and show its progress on standard error.
+
+    A job that has failed is kept for its logs until its ttlSecondsAfterFinished. Any other is deleted.
+    """
+    try:
+        created = ClusterJob.create(job, namespace)
+    except (ValueError, ClusterError) as error:
+        return Outcome(failure=f"cluster: {error}", hints=("check kubectl auth can-i create gvmtrainingjobs",))
+    typer.echo(f"created job {created.name} in namespace {created.namespace}", err=True)
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
+    has_failed = False
+    try:
+        outcome, status = _follow(created, timeout)
+        has_failed = status.phase == "Failed"
+        return replace(outcome, log=created.learner_log())
+    except ClusterError as error:
+        return Outcome(
+            failure=f"cluster: {error}", hints=("check the connection, and kubectl auth can-i get pods/log",)
+        )
+    finally:
+        if not has_failed:
+            _delete(created)
+
+
+def _follow(job: ClusterJob, timeout: float) -> tuple[Outcome, JobStatus]:
+    """Wait until the job ends, gets stuck, or runs out of time."""
+    begun, said, manifest = time.monotonic(), "", job.read()
+    while True:
+        status = read_status(manifest)
+        if (line := f"{status.phase}: {status.message}".removesuffix(": ")) != said:
+            typer.echo(printable(said := line), err=True)
+        if status.phase == "Succeeded":
+            return Outcome(), status
+        if failure := _failure(status, waited=time.monotonic() - begun, timeout=timeout):
+            is_invalid = any(condition.reason == "InvalidInput" for condition in status.conditions)
+            hints = () if is_invalid else tuple(next_steps(manifest, status, datetime.now(UTC)))
+            return Outcome(failure=failure, is_invalid=is_invalid, hints=hints), status
+        time.sleep(_POLL_SECONDS)
+        try:
+            manifest = job.read()
+        except ClusterError as error:
+            if 400 <= error.code < 500 and error.code != 429:  # anything else may pass before the deadline
+                raise
+
+
+def _failure(status: JobStatus, *, waited: float, timeout: float) -> str:
+    if status.phase in TERMINAL:
+        return status.message or "the job has failed"
+    for condition in status.conditions:
+        if condition.reason in _HOPELESS:
+            return f"{condition.type}: {condition.reason}: {condition.message}"
+    if status.observed_generation is None and waited > min(timeout, _OPERATOR_SECONDS):
+        return f"cluster: no operator has picked up the job in {waited:.0f} s"
+    return f"not finished within --timeout {timeout:g}: {status.message or status.phase}" if waited > timeout else ""
+
+
+def _delete(job: ClusterJob) -> None:
+    with suppress(ClusterError):
+        job.delete()
+        return
+    typer.echo(f"gvm: cannot delete the job; run kubectl delete gvmjob {job.name} -n {job.namespace}", err=True)

@@ -1,0 +1,127 @@
+"""`gvm probe`: say beforehand what allocation can save on a job's model and data."""
+
+import json
+import textwrap
+from dataclasses import asdict
+from pathlib import Path
+from typing import Annotated
+
+import typer
+from rich.console import Console
+
+from gvm_api import yaml_format
+from gvm_api.load import InvalidJobError
+from gvm_api.summary import percent
+from gvm_api.trial import PROBE_PROMPTS, Forecast, Interval, Probe, Quantiles, read_findings
+from gvm_cli.job_argument import JobFile, read_here
+from gvm_cli.job_checks import check_job, warn
+from gvm_cli.packages import exit_unless_installed
+from gvm_cli.run.gpus import visible_gpus
+from gvm_cli.terminal import exit_on_problems, new_console, print_table, printable
+from gvm_cli.trials.advice import Advice, advise
+from gvm_cli.trials.running import AsJson, InCluster, Namespace, Outcome, RunDir, Timeout, run_here, trial_job
+
+_BAR = 30
+
+
+def probe(
+    file: JobFile,
+    prompts: Annotated[
+        int, typer.Option(min=16, max=4096, help="Prompts to sample, four times each. More narrow the intervals.")
+    ] = 128,
+    cluster: InCluster = False,
+    namespace: Namespace = None,
+    run_dir: RunDir = None,
+    timeout: Timeout = 3600,
+    as_json: AsJson = False,
+) -> None:
+    """Forecast what allocation saves on a job's data.
+
+    Samples a few hundred responses with the job's servers and reward, and trains on
+    none. Prints acceptance rates, lengths and gradient norms, the savings in total
+    cost with their intervals, and the settings to use. The job's run directory is
+    left alone.
+
+    Example: gvm probe arithmetic.yaml
+    """
+    job, warnings = read_here(file)
+    copy = trial_job(job, "probe", timeout=timeout, variables={PROBE_PROMPTS: str(prompts)})
+    if cluster or namespace is not None:
+        from gvm_cli.trials.in_cluster import run_in_cluster  # its client is slow to load
+
+        warn(warnings)
+        outcome = run_in_cluster(copy, namespace=namespace, timeout=timeout)
+    else:
+        warn([*warnings, *check_job(job, runs_here=True)])
+        exit_unless_installed(job.spec, has_gpus=bool(visible_gpus()))
+        outcome = run_here(copy, beside=run_dir or Path("runs") / job.metadata.name)
+    found = _found(outcome)
+    if not found.remarks:  # which refer to the samples
+        outcome.tidy()
+    advice = advise(job.spec, found)
+    if as_json:
+        typer.echo(json.dumps(found.model_dump(mode="json") | asdict(advice), indent=2))
+    else:
+        print_probe(new_console(), found, advice)
+
+
+def _found(outcome: Outcome) -> Probe:
+    if outcome.is_invalid:
+        raise InvalidJobError([printable(outcome.failure)])
+    with exit_on_problems():
+        found = read_findings(outcome.log, Probe)
+    if not found:
+        failure = outcome.failure or "the learner has not reported a probe; use images of the same release as gvm"
+        typer.echo(printable("\n".join([f"gvm: {failure}", *outcome.hints])), err=True)
+        raise typer.Exit(1)
+    return found[-1]
+
+
+def print_probe(console: Console, found: Probe, advice: Advice) -> None:
+    """Print a probe for people."""
+    counts = found.prompts_by_accepted
+    rows = [
+        (f"{k} of {len(counts) - 1}", f"{num:,}", "█" * round(_BAR * num / max(counts))) for k, num in enumerate(counts)
+    ]
+    print_table(console, "acceptance", [("accepted", "prompts", ""), *rows])
+    kinds = {"accepted": found.accepted, "rejected": found.rejected}
+    described = [(name, f"{r.count:,}", _spread(r.tokens), _spread(r.grad_norm)) for name, r in kinds.items() if r]
+    print_table(console, "responses: median (10 to 90 %)", [("", "number", "tokens", "gradient norm"), *described])
+    console.print(
+        f"{percent(found.accepted_token_share)} of the generated tokens are in accepted responses, and "
+        f"{percent(found.cut_off_share)} of the responses were cut off."
+    )
+    if found.num_unjudged:
+        console.print(
+            f"{found.num_unjudged} of {found.num_samples} samples were not judged; their prompts are left out."
+        )
+    if found.forecast is not None:
+        _print_forecast(console, found.forecast, found.prices)
+    for line in (*found.remarks, *advice.reasons):
+        console.print(f"\n{printable(line[0].upper() + line[1:])}.")
+    if advice.settings:
+        console.print("Use these settings, which keep the number of samples per iteration:\n")
+        console.print(textwrap.indent(yaml_format.dump(advice.settings), "  "), end="")
+
+
+def _print_forecast(console: Console, found: Forecast, prices: dict[str, float]) -> None:
+    rows = [
+        ("design", "saving (90 % interval)"),
+        (f"breadth: 1 sample per prompt instead of {found.width}", _saving(found.breadth)),
+        ("then choosing prompts, at most: rates known", _saving(found.ceiling)),
+        ("then choosing prompts by the predictor, paid for", _saving(found.realised)),
+    ]
+    print_table(console, "times less total cost for the same gradient noise", rows)
+    console.print(
+        f"A prefilled token costs {prices['prefilled']:g} generated ones, and a trained one {prices['trained']:g}.\n"
+        "The forecast is for the initial model, without replay."
+    )
+
+
+def _spread(found: Quantiles) -> str:
+    p10, median, p90 = (f"{x:,.0f}" if x >= 100 else f"{x:.3g}" for x in (found.p10, found.median, found.p90))
+    return f"{median} ({p10} to {p90})"
+
+
+def _saving(found: Interval) -> str:
+    return f"{found.value:.2f} ({found.low:.2f} to {found.high:.2f})"

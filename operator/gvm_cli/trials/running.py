@@ -1,0 +1,108 @@
+"""Runs a trial on this machine, in a directory of its own, and defines what any trial leaves behind."""
+
+import secrets
+import shutil
+import tempfile
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from gvm_api import names
+from gvm_api.load import InvalidJobError, validate_job
+from gvm_api.run_directory import RunDirectory
+from gvm_api.spec import GVMTrainingJob
+from gvm_api.trial import TRIAL, Trial
+from gvm_cli.run.display import Display
+from gvm_cli.run.local import LocalRun, RunFailedError
+from gvm_cli.run.signals import end_on_signals
+from gvm_cli.terminal import new_console
+
+InCluster = Annotated[bool, typer.Option("--cluster", help="Run in the kubeconfig's cluster instead of this machine.")]
+Namespace = Annotated[
+    str | None,
+    typer.Option("--namespace", "-n", help="Namespace; implies --cluster. Default: the job's, or the context's."),
+]
+Timeout = Annotated[int, typer.Option(min=1, max=10**6, help="Seconds after which it gives up.")]
+RunDir = Annotated[
+    Path | None, typer.Option(help="The run's directory, next to which a temporary one is made. Default: runs/NAME.")
+]
+AsJson = Annotated[bool, typer.Option("--json", help="Print JSON.")]
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Outcome:
+    """How a trial has ended."""
+
+    log: str = ""
+    """The output of the learner's first node."""
+    failure: str = ""
+    """Why it did not succeed."""
+    is_invalid: bool = False
+    """Whether the job's model, data or reward cannot be used."""
+    hints: tuple[str, ...] = ()
+    """What to try about the failure."""
+    tidy: Callable[[], None] = lambda: None
+    """Removes logs and samples, if nobody needs them."""
+
+
+def trial_job(job: GVMTrainingJob, trial: Trial, *, timeout: int, variables: Mapping[str, str] = {}) -> GVMTrainingJob:
+    """A copy of the job with another name, which reports to nobody, leaves nothing behind and is not restarted."""
+    manifest = job.model_dump(mode="json", exclude_unset=True, exclude_none=True, exclude={"status"})
+    suffix = f"-{trial}-{secrets.token_hex(2)}"
+    kept = {key: value for key, value in manifest["metadata"].items() if key in ("namespace", "labels")}
+    manifest["metadata"] = {**kept, "name": job.metadata.name[: names.MAX_JOB_NAME - len(suffix)] + suffix}
+    own = [{"name": name, "value": value} for name, value in {TRIAL: trial, **variables}.items()]
+    changes: dict[str, dict[str, object]] = {
+        "learner": {"env": [*job.spec.learner.env, *own], "reportTo": []},
+        "dataset": {"shuffle": True},
+        "algorithm": {"maxIterations": 1},  # the learner of an earlier release would train
+        "storage": {"claimRetentionPolicy": "Delete", "saveSamples": True},
+        "runPolicy": {
+            "backoffLimit": 0,
+            "activeDeadlineSeconds": timeout,
+            "cleanupPolicy": "Running",
+            "ttlSecondsAfterFinished": 3600,
+        },
+    }
+    spec = manifest["spec"] | {part: manifest["spec"].get(part, {}) | fields for part, fields in changes.items()}
+    spec["storage"].pop("mirror", None)
+    return validate_job({**manifest, "spec": spec | {"suspend": False}})
+
+
+def run_here(job: GVMTrainingJob, *, beside: Path) -> Outcome:
+    """Run a `trial_job` in a new directory next to `beside`, and show its progress on standard error."""
+    try:
+        parent = beside.absolute().parent if beside.name in ("", "..") else beside.parent
+        parent.mkdir(parents=True, exist_ok=True)
+        run_dir = Path(tempfile.mkdtemp(prefix=f"{job.metadata.name.rpartition('-')[0]}-", dir=parent))
+    except OSError as error:
+        failure = f"--run-dir: {beside.parent} cannot be written ({error.strerror}); choose another directory"
+        return Outcome(failure=failure, is_invalid=True)
+    run_dir = parent / run_dir.name  # relative, as the user knows it
+
+    def tidy() -> None:
+        shutil.rmtree(run_dir, ignore_errors=True)
+
+    display = Display(console=new_console(stderr=True), run_dir=run_dir, spec=job.spec)
+    failure, is_invalid = "", False
+    try:
+        local = LocalRun(job=job, run_dir=run_dir, on_poll=display.show, most_restarts=0)
+        end_on_signals(local)
+        with display:
+            local.execute()
+    except (RunFailedError, InvalidJobError) as error:
+        failure, is_invalid = str(error).splitlines()[0], isinstance(error, InvalidJobError)
+    except (KeyboardInterrupt, SystemExit):
+        tidy()
+        raise
+    log = RunDirectory(run_dir).log(f"{names.LEARNER}-0")
+    return Outcome(
+        log=log.read_text(errors="replace") if log.exists() else "",
+        failure=failure.replace("runPolicy.activeDeadlineSeconds", "--timeout").removesuffix(" (restarts: 0)"),
+        is_invalid=is_invalid,
+        hints=(f"the logs are in {log.parent}",) if failure and log.exists() else (),
+        tidy=tidy,
+    )

@@ -1,0 +1,1 @@
+"""What the learner does instead of training, for `gvm probe` and `gvm doctor`; see `gvm_api.trial`."""

@@ -1,0 +1,188 @@
+"""The learner's side of `gvm doctor`: takes each step of a run once, and writes a `Check` for it into the log."""
+
+import asyncio
+import math
+import os
+import shutil
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+
+import httpx
+import numpy as np
+
+from gvm_api.last_error import last_error
+from gvm_api.run_directory import replace_file
+from gvm_api.spec import JobSpec
+from gvm_api.summary import counted
+from gvm_api.trial import Check
+from gvm_trainer.engine.engine import Engine, UpdateStats, whole_shape
+from gvm_trainer.hardware import RankFacts
+from gvm_trainer.loop import TrainingLoop
+from gvm_trainer.prompts.prompt_set import remarks
+from gvm_trainer.run_state import RunState
+from gvm_trainer.samples import SampledBatch, TrainingSample
+from gvm_trainer.storage import FEWER_CHECKPOINTS, writing
+from gvm_trainer.trials import machines
+from gvm_trainer.trials.steps import begin, sample_evenly, say
+from gvm_trainer.weight_sync.control import open_http
+
+_NUM_PROMPTS, _NUM_SAMPLES = 8, 2
+_WRITTEN_BYTES = 2**26
+_MOST_MEMORY = 0.95
+_SMALLER = "lower learner.microBatchTokens, or set learner.gradientCheckpointing: true; gvm plan says what fits"
+_SYNC = "servers and learner need the same model and dtype, and a route between them; see docs/troubleshooting.md"
+
+
+async def doctor(loop: TrainingLoop) -> None:
+    """Check everything. An error ends the learner, after the check that it belongs to has been written."""
+    spec, collective, state = loop.spec, loop.schedule.collective, await begin(loop)
+    say(_model(collective.engine))
+    say(_data(loop))
+    with _blaming("all-reduce", "set NCCL_DEBUG=INFO in learner.env, and read the learner's log"):
+        ranks: list[RankFacts] = await collective.call(collective.engine.survey)
+    say(machines.learner_gpus(spec, ranks))
+    say(machines.all_reduce(ranks))
+    with _blaming("servers' GPUs", "read the server's log"):
+        servers = await asyncio.gather(*map(_server_facts, await loop.schedule.client.find_servers()))
+    say(machines.server_gpus(spec, servers))
+    say(machines.versions(spec, ranks, servers))
+    with _blaming("volume", "check the volume and its permissions"):
+        say(await asyncio.to_thread(volume, loop.checkpointer.run_dir, needed_bytes(spec, collective.engine)))
+    with _blaming("weight sync", _SYNC), loop.reporter.timed("sync", shown_as="first sync"):
+        await loop.sync(state)
+    with _blaming("sample", "read the servers' logs"):
+        batch = await sample_evenly(loop, state, num_prompts=_NUM_PROMPTS, num_samples=_NUM_SAMPLES)
+    say(_sample(batch))
+    say(_reward(loop, batch))
+    with _blaming("update", f"if memory ran out, {_SMALLER}"), loop.reporter.timed("train"):
+        say(await _update(loop, batch))
+    with _blaming("weight sync", _SYNC), loop.reporter.timed("sync"):
+        say(await _sync(loop, replace(state, iteration=1), batch))
+
+
+@contextmanager
+def _blaming(name: str, remedy: str) -> Iterator[None]:
+    try:
+        yield
+    except Exception as error:
+        say(Check(name=name, found=last_error(f"{type(error).__name__}: {error}", 500)).failed(remedy))
+        raise
+
+
+def _model(engine: Engine) -> Check:
+    total, trained = _num_parameters(engine)
+    dtype = "bfloat16" if engine.is_bfloat16 else "float32"
+    found = f"{type(engine.policy.model).__name__} in {dtype}, {trained:,} of {total:,} parameters are trained"
+    return Check(name="model", found=found)
+
+
+def _num_parameters(engine: Engine) -> tuple[int, int]:
+    """All, and those that are trained."""
+    sizes = [(math.prod(whole_shape(p)), p.requires_grad) for p in engine.policy.parameters()]
+    return sum(size for size, _ in sizes), sum(size for size, is_trained in sizes if is_trained)
+
+
+def _data(loop: TrainingLoop) -> Check:
+    sets = {"training": loop.training, **loop.evaluator.held_out}
+    check = Check(name="data", found=", ".join(f"{name}: {len(each.prompts):,} prompts" for name, each in sets.items()))
+    notes = remarks(loop.training, loop.evaluator.held_out)
+    return check.warned("; ".join(notes)) if notes else check
+
+
+async def _server_facts(url: str) -> machines.ServerFacts:
+    async with open_http(timeout_seconds=120) as http:  # vLLM asks pip and nvidia-smi
+        answers: list[httpx.Response] = [await http.get(f"{url}/{route}") for route in ("server_info", "version")]
+    info, version = (answer.raise_for_status().json() for answer in answers)
+    return machines.ServerFacts.of(info["system_env"], vllm_version=version["version"])
+
+
+def needed_bytes(spec: JobSpec, engine: Engine) -> int:
+    """Bytes of the checkpoints that can exist at once, each with a model and the optimiser, and of the final model."""
+    (total, trained), storage, lora = _num_parameters(engine), spec.storage, spec.model.lora
+    model = (2 if engine.is_bfloat16 else 4) * (trained if lora is not None and lora.export == "adapter" else total)
+    return (storage.keep_last + storage.keep_best + 1) * (model + 12 * trained) + model
+
+
+def volume(run_dir: Path, needed: int) -> Check:
+    """Whether the run directory keeps what is written to it, and has room for `needed` bytes."""
+    file, content, begun = run_dir / "written", os.urandom(_WRITTEN_BYTES // 64) * 64, time.perf_counter()
+    with writing(file):
+        replace_file(file, content)
+        speed, is_kept = len(content) / (time.perf_counter() - begun), file.read_bytes() == content
+        file.unlink()
+    free = shutil.disk_usage(run_dir).free
+    found = f"writes {speed / 1e6:,.0f} MB/s; {free / 1e9:,.1f} GB free, checkpoints take up to {needed / 1e9:,.1f} GB"
+    check = Check(name="volume", found=found)
+    if not is_kept:
+        return check.failed("a file came back changed; use another volume")
+    return check if free >= needed else check.failed(f"free some space, raise storage.size, or {FEWER_CHECKPOINTS}")
+
+
+def _sample(batch: SampledBatch) -> Check:
+    rollouts = batch.rollouts
+    num_tokens, num_cut = sum(r.num_generated for r in rollouts), sum(r.finish_reason == "length" for r in rollouts)
+    found = f"{len(rollouts)} responses, {num_tokens:,} tokens in {batch.sampling_seconds:.1f} s, {num_cut} cut off"
+    check = Check(name="sample", found=f"{found}\n{rollouts[0].text[-80:]!r}")
+    if 2 * num_cut > len(rollouts):
+        return check.warned("raise rollout.maxResponseTokens; if the model never ends, check its chat template")
+    return check
+
+
+def _reward(loop: TrainingLoop, batch: SampledBatch) -> Check:
+    unjudged = [r for r in batch.rollouts if not r.is_judged]
+    found = f"{sum(r.is_accepted for r in batch.rollouts)} of {len(batch.rollouts)} accepted"
+    check = Check(name="reward", found=f"{found}, {len(unjudged)} not judged" if unjudged else found)
+    if fault := loop.reward_watch.fault(batch):
+        return check.failed(fault)
+    notes = [f"{unjudged[0].message}; correct the reward"] if unjudged else loop.reward_watch.remarks(batch)
+    return check.warned("; ".join(notes)) if notes else check
+
+
+async def _update(loop: TrainingLoop, batch: SampledBatch) -> Check:
+    """A step on the responses, and on sequences of the greatest length, which on GPUs fill a micro-batch each."""
+    spec, collective = loop.spec, loop.schedule.collective
+    weight = 1 / (len(batch.rollouts) * spec.rollout.max_response_tokens)
+    samples = [TrainingSample.of(g.prompt, r, advantage=1.0, weight=weight) for g in batch.groups for r in g.rollouts]
+    longest = _stretched(samples[0], spec.dataset.max_prompt_tokens, spec.rollout.max_response_tokens)
+    length = spec.dataset.max_prompt_tokens + spec.rollout.max_response_tokens
+    num_each = spec.learner.micro_batch_tokens // length if collective.gang.device.type == "cuda" else 1
+    samples += [longest] * num_each * collective.gang.size
+    begun = time.perf_counter()
+    stats: UpdateStats = await collective.call(collective.engine.update, samples, 0)
+    found = f"{counted(len(samples), 'sequence')} of up to {length:,} tokens in {time.perf_counter() - begun:.1f} s"
+    memory = max(rank.peak_memory_share for rank in await collective.call(collective.engine.survey))
+    found += f", gradient norm {stats.grad_norm:.2g}" + (f", {100 * memory:.0f} % of a GPU's memory" if memory else "")
+    check = Check(name="update", found=found)
+    if stats.is_skipped or not stats.grad_norm:
+        return check.failed("the gradient is 0 or not finite; check the model's weights, and try model.dtype: float32")
+    return check.warned(f"little memory is left; {_SMALLER}") if memory > _MOST_MEMORY else check
+
+
+def _stretched(sample: TrainingSample, prompt_tokens: int, response_tokens: int) -> TrainingSample:
+    """The sample repeated to these lengths, with the weight 0: it takes memory, and does not change the step."""
+    logprobs = np.zeros(response_tokens, np.float32)
+    return replace(
+        sample,
+        prompt_token_ids=tuple(np.resize(sample.prompt_token_ids, prompt_tokens).tolist()),
+        response_token_ids=np.resize(sample.response_token_ids, response_tokens),
+        loss_mask=None,
+        old_logprobs=logprobs,
+        rollout_logprobs=logprobs,
+        advantages=np.ones(response_tokens),
+        weight=0.0,
+    )
+
+
+async def _sync(loop: TrainingLoop, state: RunState, batch: SampledBatch) -> Check:
+    synced = await loop.sync(state, batch.groups)
+    megabytes, seconds = (synced.sync_bytes or 0) / 1e6, synced.sync_seconds or math.inf
+    found = (
+        f"{megabytes:,.1f} MB in {seconds:.2f} s by {loop.spec.weight_sync.backend} ({megabytes / seconds:,.0f} MB/s); "
+        f"servers and learner differ by {synced.parity_mean_abs:.1g} nats per token"
+    )
+    check = Check(name="weight sync", found=found)
+    is_slow = seconds > loop.spec.weight_sync.timeout_seconds / 2
+    return check.warned("that is more than half of weightSync.timeoutSeconds; raise it") if is_slow else check

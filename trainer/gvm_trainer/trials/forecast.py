@@ -1,0 +1,176 @@
+"""What breadth and the choice of prompts can save on a pool of samples. Pure; docs/probe.md explains the figures.
+
+A design's expense is the noise of its gradient times its total cost, and a saving is the ratio of two expenses. All
+designs estimate the same gradient, that of the mean acceptance rate, so none gains by leaving out hard prompts.
+One sample with the verdict r and the score s gives (r − b)·s, where b is 0 for the family raft, and otherwise the
+baseline with the least noise.
+
+Shapes: m prompts, n samples of each.
+"""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from itertools import combinations
+from math import comb
+
+import numpy as np
+from numpy.typing import NDArray
+from scipy.optimize import brentq
+
+from gvm_api.cost import Prices
+from gvm_api.spec.policies import Family
+from gvm_api.trial import Forecast, Interval
+from gvm_trainer.allocation.predictor import FloatArray
+from gvm_trainer.trials.pool import Pool, Rates
+
+FEWEST_PROMPTS = 10
+"""A forecast needs this many prompts with an accepted response, and as many with a rejected one."""
+
+_SHARES = (0.5, 0.25, 0.125)
+_EXPLORATION = 0.1
+_NUM_RESAMPLES = 300
+_TINY = 1e-30
+
+Rows = NDArray[np.intp]
+"""The prompts from which a saving is computed: all of them, or a resample."""
+
+
+def forecast(pool: Pool, prices: Prices, *, family: Family, width: int = 8) -> Forecast | None:
+    """The savings on a pool with n ≥ 4, for uniform sampling with `width` ≥ 2. None if the pool says too little."""
+    if min(pool.accepted.any(axis=1).sum(), (~pool.accepted).any(axis=1).sum()) < FEWEST_PROMPTS:
+        return None
+    single = _Single(pool=pool, prices=prices, has_baseline=family != "raft", predicted=pool.predicted_rates())
+    share, realised = _realised(single)
+    breadth = _breadth(single, width)
+    return Forecast(width=width, breadth=breadth, ceiling=_ceiling(single), realised=realised, share=share)
+
+
+@dataclass(frozen=True, kw_only=True, slots=True, eq=False)
+class _Single:
+    """The design with one sample of every prompt. With a baseline it predicts rates, and trains on all responses."""
+
+    pool: Pool
+    prices: Prices
+    has_baseline: bool
+    predicted: FloatArray
+
+    def measured(self) -> tuple[FloatArray, FloatArray]:
+        """Noise and cost of a sample of each prompt, [m] each, as the means over its samples."""
+        pool, p, baseline = self.pool, self.predicted[:, None], np.zeros(1)
+        if self.has_baseline:
+            good, bad = pool.sq_norms[pool.accepted].mean(), pool.sq_norms[~pool.accepted].mean()
+            baseline = p * good / (p * good + (1 - p) * bad)
+        noise = (pool.accepted - baseline) ** 2 * pool.sq_norms
+        return noise.mean(axis=1), self._cost(pool.prompt_tokens[:, None], pool.response_tokens, pool.accepted).mean(1)
+
+    def expected(self, rows: Rows, rates: Rates, p: FloatArray) -> tuple[FloatArray, FloatArray]:
+        """Noise and cost of a sample of prompts with the true rates p, as some prompts and their `rates` suggest."""
+        accepted, norms, tokens = self.pool.accepted[rows], self.pool.sq_norms[rows], self.pool.response_tokens[rows]
+        prompt = self.pool.prompt_tokens[rows].mean()
+        noise = p * rates.curve(norms, accepted, at=p)
+        if self.has_baseline:
+            bad = (1 - p) * rates.curve(norms, ~accepted, at=p)
+            noise = noise * bad / (noise + bad + _TINY)
+        cost = p * self._cost(prompt, rates.curve(tokens, accepted, at=p), is_accepted=True)
+        cost += (1 - p) * self._cost(prompt, rates.curve(tokens, ~accepted, at=p), is_accepted=False)
+        return noise + _TINY, cost
+
+    def _cost(
+        self, prompt: NDArray[np.number], response: NDArray[np.number], is_accepted: NDArray[np.bool_] | bool
+    ) -> FloatArray:
+        prefill = self.prices.prefilled * prompt * (1 + self.has_baseline)
+        training = self.prices.trained * (prompt + response) * (is_accepted | self.has_baseline)
+        return np.asarray(prefill + response + training, dtype=np.float64)
+
+
+def _breadth(single: _Single, width: int) -> Interval:
+    """Groups of `width` against single samples. A group shares its prefill, but also its prompt's own gradient.
+
+    A group's gradient is a mean over its pairs: of (r_a s_a + r_b s_b)/2 for raft, and of (r_a − r_b)(s_a − s_b)/2 with
+    the leave-one-out baseline. So its noise at any width follows from the products of two pairs that have two, one or
+    no samples in common (Hoeffding, 1948).
+    """
+    pool, prices = single.pool, single.prices
+    pairs = np.array(list(combinations(range(pool.accepted.shape[1]), 2)))
+    r, s = pool.accepted[:, pairs, None].astype(np.float64), pool.sketches[:, pairs]
+    of_pairs = np.diff(r, axis=2)[:, :, 0] * np.diff(s, axis=2)[:, :, 0] / 2 if single.has_baseline else (r * s).mean(2)
+    products = of_pairs @ of_pairs.transpose(0, 2, 1)
+    in_common = (pairs[:, None, :, None] == pairs[None, :, None, :]).sum(axis=(2, 3))
+    ways = {2: 1, 1: 2 * (width - 2), 0: comb(width - 2, 2)}
+    group_noise = np.sum([num * products[:, in_common == k].mean(1) for k, num in ways.items()], 0) / comb(width, 2)
+    # What different prompts' gradients have in common is the signal.
+    own, m = of_pairs.mean(axis=1), len(of_pairs)
+    signal = max(0.0, (np.square(own.sum(axis=0)).sum() - np.square(own).sum()) / (m * (m - 1)))
+
+    prompt, response = pool.prompt_tokens, pool.response_tokens
+    is_trained = _mixed_share(pool.accepted, width)[:, None] if single.has_baseline else pool.accepted
+    training = prices.trained * is_trained * (prompt[:, None] + response)
+    group_cost = prices.prefilled * prompt + width * (response + training).mean(axis=1)
+    noise, cost = single.measured()
+
+    def saving(rows: Rows) -> float:
+        of_groups = max(0.0, group_noise[rows].mean() - signal) * group_cost[rows].mean()
+        return float(of_groups / (max(_TINY, noise[rows].mean() - signal) * cost[rows].mean()))
+
+    return _interval(saving, m)
+
+
+def _mixed_share(accepted: NDArray[np.bool_], width: int) -> FloatArray:
+    """[m] how likely a group of `width` has both verdicts. Only then it is trained on."""
+    rates = Rates.of(accepted)
+    return rates.after(rates.num_accepted) @ (1 - rates.values**width - (1 - rates.values) ** width)
+
+
+def _ceiling(single: _Single) -> Interval:
+    """Neyman's allocation by the true rates: prompts are sampled in proportion to √(noise/cost).
+
+    Only the upper end allows for prompts that are never solved, which raise the ceiling and are hard to recognise.
+    """
+
+    def saving(rows: Rows, *, with_hopeless: bool = False) -> float:
+        rates = Rates.of(single.pool.accepted[rows], with_hopeless=with_hopeless)
+        noise, cost = single.expected(rows, rates, rates.values)
+        return float(noise.mean() * cost.mean() / np.sqrt(noise * cost).mean() ** 2)
+
+    found, most = (_interval(each, len(single.predicted)) for each in (saving, partial(saving, with_hopeless=True)))
+    return Interval(value=max(1, found.value), low=max(1, found.low), high=max(1, found.high, most.high))
+
+
+def _realised(single: _Single) -> tuple[float, Interval]:
+    """The same allocation by predicted rates, judged by the measured noise and cost. Also the share that it samples."""
+    reading = single.prices.prefilled * single.pool.prompt_tokens
+    everything = np.arange(len(reading))
+
+    def saving(chances: FloatArray, noise: FloatArray, cost: FloatArray, rows: Rows) -> float:
+        spent = chances * cost + reading * (1 - chances * single.has_baseline)  # a baseline has paid for its prompt
+        return float(
+            noise[rows].mean() * cost[rows].mean() / ((noise / chances)[rows].mean() * spent[rows].mean() + _TINY)
+        )
+
+    expected = single.expected(everything, Rates.of(single.pool.accepted), single.predicted)
+    chances = {share: _chances(np.sqrt(expected[0] / expected[1]), share) for share in _SHARES}
+    # By the forecast and not by the results, because the best of several results would flatter.
+    share = max(_SHARES, key=lambda share: saving(chances[share], *expected, everything))
+    return share, _interval(partial(saving, chances[share], *single.measured()), len(reading))
+
+
+def _chances(values: FloatArray, share: float) -> FloatArray:
+    """Chances of being sampled that follow the values, are at most 1, and have the mean `share`."""
+    values = (1 - _EXPLORATION) * values / values.mean() + _EXPLORATION
+    scale = brentq(lambda scale: np.minimum(1, scale * values).mean() - share, 0, 1 / _EXPLORATION)
+    chances: FloatArray = np.minimum(1, scale * values)
+    return chances
+
+
+def _interval(saving: Callable[[Rows], float], num_prompts: int) -> Interval:
+    """A saving and its 90 % interval, from resamples of the prompts.
+
+    Chance differences look like room for allocation. Resamples add as much of that as the pool has, so it is taken off.
+    """
+    resamples = np.random.default_rng(0).integers(num_prompts, size=(_NUM_RESAMPLES, num_prompts))
+    value = saving(np.arange(num_prompts))
+    low, middle, high = np.quantile([saving(rows) for rows in resamples], [0.05, 0.5, 0.95])
+    if value < middle:
+        value, low = value * (value / middle), low * (value / middle) ** 2
+    return Interval(value=value, low=min(value, low), high=max(value, high))

@@ -1,0 +1,93 @@
+"""The learner's side of `gvm probe`: samples a pool from the initial policy, describes it, and forecasts savings."""
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import asdict
+
+import numpy as np
+from numpy.typing import NDArray
+
+from gvm_api import env
+from gvm_api.cost import prices_of
+from gvm_api.spec import JobSpec
+from gvm_api.trial import PROBE_PROMPTS, PROBE_SAMPLES, Probe, Quantiles, Responses
+from gvm_trainer.engine.collective import Collective
+from gvm_trainer.loop import TrainingLoop
+from gvm_trainer.samples import Group, TokenSequence
+from gvm_trainer.termination import InvalidInputError
+from gvm_trainer.trials.forecast import forecast
+from gvm_trainer.trials.pool import Pool
+from gvm_trainer.trials.steps import begin, sample_evenly, say
+
+_USUAL_WIDTH = 8
+
+
+async def probe(loop: TrainingLoop) -> None:
+    """Write a `Probe` into the log.
+
+    Raises:
+        InvalidInputError: the reward does not work.
+    """
+    spec, collective, state = loop.spec, loop.schedule.collective, await begin(loop)
+    with loop.reporter.timed("sync", shown_as="first sync"):
+        await loop.sync(state)
+    batch = await sample_evenly(loop, state, num_prompts=int(env.require(PROBE_PROMPTS)), num_samples=PROBE_SAMPLES)
+    if fault := loop.reward_watch.fault(batch):
+        raise InvalidInputError(fault)
+    groups = [group for group in batch.groups if group.num_judged == PROBE_SAMPLES]
+    if not groups:
+        message = next(rollout.message for rollout in batch.rollouts if not rollout.is_judged)
+        raise InvalidInputError(f"spec.reward: every prompt has a sample that was not judged ({message}); correct it")
+    with loop.reporter.timed("score"):
+        pool = await _pool(groups, collective)
+    prices = prices_of(spec, collective.engine.policy.model.config.to_dict())
+    found = await asyncio.to_thread(forecast, pool, prices, family=spec.algorithm.family, width=_width(spec))
+    say(
+        Probe(
+            num_training_prompts=len(loop.training.prompts),
+            num_samples=len(batch.rollouts),
+            num_unjudged=sum(not rollout.is_judged for rollout in batch.rollouts),
+            prompts_by_accepted=np.bincount(pool.accepted.sum(axis=1), minlength=PROBE_SAMPLES + 1).tolist(),
+            accepted=_responses(pool, pool.accepted),
+            rejected=_responses(pool, ~pool.accepted),
+            cut_off_share=np.mean([r.finish_reason == "length" for group in groups for r in group.rollouts]),
+            accepted_token_share=pool.response_tokens[pool.accepted].sum() / max(1, pool.response_tokens.sum()),
+            prices=asdict(prices),
+            forecast=found,
+            remarks=loop.reward_watch.remarks(batch),
+        )
+    )
+
+
+async def _pool(groups: Sequence[Group], collective: Collective) -> Pool:
+    sequences = [
+        TokenSequence(prompt_token_ids=group.prompt.token_ids, response_token_ids=r.token_ids, loss_mask=r.loss_mask)
+        for group in groups
+        for r in group.rollouts
+    ]
+    sketches = await collective.call(collective.engine.sketch, sequences)
+    return Pool(
+        accepted=np.array([[r.is_accepted for r in group.rollouts] for group in groups]),
+        response_tokens=np.array([[r.num_generated for r in group.rollouts] for group in groups]),
+        prompt_tokens=np.array([len(group.prompt.token_ids) for group in groups]),
+        sketches=sketches.reshape(len(groups), PROBE_SAMPLES, -1),
+        features=await collective.call(collective.engine.prompt_features, [group.prompt.token_ids for group in groups]),
+    )
+
+
+def _width(spec: JobSpec) -> int:
+    """The job's own samples per prompt if it samples in groups."""
+    own = round(spec.allocation.samples_per_prompt)
+    return own if own > 1 else _USUAL_WIDTH
+
+
+def _responses(pool: Pool, among: NDArray[np.bool_]) -> Responses | None:
+    if not among.any():
+        return None
+    tokens, norms = (_quantiles(each[among]) for each in (pool.response_tokens, np.sqrt(pool.sq_norms)))
+    return Responses(count=int(among.sum()), tokens=tokens, grad_norm=norms)
+
+
+def _quantiles(values: NDArray[np.number]) -> Quantiles:
+    p10, median, p90 = np.quantile(values.astype(np.float64), [0.1, 0.5, 0.9])
+    return Quantiles(p10=p10, median=median, p90=p90)

@@ -1,0 +1,38 @@
+"""The steps that both trials take: loading the servers, sampling evenly, and saying what was found."""
+
+from gvm_api.base import Contract
+from gvm_api.stopping import StoppingRule
+from gvm_api.trial import as_line
+from gvm_trainer.loop import TrainingLoop
+from gvm_trainer.run_state import RunState
+from gvm_trainer.samples import Group, PlanFigures, SampledBatch
+from gvm_trainer.schedules.base import SamplingPlan
+
+
+async def begin(loop: TrainingLoop) -> RunState:
+    """The state of a new run. From now on the job counts as started."""
+    state = await loop.checkpointer.restore()
+    loop.reporter.running()
+    return state
+
+
+async def sample_evenly(loop: TrainingLoop, state: RunState, *, num_prompts: int, num_samples: int) -> SampledBatch:
+    """Draw and judge `num_samples` responses to each of the run's first prompts, and record them."""
+    prompts = loop.training.prompts
+    groups = [Group(prompt=prompts[i]) for i in state.order.draw(min(num_prompts, len(prompts)))]
+    plan = SamplingPlan(
+        iteration=1,
+        policy_version=0,
+        groups=groups,
+        rules=[StoppingRule(looks=(num_samples,))] * len(groups),
+        figures=PlanFigures(policy="uniform"),
+    )
+    with loop.reporter.timed("main"):
+        batch = await loop.schedule.sample(plan)
+    await loop.reporter.sampled(batch)
+    return batch
+
+
+def say(finding: Contract) -> None:
+    """Write a finding into the log."""
+    print(f"{as_line(finding)}\n", end="", flush=True)  # in one piece, because all ranks share the log
