@@ -10,7 +10,7 @@ from gvm_api import env
 from gvm_api.cost import prices_of
 from gvm_api.spec import GVMTrainingJob
 from gvm_trainer.allocation.client import AllocatorClient
-from gvm_trainer.checkpointing import Checkpointer
+from gvm_trainer.checkpointing import Checkpointer, mirroring, prepare
 from gvm_trainer.checkpoints import Checkpoints
 from gvm_trainer.colocation import Turns, in_turn
 from gvm_trainer.engine.collective import Collective
@@ -30,6 +30,7 @@ from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.schedules.choice import SCHEDULES
 from gvm_trainer.termination import as_invalid_input
 from gvm_trainer.tokenizer import end_of_turn
+from gvm_trainer.trials.choice import train_or_try
 from gvm_trainer.update import Updater, estimator_of
 from gvm_trainer.weight_sync import WeightSync
 from gvm_trainer.weight_sync.choice import weight_sync
@@ -96,7 +97,7 @@ async def lead(
     spec = job.spec
     records = Records(settings.run_dir, saves_samples=spec.storage.save_samples)
     checkpoints = Checkpoints(settings.run_dir, keep_last=spec.storage.keep_last, keep_best=spec.storage.keep_best)
-    damaged = checkpoints.set_damaged_aside()
+    damaged = await prepare(job, settings.run_dir, checkpoints)
     if checkpoints.latest() is None:  # a resumed run records its job once the checkpoint has loaded
         records.keep_job(settings.job_file)
     async with AsyncExitStack() as stack:
@@ -153,6 +154,7 @@ async def lead(
                 job_file=settings.job_file,
                 run_dir=settings.run_dir,
                 checkpoints=checkpoints,
+                mirror=await stack.enter_async_context(mirroring(spec, settings.run_dir, checkpoints, reporter)),
                 records=records,
                 reporter=reporter,
                 collective=collective,
@@ -168,5 +170,5 @@ async def lead(
         async with reporter.reporting():
             for peer in (client, allocator):
                 await peer.wait_until_ready(spec.run_policy.startup_deadline_seconds)
-            await loop.run()
+            await train_or_try(loop)
         await reporter.succeeded()

@@ -51,7 +51,7 @@ class TrainingLoop:
         state = await self.checkpointer.restore()
         self.reporter.restart_stopwatch()
         with self.reporter.timed("sync", shown_as="sync" if state.iteration else "first sync"):
-            await self._sync(state)
+            await self.sync(state)
         if state.iteration == 0:
             scores = await self.evaluator.run()
             self.schedule.first_score = next(iter(scores.values()), self.schedule.first_score)
@@ -74,7 +74,7 @@ class TrainingLoop:
         synced = Synced()
         if spec.syncs_after(state.iteration):
             with reporter.timed("sync"):
-                synced = await self._sync(state, batch.groups)
+                synced = await self.sync(state, batch.groups)
         scores = await self.evaluator.run() if spec.evaluates_after(state.iteration) else None
         state.note_scores(scores)
         line = reporter.record(state, batch, trained, synced, scores, num_dropped=self.training.num_dropped)
@@ -113,7 +113,8 @@ class TrainingLoop:
         self.reporter.stopwatch.hide("main", min(training_seconds, following.sampling_seconds))
         return trained, await self._checked(await self.schedule.finish(following))
 
-    async def _sync(self, state: RunState, groups: Sequence[Group] = ()) -> Synced:
+    async def sync(self, state: RunState, groups: Sequence[Group] = ()) -> Synced:
+        """Load the policy of `state` into the servers, and compare them with the learner on the groups' tokens."""
         synced = await self.policy_sync.push(probes(self.spec, groups, self.training.prompts), version=state.iteration)
         state.served_version = state.iteration
         return synced
