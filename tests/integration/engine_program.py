@@ -20,7 +20,7 @@ import torch.distributed as dist
 from gvm_api.spec import JobSpec
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.gang import Gang
-from gvm_trainer.samples import TokenSequence, TrainingSample
+from gvm_trainer.samples import TokenBaseline, TokenSequence, TrainingSample
 
 MINI_BATCHES = [slice(0, 7), slice(7, 14), slice(14, 21), slice(0, 1)]
 """The second's gradient is far above the bound of its norm; of the last, a second rank has no sample."""
@@ -74,6 +74,8 @@ def run_cases(out: Path, gang: Gang) -> None:
     cases["offload-all"] = case(Engine(spec(policy, 3, 64, "bfloat16", offload="all"), gang))
     cases["bfloat16-lora"] = case(Engine(spec(policy, 3, 64, "bfloat16", lora=LORA), gang))
     cases |= {f"prefetching{stage}": prefetching_case(policy, stage, gang) for stage in (2, 3)}
+    cases |= {f"token{stage}": baseline_case(policy, "token", stage, gang) for stage in (2, 3)}
+    cases["weighted"] = baseline_case(policy, "weighted", 2, gang)
     if gang.size == 1:  # the same on every rank
         cases |= {f"accumulation-{stage}": accumulation_case(policy, stage, gang) for stage in (0, 2, 3)}
     if gang.is_leader:
@@ -153,6 +155,22 @@ def case(engine: Engine) -> dict[str, Any]:
     result["features_of_one"] = engine.prompt_features([samples()[0].prompt_token_ids])
     result["weights"] = weights_of(engine)
     result["num_ranks"] = engine.gang.size
+    return result
+
+
+def baseline_case(policy: Path, baseline: str, stage: int, gang: Gang) -> dict[str, Any]:
+    """Two updates with a fitted baseline, a mask, a temperature and a large ε. In the second, a rank has no sample."""
+    plain = spec(policy, stage, 64, adamEpsilon=1e-3).model_dump(exclude_unset=True, by_alias=True)
+    plain["algorithm"] = {"name": "grpo", "baseline": baseline, "maskMismatchAbove": 1.0}
+    plain["allocation"] = {"measureVariance": False}
+    plain["rollout"]["temperature"] = 0.7
+    own = TokenBaseline(-0.5, 2.0, 0.1, tuple(np.random.default_rng(1).normal(size=10) * 0.3))
+    given = [replace(sample, token_baseline=own if baseline == "token" else None) for sample in samples()[:7]]
+    engine = Engine(JobSpec.model_validate(plain), gang)
+    result = {"spec": engine.spec, "samples": given, "raw": engine.score(given, None, False, 1.0)[0]}
+    result["updates"] = [engine.update(given)]
+    result["weights"] = weights_of(engine)
+    result["updates"].append(engine.update(given[:1]))
     return result
 
 

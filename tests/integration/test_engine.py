@@ -24,7 +24,11 @@ from torch.nn.utils.parametrize import register_parametrization
 from transformers import AutoModelForCausalLM, PreTrainedModel, Qwen2Config, Qwen2ForCausalLM
 
 from gvm_trainer.engine.engine import Engine
-from gvm_trainer.engine.sketches import NUM_BUCKETS, HeadSketch
+from gvm_trainer.engine.policy_model import TokenLogprobs
+from gvm_trainer.engine.sketches import NUM_BUCKETS, HeadSketch, SketchSum
+from gvm_trainer.estimator.choice import loss_of
+from gvm_trainer.losses.batching import collate
+from gvm_trainer.losses.control_variate import NUM_LIKELY, examples
 from gvm_trainer.samples import TrainingSample
 from gvm_trainer.termination import InvalidInputError
 
@@ -218,6 +222,30 @@ def test_updates_equal_plain_pytorchs_however_they_are_shared(
     assert {n: tuple(w.shape) for n, w in weights.items()} == {n: tuple(w.shape) for n, w in plain["weights"].items()}
     for name, weight in plain["weights"].items():
         torch.testing.assert_close(weights[name], weight, rtol=0.0, atol=1e-5)
+
+
+@pytest.mark.parametrize("case", ["token2", "token3", "weighted"])
+def test_fitted_baselines_and_the_mask_give_what_one_batch_in_one_process_gives(
+    run: tuple[Path, Results], case: str
+) -> None:
+    found, model = run[1]["cases"][case], load(run[0] / "policy")
+    for sample, score in zip(found["samples"], found["raw"], strict=True):
+        np.testing.assert_allclose(score.logprobs, token_logprobs(model, sample).detach(), atol=1e-4)
+    policy, batch = TokenLogprobs(model, temperature=0.7), collate(found["samples"])
+    sketch = SketchSum(HeadSketch(num_vocab=18, width=32, seed=0), num_samples=7)
+    scores = policy(batch, sketch, num_likely=0 if case == "weighted" else NUM_LIKELY)
+    loss = loss_of(found["spec"].algorithm)
+    loss(scores, batch)[0].backward()
+    first, alone = found["updates"]
+    assert first.grad_norm == pytest.approx(nn.utils.clip_grad_norm_(model.parameters(), MAX_GRAD_NORM), rel=2e-4)
+    assert first.masked.tolist() == loss.masked(scores, batch).tolist()
+    assert 0 < first.masked.sum() < 7
+    measured = sketch.sketches().square().sum(dim=1) if case == "weighted" else examples(scores, batch.scored_lengths)
+    np.testing.assert_allclose(first.for_baseline, measured, rtol=1e-3, atol=1e-4)
+    assert (first.sketches, len(alone.for_baseline), len(alone.masked)) == (None, 1, 1)
+    norm = cast(Any, model).model.norm.weight  # Adam's first step is g / (|g| + ε) of the learning rate
+    step = (norm - found["weights"]["model.norm.weight"]) / first.learning_rate
+    torch.testing.assert_close(step, norm.grad / (norm.grad.abs() + 1e-3), rtol=0.0, atol=5e-3)
 
 
 @pytest.mark.parametrize("case", [*WHOLE, *BFLOAT16, *OFFLOAD, "bfloat16-lora"])

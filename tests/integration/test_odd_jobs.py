@@ -1,7 +1,7 @@
 """Jobs at the edge of what makes sense run to their end, on the product's own loop, allocator and learner.
 
 One prompt only · prompts that are all alike · no sample accepted, in either schedule · every sample accepted ·
-a tokenizer without padding · control characters in ids and prompts.
+a tokenizer without padding · control characters in ids and prompts · fitted baselines in such jobs.
 """
 
 import json
@@ -17,6 +17,7 @@ from benchmarks.chaos.jobs import write_job
 
 ROOT = Path(__file__).parents[2]
 ONE = {"promptsPerIteration": 1, "updatesPerIteration": 1}
+TOKEN, WEIGHTED = ({"name": "grpo", "baseline": each} for each in ("token", "weighted"))
 STRANGE = "\x00\x1b[2J\u202e\n"
 CASES: dict[str, tuple[str, dict[str, dict[str, Any]], list[tuple[str, str]]]] = {
     "one-prompt": ("sequential", {"algorithm": ONE}, [("a", "1+2")]),
@@ -24,6 +25,8 @@ CASES: dict[str, tuple[str, dict[str, dict[str, Any]], list[tuple[str, str]]]] =
     "none-accepted": ("sequential", {"reward": {"pattern": "no{answer}"}}, []),
     "none-accepted-in-two-stages": ("two_stage", {"reward": {"pattern": "no{answer}"}}, []),
     "all-accepted": ("sequential", {"reward": {"pattern": ""}}, []),
+    "one-prompt-by-token": ("sequential", {"algorithm": ONE | TOKEN}, [("a", "1+2")]),
+    "all-accepted-weighted": ("sequential", {"algorithm": WEIGHTED, "reward": {"pattern": ""}}, []),
     "no-padding": ("sequential", {}, []),
     "control-characters": ("sequential", {}, [(f"{STRANGE}{i}", f"1+2{STRANGE}{i}") for i in range(16)]),
 }
@@ -72,5 +75,7 @@ def test_an_odd_job_runs_to_its_end(runs: dict[str, list[dict[str, Any]]], name:
     assert all(line["num_samples_main"] > 0 for line in lines[1:])
     if name.startswith("none-accepted"):
         assert [line["step"] for line in lines[1:]] == [0, 0], "there is nothing to train on"
+    if name.endswith(("token", "weighted")):
+        assert [line["decisions"]["baseline"]["value"] for line in lines[1:]] == ["rate", name.rpartition("-")[2]]
     if name == "all-accepted":
         assert [line["accept_rate"] for line in lines[1:]] == [1.0, 1.0]

@@ -1,0 +1,70 @@
+"""Finds valid settings with which a job would train differently from what its author probably expects."""
+
+import math
+from collections.abc import Iterator
+
+from gvm_api.spec import JobSpec
+from gvm_api.spec.training import WITH_BASELINES
+
+_MEDIAN_ENTRY = 7.6
+"""Median entry of the gradient of n sampled tokens' log-probabilities, times √(parameters / n). Measured on
+SmolLM2-135M; larger models are assumed to spread the same norm over more weights."""
+
+_GPU_SIZED = 1_500_000_000
+"""Parameters that are assumed if a job has GPUs, and its model's size is unknown."""
+
+_WIDE_FOR_GSPO = 0.1
+
+
+def training_warnings(spec: JobSpec, num_parameters: int | None) -> list[str]:
+    """The warnings for a job whose model has `num_parameters`, or None if that is unknown."""
+    return [*_ignored_parts(spec), *_wide_bounds(spec), *_large_epsilon(spec, num_parameters)]
+
+
+def _ignored_parts(spec: JobSpec) -> Iterator[str]:
+    algorithm, reward = spec.algorithm, spec.reward
+    has_others = len(reward.parts) > 1 and any(part.weight for part in reward.parts if part.name != reward.accept_by)
+    if spec.counts_rewards or not has_others:
+        return
+    if algorithm.family == "raft":
+        why, fix = f"{algorithm.name} trains on accepted responses, whatever their rewards", "name: grpo"
+    elif algorithm.name in WITH_BASELINES:
+        why, fix = "algorithm.partialCredit is false", "partialCredit: true"
+    else:
+        why, fix = f"{algorithm.name} has no partial credit under policy {spec.allocation.policy}", "name: grpo"
+    yield (
+        f"spec.reward.parts: only acceptBy ({reward.accept_by}) is trained on, and the other parts are just reported, "
+        f"because {why}; to train on their weighted sum, set algorithm.{fix}"
+    )
+
+
+def _wide_bounds(spec: JobSpec) -> Iterator[str]:
+    algorithm = spec.algorithm
+    if algorithm.loss == "gspo" and algorithm.clip_high >= _WIDE_FOR_GSPO:
+        yield (
+            f"spec.algorithm.clipHigh: {algorithm.clip_high:g} will hardly ever clip with loss gspo, whose ratio is a "
+            "mean over a response's tokens; its paper has clipLow: 0.0003 and clipHigh: 0.0004"
+        )
+
+
+def _large_epsilon(spec: JobSpec, num_parameters: int | None) -> Iterator[str]:
+    if num_parameters is None and not spec.learner.resources.num_gpus:
+        return
+    entry, epsilon = median_gradient(spec, num_parameters or _GPU_SIZED), spec.learner.adam_epsilon
+    if entry < 10 * epsilon:
+        yield (
+            f"spec.learner.adamEpsilon: {epsilon:g} is close to this job's gradients, which are estimated at "
+            f"{entry:.0e} for a typical weight, so it would make only {entry / (entry + epsilon):.0%} of its step; set "
+            "adamEpsilon: 1.0e-15"
+        )
+
+
+def median_gradient(spec: JobSpec, num_parameters: int) -> float:
+    """A rough estimate of the median entry of an update's gradient, with responses of a quarter of their limit."""
+    algorithm, allocation, limit = spec.algorithm, spec.allocation, spec.rollout.max_response_tokens
+    num_prompts, length = algorithm.prompts_per_iteration / algorithm.updates_per_iteration, limit / 4
+    size = allocation.tokens_per_prompt / length if allocation.tokens_per_prompt else allocation.samples_per_prompt
+    # Independent terms add up as a root. Several samples of a prompt are averaged, and fewer than one leave it out.
+    noise = math.sqrt(num_prompts * length * min(size, 1 / size))
+    divisor = num_prompts * (limit if algorithm.weighting == "prompt_mean" else length)
+    return _MEDIAN_ENTRY * noise / divisor / math.sqrt(num_parameters)

@@ -1,0 +1,54 @@
+"""Warnings about settings that are valid, but probably not meant."""
+
+import pytest
+
+from gvm_api.spec import JobSpec
+from gvm_api.training_warnings import median_gradient, training_warnings
+
+PARTS = [{"name": "right", "type": "exact"}, {"name": "form", "type": "regex", "pattern": "{answer}", "weight": 0.2}]
+LARGE = {
+    "algorithm": {"promptsPerIteration": 4096},
+    "allocation": {"samplesPerPrompt": 0.6},
+    "rollout": {"maxResponseTokens": 3072},
+}
+GPU = {"resources": {"limits": {"nvidia.com/gpu": 1}}}
+
+
+def job(**sections: object) -> JobSpec:
+    return JobSpec.model_validate({"model": {"path": "m"}, "dataset": {"path": "d"}, **sections})
+
+
+@pytest.mark.parametrize(
+    ("algorithm", "policy", "fix"),
+    [
+        ({"name": "raftpp"}, "uniform", "name: grpo"),
+        ({"name": "maxrl"}, "gvm", "name: grpo"),
+        ({"name": "rloo", "partialCredit": False}, "gvm", "partialCredit: true"),
+        ({"name": "maxrl"}, "uniform", None),
+        ({"name": "grpo"}, "gvm", None),
+        ({"name": "grpo", "baseline": "token"}, "gvm", None),
+    ],
+)
+def test_a_job_is_told_if_only_one_part_of_its_reward_is_trained_on(algorithm: dict, policy: str, fix: str) -> None:
+    spec = job(algorithm=algorithm, allocation={"policy": policy}, reward={"parts": PARTS, "acceptBy": "right"})
+    found = training_warnings(spec, None)
+    assert [("only acceptBy (right)" in each, each.endswith(fix)) for each in found] == [(True, True)] * bool(fix)
+
+
+def test_parts_without_weight_are_meant_to_be_reported_only() -> None:
+    parts = [PARTS[0], PARTS[1] | {"weight": 0}]
+    assert training_warnings(job(reward={"parts": parts, "acceptBy": "right"}), None) == []
+
+
+def test_gspo_with_the_bounds_for_tokens_is_told_the_papers() -> None:
+    gspo = {"loss": "gspo", "oldLogprobs": "learner"}
+    assert "clipHigh: 0.0004" in training_warnings(job(algorithm=gspo), None)[0]
+    assert training_warnings(job(algorithm=gspo | {"clipLow": 3e-4, "clipHigh": 4e-4}), None) == []
+
+
+def test_the_default_epsilon_is_too_large_for_a_job_of_the_papers_size_only() -> None:
+    assert median_gradient(job(**LARGE), 1_540_000_000) == pytest.approx(4e-8, rel=0.1)
+    assert "set adamEpsilon: 1.0e-15" in training_warnings(job(**LARGE), 1_540_000_000)[0]
+    assert len(training_warnings(job(**LARGE, learner=GPU), None)) == 1
+    assert training_warnings(job(**LARGE, learner={"adamEpsilon": 1e-15}), 1_540_000_000) == []
+    assert training_warnings(job(**LARGE), 800_000) == training_warnings(job(**LARGE), None) == []
