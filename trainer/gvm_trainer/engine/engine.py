@@ -42,7 +42,8 @@ from gvm_trainer.engine.scoring_batch import ScoringBatch, collate_scoring
 from gvm_trainer.engine.signed_gradients import SignedGradientSum
 from gvm_trainer.engine.sketches import HeadSketch, SketchSum
 from gvm_trainer.estimator.choice import loss_of
-from gvm_trainer.losses.batching import TokenBatch, TrainingBatch, collate
+from gvm_trainer.hardware import RankFacts, survey
+from gvm_trainer.losses.batching import TokenBatch, TrainingBatch, collate, token_tensors
 from gvm_trainer.losses.control_variate import NUM_LIKELY, examples
 from gvm_trainer.losses.stats import LossStats
 from gvm_trainer.losses.terms import TokenScores
@@ -107,7 +108,8 @@ class Engine:
         self.reference = self._load_reference() if spec.algorithm.kl_coefficient > 0 else None
         self.loss = loss_of(spec.algorithm)
         self.num_updates = 0
-        self.head_sketch = self._head_sketch()
+        needs_sketches = spec.allocation.sketches_gradients or spec.algorithm.baseline == "weighted"
+        self.head_sketch = self._head_sketch() if needs_sketches else None
 
     @property
     def policy(self) -> TokenLogprobs:
@@ -193,14 +195,15 @@ class Engine:
             is_padded=not self.policy.takes_rows,
         )
 
+    def _scatter_tokens(self, sequences: Sequence[TokenSequence]) -> Shard[TokenBatch]:
+        return self._scatter(TokenBatch, sequences, lambda at: TokenBatch(**token_tensors([sequences[i] for i in at])))
+
     def _gather_rows(self, shard: Shard[Batch], rows: Sequence[Tensor]) -> np.ndarray | None:
         """Leader: one row per sequence, in their order. None on the other ranks."""
         found = self.gang.gather({"rows": torch.cat(list(rows)).cpu()})["rows"]
         return np.stack(shard.in_order(found.numpy())) if self.gang.is_leader else None
 
-    def _head_sketch(self) -> HeadSketch | None:
-        if not (self.spec.allocation.sketches_gradients or self.spec.algorithm.baseline == "weighted"):
-            return None
+    def _head_sketch(self) -> HeadSketch:
         num_vocab, width = whole_shape(self.policy.head.weight)
         return HeadSketch(num_vocab=num_vocab, width=width, seed=self.spec.algorithm.seed).to(self.gang.device)
 
@@ -256,14 +259,28 @@ class Engine:
         """
         self.engine.eval()
         sequences = [TokenSequence(prompt_token_ids=p, response_token_ids=np.empty(0, np.int32)) for p in prompts or ()]
-        no_sums = np.zeros((len(sequences), 0))
-        shard = self._scatter(ScoringBatch, sequences, lambda at: collate_scoring([sequences[i] for i in at], no_sums))
+        shard = self._scatter_tokens(sequences)
         rows = []
         for batch in shard.batches:
             tokens = batch.to(self.gang.device)
             rows.append(pooled(self.policy(tokens, without_head=True), tokens))
         matrix = projection(rows[0].shape[1], self.gang.device)
         return self._gather_rows(shard, rows if matrix is None else [each @ matrix for each in rows])
+
+    @torch.no_grad()
+    def sketch(self, sequences: Sequence[TokenSequence] | None) -> np.ndarray | None:
+        """Sketches [B, K] of the sequences' score gradients, from a forward pass alone. None except on the leader."""
+        self.engine.eval()
+        shard = self._scatter_tokens(sequences or ())
+        maps = self._head_sketch()
+        sums = [SketchSum(maps, num_samples=len(batch.lengths)) for batch in shard.batches]
+        for batch, own in zip(shard.batches, sums, strict=True):
+            self.policy(batch.to(self.gang.device), own)
+        return self._gather_rows(shard, [own.sketches() for own in sums])
+
+    def survey(self) -> list[RankFacts]:
+        """What each rank runs on, see `hardware`."""
+        return survey(self.gang.device, self.gang.control)
 
     def _scored(self, batch: ScoringBatch, signed: SignedGradientSum | None, *, with_norms: bool) -> Tensors:
         """Log-probabilities [R], and gradient norms [B], which are NaN unless requested."""
