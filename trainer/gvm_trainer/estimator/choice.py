@@ -29,7 +29,7 @@ def estimator_of(spec: JobSpec, strata: Callable[[Group], Strata] = as_one) -> E
     advantage: Advantage = ALGORITHMS[algorithm.name].advantage
     if algorithm.fits_baseline:
         advantage = Alone()
-    elif algorithm.partial_credit and spec.stops_by_verdicts and spec.counts_rewards:
+    elif spec.stops_by_verdicts and spec.counts_rewards:
         advantage = PartialCredit(advantage, standardises=standardises)
     return Estimator(
         advantage=advantage,
