@@ -56,7 +56,8 @@ def trl_run(options: argparse.Namespace, file: Path) -> tuple[list[Times], Curve
     arguments = ("--iterations", str(options.iterations), "--every", str(options.every))
     with trl(options, file, *arguments) as process:
         *times, last = lines(process)
-    curve = Curve(*np.array(last["curve"], dtype=float).T)
+    unknown = [np.nan, np.nan]  # price and greedy accuracy
+    curve = Curve(*np.array([point + unknown for point in last["curve"]], dtype=float).T)
     # Only the iterations that `own_run` times, those without an evaluation, so that they can be compared in pairs.
     return [each for number, each in enumerate(times[:-1], start=1) if number % options.every], curve
 
