@@ -27,6 +27,10 @@ _IS_GPU = re.compile(r"\.com/gpu$|^nvidia\.com/mig-|^(" + "|".join(map(re.escape
 
 
 def _quantity(value: Any) -> Any:
+    if isinstance(value, float) and 0 < value < math.inf:
+        raise ValueError(
+            f"{value} is not a quantity for the API server; write {round(value * 1000)}m, or put it in quotes"
+        )
     text = str(value) if isinstance(value, int | str) and not isinstance(value, bool) else ""
     if len(text) > _LONGEST_QUANTITY or not re.fullmatch(_QUANTITY, text):
         raise ValueError(f"{value!r} is not a quantity; write e.g. 500m, 4 or 16Gi")
@@ -393,15 +397,15 @@ class LearnerSpec(PodSpec):
     """Seconds after which a hanging collective operation fails the learner, which then restarts from the last
     checkpoint."""
 
-    report_to: Annotated[tuple[Literal["tensorboard", "wandb"], ...], Field(max_length=2)] = ()
+    report_to: Annotated[tuple[Literal["tensorboard", "wandb", "mlflow"], ...], Field(max_length=3)] = ()
     """Where else to send each iteration's metrics. tensorboard: event files in the run directory. wandb: Weights &
-    Biases; pass WANDB_API_KEY through envFrom."""
+    Biases; pass WANDB_API_KEY through envFrom. mlflow: set MLFLOW_TRACKING_URI in env."""
 
     @field_validator("report_to")
     @classmethod
     def _are_once(cls, names: tuple[str, ...]) -> tuple[str, ...]:
         if len(set(names)) < len(names):
-            raise ValueError(f"{names[0]!r} is given twice; remove one")
+            raise ValueError(f"{max(names, key=names.count)!r} is given twice; remove one")
         return names
 
 
