@@ -15,6 +15,7 @@ from gvm_trainer.checkpoints import Checkpoints
 from gvm_trainer.colocation import Turns, in_turn
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.environments.single_turn import SingleTurn
+from gvm_trainer.estimator.choice import estimator_of
 from gvm_trainer.evaluation import Evaluator
 from gvm_trainer.loop import TrainingLoop
 from gvm_trainer.prompts.prompt_set import PromptSet
@@ -31,7 +32,7 @@ from gvm_trainer.schedules.choice import SCHEDULES
 from gvm_trainer.termination import as_invalid_input
 from gvm_trainer.tokenizer import end_of_turn
 from gvm_trainer.trials.choice import train_or_try
-from gvm_trainer.update import Updater, estimator_of
+from gvm_trainer.update import Updater
 from gvm_trainer.weight_sync import WeightSync
 from gvm_trainer.weight_sync.choice import weight_sync
 from gvm_trainer.weight_sync.policy_sync import PolicySync
@@ -161,6 +162,7 @@ async def lead(
                 allocator=allocator,
                 schedule=schedule,
                 replay=updater.replay,
+                parts=[estimator.baseline] if estimator.baseline else [],
                 reward_checksum=reward.checksum,
                 tokenizer=tokenizer,
                 training=training,
