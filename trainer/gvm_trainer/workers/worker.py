@@ -9,7 +9,7 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import IO, Any, NamedTuple
@@ -25,7 +25,6 @@ Load = Callable[..., tuple[Callable[..., Any], Any]]
 
 _START = "import sys; sys.path[:] = sys.argv[2:]; from gvm_trainer.workers.serve import main; main(int(sys.argv[1]))"
 _LOADING_SECONDS = 900.0
-_CHECK_SECONDS = 0.1
 _GRACE_SECONDS = 1.0
 """For an async handler to report a timeout by itself, which costs no other call."""
 _OUTPUT_BYTES = 2**20
@@ -56,20 +55,22 @@ class Worker:
         await worker.call("It is 5.", "5", seconds=5)
     """
 
-    def __init__(self, *, name: str, environment: Mapping[str, str], memory_gib: float) -> None:
+    check_seconds = 0.1
+    """How often its time limits and its memory are checked."""
+
+    def __init__(
+        self,
+        *,
+        name: str,
+        environment: Mapping[str, str],
+        memory_gib: float,
+        memory_field: str = "reward.workerMemoryGib",
+        pass_fds: Sequence[int] = (),
+    ) -> None:
         self._socket, theirs = socket.socketpair()
         with theirs:
-            self._process = subprocess.Popen(
-                [sys.executable, "-u", "-c", _START, str(theirs.fileno()), *map(str, sys.path)],
-                env=environment,
-                pass_fds=[theirs.fileno()],
-                stdin=subprocess.DEVNULL,
-                stdout=subprocess.PIPE,
-                stderr=subprocess.STDOUT,
-            )
-        self._output = threading.Thread(target=forward, args=(self._process.stdout, name), daemon=True)
-        self._output.start()
-        self._memory_gib = memory_gib
+            self._start(theirs, name, environment, pass_fds)
+        self._memory_gib, self._memory_field = memory_gib, memory_field
         self._calls: dict[int, _Call] = {}
         self._numbers = itertools.count(1)
         self._last_reply = 0.0
@@ -113,6 +114,18 @@ class Worker:
         await asyncio.to_thread(self._process.wait)
         await asyncio.to_thread(self._output.join, 1.0)  # a process that it left behind may hold the pipe
 
+    def _start(self, theirs: socket.socket, name: str, environment: Mapping[str, str], pass_fds: Sequence[int]) -> None:
+        self._process = subprocess.Popen(
+            [sys.executable, "-u", "-c", _START, str(theirs.fileno()), *map(str, sys.path)],
+            env=environment,
+            pass_fds=[theirs.fileno(), *pass_fds],
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+        )
+        self._output = threading.Thread(target=forward, args=(self._process.stdout, name), daemon=True)
+        self._output.start()
+
     async def _request(self, number: int, message: object, seconds: float) -> Reply:
         if self._writer is None or self.ended.is_set():
             raise LostError("lost its worker")
@@ -138,7 +151,7 @@ class Worker:
 
     async def _watch(self) -> None:
         while True:
-            await asyncio.sleep(_CHECK_SECONDS)
+            await asyncio.sleep(self.check_seconds)
             # A call may wait behind others that block the process, so it is overdue only if none of them is answered.
             now = time.monotonic() - _GRACE_SECONDS * self.is_concurrent
             overdue = [c for c in self._calls.values() if now > max(c.sent, self._last_reply) + c.seconds]
@@ -147,7 +160,7 @@ class Worker:
             elif overdue:
                 self._end(took_longer(overdue[0].seconds), is_timeout=True)
             elif resident_bytes(self._process.pid) > self._memory_gib * 2**30:
-                self._end(f"used more than the {self._memory_gib:g} GiB of reward.workerMemoryGib")
+                self._end(f"used more than the {self._memory_gib:g} GiB of {self._memory_field}")
             elif self._is_stuck and not self._calls:
                 self._end("was replaced")
 

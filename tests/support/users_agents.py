@@ -1,0 +1,79 @@
+"""Agents on the real openai client, with their faults. The row's column `does` chooses one."""
+
+import asyncio
+import json
+import os
+import time
+from typing import Any
+
+import openai
+from transformers.utils import get_json_schema
+from users_tools import Counter, shout
+
+TOOLS: Any = [get_json_schema(tool) for tool in (shout, Counter().add, Counter().python)]
+
+
+class Agent:
+    def __init__(self) -> None:
+        self.client = openai.AsyncOpenAI(base_url="http://127.0.0.1", api_key="unset", max_retries=0)
+        self.keys: list[str] = []
+
+    async def run(self, data: dict[str, Any], **kwargs: Any) -> Any:
+        self.own = self.client.with_options(base_url=kwargs["base_url"], api_key=kwargs["api_key"])
+        self.keys.append(kwargs["api_key"])
+        self.data = data
+        return await getattr(self, data["does"])(data["messages"])
+
+    async def ask(self, messages: list[Any], **options: Any) -> Any:
+        if not self.data.get("streams"):
+            return (await self.own.chat.completions.create(model="x", messages=messages, **options)).choices[0]
+        async with self.own.chat.completions.stream(model="x", messages=messages, **options) as stream:
+            return (await stream.get_final_completion()).choices[0]
+
+    async def count(self, messages: list[Any]) -> float:
+        count = 0
+        while (choice := await self.ask(messages, tools=TOOLS, temperature=0.0)).finish_reason == "tool_calls":
+            messages.append(choice.message)
+            for call in choice.message.tool_calls:
+                count += json.loads(call.function.arguments)["step"]
+                parts = [{"type": "text", "text": str(count)}]
+                messages.append({"role": "tool", "tool_call_id": call.id, "content": parts})
+        return count
+
+    async def summarise(self, messages: list[Any]) -> float:
+        first = await self.ask(messages)
+        await self.ask([{"role": "user", "content": f"So far: {first.message.content}"}])
+        return 1.0
+
+    async def together(self, messages: list[Any]) -> float:
+        return len(await asyncio.gather(*(self.ask(messages) for _ in range(3))))
+
+    async def insist(self, messages: list[Any]) -> None:
+        while True:
+            messages += [(await self.ask(messages)).message, {"role": "user", "content": "Again."}]
+
+    async def retry_forever(self, messages: list[Any]) -> None:
+        while True:
+            await asyncio.gather(self.ask(messages, n=2), return_exceptions=True)
+
+    async def request(self, messages: list[Any]) -> None:
+        await self.ask(**{"messages": messages} | self.data["options"])
+
+    async def use_an_old_key(self, messages: list[Any]) -> None:
+        self.own = self.own.with_options(api_key=self.keys[-2])
+        await self.ask(messages)
+
+    async def use_variables(self, messages: list[Any]) -> float:
+        self.own = openai.AsyncOpenAI(base_url=os.environ["OPENAI_BASE_URL"])
+        await self.ask(messages)
+        return len((await self.own.models.list()).data)
+
+    async def use_responses(self, _: list[Any]) -> None:
+        await self.own.responses.create(model="x", input="Go.")
+
+    async def evaluate(self, messages: list[Any]) -> Any:
+        await self.ask(messages)
+        return eval(self.data["code"], {"os": os, "time": time})
+
+    async def nothing(self, _: list[Any]) -> float:
+        return 1.0

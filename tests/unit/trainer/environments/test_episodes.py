@@ -1,0 +1,297 @@
+"""Whole episodes through both entrances, with the user's code in real workers and the real openai client."""
+
+import asyncio
+import os
+from collections.abc import Iterator
+from contextlib import AsyncExitStack, contextmanager
+from typing import Any
+
+import psutil
+import pytest
+from scripted_episodes import Scripted, call, prompt_of, spec_with, tokenizer_with
+
+from gvm_api import env
+from gvm_trainer.environments.choice import open_environment
+from gvm_trainer.environments.startup import check_environment
+from gvm_trainer.rewards.base import Ending
+from gvm_trainer.rewards.response_text import ResponseText
+from gvm_trainer.rewards.verifier import Verdict
+from gvm_trainer.rollouts.servers import RolloutError
+from gvm_trainer.samples import Prompt, Rollout
+
+COUNTING = [call("add", step=3) + "\n" + call("add", step=1), "This is half.\n" + call("add", step=3), "It is 7."]
+LIMITS = {"maxTurns": 4, "stepTimeoutSeconds": 3, "workerMemoryGib": 0.25, "concurrency": 8}
+REWARD = {
+    "acceptBy": "own",
+    "parts": [{"name": "own", "type": "environment"}, {"name": "f", "type": "python", "function": "a:b"}],
+}
+
+
+class Player:
+    """Plays episodes in one environment. As their reward it accepts a 7 from the environment."""
+
+    checksum, num_waiting = "", 0
+
+    def __init__(self, runner: asyncio.Runner, stack: AsyncExitStack, environment: dict[str, Any]) -> None:
+        self.runner, self.tokenizer, spec = runner, tokenizer_with(), spec_with(LIMITS | environment, reward=REWARD)
+        text = ResponseText(self.tokenizer, spec.reward)
+        self.environment = runner.run(open_environment(stack, spec, self.tokenizer, text, self)).environment
+
+    async def score(self, prompt: Prompt, rollout: Rollout, ending: Ending | None = None) -> Verdict:
+        assert ending is not None
+        self.ending = ending
+        return Verdict(reward=ending.reward or 0.0, outcome="accepted" if ending.reward == 7 else "rejected")
+
+    async def episode(self, *turns: str, seed: int = 0, **row: Any) -> Rollout:
+        self.policy = Scripted(self.tokenizer, turns or ["Done."])
+        return await self.environment.rollout(prompt_of(self.tokenizer, **row), self.policy, seed=seed)
+
+    def play(self, *turns: str, **row: Any) -> Any:
+        return self.runner.run(self.episode(*turns, **row))
+
+    def together(self, *episodes: Any) -> list[Rollout]:
+        async def gathered() -> list[Rollout]:
+            return await asyncio.gather(*episodes)
+
+        return self.runner.run(gathered())
+
+    def result_of(self, code: str, **row: Any) -> str:
+        return str(self.play(call("python", code=code), "Done.", **row).episode.messages[1]["content"])
+
+
+@contextmanager
+def player(**environment: Any) -> Iterator[Player]:
+    before, stack = set(psutil.Process().children(recursive=True)), AsyncExitStack()
+    with asyncio.Runner() as runner, pytest.MonkeyPatch.context() as patch:
+        patch.setenv(env.ALLOCATOR_TOKEN, "the-job's-token")
+        patch.setenv("SEARCH_API_KEY", "the-tool's-own-key")
+        patch.delenv("OPENAI_API_KEY", raising=False)
+        patch.delenv("OPENAI_BASE_URL", raising=False)
+        try:
+            yield Player(runner, stack, environment)
+            started = set(psutil.Process().children(recursive=True)) - before
+        finally:
+            runner.run(stack.aclose())
+    assert not [each for each in started if is_running(each.pid)]
+
+
+def is_running(pid: int) -> bool:
+    try:
+        return bool(psutil.Process(pid).status() != psutil.STATUS_ZOMBIE)
+    except psutil.NoSuchProcess:
+        return False
+
+
+@pytest.fixture(scope="module")
+def tools() -> Iterator[Player]:
+    with player(tools=["users_tools:shout"], **{"class": "users_tools:Counter"}) as found:
+        yield found
+
+
+@pytest.fixture(scope="module")
+def agent() -> Iterator[Player]:
+    with player(agent="users_agents:Agent") as found:
+        yield found
+
+
+@pytest.mark.parametrize("streams", [False, True])
+def test_both_entrances_record_the_same_tokens(tools: Player, agent: Player, streams: bool) -> None:
+    one, other = tools.play(*COUNTING), agent.play(*COUNTING, does="count", streams=streams)
+    assert (one.outcome, other.outcome, other.message) == ("accepted", "accepted", "")
+    for name in ("token_ids", "loss_mask", "logprobs"):
+        assert getattr(one, name).tolist() == getattr(other, name).tolist()
+    assert [each.request for each in tools.policy.drawn] == [each.request for each in agent.policy.drawn]
+    assert one.episode.messages == other.episode.messages
+    assert (one.episode.num_turns, one.episode.num_tool_calls, one.text) == (3, 3, "It is 7.")
+
+
+def test_reset_gets_the_row_and_adds_to_the_prompt_and_the_reward_sees_the_object(tools: Player) -> None:
+    tools.play()
+    rollout = tools.play(call("add", step=2), "Done.", start=5, on_reset="' Count.'")
+    assert "Go. Count.<|im_end|>" in tools.policy.read(0)
+    assert rollout.outcome == "accepted"
+    assert (tools.ending.state["count"], tools.ending.state["doubled"]) == (7, 14)
+    assert tools.ending.state["num_resets"] > 1
+
+
+@pytest.mark.parametrize(
+    ("turn", "told", "recorded"),
+    [
+        (call("shout", text="hey"), "HEY", ""),
+        (call("python", code="None"), "None", ""),
+        (call("python", code="[{'type': 'text', 'text': 'a'}]"), "a", ""),
+        (call("python", code="chr(0xd800)"), "?", ""),
+        (call("python", code="'x' * 10**7"), "x" * 512 + "…", ""),
+        (call("python", code="signal.signal(signal.SIGALRM, signal.SIG_DFL) and 0"), "0", ""),
+        (
+            call("python", code="1/0"),
+            "{'error': 'division by zero'}",
+            "python raised ZeroDivisionError: division by zero",
+        ),
+        (call("python", code="sys.exit(3)"), "{'error': '3'}", "python raised SystemExit: 3"),
+        (call("reset"), "{'error': 'Tool reset not found.'}", ""),
+        (call("get_reward"), "{'error': 'Tool get_reward not found.'}", ""),
+        (call("add"), "{'error': \"Counter.add() missing 1 required positional argument: 'step'\"}", ""),
+    ],
+    ids=lambda text: text[-30:],
+)
+def test_the_policy_is_told_results_and_errors(tools: Player, turn: str, told: str, recorded: str) -> None:
+    rollout = tools.play(turn, "Done.")
+    assert rollout.is_judged
+    assert rollout.episode.messages[1]["content"].replace("Handlers.SIG_DFL", "0") == told
+    assert rollout.episode.tool_error == (recorded and f"users_tools:Counter.{recorded}")
+
+
+def test_a_tool_that_fails_costs_only_its_own_episode(tools: Player) -> None:
+    faults = {
+        "time.sleep(600)": ("timeout", "took longer than 3 s"),
+        "__import__('ctypes').PyDLL(None).sleep(600)": ("timeout", "took longer than 3 s"),  # blocks all threads
+        "os._exit(3)": ("error", "crashed its worker with exit code 3"),
+        "os.kill(os.getpid(), 9)": ("error", "crashed its worker with exit code -9"),
+        "(b'x' * 2**28, time.sleep(600))": ("error", "used more than the 0.25 GiB of environment.workerMemoryGib"),
+    }
+    found = tools.together(
+        *(tools.episode(call("python", code=code)) for code in faults), *(tools.episode(*COUNTING) for _ in range(12))
+    )
+    expected = [(outcome, f"environment: users_tools:Counter.python {words}") for outcome, words in faults.values()]
+    assert [(each.outcome, each.message) for each in found] == [*expected, *[("accepted", "")] * 12]
+    assert all(each.num_generated for each in found)
+
+
+@pytest.mark.parametrize(
+    ("row", "words"),
+    [
+        ({"on_reset": "{}['level']"}, "reset raised KeyError: 'level'"),
+        ({"on_reset": "(1, 2)"}, "reset returned (1, 2) (tuple); return text or None"),
+        ({"on_reward": "1/0"}, "get_reward raised ZeroDivisionError"),
+        ({"on_reward": "'good'"}, "get_reward returned 'good' (str)"),
+        ({"on_reward": "float('nan')"}, "get_reward returned nan"),
+    ],
+)
+def test_a_class_that_fails_is_named_and_gives_no_reward(tools: Player, row: dict[str, str], words: str) -> None:
+    rollout = tools.play(**row)
+    assert (rollout.outcome, rollout.reward) == ("error", None)
+    assert rollout.message.startswith(f"environment: users_tools:Counter.{words}")
+
+
+def test_at_the_last_turn_no_tool_is_called_and_the_episode_is_judged(tools: Player) -> None:
+    rollout = tools.play(call("add", step=1), start=4)
+    assert (rollout.episode.num_turns, rollout.reward, rollout.finish_reason) == (4, 7, "length")
+
+
+def test_random_numbers_depend_on_the_episode_and_not_on_the_process(tools: Player) -> None:
+    first, second, again = (tools.result_of("random.random()", seed=seed) for seed in (1, 2, 1))
+    assert first == again != second
+
+
+def test_a_tool_lacks_the_job_s_token_and_its_own_key_is_not_recorded(tools: Player) -> None:
+    assert tools.result_of(f"os.environ.get({env.ALLOCATOR_TOKEN!r})") == "None"
+    assert tools.result_of("len(os.environ['SEARCH_API_KEY']), os.environ['SEARCH_API_KEY']") == '(18, "***")'
+    assert "own-key" not in tools.play(call("python", code="int(os.environ['SEARCH_API_KEY'])")).episode.tool_error
+
+
+def test_episodes_go_on_after_the_process_that_is_copied_was_killed(tools: Player) -> None:
+    original = int(tools.result_of("os.getppid()"))
+    assert original != os.getpid()
+    psutil.Process(original).kill()
+    tools.runner.run(asyncio.sleep(0.3))
+    found = tools.together(*(tools.episode(*COUNTING) for _ in range(12)))
+    assert {each.outcome for each in found} == {"accepted"}
+
+
+@pytest.mark.parametrize("entrance", ["tools", "agent"])
+def test_a_failure_of_the_servers_is_not_blamed_on_the_environment(
+    entrance: str, request: pytest.FixtureRequest
+) -> None:
+    class Failing(Scripted):
+        async def __call__(self, *_: Any) -> Any:
+            raise RolloutError("no server")
+
+    own = request.getfixturevalue(entrance)
+    with pytest.raises(RolloutError, match="no server"):
+        own.runner.run(own.environment.rollout(prompt_of(own.tokenizer, does="count"), Failing(None, ()), seed=0))
+
+
+@pytest.mark.parametrize(
+    ("does", "reward", "num_parts"), [("summarise", 1, 2), ("together", 3, 3), ("use_variables", 1, 1)]
+)
+def test_an_episode_is_one_sample_whatever_the_agent_asks(
+    agent: Player, does: str, reward: int, num_parts: int
+) -> None:
+    rollout = agent.play(does=does)
+    assert (rollout.message, rollout.reward, len(rollout.starts) + 1) == ("", reward, num_parts)
+    assert rollout.num_generated == sum(len(each.token_ids) for each in agent.policy.drawn)
+
+
+def test_an_agent_is_judged_at_a_limit_whether_it_ends_by_itself_or_not(agent: Player) -> None:
+    ended, stopped = agent.play(call("add", step=1), does="count"), agent.play(does="insist")
+    assert [(each.reward, each.finish_reason, each.episode.num_turns) for each in (ended, stopped)] == [
+        (4, "length", 4),
+        (0, "length", 4),
+    ]
+
+
+def test_an_agent_that_fails_costs_only_its_own_episode(agent: Player) -> None:
+    faults = [
+        ({"does": "evaluate", "code": "time.sleep(600)"}, "timeout", "took longer than 3 s between two turns"),
+        ({"does": "evaluate", "code": "os._exit(3)"}, "error", "crashed its worker with exit code 3"),
+        ({"does": "evaluate", "code": "{}['answer']"}, "error", "raised KeyError: 'answer'"),
+        ({"does": "evaluate", "code": "{'id': 1.0}"}, "error", "returned {'id': 1.0} (dict)"),
+        ({"does": "nothing"}, "error", "ended without a turn of the policy"),
+        ({"does": "retry_forever"}, "timeout", "took longer than 3 s between two turns"),
+    ]
+    *failed, other = agent.together(
+        *(agent.episode(**row) for row, _, _ in faults), agent.episode(*COUNTING, does="count")
+    )
+    assert other.outcome == "accepted"
+    for rollout, (_, outcome, words) in zip(failed, faults, strict=True):
+        assert rollout.message.startswith(f"environment: users_agents:Agent {words}")
+        assert rollout.outcome == outcome
+
+
+@pytest.mark.parametrize(
+    ("row", "words"),
+    [
+        ({"options": {"n": 2}}, "n: Input should be 1"),
+        ({"options": {"tool_choice": "required"}}, "tool_choice: Input should be 'auto' or 'none'"),
+        ({"options": {"response_format": {"type": "json_object"}}}, "response_format.type"),
+        ({"options": {"messages": []}}, "messages: List should have at least 1 item"),
+        ({"options": {"messages": [{"role": "user", "content": [{"type": "image_url"}]}]}}, "messages.0.content"),
+        ({"does": "use_responses"}, "/v1/responses is not served; use /v1/chat/completions"),
+    ],
+)
+def test_a_request_that_cannot_be_served_says_why(agent: Player, row: dict[str, Any], words: str) -> None:
+    assert words in agent.play(**{"does": "request"} | row).message
+
+
+def test_a_key_ends_with_its_episode(agent: Player) -> None:
+    agent.play(does="count")
+    assert "AuthenticationError" in agent.play(does="use_an_old_key").message
+
+
+def test_a_dictionary_of_classes_is_chosen_from_by_a_column() -> None:
+    with player(**{"class": "users_tools:BOTH"}) as both:
+        assert both.play(*COUNTING, environment="counter").outcome == "accepted"
+        both.play(environment="riddle")
+        assert "Go. What has keys?" in both.policy.read()
+        assert "step" not in both.policy.read()
+        assert (
+            "has no entry 'maze'; column environment must have one of counter, riddle"
+            in both.play(environment="maze").message
+        )
+
+
+@pytest.mark.parametrize(
+    ("environment", "words"),
+    [
+        ({"tools": ["nowhere:add"]}, "spec.environment.tools: 'nowhere' in 'nowhere:add' cannot be imported"),
+        ({"tools": ["users_tools:undescribed"]}, "has the tool undescribed, which cannot be described .*docstring"),
+        ({"class": "users_tools:WithoutReset"}, "spec.environment.class: users_tools:WithoutReset has no method reset"),
+        ({"class": "users_tools:Broken"}, "users_tools:Broken raised ConnectionError: the database is down"),
+        ({"class": "users_tools:Counter"}, "has get_reward, which would not count; set reward.type: environment"),
+        ({"agent": "users_tools:Riddle"}, "spec.environment.agent: users_tools:Riddle has no method run"),
+    ],
+)
+def test_code_that_cannot_be_used_is_refused_before_the_first_episode(environment: dict[str, Any], words: str) -> None:
+    with pytest.raises(ValueError, match=words):
+        check_environment(spec_with(environment))

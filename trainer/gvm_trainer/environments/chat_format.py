@@ -1,0 +1,241 @@
+"""Between messages and token IDs: renders what the policy reads, and parses what it wrote.
+
+What the policy wrote is never encoded again. Later messages are rendered behind a stand-in for its turn, and only the
+tokens after that turn are kept.
+"""
+
+import copy
+import json
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from datetime import datetime
+from typing import Any, NamedTuple
+
+from jinja2 import TemplateError
+from transformers import PreTrainedTokenizerBase
+from transformers.utils.chat_parsing.response_templates import load_response_template
+from trl import chat_template_utils as trl_templates
+
+from gvm_api.spec import JobSpec
+from gvm_trainer.environments.hosted import MOST_CHARACTERS_PER_TOKEN
+
+Message = dict[str, Any]
+"""As chat templates take it: `content` is text, and the arguments of `tool_calls` are objects."""
+Tools = Sequence[dict[str, Any]]
+"""JSON schemas of functions."""
+
+_BREAK = "\ufdd0"
+"""A noncharacter. The text on its two sides is encoded separately, so no token reaches across it."""
+_STAND_IN = "seventeen"
+
+
+class UnrenderableError(ValueError):
+    """The chat template rejects a conversation, or the model's calls of tools cannot be read."""
+
+
+class Rendered(NamedTuple):
+    """Text for the policy to read, and its tokens."""
+
+    text: str
+    token_ids: Sequence[int]
+
+
+class ChatFormat:
+    """The model's way to write conversations.
+
+    If its chat template changes earlier turns when later ones follow, the tokenizer gets TRL's variant for training. It
+    also gets the response template. Both are then saved with the trained model.
+
+    Raises:
+        ValueError: the model cannot hold the job's conversations. The message names the spec's field.
+    """
+
+    def __init__(self, spec: JobSpec, tokenizer: PreTrainedTokenizerBase) -> None:
+        assert spec.environment is not None
+        self._why_no_tools = _prepare(spec, tokenizer)
+        if self._why_no_tools and spec.environment.agent is None:
+            raise ValueError(self._why_no_tools)
+        self._tokenizer = copy.deepcopy(tokenizer)  # other threads change the settings of the original
+        self._variables = {"strftime_now": datetime.now().strftime, **spec.model.template_variables}
+        self._most_result_tokens = spec.environment.max_tool_result_tokens
+        self._response_template = _loaded(tokenizer.response_template)
+        added = tokenizer.added_tokens_decoder
+        self._special = {number: token.content for number, token in added.items() if token.special}
+        # Tags such as </tool_response>, and in some models those of the roles, are added tokens but not special ones.
+        tags = [token.content for token in added.values() if token.content in str(tokenizer.chat_template)]
+        self._in_prompts = _inside(self._special.values())
+        self._in_results = _inside([*self._special.values(), *(tag for tag in tags if re.search(r"[<\[]", tag))])
+        self._before: dict[str, str] = {}
+        answered = self._render([_said("user"), _said("assistant")], {})
+        self._end_of_turn = answered.rpartition(_STAND_IN)[2].rstrip()
+
+    def opening(self, messages: Sequence[Message], tools: Tools, variables: Mapping[str, Any]) -> Rendered:
+        """A whole conversation, up to where the policy continues. It continues a last message of the assistant.
+
+        Raises:
+            UnrenderableError: see there.
+        """
+        if tools and self._why_no_tools:
+            raise UnrenderableError(self._why_no_tools)
+        first_turn = next((at for at, each in enumerate(messages) if each["role"] == "assistant"), len(messages))
+        safe = [self._as_text(each, is_result=at > first_turn) for at, each in enumerate(messages)]
+        ending = "continue_final_message" if messages[-1]["role"] == "assistant" else "add_generation_prompt"
+        with_tools = {"tools": _broken(list(tools), self._in_prompts)} if tools else {}
+        text = self._render(safe, {**variables, **with_tools, ending: True})
+        return Rendered(text.replace(_BREAK, ""), self._encode(text))
+
+    def continuation(
+        self, turn: Message, last_token: int, messages: Sequence[Message], variables: Mapping[str, Any]
+    ) -> Rendered | None:
+        """What lies between a turn of the policy and its next one. None if the template cannot append the messages.
+
+        Args:
+            turn: the turn as `read` parsed it.
+            last_token: its last sampled token.
+            messages: those that follow it.
+            variables: the row's variables for the chat template.
+
+        Raises:
+            UnrenderableError: see there.
+        """
+        if messages[-1]["role"] == "assistant":
+            return None
+        calls = [call | {"function": call["function"] | {"arguments": {}}} for call in turn.get("tool_calls", ())]
+        stand_in = {"role": "assistant", "content": "", "tool_calls": calls} if calls else _said("assistant")
+        start = [_said("user"), self._as_text(stand_in, is_result=False)]
+        before = self._rendered_once(start, variables).rstrip()
+        safe = [self._as_text(each, is_result=True) for each in messages]
+        whole = self._render([*start, *safe], {**variables, "add_generation_prompt": True})
+        if not whole.startswith(before):
+            return None
+        text = whole[len(before) :]
+        if last_token not in self._special:  # the turn was cut, and the template has to end it
+            text = self._end_of_turn + text
+        elif not before.endswith(self._special[last_token]):  # some models stop on the next message's first token
+            text = text.removeprefix(self._special[last_token])
+        # Behind a special token, because some tokenizers put a space before the start of a text.
+        anchor = next(iter(self._special.values()), "")
+        return Rendered(text.replace(_BREAK, ""), self._encode(anchor + text)[bool(anchor) :])
+
+    def read(self, token_ids: Sequence[int], *, after: str, tools: Tools) -> Message:
+        """The message that the policy wrote after a text. A turn with a malformed call is only text."""
+        text = self.decode(token_ids)
+        ending = self._special.get(token_ids[-1], "")
+        if self._response_template is not None and tools:
+            with suppress(ValueError, TypeError, LookupError, RecursionError):
+                parsed = self._tokenizer.parse_response(text, self._response_template, prefix=after, tools=list(tools))
+                return _checked(parsed, ending)
+        return {"role": "assistant", "content": text.removesuffix(ending)}
+
+    def decode(self, token_ids: Sequence[int]) -> str:
+        """The text of tokens, including the special ones."""
+        return str(self._tokenizer.decode(list(token_ids), clean_up_tokenization_spaces=False))
+
+    def is_special(self, token_id: int) -> bool:
+        """Whether a token is a special one, such as those that end a turn."""
+        return token_id in self._special
+
+    def shortened(self, message: Message) -> Message:
+        """The message itself, unless it is a tool's result with more than `maxToolResultTokens`."""
+        most, text = self._most_result_tokens, message["content"]
+        if message["role"] != "tool" or len(text.encode()) < most:
+            return message
+        begun = text[: most * MOST_CHARACTERS_PER_TOKEN]
+        token_ids = self._encode(_broken(begun, self._in_results))
+        if begun == text and len(token_ids) <= most:
+            return message
+        return message | {"content": self.decode(token_ids[:most]).rstrip("\ufffd") + "…"}
+
+    def _as_text(self, message: Message, *, is_result: bool) -> Message:
+        """The message, in which nothing becomes a special token. In a result, nothing becomes a template's tag."""
+        is_result = is_result and message["role"] != "assistant"
+        safe: Message = _broken(message, self._in_results if is_result else self._in_prompts)
+        return safe
+
+    def _rendered_once(self, messages: list[Message], variables: Mapping[str, Any]) -> str:
+        key = repr((messages, variables))
+        if key not in self._before:
+            if len(self._before) > 1024:
+                self._before.clear()
+            self._before[key] = self._render(messages, variables)
+        return self._before[key]
+
+    def _render(self, messages: list[Message], variables: Mapping[str, Any]) -> str:
+        try:
+            return str(
+                self._tokenizer.apply_chat_template(messages, tokenize=False, **{**self._variables, **variables})
+            )
+        except (TemplateError, TypeError, ValueError) as error:
+            raise UnrenderableError(f"spec.model.chatTemplate: the template rejects the messages ({error})") from error
+
+    def _encode(self, text: str) -> list[int]:
+        pieces = self._tokenizer(text.split(_BREAK), add_special_tokens=False, verbose=False).input_ids
+        return [token_id for piece in pieces for token_id in piece]
+
+
+def _prepare(spec: JobSpec, tokenizer: PreTrainedTokenizerBase) -> str:
+    """Give the tokenizer its two templates. Returns why the model cannot call tools, or ""."""
+    if not (tokenizer.chat_template and spec.dataset.use_chat_template):
+        raise ValueError(
+            f"spec.environment: episodes are chats, but no chat template is applied for {spec.model.path}; set "
+            "spec.model.chatTemplate, and leave spec.dataset.useChatTemplate on"
+        )
+    tokenizer.response_template = spec.model.response_template or tokenizer.response_template
+    if tokenizer.response_template is None:
+        with suppress(ValueError):  # TRL does not know the chat template
+            trl_templates.add_response_schema(tokenizer)
+    if not trl_templates.supports_tool_calling(tokenizer):
+        return (
+            f"spec.model.chatTemplate: the chat template of {spec.model.path} leaves out calls of tools or their "
+            "results; use a model that was trained with tools, or set a template that has them"
+        )
+    if not trl_templates.is_chat_template_prefix_preserving(tokenizer):
+        with suppress(ValueError):  # TRL has no variant of it, so every turn begins a new sequence
+            tokenizer.chat_template = trl_templates.get_training_chat_template(tokenizer) or tokenizer.chat_template
+    if tokenizer.response_template is None:
+        return (
+            f"spec.model.responseTemplate: is missing, and it is not known how {spec.model.path} writes calls of "
+            "tools; describe that with a `response_template` of transformers"
+        )
+    return ""
+
+
+def _loaded(template: dict[str, Any] | None) -> Any:
+    try:
+        return template and load_response_template(template)
+    except (ValueError, TypeError, AttributeError) as error:
+        raise ValueError(f"spec.model.responseTemplate: transformers cannot use it ({error}); correct it") from error
+
+
+def _checked(parsed: Any, ending: str) -> Message:
+    """A parsed turn in the shape that the rest relies on. Raises an error if it is not JSON or a call has no name."""
+    message = {"role": "assistant", **parsed, "content": str(parsed.get("content") or "").removesuffix(ending)}
+    functions = [call["function"] for call in message.pop("tool_calls", None) or ()]
+    if not all(isinstance(function["name"], str) for function in functions):
+        raise TypeError("a tool's name is text")
+    if functions:
+        message["tool_calls"] = [
+            {"type": "function", "function": {"name": each["name"], "arguments": each.get("arguments") or {}}}
+            for each in functions
+        ]
+    json.dumps(message, ensure_ascii=False, allow_nan=False).encode()
+    return message
+
+
+def _said(role: str) -> Message:
+    return {"role": role, "content": _STAND_IN}
+
+
+def _inside(tokens: Iterable[str]) -> re.Pattern[str]:
+    """Matches the first character of each of the tokens."""
+    return re.compile(f"(?=(?:{'|'.join(re.escape(each) for each in tokens if each) or '(?!)'})).", re.DOTALL)
+
+
+def _broken(value: Any, pattern: re.Pattern[str]) -> Any:
+    """JSON data with a break after each match of the pattern in its texts."""
+    if isinstance(value, str):
+        return pattern.sub(rf"\g<0>{_BREAK}", value)
+    if isinstance(value, dict):
+        return {_broken(key, pattern): _broken(each, pattern) for key, each in value.items()}
+    return [_broken(each, pattern) for each in value] if isinstance(value, list) else value

@@ -1,0 +1,48 @@
+"""Sets up the environment that a job asks for."""
+
+from contextlib import AsyncExitStack
+from typing import NamedTuple
+
+from transformers import PreTrainedTokenizerBase
+
+from gvm_api.spec import JobSpec
+from gvm_trainer.environments.base import Environment
+from gvm_trainer.environments.single_turn import SingleTurn
+from gvm_trainer.environments.startup import start_workers
+from gvm_trainer.rewards.base import Reward
+from gvm_trainer.rewards.response_text import ResponseText
+
+
+class Opened(NamedTuple):
+    """An environment that is ready."""
+
+    environment: Environment
+    checksum: str = ""
+    """Of the user's files. If they are edited, episodes that were stored for replay are discarded."""
+
+
+async def open_environment(
+    stack: AsyncExitStack, spec: JobSpec, tokenizer: PreTrainedTokenizerBase, text: ResponseText, reward: Reward
+) -> Opened:
+    """The job's environment, for as long as the stack is open.
+
+    Raises:
+        ValueError: the user's code or the model cannot be used. The message names the spec's field.
+    """
+    if spec.environment is None:
+        return Opened(SingleTurn(text, reward))
+    from gvm_trainer.environments.agent_run import AgentRun  # single turns need neither TRL nor a web server
+    from gvm_trainer.environments.chat_format import ChatFormat
+    from gvm_trainer.environments.endpoint import Endpoint
+    from gvm_trainer.environments.episodes import Entrance, Episodes
+    from gvm_trainer.environments.tool_loop import ToolLoop
+
+    chat = ChatFormat(spec, tokenizer)
+    workers, about = await start_workers(stack, spec)
+    entrance: Entrance
+    if spec.environment.agent is None:
+        entrance = ToolLoop(spec, about.tools)
+    else:
+        entrance = AgentRun(spec.environment, await stack.enter_async_context(Endpoint.serving()))
+    episodes = Episodes(spec=spec, chat=chat, workers=workers, entrance=entrance, text=text, reward=reward)
+    return Opened(episodes, about.checksum)

@@ -1,0 +1,219 @@
+"""An OpenAI-compatible `/v1/chat/completions` on the loopback address. Each API key belongs to one running episode."""
+
+import asyncio
+import json
+import secrets
+import socket
+import time
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from typing import Annotated, Any, Literal, NamedTuple, Self
+
+import uvicorn
+from fastapi import FastAPI, Request, Response
+from fastapi.responses import JSONResponse
+from pydantic import BaseModel, Field, Json, ValidationError, field_validator
+from starlette.requests import ClientDisconnect
+
+from gvm_trainer.environments.chat_format import Message
+from gvm_trainer.environments.recorder import Turn
+
+MODEL = "policy"
+_MOST_BYTES = 32 * 2**20
+_MOST_WAITING = 64
+"""Requests of one episode."""
+
+
+class _Function(BaseModel):
+    name: str
+    arguments: Json[Any] | dict[str, Any] | Literal[""] = ""
+
+
+class _Call(BaseModel):
+    id: str = ""
+    function: _Function
+
+
+class _Text(BaseModel):
+    type: Literal["text"]
+    text: str
+
+
+class _Message(BaseModel):
+    role: Literal["system", "developer", "user", "assistant", "tool"]
+    content: str | list[_Text] | None = None
+    reasoning_content: str | None = None
+    tool_calls: list[_Call] | None = None
+    tool_call_id: str = ""
+
+    def for_templates(self, names: dict[str, str]) -> Message:
+        """The message as chat templates take it. `names` has the tool's name for the ID of each call."""
+        content = "".join(part.text for part in self.content) if isinstance(self.content, list) else self.content
+        message: Message = {"role": "system" if self.role == "developer" else self.role, "content": content or ""}
+        if self.reasoning_content:
+            message["reasoning_content"] = self.reasoning_content
+        if self.tool_calls:
+            functions = [{"name": c.function.name, "arguments": c.function.arguments or {}} for c in self.tool_calls]
+            message["tool_calls"] = [
+                {"type": "function", "function": function, "id": call.id}
+                for call, function in zip(self.tool_calls, functions, strict=True)
+            ]
+        if self.role == "tool":
+            message |= {"name": names.get(self.tool_call_id, ""), "tool_call_id": self.tool_call_id}
+        return message
+
+
+class _Format(BaseModel):
+    type: Literal["text"]
+
+
+class ChatRequest(BaseModel):
+    """What counts of a request. The job decides the distribution, so `temperature`, `seed` and the like are ignored.
+
+    What would force the policy's hand, such as `tool_choice: required` or a JSON schema, is refused.
+    """
+
+    messages: Annotated[list[_Message], Field(min_length=1)]
+    tools: list[dict[str, Any]] | None = None
+    tool_choice: Literal["auto", "none"] | None = None
+    response_format: _Format | None = None
+    n: Literal[1] | None = None
+    max_tokens: Annotated[int, Field(ge=1)] | None = None
+    max_completion_tokens: Annotated[int, Field(ge=1)] | None = None
+    stop: list[str] = []
+    stream: bool | None = None
+    stream_options: dict[str, Any] | None = None
+
+    @field_validator("stop", mode="before")
+    @classmethod
+    def _as_list(cls, stop: Any) -> Any:
+        return [each for each in (stop if isinstance(stop, list) else [stop]) if each]
+
+    def conversation(self) -> list[Message]:
+        """The messages as chat templates take them."""
+        names = {call.id: call.function.name for message in self.messages for call in message.tool_calls or ()}
+        return [message.for_templates(names) for message in self.messages]
+
+
+class Refusal(NamedTuple):
+    """Why a request gets no turn, with the code that OpenAI has for it."""
+
+    message: str
+    code: str = "invalid_request"
+
+
+class Asked(NamedTuple):
+    """A request, and where its answer goes."""
+
+    request: ChatRequest
+    answer: asyncio.Future[Turn | Refusal]
+
+
+class Endpoint:
+    """Passes each request to the episode whose key it has. Answers with a stream only after the turn is complete."""
+
+    def __init__(self, url: str) -> None:
+        self.url = url
+        self._episodes: dict[str, asyncio.Queue[Asked]] = {}
+
+    @classmethod
+    @asynccontextmanager
+    async def serving(cls) -> AsyncIterator[Self]:
+        """An endpoint on a free port, in this event loop."""
+        with socket.create_server(("127.0.0.1", 0), backlog=4096) as listener:
+            listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # or each answer's body waits 40 ms
+            endpoint = cls(f"http://127.0.0.1:{listener.getsockname()[1]}/v1")
+            app = FastAPI(openapi_url=None)
+            app.add_route("/v1/chat/completions", endpoint._complete, methods=["POST"])
+            app.add_route("/v1/models", _models)
+            app.add_exception_handler(404, _not_found)
+            config = uvicorn.Config(
+                app, log_config=None, log_level="error", lifespan="off", ws="none", timeout_graceful_shutdown=1
+            )
+            config.timeout_keep_alive = 600  # a connection that closes while it is reused would repeat a request
+            server = _Server(config)
+            running = asyncio.create_task(server.serve([listener]))
+            try:
+                yield endpoint
+            finally:
+                server.should_exit = True
+                await running
+
+    @contextmanager
+    def episode(self) -> Iterator[tuple[str, asyncio.Queue[Asked]]]:
+        """A key that is valid in this block, and the requests that come with it."""
+        key = f"episode-{secrets.token_hex(16)}"
+        requests = self._episodes[key] = asyncio.Queue(_MOST_WAITING)
+        try:
+            yield key, requests
+        finally:
+            del self._episodes[key]
+            while not requests.empty():
+                requests.get_nowait().answer.set_result(Refusal("the episode has ended"))
+
+    async def _complete(self, request: Request) -> Response:
+        body = bytearray()
+        try:
+            async for chunk in request.stream():
+                body += chunk
+                if len(body) > _MOST_BYTES:
+                    return _error(413, Refusal(f"the request has more than {_MOST_BYTES // 2**20} MiB"))
+        except ClientDisconnect:  # its process was killed
+            return _error(400, Refusal("the request is incomplete"))
+        requests = self._episodes.get(request.headers.get("authorization", "").removeprefix("Bearer "))
+        if requests is None:
+            return _error(401, Refusal("no running episode has this key; use the api_key of run()", "invalid_api_key"))
+        try:
+            asked = Asked(ChatRequest.model_validate_json(body), asyncio.get_running_loop().create_future())
+            requests.put_nowait(asked)
+        except ValidationError as error:
+            fault = error.errors(include_url=False)[-1]
+            place = ".".join(map(str, fault["loc"])) or "the body"
+            return _error(400, Refusal(f"{place}: {fault['msg']}, not {str(fault['input'])[:80]!r}"))
+        except asyncio.QueueFull:
+            return _error(429, Refusal(f"{_MOST_WAITING} requests of this episode are waiting", "rate_limit_exceeded"))
+        answer = await asyncio.shield(asked.answer)
+        return _error(400, answer) if isinstance(answer, Refusal) else _answer(asked.request, answer)
+
+
+class _Server(uvicorn.Server):
+    @contextmanager
+    def capture_signals(self) -> Iterator[None]:
+        yield  # they are the learner's
+
+
+def _answer(request: ChatRequest, turn: Turn) -> Response:
+    calls = [
+        call | {"function": call["function"] | {"arguments": json.dumps(call["function"]["arguments"])}}
+        for call in turn.message.get("tool_calls", ())
+    ]
+    message = turn.message | ({"tool_calls": calls} if calls else {})
+    reason = "length" if turn.is_cut_off else "tool_calls" if calls else "stop"
+    head = {"id": f"chatcmpl-{secrets.token_hex(12)}", "created": int(time.time()), "model": MODEL}
+    read, written = turn.num_read, turn.num_written
+    usage = {"prompt_tokens": read, "completion_tokens": written, "total_tokens": read + written}
+    if not request.stream:
+        choice = {"index": 0, "message": message, "finish_reason": reason}
+        return JSONResponse(head | {"object": "chat.completion", "choices": [choice], "usage": usage})
+    delta = message | ({"tool_calls": [{"index": at, **call} for at, call in enumerate(calls)]} if calls else {})
+    chunks: list[dict[str, Any]] = [
+        {"choices": [{"index": 0, "delta": delta, "finish_reason": None}]},
+        {"choices": [{"index": 0, "delta": {}, "finish_reason": reason}]},
+    ]
+    if (request.stream_options or {}).get("include_usage"):
+        chunks.append({"choices": [], "usage": usage})
+    events = [*(json.dumps(head | {"object": "chat.completion.chunk"} | chunk) for chunk in chunks), "[DONE]"]
+    return Response("".join(f"data: {event}\n\n" for event in events), media_type="text/event-stream")
+
+
+def _error(status: int, refusal: Refusal) -> Response:
+    error = {"message": refusal.message, "type": "invalid_request_error", "param": None, "code": refusal.code}
+    return JSONResponse({"error": error}, status)
+
+
+async def _models(_: Request) -> Response:
+    return JSONResponse({"object": "list", "data": [{"id": MODEL, "object": "model", "created": 0, "owned_by": "gvm"}]})
+
+
+async def _not_found(request: Request, _: Exception) -> Response:
+    return _error(404, Refusal(f"{request.url.path} is not served; use /v1/chat/completions"))

@@ -1,0 +1,62 @@
+"""What episodes with tools and with an agent have in common: a worker of their own, a recorder, and one verdict."""
+
+from dataclasses import dataclass, replace
+from typing import Any, Protocol
+
+from gvm_api.spec import JobSpec
+from gvm_trainer.environments.base import Generate
+from gvm_trainer.environments.chat_format import ChatFormat, UnrenderableError
+from gvm_trainer.environments.recorder import Recorder
+from gvm_trainer.prompt import Prompt
+from gvm_trainer.rewards.base import Ending, Reward, judged
+from gvm_trainer.rewards.response_text import ResponseText
+from gvm_trainer.samples import Rollout
+from gvm_trainer.workers.forks import Forks
+from gvm_trainer.workers.text import CallError, line
+from gvm_trainer.workers.worker import Worker
+
+FAULT = "environment: "
+"""Begins the message of a rollout that is unjudged because its episode failed."""
+
+
+class Entrance(Protocol):
+    """Decides what the policy reads in each turn."""
+
+    async def play(self, worker: Worker, recorder: Recorder) -> tuple[float | None, dict[str, Any]]:
+        """Play the episode to its end. Returns `reward` and `state` of its `Ending`.
+
+        Raises:
+            CallError: the user's code failed. The message begins with its name.
+        """
+        ...
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Episodes:
+    """An environment of several turns. An episode that reaches a limit is judged, and one that fails is not."""
+
+    spec: JobSpec
+    chat: ChatFormat
+    workers: Forks
+    entrance: Entrance
+    text: ResponseText
+    reward: Reward
+
+    async def rollout(self, prompt: Prompt, generate: Generate, *, seed: int) -> Rollout:
+        """See `Environment.rollout`."""
+        recorder = Recorder(self.spec, self.chat, prompt, generate, seed)
+        try:
+            async with self.workers.lent() as worker:
+                reward, state = await self.entrance.play(worker, recorder)
+        except (CallError, UnrenderableError) as error:
+            is_timeout = isinstance(error, CallError) and error.is_timeout
+            message = FAULT + line(str(error))
+            return replace(recorder.rollout(self.text), outcome="timeout" if is_timeout else "error", message=message)
+        rollout = recorder.rollout(self.text)
+        ending = Ending(messages=recorder.messages, transcript=recorder.transcript, reward=reward, state=state)
+        return judged(rollout, await self.reward.score(prompt, rollout, ending))
+
+
+def named(name: str, error: CallError) -> CallError:
+    """The error, beginning with the name of what was called."""
+    return CallError(f"{name} {error}", is_timeout=error.is_timeout)

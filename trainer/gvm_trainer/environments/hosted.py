@@ -1,0 +1,219 @@
+"""The user's tools, class or agent, inside a worker process. Loads no torch, and returns only plain data."""
+
+import asyncio
+import inspect
+import json
+import os
+import random
+import sys
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from typing import Any, NamedTuple
+
+from gvm_api.spec.environment import EnvironmentSpec
+from gvm_trainer.rewards.score import as_number
+from gvm_trainer.workers import imports
+from gvm_trainer.workers.credentials import redacted, secrets
+from gvm_trainer.workers.text import CallError, line, raised
+
+ROUTE_COLUMN = "environment"
+"""Chooses the class of a row, if `environment.class` names a dictionary of them."""
+
+MOST_CHARACTERS_PER_TOKEN = 64
+_MOST_STATE_CHARACTERS = 2**20
+
+
+class Description(NamedTuple):
+    """What the learner needs to know before the first episode."""
+
+    tools: dict[str | None, list[dict[str, Any]]]
+    """JSON schemas by the name of the class in its dictionary, or under None."""
+    has_reward: bool
+    checksum: str
+
+
+def prepare(spec: EnvironmentSpec) -> None:
+    """Import the user's modules. Raises ValueError if that fails."""
+    _Imported.of(spec)
+    for name in ("no_proxy", "NO_PROXY"):  # requests for turns must not leave the machine
+        os.environ[name] = ",".join(
+            filter(None, [os.environ.get(name) or os.environ.get(name.swapcase()), "127.0.0.1"])
+        )
+
+
+def load(spec: EnvironmentSpec) -> tuple[Callable[..., Any], None]:
+    """A worker's handler, which takes the name of a method of `Hosted` and its arguments."""
+    hosted = Hosted(spec)
+    return lambda method, *arguments: getattr(hosted, method)(*arguments), None
+
+
+class _Imported(NamedTuple):
+    functions: list[Callable[..., Any]]
+    factories: Mapping[str | None, Callable[[], Any]]
+    agent: Callable[..., Any] | None
+
+    @classmethod
+    def of(cls, spec: EnvironmentSpec) -> "_Imported":
+        functions = [imports.resolve(path, field="spec.environment.tools") for path in spec.tools]
+        agent = imports.resolve(spec.agent, field="spec.environment.agent") if spec.agent else None
+        return cls(functions, _factories(spec.class_) if spec.class_ else {}, agent)
+
+
+class Hosted:
+    """One episode at a time. An object of the user's class is made once, and reset for each episode."""
+
+    def __init__(self, spec: EnvironmentSpec) -> None:
+        self._spec, self._imported, self._secrets = spec, _Imported.of(spec), secrets()
+        self._objects: dict[Callable[[], Any], Any] = {}
+        self._current: Any = None
+        self._tools: dict[str, Callable[..., Any]] = {}
+        self._runner = asyncio.Runner()  # one loop, because objects keep connections that belong to it
+        self._sets_variables = not {"OPENAI_BASE_URL", "OPENAI_API_KEY"} & os.environ.keys()
+
+    def describe(self) -> Description:
+        """Check the user's code. This loads transformers, so the process should not be used afterwards."""
+        spec, tools = self._spec, {}
+        checksum = "-".join(imports.checksum(path) for path in (*spec.tools, spec.class_, spec.agent) if path)
+        if self._imported.agent is not None:
+            self._run_method()
+            return Description({}, has_reward=False, checksum=checksum)
+        for route in self._imported.factories or [None]:
+            self._choose(route)
+            tools[route] = [_schema(name, tool) for name, tool in self._tools.items()]
+        return Description(tools, any(hasattr(each, "get_reward") for each in self._objects.values()), checksum)
+
+    def reset(self, route: str | None, row: dict[str, Any], seed: int) -> str:
+        """Begin an episode. Returns the text to append to the prompt."""
+        self._choose(route)
+        _seed_generators(seed)
+        if self._current is None:
+            return ""
+        found = self._finished(self._current.reset(**_accepted(self._current.reset, row)))
+        if found is not None and (text := _as_text(found)) is None:
+            raise CallError(f"returned {found!r} ({type(found).__name__}); return text or None")
+        return "" if found is None else self._safe(text or "", _MOST_STATE_CHARACTERS)
+
+    def call(self, name: str, arguments: Any) -> tuple[str, str]:
+        """A tool's result as TRL writes it, and what it raised. A call that fits no tool is not the tool's fault."""
+        fault = ""
+        try:
+            if name not in self._tools:
+                raise ValueError(f"Tool {name} not found.")
+            result = self._finished(self._tools[name](**arguments))
+            text = _as_text(result)
+            text = str(result) if text is None else text
+        except (Exception, SystemExit) as error:  # noqa: BLE001 - the policy is told, and may try again
+            has_begun = error.__traceback__ is not None and error.__traceback__.tb_next is not None
+            text, fault = str({"error": str(error)}), raised(error) if has_begun else ""
+        return self._safe(text, self._spec.max_tool_result_tokens * MOST_CHARACTERS_PER_TOKEN + 1), fault
+
+    def finish(self, wants_reward: bool, wants_state: bool) -> tuple[float | None, dict[str, Any]]:
+        """The result of `get_reward` if there is one, and the attributes of the object that are plain data."""
+        has_reward = wants_reward and hasattr(self._current, "get_reward")
+        reward = self._finished(self._current.get_reward()) if has_reward else None
+        return None if reward is None else as_number(reward), _state(self._current) if wants_state else {}
+
+    def run(self, data: dict[str, Any], url: str, key: str, seed: int) -> float | None:
+        """Let the agent play an episode. Returns its reward, if it gives one."""
+        if self._sets_variables:
+            os.environ.update(OPENAI_BASE_URL=url, OPENAI_API_KEY=key)
+        run = self._run_method()
+        _seed_generators(seed)
+        reward = self._finished(run(data, **_accepted(run, {"base_url": url, "api_key": key, "http_client": None})))
+        return None if reward is None else as_number(reward)
+
+    def _run_method(self) -> Callable[..., Any]:
+        agent = self._imported.agent
+        assert agent is not None
+        run = getattr(self._object(agent), "run", None) if inspect.isclass(agent) else agent
+        if not callable(run):
+            raise CallError("has no method run; add async def run(self, data, **kwargs)")
+        return run
+
+    def _choose(self, route: str | None) -> None:
+        factory = self._imported.factories.get(route)
+        chosen = None if factory is None else self._object(factory)
+        if self._tools and chosen is self._current:
+            return
+        if factory is not None and not callable(getattr(chosen, "reset", None)):
+            raise CallError("has no method reset; add def reset(self, **row)")
+        # From the class, because looking at the object's members would evaluate its properties.
+        names = [name for name, _ in inspect.getmembers(type(chosen), inspect.isfunction) if not name.startswith("_")]
+        tools = [(getattr(function, "__name__", ""), function) for function in self._imported.functions]
+        tools += [(name, getattr(chosen, name)) for name in names if name not in ("reset", "get_reward")]
+        self._current, self._tools = chosen, dict(tools)
+        if twice := [name for name, tool in tools if self._tools[name] is not tool]:
+            raise CallError(f"has two tools with the name {twice[0]}; rename one")
+
+    def _object(self, factory: Callable[[], Any]) -> Any:
+        if factory not in self._objects:
+            self._objects[factory] = factory()
+        return self._objects[factory]
+
+    def _finished(self, result: Any) -> Any:
+        async def awaited() -> Any:
+            return await result
+
+        return self._runner.run(awaited()) if inspect.isawaitable(result) else result
+
+    def _safe(self, text: str, length: int) -> str:
+        """The beginning of a text, without keys and without what UTF-8 cannot hold."""
+        return redacted(text[: 2 * length + 4096], self._secrets)[:length].encode(errors="replace").decode()
+
+
+def _factories(path: str) -> Mapping[str | None, Callable[[], Any]]:
+    try:
+        return {None: imports.resolve(path, field="spec.environment.class")}
+    except ValueError:
+        module, _, name = path.partition(":")
+        found = getattr(sys.modules.get(module), name, None)
+        if not (isinstance(found, dict) and found and all(map(callable, found.values()))):
+            raise
+        return {str(route): factory for route, factory in found.items()}
+
+
+def _schema(name: str, tool: Callable[..., Any]) -> dict[str, Any]:
+    from transformers.utils import chat_template_utils  # only one process needs it
+
+    if "torch" not in sys.modules:  # it would be loaded, only to see whether a type hint is a tensor
+        vars(chat_template_utils)["is_torch_available"] = lambda: False
+    try:
+        return chat_template_utils.get_json_schema(tool)
+    except Exception as error:  # transformers has two classes for this, and type hints may raise anything
+        raise CallError(
+            f"has the tool {name}, which cannot be described ({line(str(error))}); give it type hints and a docstring "
+            "with an `Args:` section, or begin a method's name with _ if it is no tool"
+        ) from error
+
+
+def _accepted(function: Callable[..., Any], keywords: dict[str, Any]) -> dict[str, Any]:
+    """Those of the keywords that the function takes."""
+    parameters = inspect.signature(function).parameters
+    takes_all = any(each.kind is each.VAR_KEYWORD for each in parameters.values())
+    return {name: value for name, value in keywords.items() if takes_all or name in parameters}
+
+
+def _as_text(value: Any) -> str | None:
+    """Text, or the text of a list of parts such as {"type": "text", "text": "…"}. Otherwise None."""
+    if isinstance(value, list) and value and all(isinstance(p, dict) and p.get("type") == "text" for p in value):
+        return "".join(str(part.get("text", "")) for part in value)
+    return value if isinstance(value, str) else None
+
+
+def _state(environment: Any) -> dict[str, Any]:
+    """Attributes and properties as JSON has them. Those that it cannot hold, or that are very large, are left out."""
+    properties = [name for name, _ in inspect.getmembers(type(environment), lambda each: isinstance(each, property))]
+    state = {}
+    for name in [*getattr(environment, "__dict__", ()), *properties]:
+        with suppress(Exception):  # a reward that needs it says that it is missing
+            text = json.dumps(getattr(environment, name), default=lambda number: number.item())
+            if len(text) <= _MOST_STATE_CHARACTERS:
+                state[name] = json.loads(text)
+    return state
+
+
+def _seed_generators(seed: int) -> None:
+    """Episodes differ from each other although their processes are copies, and repeat when a run is resumed."""
+    random.seed(seed)
+    if (numpy := sys.modules.get("numpy")) is not None:
+        numpy.random.seed(seed)

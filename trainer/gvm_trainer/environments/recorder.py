@@ -1,0 +1,220 @@
+"""Records an episode: draws the policy's turns, and keeps every token as the policy read or wrote it.
+
+If a conversation continues an earlier one, its new messages are appended to that one's tokens. Otherwise it begins a
+new part of the episode. All parts together are one rollout.
+"""
+
+import hashlib
+from bisect import bisect_left
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from gvm_api.spec import JobSpec
+from gvm_trainer.environments.base import Generate
+from gvm_trainer.environments.chat_format import ChatFormat, Message, Rendered, Tools, UnrenderableError
+from gvm_trainer.prompt import Prompt
+from gvm_trainer.rewards.response_text import ResponseText
+from gvm_trainer.rollouts.messages import Completion
+from gvm_trainer.samples import EpisodeRecord, Rollout
+
+
+class Turn(NamedTuple):
+    """A message of the policy, and how many tokens it read and wrote for it."""
+
+    message: Message
+    is_cut_off: bool
+    num_read: int
+    num_written: int
+
+
+@dataclass(slots=True)
+class _Part:
+    """A conversation that only grew. The three lists have one entry per token."""
+
+    tools: Tools
+    messages: list[Message] = field(default_factory=list)
+    token_ids: list[int] = field(default_factory=list)
+    logprobs: list[float] = field(default_factory=list)
+    loss_mask: list[bool] = field(default_factory=list)
+
+    def is_continued_by(self, messages: Sequence[Message], tools: Tools) -> bool:
+        is_longer = len(messages) > len(self.messages) and list(tools) == list(self.tools)
+        return is_longer and all(a is b or _gist(a) == _gist(b) for a, b in zip(self.messages, messages, strict=False))
+
+    def append(self, context: Sequence[int], completion: Completion) -> None:
+        self.token_ids += [*context, *completion.token_ids.tolist()]
+        self.logprobs += [0.0] * len(context) + completion.logprobs.tolist()
+        self.loss_mask += [False] * len(context) + [True] * len(completion.token_ids)
+
+
+class Recorder:
+    """One episode. Its turns are drawn one after the other.
+
+    Its tokens, in all parts together, are limited to those of the opening messages (at most `maxPromptTokens`) and
+    `generate.max_tokens` more.
+    """
+
+    def __init__(self, spec: JobSpec, chat: ChatFormat, prompt: Prompt, generate: Generate, seed: int) -> None:
+        assert spec.environment is not None
+        self.prompt, self.seed = prompt, seed
+        self._chat, self._generate = chat, generate
+        self._max_turns, self._max_prompt_tokens = spec.environment.max_turns, spec.dataset.max_prompt_tokens
+        self._parts: list[_Part] = []
+        self._room = generate.max_tokens
+        self._last: tuple[Rendered, Completion] | None = None
+        self._said: list[str] = []
+        self._num_calls = self._num_tool_tokens = 0
+        self.messages: list[Message] = []
+        """All that followed the opening messages."""
+        self.num_turns = 0
+        self.has_hit_limit = False
+        """Whether a turn was refused."""
+        self.tool_seconds = 0.0
+        self.tool_errors: list[str] = []
+
+    @property
+    def transcript(self) -> str:
+        """The text of all turns, and of what lies between them."""
+        return "".join(self._said)
+
+    def may_go_on(self) -> bool:
+        """Whether there may be another turn. If not, the episode counts as cut off."""
+        self.has_hit_limit |= self.num_turns >= self._max_turns or self._room < 1
+        return not self.has_hit_limit
+
+    async def turn(
+        self,
+        messages: Sequence[Message],
+        tools: Tools,
+        *,
+        max_tokens: int | None = None,
+        stop: Sequence[str] = (),
+        reads_calls: bool = True,
+    ) -> Turn | None:
+        """The policy's answer to a conversation. None if the episode has reached one of its limits.
+
+        Args:
+            messages: the whole conversation.
+            tools: what the policy may call.
+            max_tokens: limit of this turn.
+            stop: the turn ends before the first of these texts.
+            reads_calls: False leaves calls of tools in the text.
+
+        Raises:
+            UnrenderableError: the chat template rejects the messages, or the opening ones leave no room for a turn.
+        """
+        if not self.may_go_on():
+            return None
+        part, context, new = self._context(messages, tools)
+        free = 0 if self._parts else min(len(context.token_ids), self._max_prompt_tokens)
+        room = self._room + free - len(context.token_ids)
+        if room < 1 and not self._parts:
+            raise UnrenderableError(
+                f"the opening messages have {len(context.token_ids)} tokens with the descriptions of the tools, which "
+                "leaves no room for a response; raise dataset.maxPromptTokens"
+            )
+        if room < 1:
+            self.has_hit_limit = True
+            return None
+        read = (*part.token_ids, *context.token_ids)
+        drawn = await self._generate(read, _turn_seed(self.seed, self.num_turns), min(room, max_tokens or room))
+        completion = self._until(stop, drawn)
+        message = self._message(completion, context, tools if reads_calls else (), stop)
+
+        if self._parts:
+            self.messages += new
+            self._num_tool_tokens += len(context.token_ids) if part.messages else 0
+            self._said.append(context.text if part.messages else "\n")
+        if not part.messages:
+            self._parts.append(part)
+        part.append(context.token_ids, completion)
+        part.messages = [*(messages[:-1] if messages[-1]["role"] == "assistant" else messages), message]
+        self.messages.append(message)
+        self._said.append(self._chat.decode(completion.token_ids.tolist()))
+        self._room, self._last = room - len(completion.token_ids), (context, completion)
+        self.num_turns += 1
+        return Turn(message, completion.finish_reason != "stop", len(read), len(completion.token_ids))
+
+    def rollout(self, text: ResponseText) -> Rollout:
+        """The episode so far, not yet judged. Its text is that of the last turn, so no reward reads a tool's result."""
+        token_ids = [each for part in self._parts for each in part.token_ids]
+        known = len(self.prompt.token_ids)
+        has_prompt = bool(self._parts) and tuple(token_ids[:known]) == self.prompt.token_ids
+        skipped = known if has_prompt and not any(self._parts[0].loss_mask[:known]) else 0
+        starts = np.cumsum([0, *(len(part.token_ids) for part in self._parts)])[:-1] - skipped
+        said, is_cut_off, version = "", True, 0
+        if self._last is not None:
+            context, last = self._last
+            is_cut_off, version = last.finish_reason != "stop", last.policy_version
+            before = replace(self.prompt, text=context.text, token_ids=tuple(context.token_ids))
+            ids = last.token_ids.tolist()
+            said = text.decode(before, ids, is_cut_off=is_cut_off or not self._chat.is_special(ids[-1]))
+        return Rollout(
+            prompt_id=self.prompt.id,
+            token_ids=np.array(token_ids[skipped:], np.int32),
+            logprobs=np.array([each for part in self._parts for each in part.logprobs][skipped:], np.float32),
+            loss_mask=np.array([each for part in self._parts for each in part.loss_mask][skipped:], np.bool_),
+            starts=tuple(starts[starts >= 0].tolist()),
+            text=said,
+            finish_reason="length" if is_cut_off or self.has_hit_limit else "stop",
+            policy_version=version,
+            episode=EpisodeRecord(
+                messages=self.messages,
+                num_turns=self.num_turns,
+                num_tool_calls=self._num_calls,
+                num_tool_errors=len(self.tool_errors),
+                tool_error=next(iter(self.tool_errors), ""),
+                num_tool_tokens=self._num_tool_tokens,
+                tool_seconds=self.tool_seconds,
+            ),
+        )
+
+    def _context(self, messages: Sequence[Message], tools: Tools) -> tuple[_Part, Rendered, list[Message]]:
+        """The part that the conversation continues or a new one, what is added to it, and the messages that are new."""
+        chat, variables = self._chat, self.prompt.variables
+        continued = [part for part in self._parts if part.is_continued_by(messages, tools)]
+        if continued:
+            part = max(reversed(continued), key=lambda each: len(each.messages))
+            new = [chat.shortened(each) for each in messages[len(part.messages) :]]
+            if context := chat.continuation(part.messages[-1], part.token_ids[-1], new, variables):
+                return part, context, new
+        short = [chat.shortened(each) for each in messages]
+        last_turn = max((at for at, each in enumerate(short) if each["role"] == "assistant"), default=-1)
+        return _Part(tools), chat.opening(short, tools, variables), short[last_turn + 1 :]
+
+    def _until(self, stop: Sequence[str], drawn: Completion) -> Completion:
+        """The tokens up to the one that completes a stop text, as if the server had stopped there."""
+        ids = drawn.token_ids.tolist()
+
+        def has_stopped(length: int) -> bool:
+            text = self._chat.decode(ids[:length])
+            return any(each in text for each in stop)
+
+        if not stop or not has_stopped(len(ids)):
+            return drawn
+        end = bisect_left(range(len(ids)), True, key=has_stopped)
+        return replace(drawn, token_ids=drawn.token_ids[:end], logprobs=drawn.logprobs[:end], finish_reason="stop")
+
+    def _message(self, completion: Completion, context: Rendered, tools: Tools, stop: Sequence[str]) -> Message:
+        message = self._chat.read(completion.token_ids.tolist(), after=context.text, tools=tools)
+        for each in stop:
+            message["content"] = message["content"].partition(each)[0]
+        if completion.finish_reason != "stop":  # the parser would complete a call that was cut
+            message.pop("tool_calls", None)
+        for call in message.get("tool_calls", ()):
+            self._num_calls += 1
+            call["id"] = f"call{self._num_calls:05d}"  # Mistral's templates want nine letters and digits
+        return message
+
+
+def _gist(message: Message) -> Any:
+    """What must be equal for two messages to be the same. Clients drop thoughts, and white space at the ends."""
+    return message["role"], message["content"].strip(), [call["function"] for call in message.get("tool_calls", ())]
+
+
+def _turn_seed(seed: int, turn: int) -> int:
+    """The first turn has the seed of a single turn. Later ones share theirs with no other episode."""
+    return int.from_bytes(hashlib.blake2b(f"{seed} {turn}".encode(), digest_size=7).digest()) if turn else seed

@@ -1,0 +1,65 @@
+"""Starts the workers of `spec.environment`, and checks the user's code in one of them. Loads no torch."""
+
+import asyncio
+from contextlib import AsyncExitStack
+
+from gvm_api.spec import JobSpec
+from gvm_api.spec.environment import MOST_EPISODES
+from gvm_trainer.environments import hosted
+from gvm_trainer.workers import credentials
+from gvm_trainer.workers.forks import Forks
+from gvm_trainer.workers.text import CallError
+
+_IMPORT_SECONDS = 120.0
+"""For transformers, which describes the tools."""
+
+
+async def start_workers(stack: AsyncExitStack, spec: JobSpec) -> tuple[Forks, hosted.Description]:
+    """Workers for as long as the stack is open, and what they found.
+
+    Raises:
+        ValueError: the user's code cannot be used. The message names the spec's field.
+    """
+    own, rollout = spec.environment, spec.rollout
+    assert own is not None
+    places = rollout.concurrency * rollout.data_parallel_size * rollout.replicas
+    workers = Forks(
+        hosted.prepare,
+        hosted.load,
+        own,
+        size=own.concurrency or min(places, MOST_EPISODES),
+        name="environment",
+        environment=credentials.environment(credentials.of_job(spec)),
+        memory_gib=own.worker_memory_gib,
+        memory_field="environment.workerMemoryGib",
+    )
+    stack.push_async_callback(workers.close)
+    field = "agent" if own.agent else "class" if own.class_ else "tools"
+    name = own.agent or own.class_ or ", ".join(own.tools)
+    try:
+        async with workers.lent(once=True) as worker:
+            about: hosted.Description = await worker.call(
+                "describe", seconds=own.step_timeout_seconds + _IMPORT_SECONDS
+            )
+    except CallError as error:
+        raise ValueError(f"spec.environment.{field}: {name} {error}") from error
+    types = {part.type for part in spec.reward.resolved_parts}
+    if "environment" in types and not (about.has_reward or own.agent):
+        raise ValueError(f"spec.reward: type environment needs a class with get_reward, which {name} lacks; add it")
+    if about.has_reward and "environment" not in types:
+        raise ValueError(
+            f"spec.reward: {name} has get_reward, which would not count; set reward.type: environment, or add a part "
+            "of that type to reward.parts, with weight 0 if it is only to be reported"
+        )
+    return workers, about
+
+
+def check_environment(spec: JobSpec) -> None:
+    """Raise ValueError if the user's tools, class or agent cannot be used."""
+
+    async def check() -> None:
+        async with AsyncExitStack() as stack:
+            await start_workers(stack, spec)
+
+    if spec.environment is not None:
+        asyncio.run(check())

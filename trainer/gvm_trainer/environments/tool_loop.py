@@ -1,0 +1,67 @@
+"""TRL's protocol: the policy calls tools until it takes a turn without a call."""
+
+import time
+from collections.abc import Mapping
+from typing import Any
+
+from gvm_api.spec import JobSpec
+from gvm_trainer.environments.chat_format import Message, Tools
+from gvm_trainer.environments.episodes import named
+from gvm_trainer.environments.hosted import ROUTE_COLUMN
+from gvm_trainer.environments.recorder import Recorder
+from gvm_trainer.workers.text import CallError
+from gvm_trainer.workers.worker import Worker
+
+
+class ToolLoop:
+    """The `Entrance` for `environment.tools` and `environment.class`. `tools` is that of `hosted.Description`."""
+
+    def __init__(self, spec: JobSpec, tools: Mapping[str | None, Tools]) -> None:
+        assert spec.environment is not None
+        self._spec, self._tools = spec.environment, tools
+        types = {part.type for part in spec.reward.resolved_parts}
+        self._wanted = ("environment" in types, "python" in types)
+
+    async def play(self, worker: Worker, recorder: Recorder) -> tuple[float | None, dict[str, Any]]:
+        """See `Entrance.play`."""
+
+        async def step(name: str, *arguments: Any) -> Any:
+            begun = time.perf_counter()
+            try:
+                return await worker.call(*arguments, seconds=self._spec.step_timeout_seconds)
+            except CallError as error:
+                raise named(self._full_name(name), error) from error
+            finally:
+                recorder.tool_seconds += time.perf_counter() - begun
+
+        row = dict(recorder.prompt.row)
+        route = None if None in self._tools else self._route(row.pop(ROUTE_COLUMN, None))
+        observation = await step("reset", "reset", route, row, recorder.seed)
+        *before, last = recorder.prompt.messages
+        messages: list[Message] = [*before, last | {"content": last["content"] + observation}]
+        while turn := await recorder.turn(messages, self._tools[route]):
+            if not (turn.message.get("tool_calls") and recorder.may_go_on()):
+                break
+            messages.append(turn.message)
+            for call in turn.message["tool_calls"]:
+                name = call["function"]["name"]
+                result, fault = await step(name, "call", name, call["function"]["arguments"])
+                messages.append({"role": "tool", "content": result, "name": name, "tool_call_id": call["id"]})
+                if fault:
+                    recorder.tool_errors.append(f"{self._full_name(name)} {fault}")
+        if self._spec.class_ is None or not any(self._wanted):
+            return None, {}
+        reward, state = await step("get_reward", "finish", *self._wanted)
+        return reward, state
+
+    def _route(self, name: object) -> str:
+        if str(name) not in self._tools:
+            known = ", ".join(map(str, self._tools))
+            raise CallError(
+                f"{self._spec.class_} has no entry {name!r}; column {ROUTE_COLUMN} must have one of {known}"
+            )
+        return str(name)
+
+    def _full_name(self, name: str) -> str:
+        paths = [path for path in self._spec.tools if path.endswith(f":{name}")]
+        return paths[0] if paths else ".".join(filter(None, [self._spec.class_, name]))
