@@ -1,13 +1,13 @@
-"""Builds, trains and measures the initial models of the arithmetic, sorting, countdown and skills examples.
+"""Builds, trains and measures the initial models of the arithmetic, sorting, countdown, skills and calculator examples.
 
-Each is a Qwen2 with 0.8M parameters and one token per character. It learns from responses to random prompts.
+Each is a Qwen2 with at most 0.8M parameters and one token per character. It learns from responses to random prompts.
 """
 
 import argparse
 import itertools
 import time
 from collections import defaultdict
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -26,6 +26,8 @@ CHAT_TEMPLATE = (
     "{%- endfor -%}"
     "{%- if add_generation_prompt -%}<|assistant|>{%- endif -%}"
 )
+Example = tuple[str, str] | list[dict[str, Any]]
+"""A prompt with its response, or the messages of a whole conversation."""
 
 
 def argument_parser(folder: Path, description: str | None) -> argparse.ArgumentParser:
@@ -77,16 +79,16 @@ def build_tokenizer(alphabet: Iterable[str]) -> Qwen2Tokenizer:
     )
 
 
-def build_model(tokenizer: Qwen2Tokenizer) -> Qwen2ForCausalLM:
-    """A Qwen2 with 0.8M random parameters."""
+def build_model(tokenizer: Qwen2Tokenizer, *, num_layers: int = 4, num_positions: int = 128) -> Qwen2ForCausalLM:
+    """A Qwen2 with 0.2M random parameters per layer."""
     config = Qwen2Config(
         vocab_size=len(tokenizer),
         hidden_size=128,
         intermediate_size=384,
-        num_hidden_layers=4,
+        num_hidden_layers=num_layers,
         num_attention_heads=4,
         num_key_value_heads=2,
-        max_position_embeddings=128,
+        max_position_embeddings=num_positions,
         tie_word_embeddings=True,
         eos_token_id=tokenizer.eos_token_id,
         pad_token_id=tokenizer.pad_token_id,
@@ -106,19 +108,22 @@ def build_model(tokenizer: Qwen2Tokenizer) -> Qwen2ForCausalLM:
     return model
 
 
-def supervised_batch(tokenizer: Qwen2Tokenizer, pairs: list[tuple[str, str]]) -> dict[str, torch.Tensor]:
-    """Tokens and labels of (prompt, response) pairs, padded on the right to shape (B, T).
+def supervised_batch(tokenizer: Qwen2Tokenizer, examples: Sequence[Example]) -> dict[str, torch.Tensor]:
+    """Tokens and labels of examples, padded on the right to shape (B, T).
 
     Labels are -100 outside the responses.
     """
     conversations = [
-        [{"role": "user", "content": prompt}, {"role": "assistant", "content": response}] for prompt, response in pairs
+        [{"role": "user", "content": each[0]}, {"role": "assistant", "content": each[1]}]
+        if isinstance(each, tuple)
+        else each
+        for each in examples
     ]
     encoded: Any = tokenizer.apply_chat_template(
         conversations, tokenize=True, return_dict=True, return_assistant_tokens_mask=True
     )
     width = max(map(len, encoded["input_ids"]))
-    ids = torch.full((len(pairs), width), int(tokenizer.pad_token_id or 0))
+    ids = torch.full((len(examples), width), int(tokenizer.pad_token_id or 0))
     labels = torch.full_like(ids, -100)
     for row, (tokens, mask) in enumerate(zip(encoded["input_ids"], encoded["assistant_masks"], strict=True)):
         ids[row, : len(tokens)] = torch.tensor(tokens)
@@ -130,21 +135,23 @@ def supervised_batch(tokenizer: Qwen2Tokenizer, pairs: list[tuple[str, str]]) ->
 def train(
     model: Qwen2ForCausalLM,
     tokenizer: Qwen2Tokenizer,
-    draw_pairs: Callable[[], list[tuple[str, str]]],
+    draw_examples: Callable[[], Sequence[Example]],
     *,
     steps: int,
     learning_rate: float,
+    is_enough: Callable[[], bool] = lambda: False,
 ) -> None:
-    """Supervised training with a new AdamW optimizer. Each step learns from the pairs that one `draw_pairs()` returns.
+    """Supervised training with a new AdamW optimizer. Each step learns from what one `draw_examples()` returns.
 
     The learning rate rises for 50 steps and then stays constant. If it decayed to zero, the model would end in a sharp
-    minimum and fall apart in the first steps of reinforcement learning.
+    minimum and fall apart in the first steps of reinforcement learning. `is_enough` is asked every ten steps, and
+    ends the training early.
     """
     optimizer = torch.optim.AdamW(model.parameters(), lr=learning_rate, betas=(0.9, 0.98), weight_decay=0.01)
     schedule = torch.optim.lr_scheduler.LambdaLR(optimizer, lambda step: min((step + 1) / 50, 1.0))
     start = time.monotonic()
     for step in range(1, steps + 1):
-        loss = model(**supervised_batch(tokenizer, draw_pairs())).loss
+        loss = model(**supervised_batch(tokenizer, draw_examples())).loss
         optimizer.zero_grad()
         loss.backward()
         torch.nn.utils.clip_grad_norm_(model.parameters(), 1.0)
@@ -153,6 +160,8 @@ def train(
         if step % 50 == 0:
             seconds = time.monotonic() - start
             print(f"rate {learning_rate}  step {step}/{steps}  loss {loss.item():.4f}  {seconds:.0f} s", flush=True)
+        if step % 10 == 0 and is_enough():
+            return
 
 
 def save_policy(model: Qwen2ForCausalLM, tokenizer: Qwen2Tokenizer, folder: Path) -> None:
