@@ -1,0 +1,72 @@
+"""A job in a cluster."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Self
+
+from gvm_api.spec import GVMTrainingJob
+from gvm_api.status import TERMINAL, JobStatus
+from gvm_cli.cluster_job import ClusterJob
+from gvm_cli.jobs.view import read_status
+from gvm_cli.records.job_files import ClusterFilesError, JobFiles
+from gvm_client.job import Job, JobError
+from gvm_operator.clients.cluster import ClusterError
+
+
+class JobInCluster(Job):
+    """A GVMTrainingJob."""
+
+    def __init__(self, resource: ClusterJob) -> None:
+        self._resource, self.name, self.namespace = resource, resource.name, resource.namespace
+
+    def __repr__(self) -> str:
+        return f"<job {self.name} in namespace {self.namespace}>"
+
+    @classmethod
+    def create(cls, job: GVMTrainingJob, namespace: str | None) -> Self:
+        """Create the job. One of the same name is never replaced."""
+        with _as_job_error():
+            return cls(ClusterJob.create(job, namespace))
+
+    @classmethod
+    def find(cls, name: str, namespace: str | None) -> Self:
+        """A job that exists."""
+        found = cls(ClusterJob.named(name, namespace))
+        found.status()
+        return found
+
+    def status(self) -> JobStatus:
+        """See `Job.status`."""
+        with _as_job_error():
+            return read_status(self._resource.read())
+
+    def stop(self) -> None:
+        """See `Job.stop`. Setting `suspend` to false resumes it."""
+        with _as_job_error():
+            self._resource.suspend()
+
+    def _look(self) -> tuple[JobStatus, bool]:
+        with _as_job_error():
+            try:
+                manifest = self._resource.read()
+            except ClusterError as error:
+                if 400 <= error.code < 500 and error.code != 429:
+                    raise
+                return JobStatus(message=str(error)), False  # a long wait outlasts a restart of the API server
+        status = read_status(manifest)
+        # A job that waits in a queue is suspended too, but not by its spec.
+        return status, status.phase in TERMINAL or (status.phase == "Suspended" and manifest["spec"].get("suspend"))
+
+    def _copy(self, path: str, folder: Path) -> None:
+        with _as_job_error(), JobFiles(self.name, namespace=self.namespace) as files:
+            if files.status.start_time is not None:
+                files.download(folder, [path])
+
+
+@contextmanager
+def _as_job_error() -> Iterator[None]:
+    try:
+        yield
+    except (ClusterError, ClusterFilesError) as error:
+        raise JobError(str(error)) from error

@@ -1,0 +1,87 @@
+"""What can be done with a job, wherever it runs."""
+
+import json
+import os
+import tempfile
+import time
+from abc import ABC, abstractmethod
+from pathlib import Path, PurePosixPath
+from typing import Any
+
+from gvm_api.run_directory import RunDirectory
+from gvm_api.status import JobStatus
+
+_POLL_SECONDS = 0.5
+
+
+class JobError(RuntimeError):
+    """The job has failed or was stopped, or cannot be reached. The message says why."""
+
+
+class Job(ABC):
+    """A job that was submitted. It keeps running if this object or its process goes away."""
+
+    name: str
+
+    @abstractmethod
+    def status(self) -> JobStatus:
+        """Its phase, progress and message, as in `status` of the resource."""
+
+    @abstractmethod
+    def stop(self) -> None:
+        """Stop it and keep its checkpoints, like Ctrl-C or `suspend: true`."""
+
+    def wait(self, timeout: float = 24 * 3600) -> JobStatus:
+        """Wait until it has succeeded, for at most `timeout` seconds.
+
+        Raises:
+            JobError: it has failed or was stopped.
+            TimeoutError: it has not ended in time. It keeps running.
+        """
+        deadline = time.monotonic() + timeout
+        while True:
+            status, has_ended = self._look()
+            state = f"{status.phase}: {status.message}".removesuffix(": ")
+            if has_ended and status.phase == "Succeeded":
+                return status
+            if has_ended:
+                raise JobError(f"job {self.name} is {state}")
+            if (left := deadline - time.monotonic()) <= 0:
+                raise TimeoutError(f"job {self.name} has not ended within {timeout:g} s, and goes on ({state})")
+            time.sleep(min(_POLL_SECONDS, left))
+
+    def metrics(self) -> list[dict[str, Any]]:
+        """The lines of metrics.jsonl so far, one for each iteration from 0. `pandas.json_normalize` makes a table."""
+        with tempfile.TemporaryDirectory() as folder:
+            copy = RunDirectory(Path(folder))
+            self._copy(copy.metrics.name, copy.path)
+            return [json.loads(text) for text, _ in copy.read_metrics().lines]
+
+    def download(self, destination: str | os.PathLike[str], path: str = "checkpoints/final") -> Path:
+        """Copy a folder or file of the run directory, by default the trained model, to `destination`, and return that.
+
+        Raises:
+            FileExistsError: `destination` exists.
+            FileNotFoundError: the run directory has no such path, e.g. because the job has not ended.
+            ValueError: `path` leads out of the run directory.
+        """
+        target, inside = Path(destination).expanduser(), PurePosixPath(path)
+        if inside.is_absolute() or ".." in inside.parts:
+            raise ValueError(f"path {path!r} is not in the run directory; give one such as checkpoints/final")
+        if target.exists():
+            raise FileExistsError(f"{target} exists; remove it, or choose another destination")
+        target.parent.mkdir(parents=True, exist_ok=True)
+        with tempfile.TemporaryDirectory(prefix=".download-", dir=target.parent) as folder:  # all of it or nothing
+            copy = Path(folder, "run")
+            self._copy(str(inside), copy)
+            if not (copy / inside).exists():
+                raise FileNotFoundError(f"job {self.name} has no {path}; its phase is {self.status().phase}")
+            return (copy / inside).rename(target)
+
+    @abstractmethod
+    def _look(self) -> tuple[JobStatus, bool]:
+        """Its status, and whether it stays like that unless somebody steps in."""
+
+    @abstractmethod
+    def _copy(self, path: str, folder: Path) -> None:
+        """Copy what is at this path of the run directory, if anything, to the same path in `folder`."""
