@@ -68,6 +68,7 @@ async def sample_by_rules(
                 follow(
                     _Draws(
                         stream=stream,
+                        max_tokens=(sampling or client.training).max_tokens,
                         environment=environment,
                         prompt=group.prompt,
                         stage=stage,
@@ -93,6 +94,7 @@ class _Draws:
     """The rollouts of one prompt."""
 
     stream: SampleStream
+    max_tokens: int
     environment: Environment
     prompt: Prompt
     stage: Stage
@@ -110,12 +112,26 @@ class _Draws:
         return rollouts
 
     async def _rollout(self, index: int, urgency: float) -> Rollout:
-        async def generate(token_ids: tuple[int, ...], seed: int) -> Completion:
-            return await self.stream.draw(SampleRequest(token_ids=token_ids, seed=seed), urgency=urgency)
-
+        generate = _Turns(self.stream, self.max_tokens, urgency)
         seed = sample_seed(self.seed, self.prompt.id) + index
         rollout = await self.environment.rollout(self.prompt, generate, seed=seed)
         return replace(rollout, stage=self.stage, index=index)
+
+
+@dataclass(slots=True)
+class _Turns:
+    """The `Generate` of one rollout. Later turns go first, and to the server that has their beginning in its cache."""
+
+    stream: SampleStream
+    max_tokens: int
+    urgency: float
+    server: str = ""
+
+    async def __call__(self, token_ids: tuple[int, ...], seed: int, max_tokens: int | None = None) -> Completion:
+        request = SampleRequest(token_ids=token_ids, seed=seed, max_tokens=max_tokens, server=self.server)
+        completion = await self.stream.draw(request, urgency=self.urgency)
+        self.server, self.urgency = completion.server, math.inf
+        return completion
 
 
 async def _all(coroutines: Iterable[Coroutine[None, None, T]]) -> list[T]:

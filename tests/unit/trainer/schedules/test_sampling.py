@@ -31,6 +31,8 @@ def fixed(*sizes: int) -> list[StoppingRule]:
 class Servers:
     """Draws what is asked for in an order of its own; stands for client and stream."""
 
+    training = SamplingParams(max_tokens=8)
+
     def __init__(self, order: random.Random | None = None, *, fails_at: str = "") -> None:
         self.order, self.fails_at = order, fails_at
         self.requests: list[SampleRequest] = []

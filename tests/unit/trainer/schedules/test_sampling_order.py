@@ -54,6 +54,7 @@ class SteppedServer:
     num_steps: int = 0
     running: dict[SteppedCall, int] = field(default_factory=dict)
     changed: asyncio.Event = field(default_factory=asyncio.Event)
+    training = SamplingParams(max_tokens=8)
 
     @asynccontextmanager
     async def stream(self, params: SamplingParams | None = None) -> AsyncIterator[SampleStream]:

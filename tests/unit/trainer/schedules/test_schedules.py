@@ -34,6 +34,8 @@ PROMPTS = [named(name) for name in ("a", "b", "c")]
 class Servers:
     """Sample i has i + 1 tokens. Stands for client and stream."""
 
+    training = SamplingParams(max_tokens=8)
+
     def __init__(self) -> None:
         self.urgencies: dict[str, float] = {}
 
