@@ -67,7 +67,7 @@ class ReplayBuffer:
             return
         for group in groups:
             # Only what training needs is kept, as in a checkpoint.
-            prompt = replace(group.prompt, row={})
+            prompt = group.prompt.for_training()
             own = self._stored.pop(prompt.id, [])
             own += [
                 StoredResponse(
