@@ -58,6 +58,10 @@ def plan(
         float,
         typer.Option(min=0.01, help="Bandwidth from the learner to the servers, in Gbit/s.", rich_help_panel=_ASSUMED),
     ] = 10.0,
+    interconnect: Annotated[
+        float,
+        typer.Option(min=0.01, help="Bandwidth between the learner's nodes, in Gbit/s.", rich_help_panel=_ASSUMED),
+    ] = 100.0,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object.")] = False,
 ) -> None:
     """Check whether a job fits its GPUs, and how long it takes.
@@ -90,6 +94,7 @@ def plan(
         compute_share=compute_share,
         bandwidth_share=bandwidth_share,
         network=network * 1e9 / 8,
+        interconnect=interconnect * 1e9 / 8,
     )
     found = estimate(job, shape, chosen, assumed)
     problems = faults(job, shape, found, assumed)
@@ -97,7 +102,7 @@ def plan(
         typer.echo(json.dumps(tables.as_object(shape, found, assumed, problems)))
     else:
         console = new_console()
-        for line in tables.facts(shape, found, spec):
+        for line in tables.facts(shape, found, spec, assumed):
             console.print(line, soft_wrap=False)
         print_table(console, f"memory on {chosen}", tables.memory_table(found))
         if not problems:

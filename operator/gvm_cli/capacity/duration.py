@@ -1,17 +1,22 @@
 """Estimates how long an iteration takes, from what its stages have to compute, read and send. Pure.
 
 Every stage is limited by one of the hardware's peaks, of which it reaches the share given by `Assumptions`. Not
-included: communication between the learner's GPUs, judging, evaluation and checkpoints.
+included: communication within a node, judging, evaluation and checkpoints.
 """
 
 from dataclasses import dataclass
 
 from gvm_api.cost import BANDWIDTH_SHARE, COMPUTE_SHARE, STEP_SECONDS, training_passes
+from gvm_api.rounds import most_rounds
 from gvm_api.spec import JobSpec
 from gvm_cli.capacity.gpus import Gpu
 from gvm_cli.capacity.learner import num_trained
 from gvm_cli.capacity.model_shape import ModelShape
 from gvm_cli.capacity.servers import ServerMemory
+from gvm_cli.capacity.traffic import bytes_between_nodes
+
+EFFICIENT_TRAFFIC = 0.25
+"""Largest share of the training time for traffic between nodes that is called efficient."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -30,6 +35,8 @@ class Assumptions:
     """Shortest time of a decoding step, for scheduling and kernel launches."""
     network: float = 10e9 / 8
     """Bytes per second from the learner to the servers."""
+    interconnect: float = 100e9 / 8
+    """Bytes per second that each node of the learner sends to the others."""
     disk: float = 2e9
     """Bytes per second at which a server reads the model's files."""
 
@@ -43,6 +50,10 @@ class Workload:
     tokens_trained: int
     bytes_per_sync: int
     """Sent to all servers together."""
+    num_rounds: int
+    """Most rounds of one prompt that follow each other."""
+    bytes_between_nodes: int
+    """Sent by each of the learner's nodes to the others."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -62,12 +73,15 @@ def workload(spec: JobSpec, shape: ModelShape, assumed: Assumptions, *, value_by
     num_samples = round(num_prompts * tokens / assumed.response_tokens)
     # Half of an adapter is sent in float32.
     sent = 4 * num_trained(spec, shape) if spec.syncs_adapter else value_bytes * shape.num_parameters
+    length = assumed.prompt_tokens + assumed.response_tokens
+    trained = (num_samples + spec.num_replayed(num_samples=num_samples)) * length
     return Workload(
         num_samples=num_samples,
         tokens_generated=round(num_prompts * tokens),
-        tokens_trained=(num_samples + spec.num_replayed(num_samples=num_samples))
-        * (assumed.prompt_tokens + assumed.response_tokens),
+        tokens_trained=trained,
         bytes_per_sync=sent * spec.rollout.replicas,  # the workers of a server share one download
+        num_rounds=most_rounds(spec, tokens / assumed.response_tokens),
+        bytes_between_nodes=bytes_between_nodes(spec, shape, tokens_trained=trained, value_bytes=value_bytes),
     )
 
 
@@ -83,6 +97,8 @@ def sampling(
 ) -> Stage:
     """Steps with as many sequences as fit, followed by the steps of the longest responses, which run alone.
 
+    A prompt's rounds follow each other, so some prompt waits for the longest response in every one of them.
+
     `peak` is how many operations per second the GPU reaches in the model's number format.
     """
     num_gpus, bandwidth = spec.rollout.tensor_parallel_size, gpu.bandwidth * assumed.bandwidth_share
@@ -97,9 +113,17 @@ def sampling(
     bound = max(step, key=lambda name: step[name])
     alone = max(server.weights / bandwidth, assumed.step_seconds)
     together = own * assumed.response_tokens / at_once * step[bound]
-    tail = max(0, spec.rollout.max_response_tokens - assumed.response_tokens) * alone
+    longest = spec.rollout.max_response_tokens
+    steps_left = max(0, longest - assumed.response_tokens)
+    if spec.allocation.schedule == "two_stage":  # a stage waits for all prompts
+        steps_left *= work.num_rounds
+    elif work.num_rounds > 1:
+        steps_left = max(steps_left, work.num_rounds * longest - round(together / step[bound]))
+    tail = steps_left * alone
     prefill = 2 * _multiplied(shape) * own * assumed.prompt_tokens / (peak * num_gpus)
     fix = "rollout.maxResponseTokens bounds it" if tail > together else "more rollout.replicas help"
+    if tail > together and work.num_rounds > 1 and spec.allocation.schedule == "sequential":
+        fix = f"a lower allocation.maxSamples means fewer than {work.num_rounds} rounds, and {fix}"
     if spec.serves_adapter:
         fix += "; the time of vLLM's LoRA layers is not included"
     return Stage(
@@ -110,7 +134,7 @@ def sampling(
 
 
 def training(spec: JobSpec, shape: ModelShape, work: Workload, assumed: Assumptions, *, peak: float) -> Stage:
-    """Passes over the tokens: 2 operations per parameter forwards, and 4 backwards."""
+    """Passes over the tokens: 2 operations per parameter forwards, and 4 backwards. Traffic is not hidden by them."""
     learner, algorithm = spec.learner, spec.algorithm
     per_parameter = 2 * training_passes(spec)
     if spec.allocation.schedule == "two_stage":
@@ -119,11 +143,12 @@ def training(spec: JobSpec, shape: ModelShape, work: Workload, assumed: Assumpti
         per_parameter += 2
     prompts = algorithm.prompts_per_iteration * assumed.prompt_tokens * spec.predicts_accept_rates
     operations = _multiplied(shape) * (per_parameter * work.tokens_trained + 2 * prompts)
-    return Stage(
-        name="training",
-        seconds=operations / (peak * learner.replicas * learner.processes_per_node),
-        bound="arithmetic of the learner; more learner.processesPerNode or learner.replicas help",
-    )
+    arithmetic = operations / (peak * learner.replicas * learner.processes_per_node)
+    traffic = work.bytes_between_nodes / assumed.interconnect
+    bound = "arithmetic of the learner; more learner.processesPerNode or learner.replicas help"
+    if traffic > EFFICIENT_TRAFFIC * (arithmetic + traffic):
+        bound = "traffic between the learner's nodes; a larger learner.microBatchTokens, or a single node, helps"
+    return Stage(name="training", seconds=arithmetic + traffic, bound=bound)
 
 
 def weight_sync(spec: JobSpec, work: Workload, assumed: Assumptions, *, model_bytes: int) -> Stage:

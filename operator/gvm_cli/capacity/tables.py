@@ -10,7 +10,7 @@ from kubernetes.utils.quantity import parse_quantity
 from gvm_api.spec import JobSpec
 from gvm_api.summary import counted
 from gvm_cli.capacity.cpus import CpuEstimate, Room
-from gvm_cli.capacity.duration import Assumptions
+from gvm_cli.capacity.duration import EFFICIENT_TRAFFIC, Assumptions
 from gvm_cli.capacity.estimate import Estimate
 from gvm_cli.capacity.gpus import GB, GPUS
 from gvm_cli.capacity.learner import checkpoint_bytes
@@ -51,7 +51,7 @@ def gpu_table(estimates: Sequence[Estimate], num_iterations: int) -> Table:
     return rows
 
 
-def facts(shape: ModelShape, found: Estimate, spec: JobSpec) -> list[str]:
+def facts(shape: ModelShape, found: Estimate, spec: JobSpec, assumed: Assumptions) -> list[str]:
     """Facts that are not in the tables."""
     work, at_once, concurrency = found.work, found.server.num_sequences, spec.rollout.concurrency
     waiting = f", fewer than rollout.concurrency {concurrency}: the others wait if all are long"
@@ -63,8 +63,19 @@ def facts(shape: ModelShape, found: Estimate, spec: JobSpec) -> list[str]:
         f"An iteration draws {work.num_samples:,} samples, generates {work.tokens_generated:,} tokens and trains on "
         f"at most {work.tokens_trained:,}. A weight sync sends {_gigabytes(work.bytes_per_sync)} GB to the servers.",
         f"A server holds {at_once:,} sequences of full length at once{room}.",
+        *([f"A prompt is sampled in up to {work.num_rounds} rounds, one after the other."] * (work.num_rounds > 1)),
+        *([_traffic(found, assumed)] if work.bytes_between_nodes else []),
         _storage(shape, spec),
     ]
+
+
+def _traffic(found: Estimate, assumed: Assumptions) -> str:
+    sent = found.work.bytes_between_nodes
+    share = sent / assumed.interconnect / found.stages[1].seconds
+    return (
+        f"Each of the learner's nodes sends {_gigabytes(sent)} GB per iteration, which takes {share:.0%} of the "
+        f"training time: {'efficient' if share <= EFFICIENT_TRAFFIC else 'inefficient'}."
+    )
 
 
 def _storage(shape: ModelShape, spec: JobSpec) -> str:
@@ -87,8 +98,9 @@ def assumptions(assumed: Assumptions) -> str:
         f"Assumed: prompts of {assumed.prompt_tokens} tokens and responses of {assumed.response_tokens} on average "
         f"(--prompt-tokens, --response-tokens); {assumed.compute_share:.0%} of the peak arithmetic (--compute-share) "
         f"and {assumed.bandwidth_share:.0%} of the memory's bandwidth (--bandwidth-share); "
-        f"{assumed.network * 8 / 1e9:g} Gbit/s from the learner (--network). Not counted: the learner's own "
-        "communication, evaluation, checkpoints."
+        f"{assumed.network * 8 / 1e9:g} Gbit/s from the learner (--network), and "
+        f"{assumed.interconnect * 8 / 1e9:g} Gbit/s between its nodes (--interconnect). Not counted: communication "
+        "within a node, evaluation, checkpoints."
     )
 
 

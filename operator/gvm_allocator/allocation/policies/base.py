@@ -12,11 +12,9 @@ import numpy as np
 
 from gvm_allocator.allocation.arrays import BoolArray, FloatArray, IntArray
 from gvm_allocator.allocation.lengths import Lengths
+from gvm_api.rounds import largest_size
 from gvm_api.spec import AllocationSpec, Family
 from gvm_api.wire import SampleCosts
-
-CEILING = 8.0
-"""An iteration never draws more than this multiple of `Block.budget`, whatever the results. This protects memory."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -122,14 +120,8 @@ class Block:
         return np.random.default_rng((*self.seed, *stream))
 
     def cap(self, first_round: int) -> int:
-        """The largest number of samples that a prompt can get.
-
-        This is maxSamples, or less if a batch without a single accepted sample would cost more than `CEILING` times the
-        budget.
-        """
-        num_samples, m = self.asked / float(self.cost.mean()), self.num_prompts
-        most = int(CEILING * num_samples / m) if num_samples >= m else int(CEILING)
-        return min(self.allocation.max_samples, max(most, 2 * first_round))
+        """The largest number of samples that a prompt can get, see `gvm_api.rounds.largest_size`."""
+        return largest_size(first_round, self.asked / float(self.cost.mean()) / self.num_prompts, self.allocation)
 
     def unspent(self, expected: float, what: str, *, limit: str = "") -> str:
         """A message for `Decision.bound`. Empty if the budget is spent, apart from what earlier iterations left over.

@@ -22,28 +22,12 @@ from gvm_allocator.allocation.sequential.comparing import drawn_twice, share_of_
 from gvm_allocator.allocation.sequential.price import solve
 from gvm_allocator.allocation.sequential.rules import MAX_LEVELS, Worth, settled_worth, worth
 from gvm_allocator.allocation.sequential.total_cost import total_cost
-from gvm_api.spec import AllocationSpec, Family
-from gvm_api.spec.policies import BOTH, estimator_kind
+from gvm_api.rounds import FEW, first_size, growing
+from gvm_api.spec.policies import BOTH, EstimatorKind, estimator_kind
 
 LEAST_NOISE = 0.1
 """Smallest σ²/‖δ‖² to assume if first accepted responses cannot use up the budget, so that later ones have some
 benefit."""
-
-FEW = 0.5
-"""Up to this mean number of samples per considered prompt, one round of one sample is all that a prompt gets.
-
-There are then enough other prompts whose first sample is a better buy than another one of a prompt that has just
-failed, and an iteration waits for one response instead of five in a row. At 0.5 this trains at least as well per token
-as several rounds if accepted responses are alike, and clearly better if they vary.
-"""
-
-GROWTH = 1.6
-"""Factor between the numbers of samples after which a prompt's rule is applied.
-
-The rounds of a prompt follow each other, each as long as its longest response, so their number determines how long an
-iteration waits. Compared with deciding after every one of up to eight samples, five decisions lose 3 % of the benefit
-per sample, and four (1, 2, 4, 8) lose 7 %.
-"""
 
 _FOR_REPORTS = 0.4
 """With `cost: total`, the share of the usual comparisons that are paid for if no decision needs them."""
@@ -61,10 +45,11 @@ class Gvm(Policy):
     def decide(self, block: Block) -> Decision:
         """The rules at the price that meets the budget."""
         mean_size = block.asked / float(block.cost.sum())
-        first_round = 1 if block.fits_baseline else first_size(block.family, mean_size, block.allocation)
+        estimator = estimator_kind(block.family, fits_baseline=block.fits_baseline)
+        first_round = first_size(estimator, mean_size, block.allocation)
         has_one_round = first_round == 1 and mean_size <= FEW
         looks = (1,) if has_one_round else growing(first_round, block.cap(first_round))
-        lengths = _costs(block, first_round)
+        lengths = _costs(block, estimator, first_round)
 
         def worth_of(part: slice | IntArray, *, noise: float) -> Worth:
             a, b = block.a[part], block.b[part]
@@ -114,11 +99,10 @@ class Gvm(Policy):
         )
 
 
-def _costs(block: Block, first_round: int) -> Lengths:
+def _costs(block: Block, estimator: EstimatorKind, first_round: int) -> Lengths:
     """What a judged sample of each prompt is expected to cost, by its result."""
     lengths = block.lengths or Lengths.same(np.ones(block.num_prompts))
     if block.costs is not None:
-        estimator = estimator_kind(block.family, fits_baseline=block.fits_baseline)
         lengths = total_cost(lengths, block.costs, block.a, block.b, estimator=estimator, first_round=first_round)
     return lengths if block.judged_share is None else lengths.times(1.0 / block.judged_share)
 
@@ -130,26 +114,6 @@ def _for_pairs(block: Block, first_round: int, *, has_one_round: bool) -> float:
         return 0.0
     is_only_reported = has_one_round and block.costs is not None  # the worth of a first sample does not depend on it
     return block.budget * share_of_budget(block.num_pairs) * (_FOR_REPORTS if is_only_reported else 1.0)
-
-
-def first_size(family: Family, mean_size: float, allocation: AllocationSpec) -> int:
-    """Size of the first round: one sample for small budgets, otherwise four.
-
-    Estimators that compare need at least two samples, and a first round of four limits their exact weights.
-    """
-    return min(4 if family == "rloo" or mean_size >= 4 else 1, allocation.max_samples)
-
-
-def growing(first: int, most: int) -> tuple[int, ...]:
-    """Numbers of samples after which a prompt's rule is applied, growing by `GROWTH` up to `most`.
-
-    Example:
-        growing(1, 10)  # (1, 2, 3, 5, 8, 10)
-    """
-    sizes = [first]
-    while sizes[-1] < most:
-        sizes.append(min(round(GROWTH * sizes[-1]), most))
-    return tuple(sizes)
 
 
 def _what_bounds(block: Block, cap: int, cost: float) -> str:

@@ -8,12 +8,12 @@ import numpy as np
 from gvm_allocator.allocation.arrays import IntArray
 from gvm_allocator.allocation.moments import Population, PromptMoments
 from gvm_allocator.allocation.policies import Block, Decision, Policy, get_policy
-from gvm_allocator.allocation.policies.base import CEILING
 from gvm_allocator.allocation.policies.checking import decide
 from gvm_allocator.allocation.posterior import BetaBelief, Posterior
 from gvm_allocator.allocation.rows import source_numbers
 from gvm_allocator.allocation.sequential.errors import BatchErrors, alike, measured, moments_of
 from gvm_allocator.allocation.sequential.rules import Expected
+from gvm_api.rounds import CEILING
 from gvm_api.spec import BUILT_IN, AllocationSpec
 from gvm_api.wire import LedgerTotals, Pacing, PolicyMemory, Rules, RulesRequest
 

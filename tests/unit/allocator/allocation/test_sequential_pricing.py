@@ -3,12 +3,12 @@
 import numpy as np
 import pytest
 
-from gvm_allocator.allocation.policies.base import CEILING
 from gvm_allocator.allocation.posterior import Posterior
 from gvm_allocator.allocation.sequential.pricing import corrected_budget, make_rules, paced
 from gvm_allocator.service.jobs import Jobs
 from gvm_allocator.service.ledger import ConflictError
 from gvm_allocator.service.store import Store
+from gvm_api.rounds import CEILING
 from gvm_api.spec import AllocationSpec, PriorSpec
 from gvm_api.stopping import StoppingRule
 from gvm_api.wire import (

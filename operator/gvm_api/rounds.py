@@ -1,0 +1,67 @@
+"""The rounds in which a prompt is sampled: the allocator makes its rules by them, and `gvm plan` counts them. Pure."""
+
+from gvm_api.spec import BUILT_IN, AllocationSpec, JobSpec, PolicyFacts
+from gvm_api.spec.policies import EstimatorKind, estimator_kind
+
+CEILING = 8.0
+"""An iteration never draws more than this multiple of its budget, whatever the results. This protects memory."""
+
+FEW = 0.5
+"""Up to this mean number of samples per considered prompt, one round of one sample is all that a prompt gets.
+
+There are then enough other prompts whose first sample is a better buy than another one of a prompt that has just
+failed, and an iteration waits for one response instead of five in a row. At 0.5 this trains at least as well per token
+as several rounds if accepted responses are alike, and clearly better if they vary.
+"""
+
+GROWTH = 1.6
+"""Factor between the numbers of samples after which a prompt's rule is applied.
+
+The rounds of a prompt follow each other, each as long as its longest response, so their number determines how long an
+iteration waits. Compared with deciding after every one of up to eight samples, five decisions lose 3 % of the benefit
+per sample, and four (1, 2, 4, 8) lose 7 %.
+"""
+
+
+def first_size(estimator: EstimatorKind, mean_size: float, allocation: AllocationSpec) -> int:
+    """Size of the first round: one sample for small budgets, otherwise four.
+
+    Groups need at least two samples, and a first round of four limits their exact weights. With a fitted baseline it is
+    the smallest size of the only round.
+    """
+    is_large = estimator == "rloo" or (estimator == "raft" and mean_size >= 4)
+    return min(4 if is_large else 1, allocation.max_samples)
+
+
+def growing(first: int, most: int) -> tuple[int, ...]:
+    """Numbers of samples after which a prompt's rule is applied, growing by `GROWTH` up to `most`.
+
+    Example:
+        growing(1, 10)  # (1, 2, 3, 5, 8, 10)
+    """
+    sizes = [first]
+    while sizes[-1] < most:
+        sizes.append(min(round(GROWTH * sizes[-1]), most))
+    return tuple(sizes)
+
+
+def largest_size(first_round: int, mean_size: float, allocation: AllocationSpec) -> int:
+    """maxSamples, or less if a batch without a single accepted sample would cost more than `CEILING` budgets."""
+    return min(allocation.max_samples, max(int(CEILING * max(mean_size, 1.0)), 2 * first_round))
+
+
+def most_rounds(spec: JobSpec, mean_size: float) -> int:
+    """How many rounds of one prompt can follow each other. A policy of your own is taken to have those of gvm."""
+    allocation, algorithm = spec.allocation, spec.algorithm
+    if BUILT_IN.get(allocation.policy, PolicyFacts()).is_settled:
+        return 1
+    if allocation.schedule == "two_stage":
+        return 1 + (allocation.pilot_samples + allocation.revisit_pilot_samples > 0)
+    if allocation.policy == "pilot_commit":
+        return 2
+    if allocation.policy == "first_accept":
+        return largest_size(1, mean_size, allocation)
+    first = first_size(estimator_kind(algorithm.family, fits_baseline=algorithm.fits_baseline), mean_size, allocation)
+    if algorithm.fits_baseline or (first == 1 and mean_size <= FEW):
+        return 1
+    return len(growing(first, largest_size(first, mean_size, allocation)))

@@ -1,0 +1,99 @@
+"""`gvm plan`'s rounds against the allocator's rules, and its traffic between nodes against a calculation by hand."""
+
+from pathlib import Path
+
+import pytest
+import yaml
+
+from gvm_api.load import validate_job
+from gvm_api.rounds import most_rounds
+from gvm_cli.capacity import tables
+from gvm_cli.capacity.duration import Assumptions
+from gvm_cli.capacity.estimate import estimate
+from gvm_cli.capacity.model_shape import model_shape
+from gvm_cli.capacity.traffic import bytes_between_nodes
+from gvm_cli.simulation.allocator import InMemoryAllocator
+from gvm_trainer.schedules.requests import Requests
+
+EXAMPLES = Path(__file__).parents[3] / "examples"
+SHAPE = model_shape(
+    {
+        "model_type": "qwen2",
+        "vocab_size": 152_064,
+        "hidden_size": 3584,
+        "intermediate_size": 18_944,
+        "num_hidden_layers": 28,
+        "num_attention_heads": 28,
+        "num_key_value_heads": 4,
+    }
+)
+ASSUMED = Assumptions(prompt_tokens=512, response_tokens=1536)
+
+
+def two_nodes(**changes):
+    job = yaml.safe_load((EXAMPLES / "7b-two-nodes.yaml").read_text())
+    for section, values in changes.items():
+        job["spec"][section].update(values)
+    return validate_job(job)
+
+
+@pytest.mark.parametrize(
+    ("algorithm", "policy", "size", "rounds"),
+    [
+        ({"name": "raftpp"}, "gvm", 0.5, 1),
+        ({"name": "raftpp"}, "gvm", 2, 7),
+        ({"name": "grpo", "baseline": "group"}, "gvm", 8, 7),
+        ({"name": "grpo", "baseline": "weighted"}, "gvm", 8, 1),
+        ({"name": "raftpp"}, "first_accept", 1, 8),
+        ({"name": "raftpp"}, "pilot_commit", 2, 2),
+        ({"name": "raftpp"}, "uniform", 8, 1),
+    ],
+)
+def test_rounds_are_those_of_the_allocators_rules(algorithm, policy, size, rounds) -> None:
+    spec = two_nodes(algorithm=algorithm, allocation={"policy": policy, "samplesPerPrompt": size}).spec
+    request = Requests(spec, 1, 0).rules([f"p{at}" for at in range(16)], seed=0, response_tokens=10)
+    assert most_rounds(spec, size) == 1 + len(InMemoryAllocator(spec.allocation).rules(request).looks) == rounds
+
+
+def test_with_many_servers_the_rounds_of_the_last_prompt_decide_how_long_sampling_takes() -> None:
+    def sampling(policy):
+        allocation = {"policy": policy, "samplesPerPrompt": 8}
+        job = two_nodes(algorithm={"promptsPerIteration": 256}, allocation=allocation, rollout={"replicas": 32})
+        return estimate(job, SHAPE, "H100", ASSUMED).stages[0]
+
+    assert sampling("gvm").seconds == pytest.approx(7 * 3072 * ASSUMED.step_seconds, rel=0.05)
+    assert sampling("gvm").seconds > 5 * sampling("uniform").seconds
+    assert "a lower allocation.maxSamples means fewer than 7 rounds" in sampling("gvm").bound
+
+
+@pytest.mark.parametrize(
+    ("learner", "bytes_per_parameter"),
+    [
+        ({"zeroStage": 3}, 3 * (2 + 2 + 4)),
+        ({"zeroStage": 3, "deepspeed": {"zero_optimization": {"zero_hpz_partition_size": 8}}}, 3 * (2 + 4)),
+        ({"zeroStage": 2}, 3 * 2 * 4 + 2),
+        ({"replicas": 1}, 0),
+    ],
+)
+def test_each_micro_batch_sends_weights_and_gradients_between_nodes(learner, bytes_per_parameter) -> None:
+    spec = two_nodes(learner={"microBatchTokens": 16_384, "deepspeed": {}, **learner}).spec
+    sent = bytes_between_nodes(spec, SHAPE, tokens_trained=4 * 3 * 16 * 16_384, value_bytes=2)  # 3 in each of 4 updates
+    assert sent == pytest.approx(4 * bytes_per_parameter * SHAPE.num_parameters * 15 / 16)
+
+
+def said(job):
+    found = estimate(job, SHAPE, "H100", ASSUMED)
+    assert found.learner_fits
+    return " ".join(tables.facts(SHAPE, found, job.spec, ASSUMED)), found.stages[1].bound
+
+
+def test_small_micro_batches_on_several_nodes_are_called_inefficient() -> None:
+    facts, bound = said(two_nodes(learner={"microBatchTokens": 16_384}))
+    assert "of the training time: inefficient." in facts
+    assert bound.startswith("traffic between the learner's nodes; a larger learner.microBatchTokens")
+
+
+@pytest.mark.parametrize("name", ["7b-two-nodes", "topology"])
+def test_the_examples_with_several_nodes_fit_and_are_called_efficient(name) -> None:
+    facts, _ = said(validate_job(yaml.safe_load((EXAMPLES / f"{name}.yaml").read_text())))
+    assert "of the training time: efficient." in facts
