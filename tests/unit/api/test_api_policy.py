@@ -14,7 +14,7 @@ from gvm_api import env, yaml_format
 from gvm_api.load import load_job
 
 GOLDEN = Path(__file__).parents[2] / "golden" / "job.v1alpha1.yaml"
-ELSEWHERE = {"reward.function", "storage.volume", "runPolicy.suspend"}
+ELSEWHERE = {"environment.agent", "reward.function", "storage.volume", "runPolicy.suspend"}
 """Fields that exclude others of the file, and old spellings."""
 
 
