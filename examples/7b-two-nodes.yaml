@@ -39,7 +39,7 @@ spec:
     zeroStage: 3                            # a sixteenth of parameters, gradients and optimiser per GPU
     learningRate: 1.0e-6
     gradientCheckpointing: true
-    microBatchTokens: 16384
+    microBatchTokens: 98304                 # large, because the nodes exchange the whole model for each
     sharedMemory: 64Gi
     resources:
       requests: {cpu: 64, memory: 512Gi}

@@ -31,6 +31,7 @@ spec:
     processesPerNode: 8
     zeroStage: 3
     gradientCheckpointing: true
+    microBatchTokens: 98304                 # large, because the nodes exchange the whole model for each
     resources:
       limits: {nvidia.com/gpu: 8}
     affinity:

@@ -14,7 +14,7 @@ from gvm_trainer.checkpointing import Checkpointer, mirroring, prepare
 from gvm_trainer.checkpoints import Checkpoints
 from gvm_trainer.colocation import Turns, in_turn
 from gvm_trainer.engine.collective import Collective
-from gvm_trainer.environments.single_turn import SingleTurn
+from gvm_trainer.environments.choice import open_environment
 from gvm_trainer.estimator.choice import estimator_of
 from gvm_trainer.evaluation import Evaluator
 from gvm_trainer.loop import TrainingLoop
@@ -127,7 +127,8 @@ async def lead(
         if damaged:
             reporter.warn(damaged)
         text = ResponseText(tokenizer, spec.reward, spec.rollout.stop)
-        environment = SingleTurn(text, reward)
+        with as_invalid_input():
+            environment, own_code = await open_environment(stack, spec, tokenizer, text, reward)
         schedule = SCHEDULES[spec.allocation.schedule](
             spec=spec,
             client=client,
@@ -163,7 +164,7 @@ async def lead(
                 schedule=schedule,
                 replay=updater.replay,
                 parts=[estimator.baseline] if estimator.baseline else [],
-                reward_checksum=reward.checksum,
+                reward_checksum=reward.checksum + own_code,
                 tokenizer=tokenizer,
                 training=training,
             ),
