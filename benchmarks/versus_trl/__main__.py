@@ -9,18 +9,19 @@ the job file as it is, and Dr. GRPO with as many samples per prompt as TRL. Thei
 `--folder`.
 
 Ratios are TRL's cost divided by ours: smallest, median and largest of neighbouring repetitions, or of seeds. On a busy
-machine, processor time is more reliable than the clock. TRL is installed into its own folder (`--packages`).
-`--iterations 0` skips the runs.
+machine, processor time is more reliable than the clock. `--iterations 0` skips the runs.
+
+With `--job examples/calculator.yaml` both train with the job's tools, and only whole runs are compared.
 """
 
 import argparse
 import json
+from importlib.metadata import version
 from pathlib import Path
 from typing import Any
 
 import yaml
 from benchmarks.versus_trl.job import dr_grpo, written
-from benchmarks.versus_trl.process import VERSION
 from benchmarks.versus_trl.runs import COSTS, compare_runs
 from benchmarks.versus_trl.times import Spread
 from benchmarks.versus_trl.updates import compare_updates
@@ -35,14 +36,14 @@ def main() -> None:
     parser.add_argument("--every", type=int, default=2, help="iterations between evaluations")
     parser.add_argument("--seeds", type=int, nargs="+", default=[0])
     parser.add_argument("--folder", type=Path, default=Path("runs/versus_trl"), help="where the runs are kept")
-    parser.add_argument("--packages", type=Path, default=Path(f"runs/trl-{VERSION}"), help="where TRL is")
     parser.add_argument("--json", action="store_true", help="print one JSON object")
     options = parser.parse_args()
     options.folder.mkdir(parents=True, exist_ok=True)
     job = yaml.safe_load(options.job.read_text())
-    result: dict[str, Any] = {"benchmark": "versus_trl", "trl": VERSION}
-    file = written(dr_grpo(job, options.samples), options.folder / "updates.yaml", 0, options)
-    result["updates"] = compare_updates(options, file)
+    result: dict[str, Any] = {"benchmark": "versus_trl", "trl": version("trl")}
+    if "environment" not in job["spec"]:
+        file = written(dr_grpo(job, options.samples), options.folder / "updates.yaml", 0, options)
+        result["updates"] = compare_updates(options, file)
     if options.iterations:
         result |= compare_runs(options, job)
     print(json.dumps(result) if options.json else described(result))
@@ -50,11 +51,12 @@ def main() -> None:
 
 def described(result: dict[str, Any]) -> str:
     """The results in readable form."""
-    updates = result["updates"]
-    lines = [f"losses differ by at most {updates['largest_difference_of_losses']:.1e}"]
-    lines += _timed(f"an iteration's updates, {updates['num_tokens']} tokens", updates)
-    ours, theirs = (_said(updates["tokens_per_second"][side], digits=0) for side in ("ours", "trl"))
-    lines.append(f"  {ours} tokens per second, TRL {theirs}")
+    lines = []
+    if updates := result.get("updates"):
+        lines += [f"losses differ by at most {updates['largest_difference_of_losses']:.1e}"]
+        lines += _timed(f"an iteration's updates, {updates['num_tokens']} tokens", updates)
+        ours, theirs = (_said(updates["tokens_per_second"][side], digits=0) for side in ("ours", "trl"))
+        lines.append(f"  {ours} tokens per second, TRL {theirs}")
     for design, times in result.get("iterations", {}).items():
         lines += _timed(f"a whole iteration, {design}", times)
         for cost in COSTS:

@@ -8,15 +8,20 @@ each iteration. With `--samples` it trains on the samples in that file whenever 
 """
 
 import argparse
+import asyncio
 import json
 import sys
 import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any, NamedTuple
 
+import httpx
 import torch
-from benchmarks.lab.sampler import Row, Sampler
+from benchmarks.lab.sampler import Sampler
+from benchmarks.lab.server import SamplerServer
 from benchmarks.versus_trl.job import reward_of
 from datasets import Dataset
 from transformers import AutoTokenizer, TrainerCallback
@@ -25,7 +30,16 @@ from trl.trainer import grpo_trainer
 
 from gvm_api.load import load_job
 from gvm_api.spec import JobSpec
+from gvm_api.stopping import StoppingRule
+from gvm_trainer.environments.choice import open_environment
 from gvm_trainer.prompts.prompt_set import PromptSet, load_prompts
+from gvm_trainer.rewards import Verifier
+from gvm_trainer.rewards.pool import PoolReward
+from gvm_trainer.rewards.response_text import ResponseText
+from gvm_trainer.rollouts.client import RolloutClient
+from gvm_trainer.samples import Group
+from gvm_trainer.schedules.sampling import sample_by_rules
+from gvm_trainer.workers.imports import resolve
 
 
 class Instant(NamedTuple):
@@ -50,13 +64,13 @@ class TimedTrainer(GRPOTrainer):  # type: ignore[misc]  # TRL is not installed w
     began = drawn = Instant(0.0, 0.0)
     losses: list[float]
     num_generated = 0
-    """Tokens of all responses so far."""
+    """Tokens that the policy has written so far."""
 
     def _generate_and_score_completions(self, inputs: Any) -> Any:
         self.began, self.losses = Instant.now(), []
         found = super()._generate_and_score_completions(inputs)
         self.drawn = Instant.now()
-        self.num_generated += int(found["completion_mask"].sum())
+        self.num_generated += int((found["completion_mask"] * found.get("tool_mask", 1)).sum())
         return found
 
     def _compute_loss(self, model: Any, inputs: Any) -> Any:
@@ -107,6 +121,7 @@ def settings(spec: JobSpec, folder: str, iterations: int) -> GRPOConfig:
         num_generations=width,
         steps_per_generation=updates,
         max_completion_length=spec.rollout.max_response_tokens,
+        max_tool_calling_iterations=spec.environment and spec.environment.max_turns - 1,
         loss_type="dr_grpo",
         scale_rewards="none",
         beta=0.0,
@@ -127,16 +142,33 @@ def settings(spec: JobSpec, folder: str, iterations: int) -> GRPOConfig:
     )
 
 
-def accuracy(sampler: Sampler, weights: dict[str, torch.Tensor], spec: JobSpec, held_out: PromptSet) -> float:
-    """Evaluates in the same way as our runs."""
-    data, reward = spec.evaluation.datasets[0], reward_of(spec.reward)
-    sampler.load(weights.items(), version=0)
-    prompts = [prompt for prompt in held_out.prompts for _ in range(data.samples)]
-    rows = [Row(prompt.token_ids, seed) for seed, prompt in enumerate(prompts)]
-    drawn = sampler.draw(rows, max_tokens=spec.rollout.max_response_tokens, temperature=data.temperature)
-    tokenizer = AutoTokenizer.from_pretrained(spec.model.path)
-    texts = tokenizer.batch_decode([response.token_ids for response in drawn], skip_special_tokens=True)
-    return sum(reward(text, prompt.answer) for text, prompt in zip(texts, prompts, strict=True)) / len(rows)
+async def accuracies(spec: JobSpec, held_out: PromptSet, policies: list[dict[str, torch.Tensor]]) -> list[float]:
+    """Evaluates each set of weights in the same way as our runs."""
+    data, tokenizer = spec.evaluation.datasets[0], AutoTokenizer.from_pretrained(spec.model.path)
+    sampler, found = Sampler(spec.model.path, end=int(tokenizer.eos_token_id)), []
+    groups = [Group(prompt=prompt) for prompt in held_out.prompts]
+    async with AsyncExitStack() as stack:
+        server = SamplerServer(sampler, stack.enter_context(ThreadPoolExecutor(max_workers=1)), tokenizer)
+        client = RolloutClient(
+            ["http://sampler:80"],
+            max_tokens=spec.rollout.max_response_tokens,
+            temperature=data.temperature,
+            concurrency=100_000,
+            timeout_seconds=600,
+            retries=0,
+            transport=httpx.ASGITransport(server.app),
+        )
+        await stack.enter_async_context(client)
+        text, reward = ResponseText(tokenizer, spec.reward), PoolReward(stack.enter_context(Verifier(spec.reward)))
+        environment = (await open_environment(stack, spec, tokenizer, text, reward)).environment
+        rules = [StoppingRule(looks=(data.samples,))] * len(groups)
+        for weights in policies:
+            sampler.load(weights.items(), version=0)
+            drawn = await sample_by_rules(
+                client, environment, groups, rules, stage="main", seed=spec.algorithm.seed, on_progress=lambda _: None
+            )
+            found.append(sum(group.num_accepted for group in drawn) / (len(drawn) * data.samples))
+    return found
 
 
 def main() -> None:
@@ -150,12 +182,15 @@ def main() -> None:
     tokenizer = AutoTokenizer.from_pretrained(spec.model.path)
     training, held_out = load_prompts(spec, tokenizer)
     reward = reward_of(spec.reward)
+    tools = spec.environment
+    rows = [{"prompt": list(p.messages) if tools else p.text, "answer": p.answer} for p in training.prompts]
     given = json.loads(options.samples.read_text()) if options.samples else []
 
-    def verdicts(completions: list[str], answer: list[str], **_: Any) -> list[float]:
+    def verdicts(completions: list[Any], answer: list[str], **_: Any) -> list[float]:
         if given:
             return [sample["reward"] for sample in given]
-        return [reward(text, right) for text, right in zip(completions, answer, strict=True)]
+        texts = [each[-1]["content"] for each in completions] if tools else completions
+        return [reward(text, right) for text, right in zip(texts, answer, strict=True)]
 
     def on_request(_prompts: Any, _trainer: Any) -> dict[str, Any]:
         sys.stdin.readline()
@@ -169,17 +204,18 @@ def main() -> None:
             model=spec.model.path,
             reward_funcs=verdicts,
             args=settings(spec, folder, options.iterations),
-            train_dataset=Dataset.from_list([{"prompt": p.text, "answer": p.answer} for p in training.prompts]),
+            train_dataset=Dataset.from_list(rows),
             processing_class=tokenizer,
             callbacks=[recorder],
             rollout_func=on_request if given else None,
+            tools=[resolve(path, field="tools") for path in tools.tools] if tools else None,
+            environment_factory=resolve(tools.class_, field="class") if tools and tools.class_ else None,
         )
+        recorder.kept.append((copied(recorder.trainer.model), 0, 0.0, 0))
         recorder.trainer.train()
     if options.every:
-        sampler = Sampler(spec.model.path, end=int(tokenizer.eos_token_id))
-        kept = [(copied(sampler.model), 0, 0.0, 0), *recorder.kept]
-        found = next(iter(held_out.values()))
-        curve = [[accuracy(sampler, weights, spec, found), *costs] for weights, *costs in kept]
+        found = asyncio.run(accuracies(spec, next(iter(held_out.values())), [each[0] for each in recorder.kept]))
+        curve = [[accuracy, *costs] for accuracy, (_, *costs) in zip(found, recorder.kept, strict=True)]
         print(json.dumps({"curve": curve}), flush=True)
 
 

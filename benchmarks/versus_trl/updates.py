@@ -37,7 +37,7 @@ def compare_updates(options: argparse.Namespace, file: Path) -> dict[str, Any]:
     ours: list[Times] = []
     theirs: list[Times] = []
     differences: list[float] = []
-    with trl(options, file, "--iterations", str(options.repeats + 1), "--samples", str(given)) as process:
+    with trl(file, "--iterations", str(options.repeats + 1), "--samples", str(given)) as process:
         told = lines(process)
         for _ in range(options.repeats + 1):
             wall, cpu = time.perf_counter(), time.process_time()

@@ -1,14 +1,13 @@
-"""The same episodes as with tools.py, run by an agent that only knows the OpenAI API. Needs `pip install openai`."""
+"""The same episodes as with tools.py alone, run by an agent that only knows the OpenAI API. Needs the package openai."""
 
 import json
-import operator
 from typing import Any
 
+from examples.calculator.tools import Calculator
 from openai import OpenAI
 
-FUNCTIONS = {"add": operator.add, "multiply": operator.mul}
 PARAMETERS = {"type": "object", "properties": {"a": {"type": "integer"}, "b": {"type": "integer"}}}
-TOOLS: Any = [{"type": "function", "function": {"name": name, "parameters": PARAMETERS}} for name in FUNCTIONS]
+TOOLS: Any = [{"type": "function", "function": {"name": n, "parameters": PARAMETERS}} for n in ("add", "multiply")]
 
 
 class Agent:
@@ -19,21 +18,19 @@ class Agent:
 
     def run(self, data: dict[str, Any], *, base_url: str, api_key: str) -> None:
         """Play one episode. The job's reward judges the last turn, so nothing is returned."""
-        client = self.client.with_options(base_url=base_url, api_key=api_key)
-        messages = data["messages"]
+        chat, messages = self.client.with_options(base_url=base_url, api_key=api_key).chat, data["messages"]
         while True:
-            message = client.chat.completions.create(model="policy", messages=messages, tools=TOOLS).choices[0].message
+            message = chat.completions.create(model="policy", messages=messages, tools=TOOLS).choices[0].message
             if not message.tool_calls:
                 return
             messages.append(message)
-            messages += [
-                {"role": "tool", "tool_call_id": call.id, "content": result(call)} for call in message.tool_calls
-            ]
+            for call in message.tool_calls:
+                messages.append({"role": "tool", "tool_call_id": call.id, "content": result(call)})
 
 
 def result(call: Any) -> str:
     """What the calculator says to a call."""
-    arguments = json.loads(call.function.arguments)
-    if arguments.keys() != {"a", "b"}:
-        return "Give a and b."
-    return str(FUNCTIONS[call.function.name](arguments["a"], arguments["b"]))
+    try:
+        return str(getattr(Calculator(), call.function.name)(**json.loads(call.function.arguments)))
+    except TypeError as error:  # the model left out a number
+        return str({"error": str(error)})

@@ -1,0 +1,49 @@
+# A small language model learns to use a calculator over several turns, on a laptop's CPU within minutes.
+# On this machine: gvm run examples/calculator.yaml. In a cluster: kubectl apply -f examples/calculator.yaml.
+apiVersion: gvm.rlhflow.dev/v1alpha1
+kind: GVMTrainingJob
+metadata:
+  name: calculator
+spec:
+  model:
+    path: examples/calculator/policy
+    dtype: float32
+  dataset:
+    path: examples/calculator/train.jsonl
+    idField: id
+    maxPromptTokens: 32
+  environment:
+    class: examples.calculator.tools:Calculator   # or agent: examples.calculator.agent:Agent
+    maxTurns: 6
+    maxToolResultTokens: 16
+    concurrency: 64
+  reward:
+    type: exact
+    pattern: '^#(\d+)$'                    # the last turn, such as #17929
+  algorithm:
+    name: raftpp
+    maxIterations: 15
+    promptsPerIteration: 512
+    updatesPerIteration: 4
+  allocation:                              # an episode counts as one sample
+    policy: gvm
+    samplesPerPrompt: 0.25
+    maxSamples: 8
+  rollout:
+    replicas: 1
+    env:
+    - {name: OMP_NUM_THREADS, value: "1"}  # more threads do not help such a small model
+    maxResponseTokens: 112                 # of a whole episode, with the calculator's results
+  learner:
+    learningRate: 2.0e-4
+    zeroStage: 2
+    microBatchTokens: 8192
+  evaluation:
+    everyIterations: 5
+    datasets:
+    - name: heldout
+      path: examples/calculator/eval.jsonl
+      idField: id
+      temperature: 1.0
+  storage:
+    checkpointEveryIterations: 5
