@@ -1,4 +1,4 @@
-"""The same episodes as with tools.py alone, run by an agent that only knows the OpenAI API. Needs the package openai."""
+"""The same episodes as with tools.py, run by an agent that only knows the OpenAI API. Needs the package openai."""
 
 import json
 from typing import Any

@@ -7,10 +7,6 @@ import time
 from typing import Any
 
 import openai
-from transformers.utils import get_json_schema
-from users_tools import Counter, shout
-
-TOOLS: Any = [get_json_schema(tool) for tool in (shout, Counter().add, Counter().python)]
 
 
 class Agent:
@@ -32,7 +28,9 @@ class Agent:
 
     async def count(self, messages: list[Any]) -> float:
         count = 0
-        while (choice := await self.ask(messages, tools=TOOLS, temperature=0.0)).finish_reason == "tool_calls":
+        while (
+            choice := await self.ask(messages, tools=self.data["tools"], temperature=0.0)
+        ).finish_reason == "tool_calls":
             messages.append(choice.message)
             for call in choice.message.tool_calls:
                 count += json.loads(call.function.arguments)["step"]

@@ -30,6 +30,8 @@ async def open_environment(
         ValueError: the user's code or the model cannot be used. The message names the spec's field.
     """
     if spec.environment is None:
+        if any(part.type == "environment" for part in spec.reward.resolved_parts):
+            raise ValueError("spec.reward: type environment needs spec.environment; add a class or an agent there")
         return Opened(SingleTurn(text, reward))
     from gvm_trainer.environments.agent_run import AgentRun  # single turns need neither TRL nor a web server
     from gvm_trainer.environments.chat_format import ChatFormat

@@ -35,6 +35,9 @@ class Description(NamedTuple):
 def prepare(spec: EnvironmentSpec) -> None:
     """Import the user's modules. Raises ValueError if that fails."""
     _Imported.of(spec)
+    if (openai := sys.modules.get("openai")) is not None:
+        with suppress(Exception):  # it only saves each worker the imports that a first client makes
+            openai.OpenAI(base_url="http://127.0.0.1", api_key="unset").chat.completions  # noqa: B018
     for name in ("no_proxy", "NO_PROXY"):  # requests for turns must not leave the machine
         os.environ[name] = ",".join(
             filter(None, [os.environ.get(name) or os.environ.get(name.swapcase()), "127.0.0.1"])

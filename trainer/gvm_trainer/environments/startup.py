@@ -1,7 +1,11 @@
-"""Starts the workers of `spec.environment`, and checks the user's code in one of them. Loads no torch."""
+"""Starts the workers of `spec.environment`, and checks the user's code in one of them. Loads no torch.
+
+`python -m gvm_trainer.environments.startup SPEC` only imports that code, and prints why if it cannot.
+"""
 
 import asyncio
-from contextlib import AsyncExitStack
+import sys
+from contextlib import AsyncExitStack, suppress
 
 from gvm_api.spec import JobSpec
 from gvm_api.spec.environment import MOST_EPISODES
@@ -20,19 +24,8 @@ async def start_workers(stack: AsyncExitStack, spec: JobSpec) -> tuple[Forks, ho
     Raises:
         ValueError: the user's code cannot be used. The message names the spec's field.
     """
-    own, rollout = spec.environment, spec.rollout
+    own, workers = spec.environment, _workers(spec)
     assert own is not None
-    places = rollout.concurrency * rollout.data_parallel_size * rollout.replicas
-    workers = Forks(
-        hosted.prepare,
-        hosted.load,
-        own,
-        size=own.concurrency or min(places, MOST_EPISODES),
-        name="environment",
-        environment=credentials.environment(credentials.of_job(spec)),
-        memory_gib=own.worker_memory_gib,
-        memory_field="environment.workerMemoryGib",
-    )
     stack.push_async_callback(workers.close)
     field = "agent" if own.agent else "class" if own.class_ else "tools"
     name = own.agent or own.class_ or ", ".join(own.tools)
@@ -54,12 +47,33 @@ async def start_workers(stack: AsyncExitStack, spec: JobSpec) -> tuple[Forks, ho
     return workers, about
 
 
-def check_environment(spec: JobSpec) -> None:
-    """Raise ValueError if the user's tools, class or agent cannot be used."""
+def _workers(spec: JobSpec) -> Forks:
+    own, rollout = spec.environment, spec.rollout
+    assert own is not None
+    places = rollout.concurrency * rollout.data_parallel_size * rollout.replicas
+    return Forks(
+        hosted.prepare,
+        hosted.load,
+        own,
+        size=own.concurrency or min(places, MOST_EPISODES),
+        name="environment",
+        environment=credentials.environment(credentials.of_job(spec)),
+        memory_gib=own.worker_memory_gib,
+        memory_field="environment.workerMemoryGib",
+    )
 
-    async def check() -> None:
-        async with AsyncExitStack() as stack:
-            await start_workers(stack, spec)
 
-    if spec.environment is not None:
-        asyncio.run(check())
+async def _print_import_error(spec: JobSpec) -> None:
+    workers = _workers(spec)
+    try:
+        with suppress(TimeoutError, CallError):  # the learner has more time, and reports a crash
+            async with asyncio.timeout(60), workers.lent():
+                pass
+    except ValueError as error:
+        sys.stdout.write(str(error))
+    finally:
+        await workers.close()
+
+
+if __name__ == "__main__":
+    asyncio.run(_print_import_error(JobSpec.model_validate_json(sys.argv[1])))

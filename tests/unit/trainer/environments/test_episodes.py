@@ -9,10 +9,12 @@ from typing import Any
 import psutil
 import pytest
 from scripted_episodes import Scripted, call, prompt_of, spec_with, tokenizer_with
+from transformers.utils import get_json_schema
+from users_tools import Counter, shout
 
 from gvm_api import env
 from gvm_trainer.environments.choice import open_environment
-from gvm_trainer.environments.startup import check_environment
+from gvm_trainer.environments.startup import start_workers
 from gvm_trainer.rewards.base import Ending
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rewards.verifier import Verdict
@@ -20,6 +22,7 @@ from gvm_trainer.rollouts.servers import RolloutError
 from gvm_trainer.samples import Prompt, Rollout
 
 COUNTING = [call("add", step=3) + "\n" + call("add", step=1), "This is half.\n" + call("add", step=3), "It is 7."]
+TOOLS = [get_json_schema(tool) for tool in (shout, Counter().add, Counter().python)]
 LIMITS = {"maxTurns": 4, "stepTimeoutSeconds": 3, "workerMemoryGib": 0.25, "concurrency": 8}
 REWARD = {
     "acceptBy": "own",
@@ -44,7 +47,7 @@ class Player:
 
     async def episode(self, *turns: str, seed: int = 0, **row: Any) -> Rollout:
         self.policy = Scripted(self.tokenizer, turns or ["Done."])
-        return await self.environment.rollout(prompt_of(self.tokenizer, **row), self.policy, seed=seed)
+        return await self.environment.rollout(prompt_of(self.tokenizer, tools=TOOLS, **row), self.policy, seed=seed)
 
     def play(self, *turns: str, **row: Any) -> Any:
         return self.runner.run(self.episode(*turns, **row))
@@ -61,15 +64,17 @@ class Player:
 
 @contextmanager
 def player(**environment: Any) -> Iterator[Player]:
-    before, stack = set(psutil.Process().children(recursive=True)), AsyncExitStack()
+    before, stack = set(psutil.Process().children()), AsyncExitStack()
     with asyncio.Runner() as runner, pytest.MonkeyPatch.context() as patch:
         patch.setenv(env.ALLOCATOR_TOKEN, "the-job's-token")
         patch.setenv("SEARCH_API_KEY", "the-tool's-own-key")
         patch.delenv("OPENAI_API_KEY", raising=False)
         patch.delenv("OPENAI_BASE_URL", raising=False)
         try:
-            yield Player(runner, stack, environment)
-            started = set(psutil.Process().children(recursive=True)) - before
+            opened = Player(runner, stack, environment)
+            (original,) = set(psutil.Process().children()) - before
+            yield opened
+            started = [original, *original.children()] if original.is_running() else []
         finally:
             runner.run(stack.aclose())
     assert not [each for each in started if is_running(each.pid)]
@@ -209,7 +214,7 @@ def test_a_failure_of_the_servers_is_not_blamed_on_the_environment(
 
     own = request.getfixturevalue(entrance)
     with pytest.raises(RolloutError, match="no server"):
-        own.runner.run(own.environment.rollout(prompt_of(own.tokenizer, does="count"), Failing(None, ()), seed=0))
+        own.runner.run(own.environment.rollout(prompt_of(own.tokenizer, does="summarise"), Failing(None, ()), seed=0))
 
 
 @pytest.mark.parametrize(
@@ -293,5 +298,9 @@ def test_a_dictionary_of_classes_is_chosen_from_by_a_column() -> None:
     ],
 )
 def test_code_that_cannot_be_used_is_refused_before_the_first_episode(environment: dict[str, Any], words: str) -> None:
+    async def start() -> None:
+        async with AsyncExitStack() as stack:
+            await start_workers(stack, spec_with(environment))
+
     with pytest.raises(ValueError, match=words):
-        check_environment(spec_with(environment))
+        asyncio.run(start())
