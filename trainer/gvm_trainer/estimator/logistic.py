@@ -11,7 +11,12 @@ _CLOSE = 1e-6
 
 
 def most_likely(
-    x: FloatArray, n: FloatArray, k: FloatArray, mean: FloatArray, precision: FloatArray
+    x: FloatArray,
+    n: FloatArray,
+    k: FloatArray,
+    mean: FloatArray,
+    precision: FloatArray,
+    offsets: FloatArray | float = 0.0,
 ) -> tuple[FloatArray, FloatArray] | None:
     """Laplace's approximation of the estimate after k of n samples were accepted.
 
@@ -21,15 +26,16 @@ def most_likely(
         x: [m, D].
         n, k: (m,).
         mean, precision: of the previous estimate, (D,) and (D, D).
+        offsets: known parts of the log odds, (m,).
     """
 
     def gain(w: FloatArray) -> float:
-        z, moved = x @ w, w - mean
+        z, moved = offsets + x @ w, w - mean
         return float(k @ z - n @ np.logaddexp(0.0, z) - 0.5 * moved @ precision @ moved)
 
     w, reached = mean, gain(mean)
     for _ in range(_MAX_STEPS):
-        p = sigmoid(x @ w)
+        p = sigmoid(offsets + x @ w)
         gradient = x.T @ (k - n * p) - precision @ (w - mean)
         curvature = precision + (x * (n * p * (1.0 - p))[:, None]).T @ x
         try:
