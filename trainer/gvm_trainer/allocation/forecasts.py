@@ -138,9 +138,10 @@ class ReadsWhatPays:
         now, (judged, accepted) = self._now, _first_rounds(groups)
         assert now is not None, "predict comes first"
         self._outline.observe(now.outlines, judged, accepted)
-        # In the first iteration the mean rate stands in for a prediction, so that its results are not lost.
-        mean = np.full(judged.size, (accepted.sum() + 1.0) / (judged.sum() + 2.0))
-        self._tokens.observe(mean if now.by_outline is None else now.by_outline, now.counts, judged, accepted)
+        # The first results have no prediction to correct, so the fit to them stands in for one.
+        by_outline = self._outline.predict(now.outlines) if now.by_outline is None else now.by_outline
+        if by_outline is not None:
+            self._tokens.observe(by_outline, now.counts, judged, accepted)
         faults = [self._outline.fault, self._tokens.predictor.fault]
         if now.features and now.by_tokens is not None:
             known, features = list(now.features), np.stack(list(now.features.values()))
