@@ -14,7 +14,6 @@ from gvm_trainer.engine.collective import Collective
 from gvm_trainer.engine.engine import UpdateStats
 from gvm_trainer.engine.scoring import scored
 from gvm_trainer.engine.update_watch import UpdateWatch, skipped_message
-from gvm_trainer.estimator.choice import estimator_of as estimator_of
 from gvm_trainer.estimator.gradient_signal import Agreement, agreement
 from gvm_trainer.estimator.replay import ReplayBuffer, StoredResponse, with_replay
 from gvm_trainer.estimator.weighting import Estimator, trained_on, training_samples, unfiltered
