@@ -50,6 +50,8 @@ nav:
   - Sorting: examples/sorting/README.md
   - Countdown: examples/countdown/README.md
   - Skills: examples/skills/README.md
+  - Nine: examples/nine/README.md
+  - Calculator: examples/calculator/README.md
   - Word problems: examples/word-problems/README.md
   - The paper's experiments: examples/paper/README.md
 - Running jobs:

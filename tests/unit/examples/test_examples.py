@@ -26,8 +26,10 @@ def test_these_are_the_examples() -> None:
     assert single == [
         "7b-two-nodes",
         "arithmetic",
+        "calculator",
         "countdown",
         "grpo",
+        "nine",
         "private-model",
         "queue",
         "qwen2.5-math-1.5b",

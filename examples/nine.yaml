@@ -1,0 +1,45 @@
+# The model of the sorting example learns to sort nine digits, which it mostly cannot do yet, not even greedily.
+# Run it from the repository's root: gvm run examples/nine.yaml.
+apiVersion: gvm.rlhflow.dev/v1alpha1
+kind: GVMTrainingJob
+metadata:
+  name: nine
+spec:
+  model:
+    path: examples/nine/policy
+    dtype: float32
+  dataset:
+    path: examples/nine/train.jsonl
+    idField: id
+    maxPromptTokens: 32
+  reward:
+    type: python
+    function: examples.sorting.verifier:verify   # imported from the learner's working directory or its PYTHONPATH
+  algorithm:
+    name: raftpp
+    maxIterations: 16
+    promptsPerIteration: 1024               # considered per iteration, of 8,200; most get one sample or none
+    updatesPerIteration: 4
+  allocation:
+    policy: gvm
+    samplesPerPrompt: 0.125                # on average: 128 samples per iteration
+    maxSamples: 8                           # per prompt and iteration
+  rollout:
+    replicas: 1
+    env:
+    - {name: OMP_NUM_THREADS, value: "1"}   # more threads do not help such a small model
+    maxResponseTokens: 80                   # eight swaps of nine digits and the end
+  learner:
+    learningRate: 2.0e-4
+    zeroStage: 2
+    microBatchTokens: 8192
+  evaluation:
+    everyIterations: 4
+    datasets:
+    - name: heldout
+      path: examples/nine/eval.jsonl
+      idField: id
+      temperature: 1.0                      # as in training, with two samples per prompt
+      samples: 2
+  storage:
+    checkpointEveryIterations: 8
