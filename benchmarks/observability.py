@@ -32,6 +32,7 @@ import yaml
 from gvm_allocator.app import create_app
 from gvm_allocator.service.store import Store
 from gvm_api import wire
+from gvm_api.cost import GPU_LIKE
 from gvm_api.iteration import IterationRecord
 from gvm_api.load import load_job
 from gvm_cli.records.run_directory import read_metrics
@@ -136,6 +137,7 @@ def learner_side(run_dir: Path, folder: Path, lines: list[IterationRecord], cost
         records=records,
         metrics=measures,
         trackers=trackers,
+        prices=GPU_LIKE,
     )
     for line in lines:
         lengths: list[int] = []

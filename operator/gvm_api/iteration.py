@@ -282,10 +282,16 @@ class Sampled(Figures):
     """By name, if the job has `dataset.sources`."""
 
     turns_mean: float | None = None
-    """Mean number of the policy's turns in an episode. Null without an environment, like the next three."""
+    """Mean number of the policy's turns in an episode. Null without an environment, like the next five."""
 
     num_tool_calls: int | None = None
     """Calls of tools."""
+
+    num_tool_errors: int | None = None
+    """Calls that raised an exception, which the policy received as text."""
+
+    tool_error_message: str | None = None
+    """The most frequent of these exceptions; null if there was none."""
 
     tokens_tool: int | None = None
     """Tokens that the environment added to the episodes. They carry no loss."""
@@ -424,7 +430,7 @@ class Updated(Figures):
     """Share of tokens whose weight was cut off at importanceCap."""
 
     masked_fraction: float | None = None
-    """Share of the new responses in the updates that were left out for being too far off policy. Null unless
+    """Share of the responses in the updates that were left out for being too far off policy. Null unless
     algorithm.maskMismatchAbove is set."""
 
 
@@ -489,6 +495,9 @@ class IterationRecord(Synced, Resent, Updated, Replayed, Planned, Sampled, Place
 
     cost: Cost | None = None
     """`work` at these prices."""
+
+    cost_total: Cost | None = None
+    """`work_total` at these prices."""
 
     no_gradient_token_fraction: float | None = None
     """Share of the iteration's generated tokens that produced no gradient, see `Work.without_gradient`."""

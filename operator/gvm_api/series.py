@@ -4,10 +4,13 @@ To show another field of `IterationRecord`, add a chart here. Charts that comput
 `gvm_allocator/live/page/series.js` and `gvm_cli/report/plots*.py`.
 """
 
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass
-from typing import Literal
+from typing import Any, Literal
 
-Section = Literal["allocation", "time", "health"]
+from gvm_api.spending import PARTS
+
+Section = Literal["convergence", "cost", "task", "allocation", "time", "health"]
 Scale = Literal["free", "from zero", "count", "share", "whole"]
 """The y-axis. free: depends on the values. count: whole numbers, from zero. share: percent, from zero. whole: percent,
 0 to 100."""
@@ -18,9 +21,11 @@ class Series:
     """One line of a chart. It is left out if it has no value in any iteration."""
 
     key: str
-    """A field of `IterationRecord`."""
+    """A field of `IterationRecord`, or a path into one. A * stands for each name there, and gives a line for each."""
 
     label: str
+    """Each {} is replaced by the name for a *."""
+
     _: KW_ONLY
     needs_nonzero: bool = False
     """Whether it is also left out if all its values are 0."""
@@ -44,10 +49,153 @@ class Chart:
     caption: str
     unit: str
     scale: Scale = "from zero"
+    is_stacked: bool = False
+    """Whether the series are parts of a whole. On the scale `whole` they are divided by their sum."""
+
     series: tuple[Series, ...]
 
 
+def values(series: Series, records: Sequence[Mapping[str, Any]]) -> dict[str, list[float | None]]:
+    """The lines of a series by their labels, with one value for each of the records, which are given as JSON."""
+    found: dict[str, list[float | None]] = {}
+    for at, record in enumerate(records):
+        for names, value in _matches(record, series.key.split(".")):
+            found.setdefault(series.label.format(*names), [None] * len(records))[at] = value
+    return {label: own for label, own in found.items() if any(own) or not series.needs_nonzero}
+
+
+def _matches(value: Any, path: Sequence[str]) -> Iterator[tuple[tuple[str, ...], float]]:
+    if not path and isinstance(value, int | float):
+        yield (), value
+    elif path and isinstance(value, Mapping):
+        for key in value if path[0] == "*" else path[:1]:
+            for names, number in _matches(value.get(key), path[1:]):
+                yield (key, *names) if path[0] == "*" else names, number
+
+
 CHARTS = (
+    Chart(
+        section="convergence",
+        on_page="pass-at",
+        in_report="pass_at_k",
+        title="pass@k on held-out prompts",
+        caption="Chance that at least one of k samples is accepted. If it falls while accuracy rises, the model is "
+        "losing variety.",
+        unit="pass@k",
+        scale="share",
+        series=(Series("eval.*.pass_at.*", "{} pass@{}"),),
+    ),
+    Chart(
+        section="cost",
+        on_page="cost-parts",
+        in_report="cost_by_part",
+        title="Cost of each iteration",
+        caption="At the job’s prices, without evaluations.",
+        unit="cost in generated tokens",
+        scale="count",
+        is_stacked=True,
+        series=tuple(Series(f"cost.{part}", name) for part, name in PARTS.items()),
+    ),
+    Chart(
+        section="cost",
+        on_page="no-gradient",
+        in_report="tokens_without_gradient",
+        title="Tokens without gradient",
+        caption="Generated tokens that moved no weight: in rejected responses under RAFT, in groups with equal rewards "
+        "under GRPO, not judged, or masked. Lower is better.",
+        unit="share of the generated tokens",
+        scale="whole",
+        series=(Series("no_gradient_token_fraction", "no gradient"),),
+    ),
+    Chart(
+        section="task",
+        on_page="source-prompts",
+        in_report="prompts_by_source",
+        title="Prompts by source",
+        caption="They follow the sources’ weights.",
+        unit="share of the prompts",
+        scale="whole",
+        is_stacked=True,
+        series=(Series("sources.*.num_prompts", "{}"),),
+    ),
+    Chart(
+        section="task",
+        on_page="source-samples",
+        in_report="samples_by_source",
+        title="Samples by source",
+        caption="A source whose prompts are hopeless or solved gets less than its share of the prompts.",
+        unit="share of the samples",
+        scale="whole",
+        is_stacked=True,
+        series=(Series("sources.*.num_samples", "{}"),),
+    ),
+    Chart(
+        section="task",
+        on_page="source-acceptance",
+        in_report="acceptance_by_source",
+        title="Acceptance by source",
+        caption="Accepted share of each source’s judged samples.",
+        unit="accepted share",
+        scale="whole",
+        series=(Series("sources.*.accept_rate", "{}"),),
+    ),
+    Chart(
+        section="task",
+        on_page="reward-parts",
+        in_report="reward_parts",
+        title="Reward parts",
+        caption="Mean score of each part before its weight, over the samples that it applies to.",
+        unit="score",
+        scale="free",
+        series=(Series("reward_parts.*.mean", "{}"),),
+    ),
+    Chart(
+        section="task",
+        on_page="reward-metrics",
+        in_report="reward_metrics",
+        title="Reward metrics",
+        caption="Means of the further numbers that the reward returns.",
+        unit="mean",
+        scale="free",
+        series=(Series("reward_metrics.*", "{}"),),
+    ),
+    Chart(
+        section="task",
+        on_page="turns",
+        in_report="turns",
+        title="Turns",
+        caption="Mean number of the policy’s turns in an episode. It should stay below environment.maxTurns.",
+        unit="turns / episode",
+        series=(Series("turns_mean", "turns"),),
+    ),
+    Chart(
+        section="task",
+        on_page="tool-calls",
+        in_report="tool_calls",
+        title="Tool calls",
+        caption="The policy gets a tool’s exception as text, and the episode goes on.",
+        unit="calls",
+        scale="count",
+        series=(Series("num_tool_calls", "all"), Series("num_tool_errors", "with an exception")),
+    ),
+    Chart(
+        section="task",
+        on_page="tool-tokens",
+        in_report="tool_tokens",
+        title="Tool tokens",
+        caption="Tokens that the environment added. They are prefilled and trained through, but carry no loss.",
+        unit="tokens",
+        series=(Series("tokens_tool", "tool tokens"),),
+    ),
+    Chart(
+        section="task",
+        on_page="tool-seconds",
+        in_report="tool_time",
+        title="Tool time",
+        caption="Summed over the episodes, which wait at the same time, so it can exceed the iteration’s time.",
+        unit="seconds",
+        series=(Series("tool_seconds", "tool time"),),
+    ),
     Chart(
         section="allocation",
         on_page="replay",
@@ -158,14 +306,15 @@ CHARTS = (
         section="health",
         on_page="shares",
         title="Lost signal",
-        caption="Sampled prompts without a gradient, samples cut off at maxResponseTokens, and clipped tokens. "
-        "Lower is better.",
+        caption="Sampled prompts without a gradient, samples cut off at maxResponseTokens, clipped tokens, and any "
+        "responses masked as too far off policy. Lower is better.",
         unit="share",
         scale="share",
         series=(
             Series("zero_gradient_fraction", "no gradient"),
             Series("truncated_fraction", "cut off"),
             Series("clip_fraction", "clipped"),
+            Series("masked_fraction", "masked"),
         ),
     ),
     Chart(
@@ -176,6 +325,15 @@ CHARTS = (
         unit="share of the tokens",
         scale="share",
         series=(Series("clip_fraction", "clipped"),),
+    ),
+    Chart(
+        section="health",
+        in_report="masked_share",
+        title="Masked responses",
+        caption="Share of the responses in the updates that were further off policy than maskMismatchAbove.",
+        unit="share of the responses",
+        scale="share",
+        series=(Series("masked_fraction", "masked"),),
     ),
     Chart(
         section="health",

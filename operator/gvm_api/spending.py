@@ -16,6 +16,8 @@ PARTS: Mapping[str, str] = {
     "replay": "training on stored responses",
 }
 """The fields of `Cost`, and what readers are told for them."""
+UNKNOWN = "an earlier release started this run"
+"""Why a run that has trained has no `spending`."""
 
 _MEASURING_PASSES = 2
 """Gradient norms need a pass forwards and one backwards, without the gradients of the weights."""
@@ -48,6 +50,14 @@ class Spending:
         """Share of the cost by the keys of PARTS."""
         cost = self.cost
         return {part: getattr(cost, part) / cost.total for part in PARTS}
+
+    @property
+    def basis(self) -> str:
+        """The prices in words."""
+        return (
+            f"a generated token counts 1, a prefilled one {self.prices.prefilled:g} and a trained one "
+            f"{self.prices.trained:g}"
+        )
 
 
 def spending(line: IterationRecord) -> Spending | None:

@@ -1,10 +1,12 @@
 """What the records of a run say, in the figures and words that terminal, log, status and report share."""
 
 import math
+import re
 from collections.abc import Iterable, Sequence
 from typing import get_args
 
-from gvm_api.iteration import IterationRecord, VarianceKind
+from gvm_api.iteration import Decision, IterationRecord, VarianceKind
+from gvm_api.spending import spending
 
 VARIANCES: tuple[VarianceKind, ...] = get_args(VarianceKind)
 """Variance of the gradient under a plan, as measured from its samples and as predicted by the allocator."""
@@ -70,11 +72,12 @@ def summary_line(
     """One iteration as text. Columns keep their position, with a dash for what was not measured.
 
     The most important columns come first, and those beyond `width` are left out. `accuracy` is that of the first
-    evaluation set, and the realised variance ratio also covers the `earlier` records. `remarks` has the rest.
+    evaluation set, and `no grad` the share of the generated tokens that produced no gradient. The realised variance
+    ratio also covers the `earlier` records. `remarks` has the rest.
 
     Example:
-        iteration  4/20  accuracy 0.807  accept 0.677   6.1 s  19.2k tokens  loss -0.395     91 samples/s
-          variance ratio 0.74  (sampling 2.9, training 2.7)
+        iteration  4/20  accuracy 0.807  accept 0.677   6.1 s  no grad 45%  19.2k tokens  loss -0.395
+          91 samples/s  variance ratio 0.74  (sampling 2.9, training 2.7)
     """
     accuracy = next(iter(_accuracies(line).values()), None)
     columns = [
@@ -82,6 +85,7 @@ def summary_line(
         f"accuracy {_padded(accuracy, '.3f', 5)}",
         f"accept {_padded(_finite(line.accept_rate), '.3f', 5)}",
         f"{_seconds(_finite(line.stage_seconds('total'))):>6}",
+        f"no grad {_short_percent(_finite(line.no_gradient_token_fraction)):>3}",
         f"{compact(_generated_tokens(line)):>5} tokens",
         f"loss {_loss(_finite(line.loss)):<6}",
         f"{compact(_finite(line.samples_per_second)):>5} samples/s",
@@ -100,13 +104,117 @@ def _ratio_up_to(line: IterationRecord, earlier: Iterable[IterationRecord]) -> f
     return variance_ratio([*(each for each in earlier if each.iteration < line.iteration), line], "realised")
 
 
-def remarks(line: IterationRecord) -> list[str]:
-    """The lines below an iteration's: further evaluation sets, then one for each warning."""
+def remarks(line: IterationRecord, earlier: Iterable[IterationRecord] = ()) -> list[str]:
+    """The lines below an iteration's: evaluations, now and then the cost, decisions that changed, and warnings."""
+    before = max((each for each in earlier if each.iteration < line.iteration), key=_number, default=None)
+    is_due = line.iteration == 1 or line.iteration % RECENT_ITERATIONS == 0
+    return [*_evaluations(line), *(_overview(line) if is_due else ()), *_new_decisions(line, before), *_warnings(line)]
+
+
+def _number(line: IterationRecord) -> int:
+    return line.iteration
+
+
+def _evaluations(line: IterationRecord) -> list[str]:
     others = [f"{name} {_padded(value, '.3f', 0)}" for name, value in list(_accuracies(line).items())[1:]]
-    found = [f"accuracy on {', '.join(others)}"] if others else []
+    passes = [
+        f"{name}: " + ", ".join(f"pass@{k} {_padded(chance, '.3f', 0)}" for k, chance in score.pass_at.items())
+        for name, score in line.scores.items()
+        if score.pass_at
+    ]
+    return [*([f"accuracy on {', '.join(others)}"] if others else []), *passes]
+
+
+def _overview(line: IterationRecord) -> list[str]:
+    spent = spending(line)
+    shares = [f"{part} {percent(share)}" for part, share in (spent.shares if spent else {}).items() if share]
+    found = {"cost so far": ", ".join(shares), **task_facts([line])}
+    return [f"{name}: {text}" for name, text in found.items() if text]
+
+
+def task_facts(lines: Sequence[IterationRecord]) -> dict[str, str]:
+    """Reward parts, sources and episodes of these iterations together, as far as the job has them."""
+    found = {"reward parts": _parts(lines), "sources": _sources(lines), "per episode": _episodes(lines)}
+    return {name: text for name, text in found.items() if text}
+
+
+def _parts(lines: Sequence[IterationRecord]) -> str:
+    scores: dict[str, list[tuple[float, int]]] = {}
+    for name, part in (each for line in lines for each in (line.reward_parts or {}).items()):
+        if part.mean is not None and part.num_scored:
+            scores.setdefault(name, []).append((part.mean, part.num_scored))
+    means = {name: sum(mean * n for mean, n in own) / sum(n for _, n in own) for name, own in scores.items()}
+    return ", ".join(f"{name} {mean:.3f}" for name, mean in means.items())
+
+
+def source_shares(lines: Sequence[IterationRecord]) -> dict[str, tuple[float, float]]:
+    """Each source's share of the prompts and of the samples of these iterations."""
+    found = [each for line in lines for each in (line.sources or {}).items()]
+    num_prompts = sum(source.num_prompts or 0 for _, source in found) or 1
+    num_samples = sum(source.num_samples or 0 for _, source in found) or 1
+    return {
+        name: (
+            sum(source.num_prompts or 0 for own, source in found if own == name) / num_prompts,
+            sum(source.num_samples or 0 for own, source in found if own == name) / num_samples,
+        )
+        for name in dict(found)
+    }
+
+
+def _sources(lines: Sequence[IterationRecord]) -> str:
+    shares = source_shares(lines).items()
+    return "; ".join(
+        f"{name} {percent(prompts)} of prompts, {percent(own)} of samples" for name, (prompts, own) in shares
+    )
+
+
+def _episodes(lines: Sequence[IterationRecord]) -> str:
+    known = [line for line in lines if line.turns_mean is not None]
+    if not (num := sum(line.num_samples for line in known)):
+        return ""
+    turns = sum((line.turns_mean or 0) * line.num_samples for line in known)
+    calls, tokens = sum(line.num_tool_calls or 0 for line in known), sum(line.tokens_tool or 0 for line in known)
+    seconds = sum(line.tool_seconds or 0 for line in known)
+    tools = f"{calls / num:.1f} calls, {tokens / num:.0f} tool tokens, {seconds / num:.2f} s in tools"
+    return f"{turns / num:.1f} turns, {tools}"
+
+
+def changed_decisions(line: IterationRecord, before: IterationRecord | None) -> dict[str, Decision]:
+    """The decisions that differ from those of the record before by more than their numbers."""
+    earlier = {lever: _gist(each) for lever, each in ((before.decisions if before else None) or {}).items()}
+    return {lever: each for lever, each in (line.decisions or {}).items() if _gist(each) != earlier.get(lever)}
+
+
+def _gist(decision: Decision) -> tuple[object, str]:
+    value = decision.value
+    return value if isinstance(value, str) else bool(value), re.sub(r"[-+]?\d[\d.,]*", "", decision.reason)
+
+
+def decision_value(decision: Decision) -> str:
+    """What was chosen, as text."""
+    value = decision.value
+    return (
+        _MISSING
+        if value is None
+        else value
+        if isinstance(value, str)
+        else f"{value:,g}"
+        if value % 1
+        else f"{value:,.0f}"
+    )
+
+
+def _new_decisions(line: IterationRecord, before: IterationRecord | None) -> list[str]:
+    return [
+        f"{lever} {decision_value(decision)}" + (f": {_cut(decision.reason)}" if decision.reason else "")
+        for lever, decision in changed_decisions(line, before).items()
+    ]
+
+
+def _warnings(line: IterationRecord) -> list[str]:
     unjudged = [("", unjudged_fraction(line), line.unjudged_message)]
     unjudged += [(f" of {name}", each.unjudged_fraction, each.unjudged_message) for name, each in line.scores.items()]
-    found += [
+    found = [
         f"warning: {percent(fraction)} of the samples{where} were not judged" + (f": {_cut(why)}" if why else "")
         for where, fraction, why in unjudged
         if fraction
@@ -114,6 +222,14 @@ def remarks(line: IterationRecord) -> list[str]:
     if line.num_updates_skipped:
         found.append(f"warning: {counted(line.num_updates_skipped, 'update')} skipped: loss or gradient not finite")
     return found
+
+
+def tool_trouble(line: IterationRecord) -> str:
+    """How many tool calls raised an exception, and the most frequent one. Empty if none did."""
+    if not line.num_tool_errors:
+        return ""
+    calls = counted(line.num_tool_calls or line.num_tool_errors, "tool call")
+    return f"{line.num_tool_errors:,} of {calls} failed: {_cut(line.tool_error_message or 'no message')}"
 
 
 def unchanged_message(lines: Sequence[IterationRecord]) -> str:
@@ -177,11 +293,20 @@ def counted(num: float, noun: str) -> str:
 
 
 def percent(fraction: float) -> str:
-    """Formats a share above 0 so that it never reads 0 % or 100 % unless it is exactly that."""
+    """Formats a share so that it never reads 0 % or 100 % unless it is exactly that."""
+    if not fraction:
+        return "0 %"
     shown = f"{100 * fraction:.{0 if fraction >= 0.1 else 1}f}"
     if fraction < 1 and float(shown) == 100:
         return "more than 99 %"
     return f"{shown} %" if float(shown) else "less than 0.1 %"
+
+
+def _short_percent(fraction: float | None) -> str:
+    """Three characters: 0%, 45%, all. Only none at all is 0%."""
+    if fraction is None:
+        return _MISSING
+    return "all" if fraction >= 1 else f"{min(max(round(100 * fraction), fraction > 0), 99):d}%"
 
 
 def compact(value: float | None) -> str:

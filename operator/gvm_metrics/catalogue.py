@@ -73,6 +73,7 @@ LEARNER = (
     _job("gvm_accuracy", "gauge", "1", "Latest accuracy on a held-out set.", "set"),
     _job("gvm_accept_rate", "gauge", "1", "Share of judged samples that were accepted."),
     _job("gvm_reward_mean", "gauge", "1", "Mean reward of the judged samples."),
+    _job("gvm_pass_at", "gauge", "1", "Latest pass@k on a held-out set, if the job asks for it.", "set", "k"),
     _job("gvm_loss", "gauge", "1", "Training loss, averaged over the updates."),
     _job("gvm_policy_kl_nats", "gauge", "nats", "KL(π_old, π) per token, averaged over the updates."),
     _job("gvm_reference_kl_nats", "gauge", "nats", "KL(π, π_ref) per token; absent if klCoefficient is 0."),
@@ -121,6 +122,23 @@ LEARNER = (
         "1",
         "Share of the sampled prompts that contributed no gradient.",
     ),
+    _job(
+        "gvm_masked_fraction",
+        "gauge",
+        "1",
+        "Share of the responses in the updates that were too far off policy; absent without maskMismatchAbove.",
+    ),
+    # Reward parts, sources and tools, for the last iteration. Jobs without them have no series.
+    _job("gvm_reward_part_mean", "gauge", "1", "Mean score of one of reward.parts, before its weight.", "part"),
+    _job("gvm_reward_metric_mean", "gauge", "1", "Mean of a further number that the reward returned.", "metric"),
+    _job("gvm_source_prompt_share", "gauge", "1", "Share of the prompts from one of dataset.sources.", "source"),
+    _job("gvm_source_sample_share", "gauge", "1", "Share of the samples that went to a source.", "source"),
+    _job("gvm_source_accept_rate", "gauge", "1", "Share of a source's judged samples that were accepted.", "source"),
+    _job("gvm_episode_turns", "gauge", "turns", "Mean number of the policy's turns in an episode."),
+    _job("gvm_episode_tool_calls", "gauge", "calls", "Mean number of tool calls in an episode."),
+    _job("gvm_episode_tool_errors", "gauge", "calls", "Mean number of those that raised an exception."),
+    _job("gvm_episode_tool_tokens", "gauge", "tokens", "Mean number of tokens that the environment added."),
+    _job("gvm_episode_tool_seconds", "gauge", "seconds", "Mean time for which an episode waited for its environment."),
     # Replay of stored responses, for the last iteration.
     _job("gvm_replayed_responses", "gauge", "responses", "Stored responses that were trained on again."),
     _job("gvm_replay_stored_responses", "gauge", "responses", "Accepted responses in the replay store."),
@@ -254,6 +272,37 @@ LEARNER = (
     ),
     # Cost.
     _job(
+        "gvm_cost_tokens",
+        "gauge",
+        "tokens",
+        "Cost of the whole run so far at the job's prices, in generated tokens, by part: prefill, generation, training "
+        "(on new responses) or replay. Absent if a release before 0.4.0 started the run.",
+        "part",
+    ),
+    _job("gvm_iteration_cost_tokens", "gauge", "tokens", "The same for the last iteration.", "part"),
+    _job(
+        "gvm_no_gradient_token_fraction",
+        "gauge",
+        "1",
+        "Share of the generated tokens that produced no gradient, by span: run (so far) or iteration (the last one).",
+        "span",
+    ),
+    _job(
+        "gvm_lever_setting",
+        "gauge",
+        "1",
+        "What the run chose in the last iteration, by lever: predictor (prompts read) or replay (responses).",
+        "lever",
+    ),
+    _job(
+        "gvm_lever_choice",
+        "gauge",
+        "1",
+        "Always 1. For levers without a number, such as baseline, the label choice is what the run chose.",
+        "lever",
+        "choice",
+    ),
+    _job(
         "gvm_samples_total",
         "counter",
         "samples",
@@ -314,6 +363,9 @@ LEARNER = (
         "Largest absolute difference of log-probabilities between servers and learner after the last sync.",
     ),
     _job("gvm_parity_tolerance_nats", "gauge", "nats", "Mean difference above which the run fails."),
+    # storage.mirror, as of the last iteration.
+    _job("gvm_mirror_iteration", "gauge", "iterations", "Newest checkpoint that is complete in the store; 0 if none."),
+    _job("gvm_mirror_failing", "gauge", "1", "1 if the last upload failed, otherwise 0."),
     # Health.
     _job("gvm_retries_total", "counter", "1", "Repeated requests, by target: rollout or allocator.", "target"),
     _job(

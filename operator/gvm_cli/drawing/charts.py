@@ -5,6 +5,7 @@ is None.
 """
 
 from collections.abc import Mapping, Sequence
+from itertools import cycle, product
 
 import numpy as np
 from matplotlib.axes import Axes
@@ -15,26 +16,35 @@ from numpy.typing import NDArray
 from gvm_api.series import Scale
 from gvm_cli.drawing.plots import MUTED, SERIES, Size, add_legend, new_figure
 from gvm_cli.records.figures import compact
+from gvm_cli.terminal import printable
 
 FloatArray = NDArray[np.float64]
 Series = Mapping[str, Sequence[float]]
 
 MOST_DOTS = 40
 """Number of iterations up to which each one has a dot."""
+_LONGEST_LABEL = 48
 
 
 def line_chart(
-    iterations: Sequence[int], series: Series, *, y: str, scale: Scale = "free", size: Size = "normal"
+    iterations: Sequence[int],
+    series: Series,
+    *,
+    y: str,
+    scale: Scale = "free",
+    size: Size = "normal",
+    has_legend: bool = False,
 ) -> Figure | None:
-    """One line per series, with a legend if there are several."""
+    """One line per series, with a legend if there are several, or if `has_legend`."""
     measured = {label: np.array(values) for label, values in series.items() if not np.isnan(values).all()}
     if not iterations or not measured:
         return None
     figure, (axes,) = new_figure(x="iteration", y=y, size=size)
     marker = "o" if len(iterations) <= MOST_DOTS else None
-    for (label, values), colour in zip(measured.items(), SERIES, strict=False):
-        axes.plot(iterations, values, color=colour, marker=marker, markersize=3, label=label)
-    if len(measured) > 1:
+    styles = cycle(product(("-", "--", ":"), SERIES))
+    for (label, values), (line, colour) in zip(measured.items(), styles, strict=False):
+        axes.plot(iterations, values, color=colour, linestyle=line, marker=marker, markersize=3, label=_shown(label))
+    if has_legend or len(measured) > 1:
         add_legend(axes)
     scale_axes(axes, scale)
     return figure
@@ -57,11 +67,17 @@ def stacked_chart(
     colour_of = {label: colours[place % len(colours)] for place, label in enumerate(series)} | {"other": MUTED}
     for label, values in measured.items():
         top = below + values
-        axes.stairs(top, edges, baseline=below, fill=True, color=colour_of[label], label=label)
+        axes.stairs(top, edges, baseline=below, fill=True, color=colour_of[label], label=_shown(label))
         below = top
     add_legend(axes)
     scale_axes(axes, scale)
     return figure
+
+
+def _shown(label: str) -> str:
+    """Users choose some labels. Matplotlib leaves those that start with an underscore out of the legend."""
+    label = printable(label if len(label) <= _LONGEST_LABEL else f"…{label[1 - _LONGEST_LABEL :]}")
+    return f" {label}" if label.startswith("_") else label
 
 
 def scale_axes(axes: Axes, scale: Scale) -> None:

@@ -29,6 +29,10 @@ COLUMNS = (
     "accept_rate",
     "grad_norm",
     "sample_size",
+    "source",
+    "reward_parts",
+    "reward_metrics",
+    "messages",
 )
 """All columns except token_ids, which are long and already contained in completion."""
 
@@ -41,6 +45,7 @@ class Query:
     """Filters for samples. None or an empty value means no filter."""
 
     prompt_id: str | None = None
+    source: str | None = None
     outcome: Outcome | None = None
     stage: Stage | None = None
     min_accept_rate: float | None = None
@@ -48,7 +53,7 @@ class Query:
 
     max_accept_rate: float | None = None
     search: str = ""
-    """Text in the prompt, the answer or the response, ignoring case."""
+    """Text in the prompt, the answer, the response or the episode, ignoring case."""
 
     sort: SortKey | None = None
     """The column to sort by. If None, samples stay in the order in which they were drawn."""

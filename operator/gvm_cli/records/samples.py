@@ -4,15 +4,18 @@ Runs of earlier versions lack some columns, which are taken from the plans inste
 """
 
 import contextlib
+import json
 import math
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import reduce
-from operator import and_
+from operator import and_, or_
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from gvm_api.iteration import with_nulls
 from gvm_api.run_directory import RunDirectory
+from gvm_api.transcript import transcript
 from gvm_cli.records.run import RecordedPlan, read_plan
 from gvm_cli.records.sample_query import COLUMNS, Query, Row, SortKey
 
@@ -29,6 +32,13 @@ _SORT_COLUMNS: Mapping[SortKey, str] = {
 }
 _OF_PLANS = ("accept_rate", "grad_norm", "sample_size")
 _TEXTS = ("prompt", "answer", "completion")
+_OPTIONAL: Mapping[str, Callable[[Any], Any]] = {
+    "source": str,
+    "reward_parts": dict,
+    "reward_metrics": dict,
+    "messages": json.loads,
+}
+"""Columns that are left out of a row without a value, and how a value is read."""
 
 
 def find(run_dir: Path, files: Mapping[int, Path], query: Query, columns: Sequence[str] = COLUMNS) -> Iterator[Row]:
@@ -77,11 +87,25 @@ def _sorted(run_dir: Path, files: Mapping[int, Path], query: Query, columns: Seq
 
 def _rows(table: "pa.Table") -> Iterator[Row]:
     for row in table.to_pylist():
-        yield {key: _without_nan(value) for key, value in row.items()}
+        optional = {key: read(value) for key, read in _OPTIONAL.items() if (value := row.pop(key, None)) is not None}
+        yield {key: _without_nan(value) for key, value in row.items()} | with_nulls(optional)
 
 
 def _without_nan(value: Any) -> Any:
     return None if isinstance(value, float) and not math.isfinite(value) else value
+
+
+def texts_of(row: Row) -> list[tuple[str, str]]:
+    """Label and text of a sample's prompt, its answer, and its completion or else each part of its episode."""
+    episode = row.get("transcript") or transcript(row.get("messages") or ())
+    given = [(label, row.get(label) or "") for label in ("prompt", "answer")]
+    return given + ([(label, text) for label, text in episode] or [("completion", row.get("completion") or "")])
+
+
+def scores_of(row: Row) -> list[str]:
+    """A sample's reward parts and metrics, each with its name."""
+    scores = [each for key in ("reward_parts", "reward_metrics") for each in (row.get(key) or {}).items()]
+    return [f"{name} {'–' if value is None else format(value, '.3g')}" for name, value in scores]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -163,9 +187,15 @@ class _File:
 
         equal = {"prompt_id": query.prompt_id, "outcome": query.outcome, "stage": query.stage}
         parts = [pc.field(name) == value for name, value in equal.items() if value is not None]
+        names = self.source.schema.names
+        if query.source is not None:
+            parts.append(pc.field("source") == query.source if "source" in names else pc.scalar(False))
         if query.search:
-            found = [pc.match_substring(pc.field(name), query.search, ignore_case=True) for name in _TEXTS]
-            parts.append(found[0] | found[1] | found[2])
+            texts = dict.fromkeys(_TEXTS, query.search)
+            if "messages" in names:
+                texts["messages"] = json.dumps(query.search, ensure_ascii=False)[1:-1]
+            found = [pc.match_substring(pc.field(name), text, ignore_case=True) for name, text in texts.items()]
+            parts.append(reduce(or_, found))
         low, high = query.min_accept_rate, query.max_accept_rate
         if low is not None or high is not None:
             parts.append(self._has_accept_rate(-math.inf if low is None else low, math.inf if high is None else high))

@@ -68,6 +68,7 @@ def _write(location: Location, output: Path | None) -> Path:
     drawn = {
         "accuracy": plots.accuracy_plots(run),
         "cost": plots.cost_plots(run),
+        "task": plots.series_plots(run, "task"),
         "allocation": plots_allocation.allocation_plots(run),
         "variance": plots_allocation.variance_plots(run),
         "health": plots.series_plots(run, "health", size="small"),

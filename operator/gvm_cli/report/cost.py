@@ -97,6 +97,13 @@ def problem_table(run: Run) -> Table:
     dropped = max((line.num_prompts_dropped or 0 for line in lines), default=0)
     limit = run.job.spec.dataset.max_prompt_tokens
     rows.append(("prompts dropped", f"{dropped:,.0f}", f"longer than dataset.maxPromptTokens of {limit:,}"))
+    if any(line.num_tool_errors is not None for line in lines):
+        calls = share(total(lines, lambda line: line.num_tool_errors), total(lines, lambda line: line.num_tool_calls))
+        messages = (line.tool_error_message for line in reversed(lines) if line.tool_error_message)
+        rows.append(("tool calls that raised", calls, next(messages, "")))
+    if last.mirror is not None:
+        newest = "no checkpoint" if last.mirror.iteration is None else f"iteration {last.mirror.iteration:,}"
+        rows.append(("mirrored", newest, last.mirror.message or "when the last iteration was recorded"))
     rows.append(("learner restarts", "not recorded" if run.status is None else f"{run.status.restarts:,}", ""))
     rows.append(("records unreadable", f"{run.num_unreadable:,}", "incomplete lines and plans, ignored here"))
     return rows

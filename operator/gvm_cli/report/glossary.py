@@ -7,6 +7,18 @@ TERMS = (
         "before training, every few iterations, and at the end.",
     ),
     (
+        "cost",
+        "Every token that went through the model, weighted by its price in generated tokens. Prefill is reading "
+        "prompts and tool results, on the servers and for the predictor. Training includes the prompts' tokens, and "
+        "any passes for log-probabilities and gradient norms. GPU-like prices are those of a 1.5B model on A100s.",
+    ),
+    (
+        "tokens without gradient",
+        "Generated tokens of responses that moved no weight: not judged, rejected under RAFT, with an advantage of 0 "
+        "as in a GRPO group with equal rewards, masked, or in a skipped update. With a fitted baseline nearly every "
+        "response has some gradient, however small, and is paid for in training instead.",
+    ),
+    (
         "pilot, main",
         "Stages of sampling. Under schedule sequential there is only main. Under two_stage the pilot draws a few "
         "samples of new prompts to estimate p and G, and main is the rest of the budget. Samples and tokens count "
@@ -19,7 +31,7 @@ TERMS = (
     ),
     (
         "replayed responses",
-        "Accepted responses from earlier iterations that were trained on again. They cost no generated tokens.",
+        "Accepted responses from earlier iterations that were trained on again. They cost training, but no generation.",
     ),
     (
         "log loss of the estimates",

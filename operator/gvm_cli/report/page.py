@@ -22,13 +22,13 @@ from gvm_cli.drawing.plots import Plot
 from gvm_cli.records import allocation
 from gvm_cli.records.run import Run
 from gvm_cli.records.sample_query import Row
-from gvm_cli.report import cost, summary
+from gvm_cli.report import cost, spending, summary
 from gvm_cli.report.glossary import TERMS
 from gvm_cli.report.job import job_yaml, operator_version
 from gvm_cli.report.samples import sample_card, varied
 
 Plots = Mapping[str, Sequence[Plot]]
-"""By section: accuracy, cost, allocation, variance, health, time, problems."""
+"""By section: accuracy, cost, task, allocation, variance, health, time, problems."""
 
 
 def render(run: Run, drawn: Plots, samples: Sequence[Row], *, arguments: str) -> str:
@@ -36,6 +36,7 @@ def render(run: Run, drawn: Plots, samples: Sequence[Row], *, arguments: str) ->
     sections = {
         "Accuracy": _accuracy(run, drawn),
         "Cost": _cost(run, drawn),
+        "Rewards, sources and tools": [table(summary.source_table(run), kind="numbers"), plots(drawn["task"])],
         "Allocation": _allocation(run, drawn),
         "Gradient variance": [plots(drawn["variance"])],
         "Training health": [plots(drawn["health"], size="small")],
@@ -50,6 +51,7 @@ def render(run: Run, drawn: Plots, samples: Sequence[Row], *, arguments: str) ->
         f"{run.job.metadata.name}: training report",
         paragraph(_facts(run), kind="muted"),
         paragraph(summary.headline(run), kind="lead"),
+        paragraph(spending.headline(run), kind="lead"),
         *(paragraph(remark, kind="remark") for remark in _remarks(run)),
         tiles(summary.tiles(run)),
         contents(heading for heading, text in shown.items() if text),
@@ -114,6 +116,9 @@ def _cost(run: Run, drawn: Plots) -> list[str]:
     if not run.trained:
         return []
     return [
+        table(spending.cost_table(run), kind="numbers"),
+        paragraph(spending.cost_note(run), kind="note"),
+        table(spending.decision_table(run), kind="prose"),
         beside(
             table(cost.sampling_table(run), kind="numbers"),
             table(cost.cost_table(run), has_header=False),

@@ -2,13 +2,12 @@
 
 from collections.abc import Mapping
 from itertools import cycle
-from operator import attrgetter
 
 import numpy as np
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
-from gvm_api.series import CHARTS, Scale, Section
+from gvm_api.series import CHARTS, Chart, Scale, Section, values
 from gvm_cli.drawing.charts import MOST_DOTS, in_percent, in_short, line_chart, stacked_chart, whole_numbers
 from gvm_cli.drawing.plots import SERIES, Plot, Size, add_legend, finished, new_figure
 from gvm_cli.records.figures import has_pilot, standard_error, total_tokens
@@ -17,7 +16,7 @@ from gvm_cli.report.cost import stage_seconds
 
 
 def accuracy_plots(run: Run) -> list[Plot]:
-    """Accuracy by iteration and by generated tokens."""
+    """Accuracy by iteration and by generated tokens, and pass@k."""
     return finished(
         (
             "accuracy_by_iteration",
@@ -32,7 +31,7 @@ def accuracy_plots(run: Run) -> list[Plot]:
             "The same by cost: all tokens generated for training.",
             _accuracy(run, by_tokens=True),
         ),
-    )
+    ) + series_plots(run, "convergence")
 
 
 def convergence(run: Run) -> Figure | None:
@@ -46,24 +45,35 @@ def convergence(run: Run) -> Figure | None:
 
 
 def cost_plots(run: Run) -> list[Plot]:
-    """Generated tokens, throughput and idle shares, by iteration."""
+    """Cost, generated tokens, throughput and idle shares, by iteration."""
     tokens = _series(run, {"pilot": lambda line: line.tokens_generated_pilot}) if has_pilot(run.trained) else {}
     tokens |= _series(run, {"main": lambda line: line.tokens_generated_main})
     figure = stacked_chart(_iterations(run), tokens, y="tokens")
     generated = finished(("generated_tokens", "Generated tokens", "Response tokens per iteration, by stage.", figure))
-    return generated + series_plots(run, "time")
+    return series_plots(run, "cost") + generated + series_plots(run, "time")
 
 
 def series_plots(run: Run, section: Section, size: Size = "normal") -> list[Plot]:
     """The charts of a section of `gvm_api.series`."""
-    plots = []
+    lines, plots = run.evaluated if section == "convergence" else run.trained, []
+    records = [line.figures() for line in lines]
     for chart in (chart for chart in CHARTS if chart.section == section and chart.in_report):
-        shown = [s for s in chart.series if not s.needs_nonzero or any(map(attrgetter(s.key), run.trained))]
-        reads: dict[str, Read] = {each.label: attrgetter(each.key) for each in shown}
-        caption = " ".join([chart.caption, *(each.remark for each in shown if each.remark)])
-        figure = by_iteration(run, reads, y=chart.unit, scale=chart.scale, size=size)
+        found = {each: values(each, records) for each in chart.series}
+        series = {label: list(map(or_nan, own)) for each in found.values() for label, own in each.items()}
+        caption = " ".join([chart.caption, *(each.remark for each in found if each.remark and found[each])])
+        figure = _chart(chart, [line.iteration for line in lines], series, size)
         plots += finished((chart.in_report, chart.title, caption, figure))
     return plots
+
+
+def _chart(chart: Chart, iterations: list[int], series: dict[str, list[float]], size: Size) -> Figure | None:
+    if not chart.is_stacked:
+        is_named = any("*" in each.key for each in chart.series)
+        return line_chart(iterations, series, y=chart.unit, scale=chart.scale, size=size, has_legend=is_named)
+    if series and chart.scale == "whole":
+        sums = np.nansum(list(series.values()), axis=0)
+        series = {label: list(own / np.where(sums > 0, sums, np.nan)) for label, own in series.items()}
+    return stacked_chart(iterations, series, y=chart.unit, scale=chart.scale)
 
 
 def time_plots(run: Run) -> list[Plot]:

@@ -8,7 +8,7 @@ from gvm_api.run_directory import RunDirectory
 from gvm_api.summary import counted
 from gvm_cli.drawing.html import Card
 from gvm_cli.records.sample_query import Query, Row
-from gvm_cli.records.samples import find
+from gvm_cli.records.samples import find, scores_of, texts_of
 from gvm_cli.terminal import printable
 
 _NUM_SAMPLES = 8
@@ -52,13 +52,14 @@ def sample_card(row: Row) -> Card:
         length + (f" ({row['finish_reason']})" if row.get("finish_reason") else ""),
         f"{row.get('stage', '–')} stage",
         *(f"{name} {row[key]:.3g}" for name, key in _NUMBERS if row.get(key) is not None),
+        *map(printable, scores_of(row)),
     ]
     return Card(
         heading=printable(str(row.get("prompt_id"))),
         verdict=_VERDICTS.get(outcome, ""),
         verdict_text=outcome if reward is None else f"{outcome}, reward {reward:g}",
         facts=" · ".join(facts),
-        texts=[(label, _cut(printable(row.get(label) or ""))) for label in ("prompt", "answer", "completion")],
+        texts=[(printable(label), _cut(printable(text))) for label, text in texts_of(row)],
     )
 
 

@@ -4,7 +4,15 @@ import math
 from collections.abc import Sequence
 
 from gvm_api.iteration import EvaluationScore, IterationRecord
-from gvm_api.summary import VARIANCE_CAVEAT, counted, unchanged_message, variance_basis, variance_ratio
+from gvm_api.summary import (
+    VARIANCE_CAVEAT,
+    counted,
+    percent,
+    source_shares,
+    unchanged_message,
+    variance_basis,
+    variance_ratio,
+)
 from gvm_cli.records.figures import (
     READ_AGAINST,
     Table,
@@ -21,6 +29,7 @@ from gvm_cli.records.figures import (
     total_tokens,
 )
 from gvm_cli.records.run import Run, or_nan
+from gvm_cli.report import spending
 
 _MOST_EVALUATIONS = 24
 """Number of rows in the table of evaluations. If there are more evaluations, evenly spaced ones are shown."""
@@ -62,7 +71,7 @@ def tiles(run: Run) -> list[tuple[str, str, str]]:
         else:
             shown.append((f"accuracy, {name}", f"{before:.1%} → {after:.1%}", _change(first, latest)))
     if lines:
-        shown += [*_spent(last, lines), _variance_tile(run)]
+        shown += [*spending.tiles(run), *_spent(last, lines), _variance_tile(run)]
     wall = duration(or_nan(last.elapsed_seconds))
     shown.append(
         ("wall time", wall, f"{len(lines):,} of {counted(run.job.spec.algorithm.max_iterations, 'iteration')}")
@@ -130,7 +139,17 @@ def accuracy_table(run: Run) -> Table:
                 _count(last.samples),
             )
         )
+        for k, chance in (last.pass_at or {}).items():
+            before = (first.pass_at or {}).get(k)
+            shares = ("–" if each is None else f"{each:.1%}" for each in (before, chance if len(scored) > 1 else None))
+            table.append((f"{name} pass@{k}", *shares, *[""] * 5))
     return table
+
+
+def source_table(run: Run) -> Table:
+    """Header and a row for each of `dataset.sources`: its shares of the whole run."""
+    rows = [(name, *map(percent, shares)) for name, shares in source_shares(run.trained).items()]
+    return [("source", "of the prompts", "of the samples"), *rows]
 
 
 def evaluation_table(run: Run) -> Table:

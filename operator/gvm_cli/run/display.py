@@ -14,6 +14,7 @@ from gvm_allocator.live.kept_file import version_of
 from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import JobSpec
+from gvm_api.spending import PARTS, UNKNOWN, spending
 from gvm_api.status import JobStatus
 from gvm_api.summary import (
     RECENT_ITERATIONS,
@@ -27,6 +28,7 @@ from gvm_api.summary import (
     remarks,
     stage_name,
     summary_line,
+    task_facts,
     variance_basis,
     variance_ratio,
 )
@@ -150,7 +152,7 @@ class Display:
             return
         width = self.console.width if self.console.is_terminal else _LOG_COLUMNS
         self._print(summary_line(line, max_iterations, earlier=earlier, width=width))
-        for remark in remarks(line):
+        for remark in remarks(line, earlier):
             self._print(f"  {remark}", style="yellow" if remark.startswith("warning") else "")
 
     def _where(self, status: JobStatus, progress: LearnerProgress | None) -> str:
@@ -236,6 +238,10 @@ def _accuracies(lines: Sequence[IterationRecord]) -> dict[str, str]:
         after = f", {_accuracy(others[-1])} after" if others else ""  # a run that was cut short has none
         when = "before" if evaluated[0].iteration == 0 else f"at iteration {evaluated[0].iteration}"  # a lost record
         rows[f"accuracy {name}"] = f"{_accuracy(first)} {when}{after}"
+        for k, chance in (first.pass_at or {}).items():
+            later = (others[-1].pass_at or {}).get(k) if others else None
+            if chance is not None:
+                rows[f"pass@{k} {name}"] = f"{chance:.3f} {when}" + ("" if later is None else f", {later:.3f} after")
     return rows
 
 
@@ -253,14 +259,27 @@ def _training(lines: Sequence[IterationRecord]) -> dict[str, str]:
     pilot = total(lines, lambda line: line.num_samples_pilot)
     pilot_tokens = total(lines, lambda line: line.tokens_generated_pilot)
     rows = {
+        **_spending(last),
         "updates": "" if last.step is None else f"{last.step:,} in {counted(last.iteration, 'iteration')}",
         "accept rate": "not measured" if rate is None else f"{rate:.3f} of all judged samples",
         "samples": f"{num_samples:,.0f}" + (f" (pilot {pilot:,.0f})" if pilot else ""),
         "tokens generated": f"{num_tokens:,.0f}" + (f" (pilot {pilot_tokens:,.0f})" if pilot else ""),
+        **task_facts(lines),
         "variance ratio": _variance(lines),
         "time": _time(lines),
     }
     return {name: value for name, value in rows.items() if value}
+
+
+def _spending(last: IterationRecord) -> dict[str, str]:
+    if (spent := spending(last)) is None:
+        return {"cost": f"unknown: {UNKNOWN}"} if last.work_total is None else {}
+    parts = [f"{percent(share):>6} {PARTS[part]}" for part, share in spent.shares.items() if share]
+    unused = spent.work.no_gradient_fraction
+    return {
+        "cost": "\n".join([*parts, f"of {spent.cost.total:,.0f} tokens, where {spent.basis}"]),
+        "no gradient": "" if unused is None else f"{percent(unused)} of the generated tokens",
+    }
 
 
 def _variance(lines: Sequence[IterationRecord]) -> str:

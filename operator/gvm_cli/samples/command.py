@@ -24,6 +24,7 @@ def samples(
         typer.Option("--iteration", "-i", help="An iteration, a range such as 3-5, or all. Default: the last one."),
     ] = None,
     prompt: Annotated[str | None, typer.Option(help="ID of a prompt.")] = None,
+    source: Annotated[str | None, typer.Option(help="Name of one of dataset.sources.")] = None,
     outcome: Annotated[
         Outcome | None, typer.Option(help="Result of judging. Samples with timeout or error could not be judged.")
     ] = None,
@@ -37,7 +38,7 @@ def samples(
         float | None, typer.Option(min=0.0, max=1.0, help="Only prompts with at most this estimated acceptance rate.")
     ] = None,
     search: Annotated[
-        str, typer.Option("--search", "-s", help="Text in the prompt, answer or completion, ignoring case.")
+        str, typer.Option("--search", "-s", help="Text in the prompt, answer, completion or episode, ignoring case.")
     ] = "",
     sort: Annotated[
         SortKey | None, typer.Option(help="Sort by this column, largest first. Default: in the order of sampling.")
@@ -51,8 +52,9 @@ def samples(
 
     Each is shown with its prompt, answer, completion and result, and with what was
     known about the prompt before the iteration: its estimated acceptance rate p,
-    its gradient norm G, and the number of samples n_i that it got. Filters can be
-    combined. Invisible characters are printed as escapes.
+    its gradient norm G, and the number of samples n_i that it got. An episode is
+    shown turn by turn. Filters can be combined. Invisible characters are printed as
+    escapes.
 
     The first ten of the last iteration:
 
@@ -76,6 +78,7 @@ def samples(
     """
     query = Query(
         prompt_id=prompt,
+        source=source,
         outcome=outcome,
         stage=stage,
         min_accept_rate=min_accept_rate,

@@ -9,6 +9,7 @@ from rich.text import Text
 
 from gvm_api.summary import counted
 from gvm_cli.records.sample_query import Row
+from gvm_cli.records.samples import scores_of, texts_of
 from gvm_cli.terminal import printable
 
 _STYLES = {"accepted": "bold green", "rejected": "bold red", "timeout": "bold yellow", "error": "bold yellow"}
@@ -18,7 +19,7 @@ _CONTROL = re.compile("[\x7f-\x9f\u2028\u2029]")
 
 
 def sample_text(row: Row) -> Text:
-    """A sample in a few lines: its ID and result, then prompt, answer and completion.
+    """A sample in a few lines: its ID and result, then prompt, answer, and the completion or the episode.
 
     Example:
         train-0448  iteration 16  main 0  accepted  reward 1
@@ -39,8 +40,10 @@ def sample_text(row: Row) -> Text:
     place = f"  iteration {_shown(row.get('iteration'))}  {row.get('stage')} {_shown(row.get('index'))}  "
     shown = Text.assemble((printable(str(row["prompt_id"])), "bold"), place, (outcome, _STYLES.get(outcome, "")))
     shown.append(f"  reward {_shown(row.get('reward'), 'g')}\n  {'  '.join(facts)}\n")
-    for label in ("prompt", "answer", "completion"):
-        shown.append_text(_labelled(label, row.get(label)))
+    if scores := scores_of(row):
+        shown.append(f"  {printable('  '.join(scores))}\n")
+    for label, text in texts_of(row):
+        shown.append_text(_labelled(printable(label), text))
     return shown
 
 
@@ -50,11 +53,11 @@ def sample_json(row: Row) -> str:
     return _CONTROL.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
 
 
-def _labelled(label: str, value: str | None) -> Text:
+def _labelled(label: str, value: str) -> Text:
     """One line next to its label, or several lines below it, each marked with a bar."""
-    lines = printable(value or "").split("\n")
+    lines = printable(value).split("\n")
     if len(lines) == 1:
-        return Text.assemble((f"  {label:<{_LABEL_COLUMNS}}", "dim"), lines[0], "\n")
+        return Text.assemble((f"  {label:<{_LABEL_COLUMNS - 1}} ", "dim"), lines[0], "\n")
     return Text.assemble((f"  {label}\n", "dim"), *_ruled(lines))
 
 

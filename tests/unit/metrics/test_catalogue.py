@@ -32,8 +32,15 @@ BOUNDED = {
     "resource",
     "result",
     "reason",
+    "span",
+    "lever",
+    "choice",
     # of the job file, 32 at most
     "set",
+    "k",
+    "part",
+    # of the reward's code, 64 at most
+    "metric",
 }
 
 

@@ -2,7 +2,7 @@
 
 from tools.dashboards.boards import TRAINING, Annotation, Board, datasource, label_values, window
 from tools.dashboards.promql import ONE_JOB
-from tools.dashboards.training import allocation, cost, learning, servers
+from tools.dashboards.training import allocation, cost, learning, servers, spending, task
 
 _KNOWN = '{__name__=~"gvm_iteration|gvm_job_phase"}'
 """Jobs that are training or waiting in the cluster."""
@@ -19,7 +19,15 @@ def board() -> Board:
             label_values("job", "Job", f'label_values({_KNOWN[:-1]}, namespace="$namespace"}}, job)'),
             window(),
         ),
-        rows=(*learning.rows(), *allocation.rows(), *cost.rows(), *servers.rows()),
+        rows=(
+            learning.glance(),
+            spending.row(),
+            learning.convergence(),
+            task.row(),
+            *allocation.rows(),
+            *cost.rows(),
+            *servers.rows(),
+        ),
         annotations=(Annotation("Learner restarts", _restarts(), "orange"),),
         span="now-1h",
     )

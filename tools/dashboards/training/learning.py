@@ -9,13 +9,17 @@ from tools.dashboards.promql import ONE_JOB as JOB
 from tools.dashboards.promql import WINDOW
 
 _ITERATIONS_LEFT = f"({JOB.newest('gvm_max_iterations')} - {JOB.newest('gvm_iteration')})"
-_REALISED, _PREDICTED = ('kind="realised"',), ('kind="predicted"',)
 _QUANTILES = ((0.5, "p50"), (0.9, "p90"), (0.99, "p99"))
 
 
-def rows() -> tuple[Row, Row]:
-    """Both rows."""
-    return Row("At a glance", (_phase(), _stage(), *_standing())), Row("Convergence", (*_outcomes(), *_updates()))
+def glance() -> Row:
+    """The first row."""
+    return Row("At a glance", (_phase(), _stage(), *_standing()))
+
+
+def convergence() -> Row:
+    """The row on accuracy and the updates."""
+    return Row("Convergence", (*_outcomes(), *_updates()))
 
 
 def _phase() -> panels.Number:
@@ -77,15 +81,14 @@ def _standing() -> tuple[panels.Number, ...]:
         ),
         number(
             small(
-                "Variance ratio",
-                "Variance of the gradient divided by that of equal sample sizes, each summed over the last 10 "
-                "iterations. Realised is measured from the samples, predicted is what the allocator expects. Normal: "
-                "at most 1. Skipping prompts can lower it without any gain, so judge a job by its accuracy.",
-                "none",
+                "Tokens without gradient",
+                "Share of all tokens generated so far that moved no weight: in rejected responses under RAFT, in "
+                "groups with equal rewards under GRPO, not judged, or masked. Lower is better.",
+                panels.SHARE,
+                none="unknown",
             ),
-            Query(f"1 - {JOB.newest('gvm_variance_saved', where=_REALISED)}", "realised"),
-            Query(f"1 - {JOB.newest('gvm_variance_saved', where=_PREDICTED)}", "predicted"),
-            steps=((None, "text"), (1.01, "yellow"), (1.1, "red")),
+            Query(JOB.newest("gvm_no_gradient_token_fraction", where=('span="run"',))),
+            steps=((None, "text"),),
         ),
         number(
             small(
@@ -111,6 +114,7 @@ def _outcomes() -> tuple[panels.Lines, ...]:
                 none="no evaluation yet",
             ),
             Query(JOB.newest("gvm_accuracy", "set"), "{{set}}"),
+            Query(JOB.newest("gvm_pass_at", "set", "k"), "{{set}} pass@{{k}}"),
             low=0,
             high=1,
         ),
@@ -179,12 +183,14 @@ def _updates() -> tuple[panels.Lines, ...]:
                 "Clipped tokens",
                 "Share of tokens whose importance ratio was clipped. Normal: below 10 %. If it is higher, lower the "
                 "number of updates or the learning rate. The other lines compare learner and servers: tokens above "
-                "importanceCap, and the distance of the mean weight from 1. Normal: both near 0.",
+                "importanceCap, and the distance of the mean weight from 1. Normal: both near 0. Masked responses were "
+                "further off policy than maskMismatchAbove.",
                 panels.SHARE,
             ),
             Query(JOB.newest("gvm_clip_fraction"), "clipped"),
             Query(JOB.newest("gvm_importance_truncated_fraction"), "above importanceCap"),
             Query(f"abs({JOB.newest('gvm_importance_weight')} - 1)", "mean importance weight from 1"),
+            Query(JOB.newest("gvm_masked_fraction"), "responses masked"),
             low=0,
         ),
         lines(

@@ -3,21 +3,23 @@
 What was not measured is None.
 """
 
-from collections.abc import Mapping, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import get_args
+from typing import Any, get_args
 
 import numpy as np
 
-from gvm_api.iteration import Decision, Planned, Replayed, Sampled, Updated, Work
+from gvm_api.iteration import Decision, Planned, Replayed, RewardPart, Sampled, Source, Updated, Work
 from gvm_api.spec import AlgorithmSpec
 from gvm_trainer.engine.engine import UpdateStats
 from gvm_trainer.estimator.algorithms import ALGORITHMS
 from gvm_trainer.estimator.replay import StoredResponse
 from gvm_trainer.rewards.watch import unjudged_message
-from gvm_trainer.samples import Group, PlanFigures, Stage, Variances
+from gvm_trainer.samples import Group, PlanFigures, Rollout, Stage, Variances
 
 STAGES: tuple[Stage, ...] = get_args(Stage)
+_MOST_NAMES = 64
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -61,7 +63,60 @@ def sample_metrics(groups: Sequence[Group], sampling_seconds: float) -> Sampled:
         tokens_generated_main=tokens["main"],
         samples_per_second=len(samples) / seconds if samples else None,
         tokens_per_second=sum(tokens.values()) / seconds if samples else None,
+        **_reward_metrics(samples),
+        **_source_metrics(groups),
+        **_episode_metrics(samples),
     )
+
+
+def _reward_metrics(samples: Sequence[Rollout]) -> dict[str, Any]:
+    """Like the next two it sets no field for a job without the feature, which keeps its lines short."""
+    parts = _by_name(s.reward_parts for s in samples)
+    found = {
+        "reward_parts": {name: RewardPart(mean=_mean(own), num_scored=len(own)) for name, own in parts.items()},
+        "reward_metrics": {name: _mean(own) for name, own in _by_name(s.reward_metrics for s in samples).items()},
+    }
+    return {key: value for key, value in found.items() if value}
+
+
+def _by_name(values: Iterable[Mapping[str, float]]) -> dict[str, list[float]]:
+    """The most frequent names in alphabetical order. A function could return another name for every sample."""
+    found = defaultdict(list)
+    for name, value in (item for each in values for item in each.items()):
+        found[name].append(value)
+    kept = sorted(found, key=lambda name: (-len(found[name]), name))[:_MOST_NAMES]
+    return {name: found[name] for name in sorted(kept)}
+
+
+def _source_metrics(groups: Sequence[Group]) -> dict[str, Any]:
+    names = sorted({group.prompt.source for group in groups} - {""})
+    sources = {name: _source([group for group in groups if group.prompt.source == name]) for name in names}
+    return {"sources": sources} if sources else {}
+
+
+def _source(groups: Sequence[Group]) -> Source:
+    samples = [s for group in groups for s in group.rollouts]
+    return Source(
+        num_prompts=len(groups),
+        num_samples=len(samples),
+        tokens_generated=sum(s.num_generated for s in samples),
+        accept_rate=_mean([s.is_accepted for s in samples if s.is_judged]),
+    )
+
+
+def _episode_metrics(samples: Sequence[Rollout]) -> dict[str, Any]:
+    episodes = [s.episode for s in samples if s.episode is not None]
+    if not episodes:
+        return {}
+    errors = Counter(episode.tool_error for episode in episodes if episode.tool_error)
+    return {
+        "turns_mean": _mean([episode.num_turns for episode in episodes]),
+        "num_tool_calls": sum(episode.num_tool_calls for episode in episodes),
+        "num_tool_errors": sum(episode.num_tool_errors for episode in episodes),
+        "tool_error_message": errors.most_common(1)[0][0] if errors else None,
+        "tokens_tool": sum(episode.num_tool_tokens for episode in episodes),
+        "tool_seconds": sum(episode.tool_seconds for episode in episodes),
+    }
 
 
 def _mean(values: Sequence[float]) -> float | None:
@@ -136,6 +191,7 @@ def update_metrics(algorithm: AlgorithmSpec, updates: Sequence[UpdateStats], *, 
         clip_fraction=means["clipped"] if ALGORITHMS[algorithm.name].loss.has_ratio else None,
         importance_weight=means["importance_weight"] if algorithm.importance_cap else None,
         importance_truncated_fraction=means["importance_truncated"] if algorithm.importance_cap else None,
+        masked_fraction=_mean([is_masked for u in updates if u.masked is not None for is_masked in u.masked]),
     )
 
 

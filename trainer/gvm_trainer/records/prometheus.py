@@ -13,6 +13,7 @@ from prometheus_client import start_http_server
 from gvm_api import names
 from gvm_api.iteration import IterationRecord, VarianceKind
 from gvm_api.spec import GVMTrainingJob
+from gvm_api.spending import PARTS, spending
 from gvm_api.summary import VARIANCES
 from gvm_api.wire import PriorSource
 from gvm_metrics.catalogue import DIFFICULTIES, DIFFICULTY_BOUNDS, LEARNER, STAGES
@@ -57,6 +58,14 @@ _GAUGES: dict[str, _Read] = {
     "gvm_sampled_fraction": lambda line: _share(line.num_sampled, line.num_prompts),
     "gvm_explored_fraction": lambda line: _share(line.num_explored, line.num_prompts),
     "gvm_solved_sample_fraction": lambda line: _share(line.num_samples_solved, line.num_samples),
+    "gvm_masked_fraction": lambda line: line.masked_fraction,
+    "gvm_episode_turns": lambda line: line.turns_mean,
+    "gvm_episode_tool_calls": lambda line: _share(line.num_tool_calls, line.num_samples),
+    "gvm_episode_tool_errors": lambda line: _share(line.num_tool_errors, line.num_samples),
+    "gvm_episode_tool_tokens": lambda line: _share(line.tokens_tool, line.num_samples),
+    "gvm_episode_tool_seconds": lambda line: _share(line.tool_seconds, line.num_samples),
+    "gvm_mirror_iteration": lambda line: None if line.mirror is None else line.mirror.iteration or 0,
+    "gvm_mirror_failing": lambda line: None if line.mirror is None else float(bool(line.mirror.message)),
 }
 """Gauges set from one iteration's record; None means that the value was not measured."""
 
@@ -81,6 +90,7 @@ class LearnerMetrics:
         self._pods = {names.ROLLOUT: spec.rollout.replicas, names.LEARNER: spec.learner.replicas}
         self._counted: dict[tuple[str, ...], float] = {}
         self._stages: set[str] = set()
+        self._labelled: set[tuple[str, ...]] = set()
         self._set("gvm_max_iterations", spec.algorithm.max_iterations)
         self._start_counters()
         self.stage(RESTING)
@@ -135,6 +145,12 @@ class LearnerMetrics:
         self._show("gvm_idle_fraction", line.idle_learner, names.LEARNER)
         for name, score in line.scores.items():
             self._show("gvm_accuracy", score.accuracy, name)
+            for k, chance in (score.pass_at or {}).items():
+                self._show("gvm_pass_at", chance, name, k)
+        values = _labelled_gauges(line)
+        for name, *labels in self._labelled | values.keys():
+            self._show(name, values.get((name, *labels)), *labels)
+        self._labelled = set(values)
 
     def saved(self, shares: Mapping[VarianceKind, float | None]) -> None:
         """Set the share of the variance that recent plans saved, realised and predicted."""
@@ -216,6 +232,30 @@ class LearnerMetrics:
 
     def _add(self, name: str, amount: float, *labels: str) -> None:
         self.registry.add(name, amount, *self._job, *labels)
+
+
+def _labelled_gauges(line: IterationRecord) -> dict[tuple[str, ...], float | None]:
+    """Values by name and labels, of the gauges whose labels come from the record."""
+    spent = spending(line)
+    values: dict[tuple[str, ...], float | None] = {
+        ("gvm_no_gradient_token_fraction", "iteration"): line.no_gradient_token_fraction,
+        ("gvm_no_gradient_token_fraction", "run"): line.work_total.no_gradient_fraction if line.work_total else None,
+    }
+    costs = {"gvm_cost_tokens": spent.cost if spent else None, "gvm_iteration_cost_tokens": line.cost}
+    for name, cost in costs.items():
+        values |= {(name, part): getattr(cost, part, None) for part in PARTS}
+    for lever, decision in (line.decisions or {}).items():
+        if isinstance(decision.value, str):
+            values["gvm_lever_choice", lever, decision.value] = 1.0
+        else:
+            values["gvm_lever_setting", lever] = decision.value
+    values |= {("gvm_reward_part_mean", name): part.mean for name, part in (line.reward_parts or {}).items()}
+    values |= {("gvm_reward_metric_mean", name): mean for name, mean in (line.reward_metrics or {}).items()}
+    for name, source in (line.sources or {}).items():
+        values["gvm_source_prompt_share", name] = _share(source.num_prompts, line.num_prompts)
+        values["gvm_source_sample_share", name] = _share(source.num_samples, line.num_samples)
+        values["gvm_source_accept_rate", name] = source.accept_rate
+    return values
 
 
 def serve(registry: Registry, *, host: str, port: int) -> Stop:

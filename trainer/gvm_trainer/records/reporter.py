@@ -52,7 +52,7 @@ class Reporter:
         records: Records,
         metrics: LearnerMetrics,
         trackers: Trackers,
-        prices: Prices | None = None,
+        prices: Prices,
     ) -> None:
         self._allocator, self._client = allocator, client
         self._records, self._metrics, self._trackers = records, metrics, trackers
@@ -98,6 +98,7 @@ class Reporter:
     async def succeeded(self) -> None:
         """Report that the run has finished. Failures are ignored."""
         self.stage(RESTING)
+        self._trackers.has_succeeded = True
         if not self._progress.step and (
             message := unchanged_message(self._records.newest(self._progress.iteration + 1))
         ):
@@ -156,7 +157,7 @@ class Reporter:
         num_sampled = sum(bool(group.rollouts) for group in batch.groups)
         sampled = sample_metrics(batch.groups, batch.sampling_seconds)
         work = sampling_work(sampled, tokens_predicted=batch.plan.tokens_predicted) + trained.work
-        prices = self._prices
+        work_total = None if self._work_total is None else self._work_total + work
         return IterationRecord.of(
             sampled,
             plan_metrics(batch.plan, batch.groups, trained.realised),
@@ -174,9 +175,10 @@ class Reporter:
             samples_total=state.samples_total,
             tokens_total=state.tokens_total,
             work=work,
-            work_total=self._work_total and self._work_total + work,
-            prices=prices and TokenPrices(prefilled=prices.prefilled, trained=prices.trained),
-            cost=prices and cost_of(work, prices),
+            work_total=work_total,
+            prices=TokenPrices(prefilled=self._prices.prefilled, trained=self._prices.trained),
+            cost=cost_of(work, self._prices),
+            cost_total=None if work_total is None else cost_of(work_total, self._prices),
             no_gradient_token_fraction=work.no_gradient_fraction,
             decisions={**batch.plan.decisions, **trained.decisions} or None,
             mirror=self.mirror(),
@@ -223,7 +225,8 @@ class Reporter:
         self.show(line)
         self._metrics.count(line, response_lengths)
         self._trackers.log(line)
-        for text in (summary_line(line, self._progress.max_iterations, earlier=self._recent), *remarks(line)):
+        summary = summary_line(line, self._progress.max_iterations, earlier=self._recent)
+        for text in (summary, *remarks(line, self._recent)):
             logger.info("%s", text)
 
     def retries(self) -> Resent:

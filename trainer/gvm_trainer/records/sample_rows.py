@@ -9,11 +9,15 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from gvm_api.run_directory import replacing
+from gvm_api.transcript import transcript
 from gvm_trainer.samples import Group
 
 Row = dict[str, Any]
 
 _PREVIEW_PROMPTS, _PREVIEW_ROWS, _PREVIEW_CHARACTERS = 16, 48, 4000
+_PREVIEW_PARTS = 16
+"""Of an episode's transcript: its beginning and its end."""
+_OPTIONAL = ("source", "reward_parts", "reward_metrics")
 
 
 def write_parquet(path: Path, rows: Sequence[Row]) -> None:
@@ -42,6 +46,10 @@ def sample_rows(iteration: int, groups: Sequence[Group]) -> list[Row]:
             "accept_rate": group.accept_rate,
             "grad_norm": group.grad_norm,
             "sample_size": len(group.rollouts),
+            "source": group.prompt.source or None,
+            "reward_parts": dict(rollout.reward_parts) or None,
+            "reward_metrics": dict(rollout.reward_metrics) or None,
+            "messages": rollout.episode and _as_text(list(rollout.episode.messages)),
         }
         for group in groups
         for rollout in group.rollouts
@@ -49,13 +57,16 @@ def sample_rows(iteration: int, groups: Sequence[Group]) -> list[Row]:
 
 
 def _as_text(answer: Any) -> str:
-    return answer if isinstance(answer, str) else json.dumps(answer, ensure_ascii=False)
+    if isinstance(answer, str):
+        return answer
+    # A tool may return half of a surrogate pair, which Parquet cannot store except as JSON's escape.
+    return json.dumps(answer, ensure_ascii=False, default=str).encode(errors="backslashreplace").decode()
 
 
 def preview_rows(rows: Sequence[Row]) -> list[Row]:
     """At most 48 rows from 16 prompts between the hardest and the easiest, starting with one of each outcome.
 
-    Long texts are shortened, and token IDs omitted.
+    Long texts are shortened, token IDs omitted, and the messages of an episode become its `transcript`.
     """
     by_prompt: dict[str, list[Row]] = {}
     for row in rows:
@@ -73,7 +84,14 @@ def _varied(own: Sequence[Row]) -> list[Row]:
 
 
 def _preview(row: Row) -> Row:
-    return {key: _cut(value) for key, value in row.items() if key not in ("token_ids", "index", "iteration")}
+    omitted = ["token_ids", "index", "iteration", "messages", *(key for key in _OPTIONAL if row[key] is None)]
+    shown = {key: _cut(value) for key, value in row.items() if key not in omitted}
+    if row["messages"] is None:
+        return shown
+    parts = transcript(json.loads(row["messages"]))
+    if (num_hidden := len(parts) - _PREVIEW_PARTS) > 0:
+        parts[_PREVIEW_PARTS // 2 : -_PREVIEW_PARTS // 2] = [("…", f"{num_hidden} more; gvm samples prints all")]
+    return shown | {"transcript": [[label, _cut(text)] for label, text in parts]}
 
 
 def _cut(value: Any) -> Any:
@@ -99,5 +117,9 @@ _SCHEMA = pa.schema(
         "accept_rate": pa.float32(),
         "grad_norm": pa.float32(),
         "sample_size": pa.int32(),
+        "source": pa.string(),
+        "reward_parts": pa.map_(pa.string(), pa.float64()),
+        "reward_metrics": pa.map_(pa.string(), pa.float64()),
+        "messages": pa.string(),
     }
 )

@@ -1,4 +1,4 @@
-"""TensorBoard and Weights & Biases, if `learner.reportTo` asks for them.
+"""TensorBoard, Weights & Biases and MLflow, if `learner.reportTo` asks for them.
 
 A tracker that cannot be set up is an error in the job. One that fails later is abandoned with a warning, because a run
 is worth more than its plots.
@@ -7,13 +7,15 @@ is worth more than its plots.
 import logging
 import threading
 import uuid
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Protocol
 
 from gvm_api.iteration import IterationRecord
+from gvm_api.redaction import without_secrets
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
+from gvm_trainer.records.mlflow_run import MlflowRun
 from gvm_trainer.storage import replace_text
 
 logger = logging.getLogger(__name__)
@@ -32,7 +34,7 @@ class Tracker(Protocol):
         """Write one iteration's values."""
         ...
 
-    def close(self) -> None:
+    def close(self, *, has_succeeded: bool) -> None:
         """Flush and close."""
         ...
 
@@ -42,6 +44,8 @@ class Trackers:
 
     def __init__(self, sinks: Sequence[Tracker]) -> None:
         self._sinks = list(sinks)
+        self.has_succeeded = False
+        """How the trackers are told that the run ended."""
 
     def log(self, line: IterationRecord) -> None:
         """Pass a record on. A tracker that fails is not used again."""
@@ -66,7 +70,7 @@ class Trackers:
     def _close_all(self) -> None:
         for sink in self._sinks:
             try:
-                sink.close()
+                sink.close(has_succeeded=self.has_succeeded)
             except Exception:  # as above
                 logger.warning("%s did not close cleanly", type(sink).__name__, exc_info=True)
 
@@ -80,6 +84,7 @@ def open_trackers(job: GVMTrainingJob, run_dir: Path, *, first_iteration: int = 
     make: dict[str, Callable[[], Tracker]] = {
         "tensorboard": lambda: TensorBoard(job, run_dir, first_iteration),
         "wandb": lambda: WeightsAndBiases(job, run_dir),
+        "mlflow": lambda: _mlflow(job, run_dir),
     }
     sinks: list[Tracker] = []
     for name in job.spec.learner.report_to:
@@ -92,8 +97,8 @@ def open_trackers(job: GVMTrainingJob, run_dir: Path, *, first_iteration: int = 
 
 def _not_installed(package: str) -> ValueError:
     return ValueError(
-        f"spec.learner.reportTo: {package} is not installed where the learner runs; run gvm setup, or in a cluster add "
-        "it to the learner's image (docs/images.md)"
+        f"spec.learner.reportTo: {package} is not installed where the learner runs; run gvm setup, or in a cluster use "
+        "a learner's image that has it (docs/images.md)"
     )
 
 
@@ -117,7 +122,7 @@ class TensorBoard:
         for name, value in figures.items():
             self._writer.add_scalar(name, value, iteration)
 
-    def close(self) -> None:
+    def close(self, *, has_succeeded: bool) -> None:  # noqa: ARG002 (event files have no result)
         """Flush."""
         self._writer.close()
 
@@ -157,29 +162,41 @@ class WeightsAndBiases:
         """Write one entry per iteration. W&B's steps must increase, although a resumed run repeats some iterations."""
         self._run.log({**figures, _STEP: iteration})
 
-    def close(self) -> None:
+    def close(self, *, has_succeeded: bool) -> None:
         """Finish the run."""
-        self._run.finish()
+        self._run.finish(exit_code=0 if has_succeeded else 1)
+
+
+def _mlflow(job: GVMTrainingJob, run_dir: Path) -> Tracker:
+    try:
+        return MlflowRun(job.metadata.name, dict(_leaves(public_settings(job), ".")), run_dir / "mlflow-id")
+    except ImportError as error:
+        raise _not_installed("mlflow") from error
 
 
 def flat_figures(line: IterationRecord) -> dict[str, float]:
-    """The numbers in a record by grouped names: train/loss, eval/SET/accuracy, seconds/STAGE.
+    """The numbers in a record by grouped names: train/loss, eval/SET/accuracy, seconds/STAGE, cost/PART.
 
     Example:
         {"iteration": 1, "loss": 0.5, "eval": {"heldout": {"accuracy": 0.9}}} →
         {"train/loss": 0.5, "eval/heldout/accuracy": 0.9}
     """
-    recorded = line.model_dump(exclude_unset=True)
-    figures = {f"train/{key}": value for key, value in recorded.items() if key not in ("iteration", "time")}
-    for name, score in line.scores.items():
-        figures |= {f"eval/{name}/{key}": value for key, value in score.model_dump(exclude_unset=True).items()}
-    figures |= {f"seconds/{stage}": value for stage, value in (line.seconds or {}).items()}
-    return {key: float(value) for key, value in figures.items() if isinstance(value, int | float)}
+    recorded = line.model_dump(exclude_unset=True, exclude={"iteration", "time"})
+    grouped = {key if isinstance(value, dict) else f"train/{key}": value for key, value in recorded.items()}
+    return {key: float(value) for key, value in _leaves(grouped, "/") if isinstance(value, int | float)}
+
+
+def _leaves(nested: Mapping[str, Any], separator: str) -> Iterator[tuple[str, Any]]:
+    for key, value in nested.items():
+        if isinstance(value, Mapping):
+            yield from ((f"{key}{separator}{path}", leaf) for path, leaf in _leaves(value, separator))
+        else:
+            yield key, value
 
 
 def public_settings(job: GVMTrainingJob) -> dict[str, Any]:
     """The spec without anything that may contain a secret."""
-    spec = job.spec.model_dump(mode="json", by_alias=True, exclude_none=True)
+    spec = without_secrets(job.spec.model_dump(mode="json", by_alias=True, exclude_none=True))
     return {
         section: {key: value for key, value in part.items() if key not in _PRIVATE} if isinstance(part, dict) else part
         for section, part in spec.items()

@@ -1,6 +1,7 @@
 """Counts the tokens that an iteration sent through the model, by the kind of pass. Pure."""
 
 from collections.abc import Callable, Sequence
+from itertools import compress
 
 from gvm_api.iteration import Sampled, Work
 from gvm_trainer.engine.engine import UpdateStats
@@ -31,8 +32,8 @@ def training_work(groups: Sequence[Group], updates: Updates, *, measures_grad_no
     return Work(
         scored=_tokens(groups, lambda r: r.score is not None and r.score.grad_norm is None),
         measured=_tokens(groups, lambda r: r.score is not None and r.score.grad_norm is not None) + again,
-        trained=sum(_length(sample) for sample in samples if sample.key[1] != "replay"),
-        replayed=sum(_length(sample) for sample in samples if sample.key[1] == "replay"),
+        trained=sum(sum(sample.part_lengths) for sample in samples if not sample.is_replayed),
+        replayed=sum(sum(sample.part_lengths) for sample in samples if sample.is_replayed),
         without_gradient=sum(r.num_generated for group in groups for r in group.rollouts if r.key not in useful),
     )
 
@@ -41,12 +42,13 @@ def _with_gradient(samples: Sequence[TrainingSample], stats: UpdateStats) -> lis
     """A sample that is only kept for the KL penalty does not count, because its reward taught nothing."""
     if stats.is_skipped:
         return []
-    return [sample.key for sample in samples if sample.weight and sample.advantages.any()]
+    kept = samples if stats.masked is None else compress(samples, ~stats.masked)
+    return [sample.key for sample in kept if sample.weight and _has_advantage(sample)]
+
+
+def _has_advantage(sample: TrainingSample) -> bool:
+    return bool(sample.advantages.any()) or (sample.token_baseline is not None and sample.token_baseline.span != 0)
 
 
 def _tokens(groups: Sequence[Group], is_counted: Callable[[Rollout], bool]) -> int:
     return sum(len(g.prompt.token_ids) + len(r.token_ids) for g in groups for r in g.rollouts if is_counted(r))
-
-
-def _length(sample: TrainingSample) -> int:
-    return len(sample.prompt_token_ids) + len(sample.response_token_ids)

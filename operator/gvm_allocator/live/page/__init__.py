@@ -24,6 +24,7 @@ from fastapi import Request, Response
 
 from gvm_allocator.live.answers import accepts_gzip, has_content, not_modified
 from gvm_api.series import CHARTS
+from gvm_api.spending import PARTS
 
 STYLES = ("page.css",)
 SCRIPTS = (
@@ -34,6 +35,7 @@ SCRIPTS = (
     "chart_list.js",
     "plots.js",
     "charts.js",
+    "spending.js",
     "numbers.js",
     "overview.js",
     "samples.js",
@@ -116,7 +118,11 @@ def assemble() -> Document:
     plotly = _text(_plotly())
     plotly_name = f"plotly-{hashlib.sha256(plotly.encode()).hexdigest()[:16]}.js"
     charts = json.dumps([asdict(chart) for chart in CHARTS if chart.on_page])
-    scripts = [f"const SERIES_CHARTS = {charts};", *(_text(own / name) for name in SCRIPTS)]
+    scripts = [
+        f"const SERIES_CHARTS = {charts};",
+        f"const COST_PARTS = {json.dumps(PARTS)};",
+        *(_text(own / name) for name in SCRIPTS),
+    ]
     parts = {
         "style": "\n".join(_text(own / name) for name in STYLES),
         "script": '(() => {\n"use strict";\n' + "\n".join(scripts) + "})();\n",

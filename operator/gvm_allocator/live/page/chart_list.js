@@ -23,6 +23,9 @@ const CHARTS = [
     caption: "Share of accepted training samples, and their mean reward. Sampling harder prompts lowers them, even while accuracy rises.",
     read: acceptance,
   },
+  ...fromTable("convergence"),
+  ...fromTable("cost"),
+  ...fromTable("task"),
   {
     id: "variance",
     section: "allocation",

@@ -21,7 +21,8 @@ function numbers(state) {
   const accuracies = evaluationSets(state)
     .slice(0, 2)
     .map((name) => accuracyNumber(state, name));
-  return lines.length ? [...accuracies, acceptNumber(lines), ratioNumber(lines), ...speedNumbers(lines)] : accuracies;
+  if (!lines.length) return accuracies;
+  return [...accuracies, noGradientNumber(lines), acceptNumber(lines), ...speedNumbers(lines), ratioNumber(lines)];
 }
 
 function accuracyNumber(state, name) {

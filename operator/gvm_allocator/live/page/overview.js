@@ -37,6 +37,7 @@ function showOverview(state) {
   showBars(state);
   sayOrHide("time-left", timeText(state));
   sayOrHide("message", messageText(state));
+  showSpending(state);
   showNumbers(state);
   sayOrHide("notes", notesText(state));
 }
@@ -119,6 +120,11 @@ function messageText(state) {
     .join(" ");
 }
 
+function mirrorText({ iteration, message }) {
+  const has = isNumber(iteration) ? `iteration ${count(iteration)}` : "no checkpoint yet";
+  return `the mirror has ${has}${message ? `, and its last upload failed: ${message}` : ""}`;
+}
+
 /** What has no curve of its own. */
 function notesText(state) {
   const lines = trained(state);
@@ -136,6 +142,8 @@ function notesText(state) {
     whole &&
       isNumber(newest.num_retries_rollout) &&
       counted(sum("num_retries_rollout") + sum("num_retries_allocator"), "repeated request"),
+    newest.tool_error_message && `${counted(newest.num_tool_errors, "tool call")} failed: ${newest.tool_error_message}`,
+    newest.mirror && mirrorText(newest.mirror),
   ];
   return `${parts.filter(Boolean).join(" · ")}.`;
 }

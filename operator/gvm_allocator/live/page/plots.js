@@ -135,7 +135,7 @@ function stackTrace(trace, content, colours) {
     name: literal(trace.name),
     x: trace.x,
     y: trace.y,
-    hovertemplate: "%{fullData.name} %{y:,.1f} s<extra></extra>",
+    hovertemplate: content.hover ?? hover(content),
   };
   if (trace.x.length <= MOST_BARS) return { ...common, type: "bar", marker: { color: colour } };
   return {
@@ -165,7 +165,7 @@ function layoutOf(content, colours) {
   const x = { ...content.x, ...near(valuesOf("x"), content.x, 0.5) };
   const y = content.y.kind === "percent" ? { ...content.y, ...near(valuesOf("y"), content.y, 0.05) } : content.y;
   const font = { family: colours.font, size: 12, color: colours.muted };
-  const hasLegend = content.traces.length > 1 || content.reference !== undefined;
+  const hasLegend = content.hasLegend || content.traces.length > 1 || content.reference !== undefined;
   return {
     font,
     autosize: true,

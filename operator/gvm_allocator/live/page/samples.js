@@ -69,7 +69,7 @@ class Samples {
       (verdict === "all" ||
         verdict === sample.outcome ||
         (verdict === "none" && !["accepted", "rejected"].includes(sample.outcome))) &&
-      [sample.prompt_id, sample.prompt, sample.answer, sample.completion].some((part) =>
+      [sample.prompt_id, sample.prompt, sample.answer, sample.completion, ...(sample.transcript ?? []).flat()].some((part) =>
         String(part ?? "")
           .toLowerCase()
           .includes(text),
@@ -154,6 +154,10 @@ function detailOfSample(sample, facts) {
     ["length", isNumber(sample.num_tokens) ? counted(sample.num_tokens, "token") : DASH],
     ["ended by", sample.finish_reason ?? DASH],
     ["policy version", count(sample.policy_version)],
+    ...(sample.source ? [["source", String(sample.source)]] : []),
+    ...[sample.reward_parts, sample.reward_metrics]
+      .flatMap((scores) => Object.entries(scores ?? {}))
+      .map(([name, value]) => [name, short(value)]),
   ];
   return [
     make(
@@ -169,7 +173,7 @@ function detailOfSample(sample, facts) {
       ...figures.map(([name, value]) => make("div", {}, make("dt", {}, name), make("dd", {}, value))),
     ),
     ...text("Prompt", sample.prompt),
-    ...text("Completion", sample.completion),
+    ...(sample.transcript?.length ? sample.transcript : [["Completion", sample.completion]]).flatMap((part) => text(...part)),
     ...text("Expected answer", sample.answer),
   ];
 }

@@ -190,6 +190,7 @@ function stageSeconds(state) {
     form: "stack",
     x: { title: "iteration", kind: "count" },
     y: { title: "seconds", kind: "number", fromZero: true },
+    hover: "%{fullData.name} %{y:,.1f} s<extra></extra>",
     traces: traces.filter((trace) => trace.y.some((seconds) => seconds > 0)),
   };
 }
@@ -206,12 +207,46 @@ const SCALES = {
 /** Series that are not solid lines in the colours' order. */
 const STYLE = { tokens_per_second: { colour: 2 }, idle_learner: { colour: 2 }, reference_kl: { dash: "dot" } };
 
+/** The numbers at a path into a record, each with the names that its stars stand for; see gvm_api/series.py. */
+function matches(value, [first, ...rest], names = []) {
+  if (first === undefined) return isNumber(value) ? [[names, value]] : [];
+  if (value === null || typeof value !== "object") return [];
+  if (first !== "*") return matches(value[first], rest, names);
+  return Object.entries(value).flatMap(([name, inner]) => matches(inner, rest, [...names, name]));
+}
+
+/** The traces of one series of gvm_api/series.py, without their places on the x axis. */
+function seriesTraces({ key: path, label, needs_nonzero: needsNonzero, remark }, lines) {
+  const found = new Map();
+  lines.forEach((line, at) => {
+    for (const [names, value] of matches(line, path.split("."))) {
+      const name = label.replaceAll("{}", () => names.shift());
+      if (!found.has(name)) found.set(name, new Array(lines.length).fill(null));
+      found.get(name)[at] = value;
+    }
+  });
+  const traces = [...found].map(([name, y]) => ({ name, y, remark, ...STYLE[path] }));
+  return traces.filter(({ y }) => !needsNonzero || y.some(Boolean));
+}
+
 /** A chart of gvm_api/series.py. The small ones on health follow their values, so that changes can be seen. */
-function plain({ section, unit, scale, series }, state) {
-  const lines = trained(state);
-  const shown = series.filter((each) => !each.needs_nonzero || lines.some(key(each.key)));
-  const keys = shown.map(({ key: name, label }, colour) => ({ name: label, colour, read: key(name), ...STYLE[name] }));
-  const y = { title: unit, ...SCALES[scale], ...(section === "health" && { fromZero: false }) };
-  const chart = curves(lines, BY.iteration, keys, y);
-  return chart && { ...chart, remark: shown.flatMap((each) => each.remark || []).join(" ") };
+function plain({ section, unit, scale, is_stacked: isStacked, series }, state) {
+  const [lines, by] = section === "convergence" ? [evaluated(state), BY[state.by]] : [trained(state), BY.iteration];
+  const x = lines.map(by.read);
+  const traces = series
+    .flatMap((each) => seriesTraces(each, lines))
+    .map((trace, at) => ({ colour: at % OTHER, dash: at < OTHER ? undefined : "dash", x, ...trace }));
+  if (!traces.length) return null;
+  const sums = x.map((_, at) => traces.reduce((sum, trace) => sum + (trace.y[at] ?? 0), 0));
+  const shares = (trace) => ({ ...trace, y: trace.y.map((value, at) => divided(value ?? 0, sums[at])) });
+  const parts = traces.filter((trace) => trace.y.some(Boolean)).map((trace) => (scale === "whole" ? shares(trace) : trace));
+  if (isStacked && !parts.length) return null;
+  return {
+    form: isStacked ? "stack" : "lines",
+    x: { title: by.title, kind: by.kind },
+    y: { title: unit, ...SCALES[scale], ...(section === "health" && { fromZero: false }) },
+    traces: isStacked ? parts : traces,
+    hasLegend: isStacked || series.some((each) => each.key.includes("*")),
+    remark: traces.flatMap((trace) => trace.remark || []).join(" "),
+  };
 }

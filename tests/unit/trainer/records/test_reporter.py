@@ -11,6 +11,7 @@ import pytest
 from cluster_in_memory import new_job
 from drawn_samples import rollout_of
 
+from gvm_api.cost import Prices
 from gvm_api.iteration import IterationRecord, Resent
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.wire import Progress, Waiting
@@ -68,7 +69,7 @@ class Sink:
     def log(self, figures: Mapping[str, float], iteration: int) -> None:
         self.logged.append((iteration, figures["train/loss"]))
 
-    def close(self) -> None:
+    def close(self, *, has_succeeded: bool) -> None:
         pass
 
 
@@ -86,6 +87,7 @@ class Told:
             records=Records(run_dir, saves_samples=False),
             metrics=self.metrics,
             trackers=Trackers([self.sink]),
+            prices=Prices(prefilled=0.5, trained=3.0),
         )
 
     def value(self, name: str, **labels: str) -> float | None:

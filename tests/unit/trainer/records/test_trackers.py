@@ -52,7 +52,7 @@ class Sink:
             raise ConnectionError("no route")
         self.logged.append((iteration, figures["train/loss"]))
 
-    def close(self) -> None:
+    def close(self, *, has_succeeded: bool) -> None:
         time.sleep(self.close_seconds)
         self.is_closed = True
 

@@ -1,0 +1,84 @@
+"""Where the cost of a run went, and what it decided about its levers, as text and tables. Pure."""
+
+from itertools import pairwise
+
+from gvm_api.cost import GPU_LIKE
+from gvm_api.spending import PARTS, UNKNOWN, Spending, spending
+from gvm_api.summary import changed_decisions, decision_value, percent
+from gvm_cli.records.figures import Table, compact
+from gvm_cli.records.run import Run
+
+_MOST_DECISIONS = 12
+"""Changes that are listed for each lever: the first ones and the last."""
+
+
+def headline(run: Run) -> str:
+    """The shares of the cost, and of the tokens without gradient. Empty if they are unknown."""
+    if (spent := spending(run.lines[-1])) is None:
+        return ""
+    shares = [f"{percent(share)} to {PARTS[part]}" for part, share in spent.shares.items() if share]
+    text = f"The cost went {' and '.join(filter(None, [', '.join(shares[:-1]), shares[-1]]))}."
+    unused = spent.work.no_gradient_fraction
+    return text if unused is None else f"{text} Of the generated tokens, {percent(unused)} produced no gradient."
+
+
+def tiles(run: Run) -> list[tuple[str, str, str]]:
+    """Name, value and remark of the cost and of the tokens without gradient."""
+    last = run.lines[-1]
+    if (spent := spending(last)) is None:
+        return [] if last.work_total else [(name, "unknown", UNKNOWN) for name in ("cost", "no gradient")]
+    unused = spent.work.no_gradient_fraction
+    return [
+        (
+            "cost",
+            compact(spent.cost.total),
+            f"in generated tokens; generation is {percent(spent.shares['generation'])}",
+        ),
+        ("no gradient", "–" if unused is None else percent(unused), "of the generated tokens"),
+    ]
+
+
+def cost_table(run: Run) -> Table:
+    """Header and a row for each part: its tokens, and its cost and share at the job's and at GPU-like prices."""
+    if (own := spending(run.lines[-1])) is None:
+        return []
+    work, both = own.work, (own, Spending(work=own.work, prices=GPU_LIKE))
+    tokens = {
+        "prefill": work.predicted + work.prefilled,
+        "generation": work.generated,
+        "training": work.scored + work.measured + work.trained,
+        "replay": work.replayed,
+    }
+    rows: Table = [("", "tokens", "cost", "share", "at GPU-like prices", "share")]
+    for part, name in PARTS.items():
+        cells = [cell for each in both for cell in (f"{getattr(each.cost, part):,.0f}", f"{each.shares[part]:.1%}")]
+        rows.append((name, f"{tokens[part]:,}", *cells))
+    return [*rows, ("total", "", *(cell for each in both for cell in (f"{each.cost.total:,.0f}", "")))]
+
+
+def cost_note(run: Run) -> str:
+    """The text below `cost_table`."""
+    if (own := spending(run.lines[-1])) is None:
+        return ""
+    predicted = f" The predictor read {own.work.predicted:,} of the prefilled tokens." if own.work.predicted else ""
+    return (
+        f"In this job {own.basis}; at GPU-like prices {GPU_LIKE.prefilled:g} and {GPU_LIKE.trained:g}. Prices follow "
+        f"from the job and the model's size, not from a clock.{predicted} Evaluations are not included."
+    )
+
+
+def decision_table(run: Run) -> Table:
+    """Header and a row for each time that a lever was set differently, or for another reason."""
+    changes: dict[str, Table] = {}
+    for before, line in pairwise([None, *run.trained]):
+        assert line is not None
+        for lever, decision in changed_decisions(line, before).items():
+            changes.setdefault(lever, []).append(
+                (lever, f"{line.iteration:,}", decision_value(decision), decision.reason)
+            )
+    rows: Table = [("lever", "from iteration", "chosen", "reason")]
+    for lever, own in changes.items():
+        if (num_hidden := len(own) - _MOST_DECISIONS) > 1:
+            own[_MOST_DECISIONS - 1 : -1] = [(lever, "…", "", f"{num_hidden:,} more changes are in metrics.jsonl")]
+        rows += own
+    return rows

@@ -1,0 +1,63 @@
+"""Panels on where the cost went, and on the levers that the run sets by it."""
+
+from functools import partial
+
+from tools.dashboards import panels
+from tools.dashboards.boards import Row
+from tools.dashboards.panels import Frame, Query, bars, lines, stacked, word
+from tools.dashboards.promql import ONE_JOB as JOB
+
+_PARTS = "Training is on new responses, and replay on stored ones. Evaluations are not included."
+
+
+def row() -> Row:
+    """The row."""
+    so_far = JOB.newest("gvm_cost_tokens", "part")
+    frame = partial(Frame, width=5, none="unknown")
+    shown = (
+        bars(
+            frame("Cost so far", f"Shares of the whole run's cost, at the job's prices. {_PARTS}", panels.SHARE),
+            Query(f"{so_far} / scalar(sum({so_far}))", "{{part}}"),
+        ).max(1),
+        stacked(
+            frame(
+                "Cost of an iteration", f"In generated tokens, at the job's prices. {_PARTS}", panels.TOKENS, width=6
+            ),
+            Query(JOB.newest("gvm_iteration_cost_tokens", "part"), "{{part}}"),
+        ),
+        lines(
+            frame(
+                "No gradient",
+                "Share of the generated tokens that moved no weight, in the last iteration and in the whole run. "
+                "Lower is better.",
+                panels.SHARE,
+            ),
+            Query(JOB.newest("gvm_no_gradient_token_fraction", "span"), "{{span}}"),
+            low=0,
+            high=1,
+        ),
+        lines(
+            frame(
+                "Levers",
+                "Prompts that the predictor read, and stored responses that were replayed. With allocation.cost total "
+                "each falls to 0 if it does not pay. The learner's log says why.",
+                panels.COUNT,
+                none="none in use",
+            ),
+            Query(JOB.newest("gvm_lever_setting", "lever"), "{{lever}}"),
+            low=0,
+        ),
+        word(
+            frame(
+                "Baseline",
+                "The fitted baseline in use. Normal: that of algorithm.baseline. Another one takes its place until it "
+                "has been fitted, and if its fit diverges.",
+                "none",
+                width=3,
+                none="not fitted",
+            ),
+            Query(JOB.newest("gvm_lever_choice", "choice", where=('lever="baseline"',)), "{{choice}}"),
+            colors={},
+        ),
+    )
+    return Row("Where the cost went", shown)

@@ -1,0 +1,179 @@
+"""A run in MLflow, which a resumed learner continues. MLflow's own variables choose the server and the experiment.
+
+Values are sent by a thread, so a slow server never delays training. While the server is away they are kept, and sent
+with those of a later iteration.
+"""
+
+import logging
+import os
+import re
+import threading
+import time
+from collections import deque
+from collections.abc import Mapping
+from http import HTTPStatus
+from pathlib import Path
+from typing import Any
+
+from gvm_api.load import one_line
+from gvm_api.redaction import without_passwords
+from gvm_trainer.storage import replace_text
+
+logger = logging.getLogger(__name__)
+
+_DEFAULTS = {
+    "MLFLOW_DISABLE_TELEMETRY": "true",
+    "MLFLOW_SUPPRESS_PRINTING_URL_TO_STDOUT": "true",
+    # MLflow would try eight times for two minutes each.
+    "MLFLOW_HTTP_REQUEST_MAX_RETRIES": "1",
+    "MLFLOW_HTTP_REQUEST_TIMEOUT": "15",
+}
+_EXPERIMENT = "gvm"
+_MOST_KEPT = 10_000
+"""Iterations that wait for the server. Beyond that the oldest are dropped."""
+_LONGEST_NAME, _LONGEST_VALUE = 250, 6000
+
+
+class MlflowRun:
+    """A `Tracker`.
+
+    Args:
+        name: of the run.
+        settings: its parameters by name. MLflow keeps the first value of each.
+        id_file: where the run's ID is kept.
+
+    Raises:
+        ImportError: MLflow is not installed.
+        ValueError: no server is set, or it rejects the credentials.
+    """
+
+    def __init__(self, name: str, settings: Mapping[str, Any], id_file: Path) -> None:
+        for variable, value in _DEFAULTS.items():
+            os.environ.setdefault(variable, value)
+        from mlflow import MlflowClient
+        from mlflow.exceptions import MlflowException
+
+        if not os.environ.get("MLFLOW_TRACKING_URI"):
+            raise ValueError(
+                "spec.learner.reportTo: mlflow has no server; put MLFLOW_TRACKING_URI into spec.learner.env"
+            )
+        try:
+            self._client = MlflowClient()
+        except MlflowException as error:
+            raise _refused(error) from None  # the error may contain a password
+        self._name, self._settings, self._id_file = name, settings, id_file
+        self._run_id = ""
+        self._is_away = self._is_closing = False
+        self._waiting: deque[tuple[Mapping[str, float], int, float]] = deque(maxlen=_MOST_KEPT)
+        try:
+            self._open()
+        except MlflowException as error:
+            if error.get_http_status_code() in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN, HTTPStatus.BAD_REQUEST):
+                raise _refused(error) from None
+            self._note_failure(error)
+        self._has_news = threading.Event()
+        self._thread = threading.Thread(target=self._keep_sending, name="mlflow", daemon=True)
+        self._thread.start()
+
+    def log(self, figures: Mapping[str, float], iteration: int) -> None:
+        """Queue one iteration's values."""
+        self._waiting.append((figures, iteration, time.time()))
+        self._has_news.set()
+
+    def close(self, *, has_succeeded: bool) -> None:
+        """Send what is left, and end the run."""
+        self._is_closing = True
+        self._has_news.set()
+        self._thread.join()  # `Trackers.close` has the deadline
+        if not self._send(status="FINISHED" if has_succeeded else "FAILED") and self._waiting:
+            logger.warning("MLflow lacks the last %d iterations; metrics.jsonl has them", len(self._waiting))
+
+    def _keep_sending(self) -> None:
+        while self._has_news.wait():
+            self._has_news.clear()
+            if self._is_closing:
+                return
+            self._send()
+
+    def _send(self, *, status: str = "") -> bool:
+        """Whether everything arrived."""
+        from mlflow.entities import Metric
+
+        try:
+            if not self._run_id:
+                self._open()
+            while self._waiting:
+                figures, step, moment = self._waiting[0]
+                metrics = [Metric(_name(key), value, int(1000 * moment), step) for key, value in figures.items()]
+                self._client.log_batch(self._run_id, metrics=metrics, synchronous=True)
+                self._waiting.popleft()
+            if status:
+                self._client.set_terminated(self._run_id, status)
+        except Exception as error:  # noqa: BLE001  # third-party clients raise all kinds of exceptions
+            self._note_failure(error)
+            return False
+        self._is_away = False
+        return True
+
+    def _open(self) -> None:
+        from mlflow.entities import Param
+
+        run = self._earlier_run()
+        if run is None:
+            run = self._client.create_run(self._experiment(), run_name=self._name)
+            replace_text(self._id_file, run.info.run_id)
+        self._client.update_run(run.info.run_id, status="RUNNING")
+        values = {_name(key): str(value)[:_LONGEST_VALUE] for key, value in self._settings.items()}
+        new = [Param(key, value) for key, value in values.items() if key not in run.data.params]
+        self._client.log_batch(run.info.run_id, params=new, synchronous=True)
+        self._run_id = run.info.run_id
+
+    def _earlier_run(self) -> Any:
+        """None if there is none, or if it was deleted or belongs to another server."""
+        from mlflow.exceptions import MlflowException
+
+        if not self._id_file.exists() or not (run_id := self._id_file.read_text().strip()):
+            return None
+        try:
+            run = self._client.get_run(run_id)
+        except MlflowException as error:
+            if error.error_code != "RESOURCE_DOES_NOT_EXIST":
+                raise
+            return None
+        return run if run.info.lifecycle_stage == "active" else None
+
+    def _experiment(self) -> str:
+        from mlflow.exceptions import MlflowException
+
+        if given := os.environ.get("MLFLOW_EXPERIMENT_ID"):
+            return given
+        name = os.environ.get("MLFLOW_EXPERIMENT_NAME") or _EXPERIMENT
+        if (found := self._client.get_experiment_by_name(name)) is not None:
+            return str(found.experiment_id)
+        try:
+            return str(self._client.create_experiment(name))
+        except MlflowException:
+            if (found := self._client.get_experiment_by_name(name)) is None:
+                raise
+            return str(found.experiment_id)  # another job of a sweep was faster
+
+    def _note_failure(self, error: Exception) -> None:
+        if not self._is_away:
+            logger.warning("MLflow failed (%s); training continues, and its values are sent later", _words(error))
+        self._is_away = True
+
+
+def _refused(error: Exception) -> ValueError:
+    return ValueError(
+        f"spec.learner.reportTo: mlflow cannot start ({_words(error)}); check the MLFLOW_ variables in spec.learner.env"
+    )
+
+
+def _words(error: Exception) -> str:
+    return one_line(without_passwords(str(error)))
+
+
+def _name(key: str) -> str:
+    """MLflow allows few characters in a name, which must also be a normalised relative path."""
+    parts = (re.sub(r"[^\w.\- ]|^\.+$", "_", part) or "_" for part in key[:_LONGEST_NAME].split("/"))
+    return "/".join(parts)[:_LONGEST_NAME]
