@@ -14,16 +14,19 @@ from gvm_api import names, wire
 from gvm_api.cost import Prices
 from gvm_api.iteration import EvaluationScore, IterationRecord, Mirror, Resent, Synced, TokenPrices, Work
 from gvm_api.spending import cost_of
+from gvm_api.status import LearnerCondition
 from gvm_api.summary import (
     RECENT_ITERATIONS,
     VARIANCES,
     remarks,
     summary_line,
+    tool_trouble,
     unchanged_message,
     unjudged_fraction,
     variance_saved,
 )
 from gvm_trainer.allocation.client import AllocatorClient, AllocatorError
+from gvm_trainer.pod_files import leave_result
 from gvm_trainer.records.iteration_metrics import Trained, plan_metrics, sample_metrics
 from gvm_trainer.records.prometheus import RESTING, LearnerMetrics
 from gvm_trainer.records.run_directory import Records
@@ -103,13 +106,25 @@ class Reporter:
             message := unchanged_message(self._records.newest(self._progress.iteration + 1))
         ):
             self.warn(message)
+        last = self._progress.model_copy(update={"phase": "Succeeded", "stage": ""})
+        leave_result(last)
         with suppress(AllocatorError):
-            await self._allocator.progress(self._progress.model_copy(update={"phase": "Succeeded", "stage": ""}))
+            await self._allocator.progress(last)
 
     def warn(self, message: str) -> None:
         """Report a problem that does not stop the run."""
         logger.warning("%s", message)
         self._progress = self._progress.model_copy(update={"message": message})
+
+    def trouble(self, condition: LearnerCondition, message: str) -> None:
+        """Report what is wrong with a part of the run, in a condition and as a warning. Empty: it works."""
+        before = self._progress.troubles.get(condition, "")
+        changes: dict[str, object] = {"troubles": {**self._progress.troubles, condition: message}}
+        if before and before == self._progress.message:
+            changes["message"] = message
+        self._progress = self._progress.model_copy(update=changes)
+        if message and message != before:
+            self.warn(message)
 
     def stage(self, name: str) -> None:
         """Report the start of a stage."""
@@ -228,6 +243,8 @@ class Reporter:
         summary = summary_line(line, self._progress.max_iterations, earlier=self._recent)
         for text in (summary, *remarks(line, self._recent)):
             logger.info("%s", text)
+        if line.num_tool_calls is not None:
+            self.trouble("EnvironmentWorking", tool_trouble(line))
 
     def retries(self) -> Resent:
         """Number of requests that were repeated since the last call."""
