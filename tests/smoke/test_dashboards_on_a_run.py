@@ -20,6 +20,8 @@ from tools.dashboards.substitution import targets
 
 pytestmark = pytest.mark.skipif(not HAS_PROMETHEUS, reason=NO_PROMETHEUS)
 
+OF_OTHER_JOBS = r"gvm_(reward_part|reward_metric|source|episode|mirror|masked|pass_at|lever_choice)"
+
 
 @pytest.fixture(scope="module")
 def seen(run) -> Watched:
@@ -40,7 +42,10 @@ def test_the_training_dashboard_draws_all_that_was_measured_and_nothing_else(see
     wanted = [each for each in queries if not re.search(r"realised|gradient_noise", each.expr)]
     assert len(wanted) > 80
     assert 0 < len(queries) - len(wanted) < 7
-    (empty,) = seen.without_numbers(wanted)
+    # This job has no reward parts, sources, tools, mirror, mask, pass@k or fitted baseline.
+    absent = [each for each in wanted if re.search(OF_OTHER_JOBS, each.expr)]
+    assert len(seen.without_numbers(absent)) == len(absent) == 15
+    (empty,) = seen.without_numbers([each for each in wanted if each not in absent])
     assert empty.startswith("KL divergence (from the reference): "), "it is not measured without a klCoefficient"
 
 
@@ -87,6 +92,10 @@ def test_figures_agree_with_the_run_s_own_records(run, seen: Watched) -> None:
     assert value('sum(gvm_samples_total{stage=~"pilot|main"})') == last["samples_total"]
     assert value("sum(gvm_ledger_samples_total)") in (last["samples_total"], lines[-1]["samples_total"])
     assert value("gvm_response_tokens_sum") == last["tokens_total"]
+    assert value('gvm_cost_tokens{part="generation"}') == last["tokens_total"]
+    assert value("sum(gvm_cost_tokens)") == pytest.approx(
+        sum(sum(each["cost"].values()) for each in lines[1 : iteration + 1])
+    )
 
 
 def test_the_job_s_alerts_are_silent_on_a_run_that_is_well(seen: Watched) -> None:

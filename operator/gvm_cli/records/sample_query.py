@@ -29,14 +29,12 @@ COLUMNS = (
     "accept_rate",
     "grad_norm",
     "sample_size",
-    "source",
-    "reward_parts",
-    "reward_metrics",
-    "messages",
 )
-"""All columns except token_ids, which are long and already contained in completion."""
+"""The columns of every sample, except token_ids, which are long and already contained in completion."""
 
 ALL_COLUMNS = (*COLUMNS, "token_ids")
+OPTIONAL_COLUMNS = ("source", "reward_parts", "reward_metrics", "messages")
+"""Only samples of jobs with these features have them."""
 _RANGE = re.compile(r"(\d+)(?:-(\d+))?")
 
 

@@ -7,7 +7,7 @@ from gvm_api.iteration import read_object
 from gvm_api.run_directory import RunDirectory
 from gvm_api.summary import counted
 from gvm_cli.drawing.html import Card
-from gvm_cli.records.sample_query import Query, Row
+from gvm_cli.records.sample_query import COLUMNS, OPTIONAL_COLUMNS, Query, Row
 from gvm_cli.records.samples import find, scores_of, texts_of
 from gvm_cli.terminal import printable
 
@@ -26,7 +26,7 @@ def newest_samples(run_dir: Path) -> tuple[list[Row], int]:
     files = directory.find_samples()
     for num_torn, (iteration, path) in enumerate(reversed(files.items())):
         try:
-            return list(find(run_dir, {iteration: path}, Query())), num_torn
+            return list(find(run_dir, {iteration: path}, Query(), (*COLUMNS, *OPTIONAL_COLUMNS))), num_torn
         except ValueError:  # incomplete after a kill; the previous one is used, and the caller reports it
             continue
     return [], len(files)

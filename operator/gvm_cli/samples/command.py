@@ -10,7 +10,17 @@ import typer
 from gvm_api.run_directory import RunDirectory
 from gvm_api.summary import counted
 from gvm_cli.records.location import NAMESPACE_HELP, RunArgument, located
-from gvm_cli.records.sample_query import ALL_COLUMNS, COLUMNS, Outcome, Query, SortKey, Stage, choose, sample_files
+from gvm_cli.records.sample_query import (
+    ALL_COLUMNS,
+    COLUMNS,
+    OPTIONAL_COLUMNS,
+    Outcome,
+    Query,
+    SortKey,
+    Stage,
+    choose,
+    sample_files,
+)
 from gvm_cli.records.samples import count, find
 from gvm_cli.samples.view import sample_json, sample_text
 from gvm_cli.terminal import exit_on_problems, new_console
@@ -99,7 +109,7 @@ def samples(
 def _print(run_dir: Path, files: Mapping[int, Path], query: Query, wider: str, *, as_json: bool) -> None:
     num_shown = 0
     console = new_console()
-    for row in find(run_dir, files, query, ALL_COLUMNS if as_json else COLUMNS):
+    for row in find(run_dir, files, query, (*(ALL_COLUMNS if as_json else COLUMNS), *OPTIONAL_COLUMNS)):
         num_shown += 1
         if as_json:
             sys.stdout.write(sample_json(row) + "\n")

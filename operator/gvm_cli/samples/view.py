@@ -15,7 +15,7 @@ from gvm_cli.terminal import printable
 _STYLES = {"accepted": "bold green", "rejected": "bold red", "timeout": "bold yellow", "error": "bold yellow"}
 _LABEL_COLUMNS = 12
 # JSON only escapes characters below U+0020.
-_CONTROL = re.compile("[\x7f-\x9f\u2028\u2029]")
+_CONTROL = re.compile("[\x7f-\x9f\u2028\u2029\ud800-\udfff]")
 
 
 def sample_text(row: Row) -> Text:

@@ -33,6 +33,7 @@ def line(iteration: int, **changes: Any) -> IterationRecord:
         "realised_variance_uniform": 4.0,
         "tokens_generated_pilot": 400,
         "tokens_generated_main": 18_700,
+        "no_gradient_token_fraction": 0.45,
         "seconds": SECONDS,
         "eval": None,
     }
@@ -46,17 +47,19 @@ BEFORE = IterationRecord(
 
 def test_a_line_says_accuracy_first_then_cost_loss_speed_variance_and_the_largest_stages() -> None:
     assert summary_line(line(4, eval={"held-out": {"accuracy": 0.8071}}), 20) == (
-        "iteration  4/20  accuracy 0.807  accept 0.250   8.0 s  19.1k tokens  loss -0.500    412 samples/s  "
-        "variance ratio 0.75  (training 4.0, sampling 2.5, pilot sampling 1.0)"
+        "iteration  4/20  accuracy 0.807  accept 0.250   8.0 s  no grad 45%  19.1k tokens  loss -0.500  "
+        "  412 samples/s  variance ratio 0.75  (training 4.0, sampling 2.5, pilot sampling 1.0)"
     )
     assert summary_line(BEFORE, 20) == "before training  accuracy 0.125                 1.0 s  (weight sync 0.2)"
 
 
 @pytest.mark.parametrize("loss", [0.0, 3e-5, -0.396, 9.9996, -123.456, 99_999.7, -1e30])
 @pytest.mark.parametrize("seconds", [0.04, 99.96, 9_999.6, 200_000.0])
-def test_eighty_columns_hold_everything_up_to_the_loss_whatever_the_values(loss: float, seconds: float) -> None:
-    text = summary_line(line(4, loss=loss, seconds={"total": seconds}, tokens_generated_main=10**9), 20, width=80)
-    assert len(text) <= 80
+def test_eighty_columns_hold_the_tokens_and_93_the_loss_whatever_the_values(loss: float, seconds: float) -> None:
+    record = line(4, loss=loss, seconds={"total": seconds}, tokens_generated_main=10**9)
+    assert summary_line(record, 20, width=80).endswith("no grad 45%  1.00G tokens")
+    text = summary_line(record, 20, width=93)
+    assert len(text) <= 93
     assert float(text.partition("  loss ")[2]) == pytest.approx(loss, rel=0.01)
 
 
@@ -84,7 +87,7 @@ def test_columns_stand_under_one_another_whatever_was_measured() -> None:
         line(3, predicted_variance_uniform=0.0),
     ]
     texts = [summary_line(each, 20) for each in lines]
-    for word in ("accuracy", "accept", "loss", "variance", "samples/s", "tokens", " s ", "("):
+    for word in ("accuracy", "accept", "no grad", "loss", "variance", "samples/s", "tokens", " s ", "("):
         assert len({text.index(word) for text in texts}) == 1, (word, texts)
 
 

@@ -48,15 +48,15 @@ class MlflowRun:
     """
 
     def __init__(self, name: str, settings: Mapping[str, Any], id_file: Path) -> None:
+        if not os.environ.get("MLFLOW_TRACKING_URI"):
+            raise ValueError(
+                "spec.learner.reportTo: mlflow has no server; put MLFLOW_TRACKING_URI into spec.learner.env"
+            )
         for variable, value in _DEFAULTS.items():
             os.environ.setdefault(variable, value)
         from mlflow import MlflowClient
         from mlflow.exceptions import MlflowException
 
-        if not os.environ.get("MLFLOW_TRACKING_URI"):
-            raise ValueError(
-                "spec.learner.reportTo: mlflow has no server; put MLFLOW_TRACKING_URI into spec.learner.env"
-            )
         try:
             self._client = MlflowClient()
         except MlflowException as error:

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from featured_records import featured
 from rich.console import Console
 
 from gvm_api.iteration import IterationRecord
@@ -157,7 +158,7 @@ def test_the_time_left_does_not_count_iterations_from_before_a_run_was_resumed(t
     assert lefts == ["", "", "", "0:09:00"]
 
 
-@pytest.mark.parametrize(("terminal", "width", "end"), [(True, 60, "8.0 s"), (True, 100, "/s"), (False, 300, "-0.500")])
+@pytest.mark.parametrize(("terminal", "width", "end"), [(True, 60, "8.0 s"), (True, 113, "/s"), (False, 300, "tokens")])
 def test_a_line_has_the_columns_that_fit_the_terminal_or_eighty_and_its_warnings_stay_whole(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, terminal: bool, width: int, end: str
 ) -> None:
@@ -280,6 +281,7 @@ def test_the_final_table_says_what_was_achieved_and_what_it_cost() -> None:
     last = line(3, step=12, eval={"held-out": {"accuracy": 0.75}}, **realised)
     assert rows([BEFORE, line(1), line(2, **realised), last], checkpoint="runs/a/final") == {
         "accuracy held-out": "0.125 before, 0.750 after",
+        "cost": "unknown: an earlier release started this run",
         "updates": "12 in 3 iterations",
         "accept rate": "0.250 of all judged samples",
         "samples": "300 (pilot 120)",
@@ -321,3 +323,18 @@ def test_the_final_table_leaves_out_what_old_or_broken_lines_lack() -> None:
     table = rows([{"iteration": 1}, {"iteration": 2, "seconds": None, "num_samples_main": 7}])
     assert table["samples"] == "7"
     assert table["variance ratio"] == table["accept rate"] == "not measured"
+
+
+def test_the_final_table_leads_with_where_the_cost_went() -> None:
+    shown = rows([featured(each) for each in (BEFORE, line(1), line(2, eval={"held-out": {"accuracy": 0.5}}))])
+    assert list(shown)[:4] == ["accuracy held-out", "pass@8 held-out", "cost", "no gradient"]
+    assert shown["cost"].splitlines() == [
+        "  11 % prefill",
+        "  22 % generation",
+        "  44 % training on new responses",
+        "  22 % training on stored responses",
+        "of 9,000 tokens, where a generated token counts 1, a prefilled one 0.5 and a trained one 2",
+    ]
+    assert shown["no gradient"] == "40 % of the generated tokens"
+    assert shown["pass@8 held-out"] == "0.750 before, 0.750 after"
+    assert shown["reward parts"] == "correct 0.500, format 0.900"

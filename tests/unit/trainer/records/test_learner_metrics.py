@@ -1,12 +1,14 @@
 """The learner's metrics: the catalogue's names and labels, fed from an iteration's line, served over HTTP."""
 
 import math
+import re
 import time
 from typing import Any
 
 import httpx
 import pytest
 from cluster_in_memory import new_job
+from featured_records import featured
 from prometheus_client.parser import text_string_to_metric_families
 
 from gvm_api.iteration import IterationRecord
@@ -110,7 +112,8 @@ def complete() -> LearnerMetrics:
     measures.synced(seconds=0.3, num_bytes=3_000_000)
     measures.compared(mean_abs=0.001, max_abs=0.002)
     measures.planned([6, 1, 1], [0.1, 0.5, 0.9])
-    measures.show(IterationRecord(**LINE))
+    measures.show(IterationRecord(**featured(LINE)))
+    measures.show(IterationRecord(**featured(LINE) | LINE))
     measures.saved({"realised": 0.25, "predicted": 0.75})
     measures.count(IterationRecord(**LINE), [20, 60, 60])
     return measures
@@ -272,3 +275,23 @@ def test_only_the_prior_that_was_used_has_a_strength() -> None:
     measures.show(IterationRecord(**LINE | {"prior": "population", "prior_strength": 0.5}))
     assert value(measures, "gvm_prior_strength", source="population") == 0.5
     assert 'source="predicted"' not in measures.registry.render().decode()
+
+
+def test_cost_levers_parts_sources_and_tools_are_exposed_for_as_long_as_records_have_them() -> None:
+    measures = LearnerMetrics(ON_GPUS)
+    measures.show(IterationRecord(**featured(LINE)))
+    assert value(measures, "gvm_cost_tokens", part="training") == 6000
+    assert value(measures, "gvm_iteration_cost_tokens", part="training") == 2000
+    assert value(measures, "gvm_no_gradient_token_fraction", span="run") == 0.4
+    assert value(measures, "gvm_lever_setting", lever="replay") == 0
+    assert value(measures, "gvm_lever_choice", lever="baseline", choice="token") == 1
+    assert value(measures, "gvm_reward_part_mean", part="format") == 0.9
+    assert value(measures, "gvm_source_prompt_share", source="code") == 0.25
+    assert value(measures, "gvm_source_sample_share", source="code") == 0.05
+    assert value(measures, "gvm_pass_at", set="heldout", k="8") == 0.75
+    assert value(measures, "gvm_episode_tool_tokens") == 12
+    assert (value(measures, "gvm_mirror_iteration"), value(measures, "gvm_mirror_failing")) == (2, 0)
+    measures.show(IterationRecord(**LINE | {"decisions": {"baseline": {"value": "rate"}}}))
+    exposed = [text for text in measures.registry.render().decode().splitlines() if not text.startswith("#")]
+    (left,) = [text for text in exposed if re.match("gvm_(cost|no_grad|lever|reward_part|source|episode|mirror)", text)]
+    assert 'choice="rate"' in left

@@ -10,20 +10,23 @@ from typing import Any, cast
 import pytest
 from cluster_in_memory import new_job
 from drawn_samples import rollout_of
+from featured_records import featured
 
 from gvm_api.cost import Prices
-from gvm_api.iteration import IterationRecord, Resent
+from gvm_api.iteration import Decision, IterationRecord, Replayed, Resent, Synced, Updated, Work
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.wire import Progress, Waiting
 from gvm_trainer.allocation.client import AllocatorClient, AllocatorError
 from gvm_trainer.records import reporter
+from gvm_trainer.records.iteration_metrics import Trained
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.run_directory import Records
 from gvm_trainer.records.stopwatch import STAGES
 from gvm_trainer.records.trackers import Trackers
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.samples import Group, PlanFigures, Prompt
+from gvm_trainer.run_state import RunState
+from gvm_trainer.samples import Group, PlanFigures, Prompt, SampledBatch
 
 JOB = GVMTrainingJob.model_validate(new_job("math"))
 LINE: dict[str, Any] = {
@@ -58,6 +61,7 @@ class Listener:
 
 
 class Servers:
+    num_servers = 1
     num_retries = 0
     waiting: Waiting | None = None
 
@@ -244,3 +248,58 @@ def test_retries_are_told_by_iteration_and_in_total(tmp_path: Path) -> None:
     told.servers.num_retries = 5
     assert told.reporter.retries() == Resent(num_retries_rollout=2, num_retries_allocator=0)
     assert told.value("gvm_retries_total", target="rollout") == 5
+
+
+def next_record(told: Told, iteration: int) -> IterationRecord:
+    """An iteration that reads 6 tokens for the predictor, prefills 2, generates 4 and trains on 3."""
+    group = Group(
+        prompt=Prompt(id="a", text="", token_ids=(1, 2), answer=""),
+        rollouts=(rollout_of("accepted"), rollout_of("rejected", index=1, token_ids=(7, 7, 7))),
+    )
+    plan = PlanFigures(policy="gvm", tokens_predicted=6, decisions={"predictor": Decision(value=3)})
+    trained = Trained(
+        step=iteration,
+        updated=Updated(),
+        replayed=Replayed(),
+        realised=None,
+        num_with_gradient=1,
+        work=Work(trained=3, without_gradient=3),
+        decisions={"replay": Decision(value=0, reason="none is stored")},
+    )
+    batch = SampledBatch(iteration=iteration, policy_version=0, groups=[group], plan=plan, sampling_seconds=1.0)
+    state = RunState(order=cast(Any, None), iteration=iteration)
+    line = told.reporter.record(state, batch, trained, Synced(), None, num_dropped=0)
+    told.reporter.show(line)
+    return IterationRecord.model_validate_json(line.to_json())
+
+
+def test_totals_go_on_from_the_record_that_a_run_resumes_with(tmp_path: Path) -> None:
+    whole, resumed = Told(tmp_path), Told(tmp_path)
+    whole.reporter.show(IterationRecord(iteration=0))
+    first, second = next_record(whole, 1), next_record(whole, 2)
+    assert first.work == Work(predicted=6, prefilled=2, generated=4, trained=3, without_gradient=3)
+    assert second.work_total == first.work + first.work
+    assert second.figures()["cost_total"] == {"prefill": 8, "generation": 8, "training": 18, "replay": 0}
+    assert (second.no_gradient_token_fraction, list(second.decisions)) == (0.75, ["predictor", "replay"])
+    resumed.reporter.show(first)
+    assert next_record(resumed, 2) == second
+
+
+def test_totals_of_a_run_that_an_earlier_release_began_stay_unknown(tmp_path: Path) -> None:
+    told = Told(tmp_path)
+    told.reporter.show(IterationRecord(**LINE))
+    for iteration in (5, 6):
+        line = next_record(told, iteration)
+        assert (line.work_total, line.cost_total, line.cost.total) == (None, None, 17)
+    assert told.value("gvm_cost_tokens", part="generation") is None
+
+
+def test_tools_that_raise_are_a_trouble_until_they_no_longer_do(tmp_path: Path) -> None:
+    told = Told(tmp_path)
+    for num_errors in (3, 0):
+        told.reporter.write(IterationRecord(**featured(LINE) | {"num_tool_errors": num_errors}), [])
+        asyncio.run(told.reporter.succeeded())
+    assert [progress.troubles["EnvironmentWorking"][:24] for progress in told.listener.heard] == [
+        "3 of 150 tool calls fail",
+        "",
+    ]

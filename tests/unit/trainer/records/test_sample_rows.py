@@ -1,9 +1,18 @@
 """Samples as rows: what the plan knew stands beside each, and the quick look shows hard and easy, right and wrong."""
 
-from drawn_samples import rollout_of
+import json
+from dataclasses import replace
+from pathlib import Path
 
+from cluster_in_memory import new_job
+from drawn_samples import rollout_of
+from featured_records import MESSAGES
+from typer.testing import CliRunner
+
+from gvm_cli.main import app
+from gvm_trainer.records.run_directory import Records
 from gvm_trainer.records.sample_rows import preview_rows, sample_rows
-from gvm_trainer.samples import Group, Outcome, Prompt, Rollout
+from gvm_trainer.samples import EpisodeRecord, Group, Outcome, Prompt, Rollout
 
 
 def sample(prompt_id: str, index: int, outcome: Outcome, text: str = "4") -> Rollout:
@@ -47,3 +56,46 @@ def test_the_quick_look_of_few_samples_is_all_of_them_without_token_ids_and_with
     assert row["completion"] == "x" * 4000 + "…"
     assert "token_ids" not in row
     assert preview_rows([]) == []
+
+
+def episode(messages: list[dict], name: str = "math/a") -> Group:
+    record = EpisodeRecord(messages=messages, num_turns=2, num_tool_calls=1)
+    rollout = replace(sample(name, 0, "accepted"), episode=record, reward_parts={"right": 1.0}, reward_metrics={"n": 3})
+    whole = group(name, 0.5, [rollout])
+    return replace(whole, prompt=replace(whole.prompt, source="math"))
+
+
+def test_the_quick_look_keeps_the_beginning_and_the_end_of_a_long_episode() -> None:
+    (row,) = preview_rows(sample_rows(1, [episode([{"role": "user", "content": str(at)} for at in range(40)])]))
+    texts = [text for _, text in row["transcript"]]
+    assert texts == [*map(str, range(8)), "24 more; gvm samples prints all", *map(str, range(32, 40))]
+    assert (row["source"], row["reward_parts"], "messages" in row) == ("math", {"right": 1.0}, False)
+
+
+def test_gvm_samples_prints_and_finds_the_episodes_that_were_written(tmp_path: Path) -> None:
+    (tmp_path / "job.yaml").write_text(json.dumps(new_job("sums")))
+    odd = episode([{"role": "tool", "content": 'say "\ud83d"\x1b[2J'}], "math/odd")
+    groups = [episode(MESSAGES), odd, group("plain", 0.5, [sample("plain", 0, "rejected")])]
+    Records(tmp_path, saves_samples=True).write_samples(1, groups)
+
+    def printed(*options: str) -> str:
+        result = CliRunner().invoke(app, ["samples", str(tmp_path), *options])
+        assert result.exit_code == 0, result.exception
+        return result.stdout
+
+    assert printed("--search", "<B>5").splitlines()[2:10] == [
+        "  right 1  n 3",
+        "  prompt      math/a?",
+        "  answer      4",
+        "  call        add(a=2, b=3)",
+        "  tool add    <b>5</b>",
+        "  assistant",
+        "  | It is",
+        "  | 5.",
+    ]
+    assert '  tool        say "\\ud83d"\\x1b[2J' in printed("--search", 'say "')
+    rows = [json.loads(text) for text in printed("--json", "--sort", "p").splitlines()]
+    assert [row.get("messages") for row in rows] == [MESSAGES, odd.rollouts[0].episode.messages, None]
+    assert (rows[0]["reward_parts"], rows[0]["source"]) == ({"right": 1.0}, "math")
+    assert "plain" in printed("--search", "plain")
+    assert "plain" not in printed("--source", "math")

@@ -14,6 +14,7 @@ import pytest
 import wandb
 import yaml
 from cluster_in_memory import new_job
+from featured_records import featured
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
 
 from gvm_api.iteration import IterationRecord
@@ -178,3 +179,24 @@ def test_a_sink_that_is_not_installed_is_named_with_the_extra_that_has_it(
     monkeypatch.setitem(sys.modules, module, None)  # importing it fails
     with pytest.raises(ValueError, match=rf"{name} is not installed .* run gvm setup"):
         open_trackers(job(name), tmp_path)
+
+
+def test_nested_figures_are_named_by_their_path() -> None:
+    figures = flat_figures(IterationRecord(**featured(LINE)))
+    expected = {
+        "cost_total/replay": 2000,
+        "work/without_gradient": 400,
+        "train/no_gradient_token_fraction": 0.4,
+        "decisions/replay/value": 52,
+        "decisions/baseline/measured/explained": 0.3,
+        "reward_parts/format/mean": 0.9,
+        "sources/code/num_samples": 5,
+        "eval/heldout/pass_at/8": 0.75,
+    }
+    assert figures.items() >= expected.items()
+
+
+def test_mlflow_without_a_server_is_refused_with_the_fix(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("MLFLOW_TRACKING_URI", raising=False)
+    with pytest.raises(ValueError, match=r"mlflow has no server; put MLFLOW_TRACKING_URI into spec\.learner\.env"):
+        open_trackers(job("mlflow"), tmp_path)

@@ -1,0 +1,137 @@
+"""The tokens of an iteration by kind, counted by hand. Every prompt has 3 tokens."""
+
+import math
+from dataclasses import replace
+
+import numpy as np
+import pytest
+from drawn_samples import rollout_of
+
+from gvm_api.iteration import Work
+from gvm_api.spec import AlgorithmSpec
+from gvm_trainer.engine.engine import UpdateStats
+from gvm_trainer.estimator.algorithms import ALGORITHMS
+from gvm_trainer.estimator.weighting import Estimator, training_samples
+from gvm_trainer.records.iteration_metrics import sample_metrics, update_metrics
+from gvm_trainer.records.work import sampling_work, training_work
+from gvm_trainer.samples import EpisodeRecord, Group, Prompt, SequenceScore, TokenBaseline
+
+MEANS = dict.fromkeys(("clipped", "approx_kl", "entropy", "importance_weight", "importance_truncated"), 0.0)
+STEP = UpdateStats(loss=1.0, grad_norm=1.0, learning_rate=1.0, num_samples=1, means=MEANS)
+
+
+def group(name, *results, source="", **fields):
+    """A result is an outcome and a number of tokens."""
+    rollouts = [rollout_of(outcome, name, at, token_ids=[7] * n, **fields) for at, (outcome, n) in enumerate(results)]
+    return Group(
+        prompt=Prompt(id=name, text="", token_ids=(1, 2, 3), answer="", source=source), rollouts=tuple(rollouts)
+    )
+
+
+GROUPS = [
+    group("mixed", ("accepted", 1), ("rejected", 2), ("timeout", 4)),
+    group("solved", ("accepted", 8), ("accepted", 16)),
+    group("hopeless", ("rejected", 32), ("rejected", 64)),
+    group("skipped"),
+]
+
+
+def samples_of(algorithm, **options):
+    return training_samples(GROUPS, Estimator(advantage=ALGORITHMS[algorithm].advantage, **options))
+
+
+def work_of(*updates, groups=GROUPS, measures=False):
+    return training_work(groups, updates, measures_grad_norms=measures)
+
+
+def test_a_sampled_prompt_is_prefilled_once_and_a_skipped_one_only_for_the_predictor():
+    assert sampling_work(sample_metrics(GROUPS, 1.0), tokens_predicted=12) == Work(
+        predicted=12, prefilled=9, generated=127
+    )
+
+
+@pytest.mark.parametrize(
+    ("algorithm", "options", "trained", "useful"),
+    [
+        ("raftpp", {}, 3 * 3 + 25, 1 + 8 + 16),
+        ("grpo", {}, 2 * 3 + 3, 1 + 2),
+        ("grpo", {"keeps_zero_advantage": True}, 6 * 3 + 123, 1 + 2),
+    ],
+)
+def test_tokens_give_a_gradient_only_with_an_advantage_but_cost_whenever_they_are_trained_on(
+    algorithm, options, trained, useful
+):
+    work = work_of((samples_of(algorithm, **options), STEP))
+    assert (work.trained, work.without_gradient, work.replayed) == (trained, 127 - useful, 0)
+
+
+def test_a_token_baseline_gives_a_gradient_without_an_advantage():
+    zero = [replace(sample, advantages=0 * sample.advantages) for sample in samples_of("raftpp")]
+    fitted = [
+        replace(s, token_baseline=TokenBaseline(0.0, span, 0.0, ())) for s, span in zip(zero, (1, 0, 1), strict=True)
+    ]
+    assert work_of((fitted, STEP)).without_gradient == 127 - 1 - 16
+
+
+def test_masked_responses_and_skipped_updates_cost_and_give_nothing():
+    samples = samples_of("raftpp")
+    masking = replace(STEP, masked=np.array([False, True, False]))
+    assert work_of((samples, masking)) == Work(trained=34, without_gradient=127 - 1 - 16)
+    assert work_of((samples, replace(STEP, loss=math.nan))) == Work(trained=34, without_gradient=127)
+    assert work_of() == Work(without_gradient=127)
+    assert update_metrics(AlgorithmSpec(), [masking, replace(STEP, masked=np.array([False]))]).masked_fraction == 0.25
+    assert update_metrics(AlgorithmSpec(), [STEP]).masked_fraction is None
+
+
+def test_stored_responses_are_counted_apart_and_redeem_no_new_ones():
+    stored = [replace(sample, key=(sample.key[0], "replay", sample.key[2])) for sample in samples_of("raftpp")]
+    assert work_of((stored, STEP)) == Work(replayed=34, without_gradient=127)
+
+
+def test_passes_for_log_probabilities_and_gradient_norms_count():
+    groups = [
+        group("a", ("accepted", 1), stage="pilot", score=SequenceScore(np.zeros(1), 2.0)),
+        group("b", ("accepted", 10), score=SequenceScore(np.zeros(10), 2.0)),
+        group("c", ("accepted", 100), score=SequenceScore(np.zeros(100), None)),
+    ]
+    work = work_of(groups=groups, measures=True)
+    assert (work.measured, work.scored) == (2 * 4 + 13, 103)
+    assert work_of(groups=groups).measured == 4 + 13
+
+
+def test_episodes_parts_and_sources_are_summed_up():
+    episode = EpisodeRecord(messages=[], num_turns=3, num_tool_calls=2, num_tool_tokens=5, tool_seconds=0.5)
+    failed = replace(episode, num_turns=6, num_tool_errors=1, tool_error="f raised")
+    groups = [
+        group("a", ("accepted", 1), ("timeout", 2), source="math", episode=episode, reward_parts={"right": 1.0}),
+        group("b", ("rejected", 4), source="math", episode=failed, reward_parts={"right": 0.25, "form": 0.5}),
+        group("c", source="code"),
+    ]
+    sampled = sample_metrics(groups, 1.0)
+    assert (
+        sampled.figures().items()
+        >= {
+            "turns_mean": 4.0,
+            "num_tool_calls": 6,
+            "num_tool_errors": 1,
+            "tool_error_message": "f raised",
+            "tokens_tool": 15,
+            "tool_seconds": 1.5,
+        }.items()
+    )
+    assert sampled.figures()["reward_parts"] == {
+        "form": {"mean": 0.5, "num_scored": 1},
+        "right": {"mean": 0.75, "num_scored": 3},
+    }
+    assert sampled.figures()["sources"] == {
+        "code": {"num_prompts": 1, "num_samples": 0, "tokens_generated": 0, "accept_rate": None},
+        "math": {"num_prompts": 2, "num_samples": 3, "tokens_generated": 7, "accept_rate": 0.5},
+    }
+    assert sampling_work(sampled, tokens_predicted=0).prefilled == 6 + 15
+    assert not {"sources", "reward_parts", "turns_mean"} & sample_metrics(GROUPS, 1.0).figures().keys()
+
+
+def test_a_reward_that_invents_names_does_not_fill_the_record():
+    groups = [group(str(at), ("accepted", 1), reward_metrics={f"a{at}": 1.0, "usual": at}) for at in range(201)]
+    metrics = sample_metrics(groups, 1.0).reward_metrics
+    assert (len(metrics), metrics["usual"]) == (64, 100)
