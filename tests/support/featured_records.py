@@ -1,4 +1,4 @@
-"""Records and samples of a job with every feature: levers, reward parts, sources, tools, a mask, pass@k and a mirror."""
+"""Records of a job with every feature: levers, reward parts, sources, tools, a mask, pass@k and a mirror."""
 
 from typing import Any
 

@@ -16,6 +16,7 @@ const STAGES = {
   records: ["Recording", "The iteration’s results are being written."],
   checkpoint: ["Checkpointing", "A checkpoint is being written, from which the run can resume."],
   saving: ["Saving", "The trained model is being written."],
+  uploading: ["Uploading", "The last checkpoint and the model are being sent to storage.mirror."],
 };
 
 const SILENT_SECONDS = 20;
