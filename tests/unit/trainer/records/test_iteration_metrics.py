@@ -122,6 +122,7 @@ def test_updates_are_averaged_and_no_update_is_nothing_under_the_same_keys() -> 
             "clip_fraction": 0.5,
             "importance_weight": 1.01,
             "importance_truncated_fraction": 0.3,
+            "masked_fraction": None,
         }
     )
     none = dict.fromkeys(metrics.figures()) | {"num_updates_skipped": 0}

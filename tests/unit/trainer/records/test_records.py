@@ -214,6 +214,10 @@ def test_samples_are_read_back_with_their_types(tmp_path: Path) -> None:
         "accept_rate": pa.float32(),
         "grad_norm": pa.float32(),
         "sample_size": pa.int32(),
+        "source": pa.string(),
+        "reward_parts": pa.map_(pa.string(), pa.float64()),
+        "reward_metrics": pa.map_(pa.string(), pa.float64()),
+        "messages": pa.string(),
     }
     rows = table.to_pylist()
     assert rows[0] == {
