@@ -24,9 +24,9 @@ _BANDWIDTH, _USABLE_MEMORY = 2039e9, 70e9
 _AT_ONCE = 256
 """Sequences in a full batch, if the KV cache has room for them."""
 
-_CPU_DECODING, _CPU_OVERHEAD = 2.5, 7.5e6
+_CPU_DECODING, _CPU_OVERHEAD = 2.0, 8.5e6
 """On a CPU a generated token takes as long as this many prefilled ones, and this many further operations for the work
-of server and client. Fitted to models of 0.8 and 135 million parameters (docs/results.md)."""
+of server and client. Fitted to models of 0.8, 135 and 360 million parameters."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -182,6 +182,9 @@ class SampleCosts(Contract):
     prompt_tokens: tuple[Count, ...]
     """The length of each prompt."""
 
+    rejected_share: Rate = 1.0
+    """With a fitted baseline, the share of rejected responses that are trained on."""
+
 
 class RulesRequest(Mutation):
     """POST /v1/jobs/{job}/rules: get stopping rules for an iteration's prompts, with the sequential schedule."""

@@ -76,7 +76,7 @@ def test_any_configuration_has_prices(config) -> None:
 def test_on_a_cpu_reading_is_cheap_only_if_the_servers_overhead_outweighs_the_model() -> None:
     spec = example("arithmetic").spec
     assert prices_of(spec, TOY) == Prices(prefilled=0.13, trained=0.39)
-    assert prices_of(spec, QWEN_1_5B) == Prices(prefilled=0.4, trained=1.2)
+    assert prices_of(spec, QWEN_1_5B) == Prices(prefilled=0.5, trained=1.5)
 
 
 def test_longer_responses_make_generation_dearer_and_more_servers_change_nothing() -> None:

@@ -13,6 +13,7 @@ import numpy as np
 import numpy.typing as npt
 
 from gvm_trainer.allocation.saved_arrays import load_arrays, save_arrays
+from gvm_trainer.estimator.logistic import most_likely, sigmoid
 
 FloatArray = npt.NDArray[np.float64]
 
@@ -33,10 +34,6 @@ _FAR = 5.0
 
 _SMALLEST_SPREAD = 1e-6
 """A feature with less spread relative to its size is treated as constant."""
-
-_MAX_STEPS, _MAX_HALVINGS = 50, 20
-_CLOSE = 1e-6
-"""Newton's method stops when a step improves the objective by less than this, in nats."""
 
 _NAMES = ("centre", "scale", "mean", "precision")
 
@@ -84,7 +81,7 @@ class Predictor:
             return None
         x = self._learnt.rows(features)
         variance = np.einsum("ij,ji->i", x, np.linalg.solve(self._learnt.precision, x.T))
-        return _sigmoid(offsets + x @ self._learnt.mean / np.sqrt(1.0 + np.pi / 8.0 * variance))
+        return sigmoid(offsets + x @ self._learnt.mean / np.sqrt(1.0 + np.pi / 8.0 * variance))
 
     def observe(
         self,
@@ -114,7 +111,7 @@ class Predictor:
         n, k = judged[is_judged].astype(np.float64), accepted[is_judged].astype(np.float64)
         before = _drifted(FORGETTING * learnt.precision + (1.0 - FORGETTING) * _prior(learnt.mean.size, self._spread))
         given = np.broadcast_to(offsets, judged.shape)[is_judged]
-        found = _most_likely(learnt.rows(features[is_judged]), given, n, k, learnt.mean, before)
+        found = most_likely(learnt.rows(features[is_judged]), n, k, learnt.mean, before, given)
         if found is None:
             self._start_again("the regression did not converge")
             return
@@ -167,48 +164,3 @@ def _drifted(precision: FloatArray) -> FloatArray:
     column = precision[:, 0]
     drifted: FloatArray = precision - _DRIFT**2 * np.outer(column, column) / (1.0 + _DRIFT**2 * column[0])
     return drifted
-
-
-def _most_likely(
-    x: FloatArray, offsets: FloatArray, n: FloatArray, k: FloatArray, mean: FloatArray, precision: FloatArray
-) -> tuple[FloatArray, FloatArray] | None:
-    """Laplace's approximation of the estimate after k of n samples were accepted.
-
-    None if Newton's method does not converge.
-
-    Args:
-        x: [m, D].
-        offsets, n, k: (m,).
-        mean, precision: of the previous estimate, (D,) and (D, D).
-    """
-
-    def gain(w: FloatArray) -> float:
-        z, moved = offsets + x @ w, w - mean
-        return float(k @ z - n @ np.logaddexp(0.0, z) - 0.5 * moved @ precision @ moved)
-
-    w, reached = mean, gain(mean)
-    for _ in range(_MAX_STEPS):
-        p = _sigmoid(offsets + x @ w)
-        gradient = x.T @ (k - n * p) - precision @ (w - mean)
-        curvature = precision + (x * (n * p * (1.0 - p))[:, None]).T @ x
-        try:
-            step = np.linalg.solve(curvature, gradient)
-        except np.linalg.LinAlgError:
-            return None
-        promised = float(gradient @ step)
-        if 0.0 <= promised < _CLOSE:
-            return w, curvature
-        for halvings in range(_MAX_HALVINGS):
-            tried = w + step * 0.5**halvings
-            found = gain(tried)
-            if found >= reached + 0.1 * promised * 0.5**halvings:
-                break
-        else:
-            return None
-        w, reached = tried, found
-    return None
-
-
-def _sigmoid(z: FloatArray) -> FloatArray:
-    rates: FloatArray = 1.0 / (1.0 + np.exp(-np.clip(z, -30.0, 30.0)))
-    return rates

@@ -6,7 +6,7 @@ learner and the allocator, `sample` needs only servers and reward, and `finish` 
 
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -56,6 +56,8 @@ class Schedule(ABC):
     first_score: EvaluationScore = field(default_factory=EvaluationScore)
     """Result of the initial policy on held-out prompts; empty in a resumed run. Until there are results, the training
     prompts are expected to be as hard, because a weak policy would otherwise draw twice as many samples as it may."""
+    rejected_share: Callable[[], float] = field(default=lambda: 1.0)
+    """The share of rejected responses that a fitted baseline trains on at present."""
 
     async def run(self, prompts: Sequence[Prompt], *, iteration: int, policy_version: int) -> SampledBatch:
         """All three parts, one after the other."""

@@ -100,6 +100,7 @@ class Sequential(Schedule):
             prefilled=prices.prefilled,
             trained=prices.of(trained=1, prefilled=is_scored),
             prompt_tokens=tuple(len(prompt.token_ids) for prompt in prompts),
+            rejected_share=self.rejected_share(),
         )
 
     async def _rules(

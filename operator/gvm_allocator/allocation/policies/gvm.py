@@ -54,7 +54,8 @@ class Gvm(Policy):
         def worth_of(part: slice | IntArray, *, noise: float) -> Worth:
             a, b = block.a[part], block.b[part]
             if block.fits_baseline:
-                return settled_worth(a, b, lengths.of(part), cap=looks[-1])
+                share = 1.0 if block.costs is None else block.costs.rejected_share
+                return settled_worth(a, b, lengths.of(part), cap=looks[-1], rejected_share=share)
             return worth(a, b, lengths.of(part), np.full(a.size, noise), family=block.family, looks=looks)
 
         for_pairs = _for_pairs(block, first_round, has_one_round=has_one_round)

@@ -75,16 +75,18 @@ def _recovered(alpha: FloatArray, beta: FloatArray, whole: FloatArray, n: FloatA
     return recovered
 
 
-def baseline_gain(a: FloatArray, b: FloatArray, n: FloatArray) -> FloatArray:
+def baseline_gain(a: FloatArray, b: FloatArray, n: FloatArray, rejected_share: float = 1.0) -> FloatArray:
     """p q (q + p/ρ), divided by n(n + 1) after the first: the benefit of a sample with a fitted baseline.
 
     The first factor is the squared gradient ‖pqδ‖² over the variance that the best baseline leaves, if a rejected
     response has ρ times the squared gradient of an accepted one. As ρ grows it becomes the p q² of RAFT. Prompts count
     equally in an update, so a further sample only lowers the prompt's variance, from 1/n to 1/(n + 1) of one sample's.
+    Training on only `rejected_share` of the rejected responses divides ρ by it.
     """
     s = a + b
     pq = a * b / (s * (s + 1.0))
-    gain: FloatArray = pq * (b + 1.0 + (a + 1.0) / REJECTED_NOISE) / (s + 2.0) / np.maximum(n * (n + 1.0), 1.0)
+    first = pq * (b + 1.0 + (a + 1.0) * rejected_share / REJECTED_NOISE) / (s + 2.0)
+    gain: FloatArray = first / np.maximum(n * (n + 1.0), 1.0)
     return gain
 
 

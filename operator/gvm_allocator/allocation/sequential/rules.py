@@ -79,13 +79,14 @@ def worth(
     return Worth(first=first, later=later, a=a, b=b, looks=looks)
 
 
-def settled_worth(a: FloatArray, b: FloatArray, lengths: Lengths, *, cap: int) -> Worth:
+def settled_worth(a: FloatArray, b: FloatArray, lengths: Lengths, *, cap: int, rejected_share: float) -> Worth:
     """The same with a fitted baseline, where a prompt's number of samples is fixed before the first.
 
     Its rule takes no notice of results, which is that of a prompt whose samples are never accepted.
     """
     n = np.arange(cap, dtype=float)[:, None]
-    later = baseline_gain(a[:, None, None], b[:, None, None], n) / lengths.expected(a, b)[:, None, None]
+    gain = baseline_gain(a[:, None, None], b[:, None, None], n, rejected_share)
+    later = gain / lengths.expected(a, b)[:, None, None]
     return Worth(first=later[:, 0, 0], later=later, a=np.zeros(a.size), b=b, looks=tuple(range(1, cap + 1)))
 
 

@@ -13,7 +13,8 @@ def total_cost(
 ) -> Lengths:
     """The costs in place of the lengths of m prompts' responses.
 
-    RAFT trains on accepted responses, a fitted baseline on all, and a group only if it has both results.
+    RAFT trains on accepted responses, a fitted baseline on some rejected ones too, and
+    a group only if it has both results.
 
     Args:
         a: with b, the Beta estimate of each prompt's acceptance rate, shape (m,).
@@ -28,7 +29,7 @@ def total_cost(
 
     return Lengths(
         accepted=cost(lengths.accepted, trained),
-        rejected=cost(lengths.rejected, 0.0 if estimator == "raft" else trained),
+        rejected=cost(lengths.rejected, {"raft": 0.0, "rloo": trained, "baseline": costs.rejected_share}[estimator]),
     )
 
 

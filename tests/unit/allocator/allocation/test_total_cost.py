@@ -1,5 +1,7 @@
 """Stopping rules for a total cost, for a fitted baseline, and for the sources of a mixture."""
 
+from copy import deepcopy
+
 import numpy as np
 import pytest
 
@@ -42,6 +44,17 @@ def test_a_sample_costs_its_prefill_its_tokens_and_the_training_that_follows(est
     costs = SampleCosts(prefilled=0.5, trained=3, prompt_tokens=(10,))
     found = total_cost(lengths, costs, SURE, SURE, estimator=estimator, first_round=size)  # 7 of 8 groups are mixed
     assert (found.accepted[0], found.rejected[0]) == pytest.approx((accepted, rejected))
+
+
+def test_a_baseline_that_skips_all_rejected_responses_chooses_prompts_as_raft_does() -> None:
+    allocator = allocator_with(memory=8)
+    allocator.observe(seen(*(PromptOutcome(id=f"p{at}", num_samples=8, num_accepted=at % 9) for at in range(M))))
+
+    def sizes(rejected_share, **fields):
+        costs = SampleCosts(prefilled=0.62, trained=3.1, prompt_tokens=(60,) * M, rejected_share=rejected_share)
+        return rules_of(deepcopy(allocator), costs=costs, **fields).first_rounds
+
+    assert sizes(0, family="rloo", fits_baseline=True) == sizes(0) != sizes(1, family="rloo", fits_baseline=True)
 
 
 def test_with_costs_the_same_budget_buys_as_much_for_less() -> None:
