@@ -15,9 +15,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from featured_records import MESSAGES, featured
 from live_run import TOKEN, Learner, Run, metrics_line, plan, sample
 from needed import CHROMIUM, NO_CHROMIUM, NO_PLAYWRIGHT
 
+from gvm_api.transcript import transcript
 from gvm_cli.run.ports import free_ports
 
 playwright_api = pytest.importorskip("playwright.sync_api", reason=NO_PLAYWRIGHT)
@@ -576,3 +578,26 @@ def test_of_several_jobs_one_is_chosen(run: Run, open_page: Open) -> None:
         expect(page, "#name", "other")
         expect(page, "#stage", "Training")
         assert page.locator("#recorded").is_hidden()
+
+
+def test_cost_levers_sources_and_episodes_are_shown(run: Run, open_page: Open) -> None:
+    run.fill(2)
+    with run.served():
+        page = open_page()
+        expect(page, "#spending", "Unknown: an earlier release started this run")
+        expect(page, "#numbers", "No gradientunknown")
+        assert page.locator("#task").is_hidden()
+        assert page.locator("nav a[href='#task']").is_hidden()
+        with (run.folder / "metrics.jsonl").open("a") as file:
+            file.writelines(json.dumps(featured(metrics_line(i))) + "\n" for i in (3, 4))
+        run.write_samples(4, [sample(0, transcript=transcript(MESSAGES), reward_parts={"right": 1.0})])
+        expect(page, "#spending-parts", "11.1 % prefill22.2 % generation44.4 % training on new responses22.2 %")
+        expect(page, "#decisions", "replay 0: replay does not pay")
+        expect(page, "#numbers", "No gradient40.0 %")
+        expect(page, "#notes", "3 tool calls failed: tools:Calculator.divide raised ZeroDivisionError · the mirror has")
+        expect(page, "#detail", "right1Prompt0+25=calladd(a=2, b=3)tool add<b>5</b>assistantIt is")
+        widths = page.locator("#spending-bar span").evaluate_all("spans => spans.map(span => span.offsetWidth)")
+        assert [width / sum(widths) for width in widths] == pytest.approx([1 / 9, 2 / 9, 4 / 9, 2 / 9], abs=0.01)
+        assert table_of(page, "source-samples")[-1] == ["4", "5.0 %", "95.0 %"]
+        assert table_of(page, "pass-at")[-1] == ["4", "75.0 %"]
+        expect(page, "#reward-metrics-plot .legendtext", "correct/<i>steps</i>")

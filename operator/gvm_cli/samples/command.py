@@ -26,6 +26,14 @@ from gvm_cli.samples.view import sample_json, sample_text
 from gvm_cli.terminal import exit_on_problems, new_console
 
 
+def _limit(given: str | int) -> int:
+    """Other commands and kubectl have -n for the namespace."""
+    if str(given).isdecimal():
+        return int(given)
+    hint = f"; for a namespace write --namespace {given}" if str(given)[:1].isalpha() else ""
+    raise typer.BadParameter(f"{given!r} is not a number of 0 or more{hint}")
+
+
 @exit_on_problems()
 def samples(
     run_dir: RunArgument,
@@ -54,7 +62,12 @@ def samples(
         SortKey | None, typer.Option(help="Sort by this column, largest first. Default: in the order of sampling.")
     ] = None,
     ascending: Annotated[bool, typer.Option("--ascending", help="Sort in ascending order.")] = False,
-    limit: Annotated[int, typer.Option("--limit", "-n", min=0, help="Number of samples to print; 0 prints all.")] = 10,
+    limit: Annotated[
+        int,
+        typer.Option(
+            "--limit", "-n", parser=_limit, metavar="INTEGER", help="Number of samples to print; 0 prints all."
+        ),
+    ] = 10,
     as_json: Annotated[bool, typer.Option("--json", help="Print JSON lines with all columns.")] = False,
     namespace: Annotated[str | None, typer.Option(help=NAMESPACE_HELP)] = None,
 ) -> None:

@@ -1,0 +1,63 @@
+"""The same runs over three costs: a saving in generated tokens can be a loss in price and in time."""
+
+import json
+import math
+
+import pytest
+from cluster_in_memory import new_job
+
+from gvm_api.cost import GPU_LIKE
+from gvm_api.iteration import IterationRecord
+from gvm_cli.compare.comparison import compare_by_each_cost, compare_groups
+from gvm_cli.compare.costs import COSTS
+from gvm_cli.compare.groups import read_groups
+from gvm_cli.compare.tables import result_table, savings_table
+from gvm_cli.compare.verdicts import verdicts
+
+
+def write_run(folder, policy, *, gain, replayed, seconds, counts=True):
+    """Every iteration generates 100 tokens, and gains the same accuracy up to 0.6."""
+    lines = [
+        {
+            "iteration": i,
+            "tokens_total": 100 * i,
+            "seconds": {"total": seconds + 50, "evaluate": 30, "checkpoint": 20},
+            "eval": {"a": {"accuracy": min(0.6, 0.2 + gain * i)}},
+            "work_total": {"generated": 100 * i, "replayed": replayed * i} if counts and i else None,
+        }
+        for i in range(17)
+    ]
+    (folder / policy).mkdir()
+    (folder / policy / "job.yaml").write_text(
+        json.dumps(new_job("sums", allocation={"policy": policy, "samplesPerPrompt": 8}))
+    )
+    (folder / policy / "metrics.jsonl").write_text("".join(json.dumps(line) + "\n" for line in lines))
+    return str(folder / policy)
+
+
+def groups_of(folder, *, counts=True):
+    uniform = write_run(folder, "uniform", gain=0.125, replayed=0, seconds=1, counts=counts)
+    return read_groups([uniform, write_run(folder, "gvm", gain=0.25, replayed=100, seconds=2.5)])
+
+
+def test_each_cost_has_its_own_saving(tmp_path):
+    by_cost = compare_by_each_cost(groups_of(tmp_path))
+    savings = {name: comparison.results[1].ratio.estimate for name, comparison in by_cost.items()}
+    assert savings == pytest.approx({"tokens": 2, "price": 2 / (1 + GPU_LIKE.trained), "seconds": 0.8})
+    assert savings_table(by_cost)[1:] == [("gvm", "2.00x", f"{savings['price']:.2f}x", "0.80x")]
+    assert "with 1.25 times more seconds" in verdicts(by_cost["seconds"])[1]
+    assert result_table(by_cost["price"])[0][3] == "accuracy at 1,600 priced tokens"
+
+
+def test_a_cost_that_a_run_did_not_record_is_unknown_and_not_zero(tmp_path):
+    groups = groups_of(tmp_path, counts=False)
+    assert savings_table(compare_by_each_cost(groups))[1] == ("gvm", "2.00x", "unknown", "0.80x")
+    with pytest.raises(ValueError, match=r"--cost price: is unknown for .*uniform, because an earlier release"):
+        compare_groups(groups, cost="price")
+
+
+def test_seconds_are_unknown_after_a_lost_record():
+    lines = [IterationRecord(iteration=i, seconds={"total": 2.0}) for i in (0, 1, 2, 4, 5)]
+    assert COSTS["seconds"].spent(lines) == pytest.approx([0, 2, 4, math.nan, math.nan], nan_ok=True)
+    assert COSTS["seconds"].spent(lines[1:3]) == [2, 4]
+    assert math.isnan(COSTS["seconds"].spent(lines[2:])[0])

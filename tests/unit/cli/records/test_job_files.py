@@ -1,0 +1,232 @@
+"""Commands that take a job's name, with a kubectl of our own making that runs the real sender on a folder."""
+
+import io
+import json
+import os
+import sys
+import tarfile
+from dataclasses import dataclass
+from pathlib import Path
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+import pytest
+from cluster_in_memory import new_job
+from typer.testing import CliRunner
+
+from gvm_cli.main import app
+from gvm_cli.records import job_files
+from gvm_cli.records.job_files import ClusterFilesError, JobFiles, NoSuchJobError
+
+KUBECTL = """#!{python} -IS
+import json, pathlib, subprocess, sys, time
+folder = pathlib.Path({folder!r})
+state = json.loads((folder / "state.json").read_text())
+words = [word for word in sys.argv[1:] if not word.startswith("--namespace")]
+with (folder / "calls").open("a") as file:
+    print(json.dumps([word for word in sys.argv[1:] if "import" not in word]), file=file)
+running = {{"containerStatuses": [{{"name": "allocator", "state": {{"running": {{}}}}}}]}}
+if words[:2] == ["get", "gvmtrainingjobs"]:
+    print(json.dumps(state["job"]) if words[-1] == "sums" else "")
+elif words[:2] == ["get", "pods"]:
+    has_one = state["allocator"] and not (folder / "ended").exists()
+    print(json.dumps({{"items": [{{"metadata": {{"name": "sums-allocator-1"}}, "status": running}}] * has_one}}))
+elif words[:2] == ["get", "jobs"]:
+    print(json.dumps({{"items": state.get("learners", [])}}))
+elif words[:2] == ["get", "pod"]:
+    print(json.dumps({{"metadata": {{}}, "status": state.get("reader", running)}}))
+elif words[0] == "create":
+    pod = sys.stdin.read()
+    if state.get("refuses", "\\0") in pod:
+        sys.exit(state["refusal"])
+    (folder / "pod.json").write_text(pod)
+elif words[0] == "exec":
+    if state.get("ends") and "allocator-1" in words[1]:
+        (folder / "ended").touch()
+        sys.exit("error: unable to upgrade connection: container not found")
+    time.sleep(state.get("silence", 0))
+    _, *program = [word.replace("/gvm/run", str(folder / "volume")) for word in words[words.index("--") + 1 :]]
+    output = subprocess.run([sys.executable, "-IS", *program], stdout=subprocess.PIPE, check=True).stdout
+    sys.stdout.buffer.write(output[: state.get("cut")])
+"""
+
+
+@dataclass
+class Cluster:
+    folder: Path
+
+    @property
+    def run(self):
+        return self.folder / "volume" / "sums"
+
+    def set(self, *, status=None, spec=None, **state):
+        job = new_job("sums", **spec or {})
+        job["metadata"] |= {"namespace": "research", "uid": "u-1"}
+        usual = {"phase": "Failed", "message": "out of disk", "startTime": "2026-01-01T00:00:00Z"}
+        job["status"] = usual | {"allocatorImage": "team/allocator:1", "imagePullSecrets": ["pull"]} | (status or {})
+        (self.folder / "state.json").write_text(json.dumps({"job": job, "allocator": False} | state))
+
+    def calls(self, verb):
+        return [call for call in map(json.loads, (self.folder / "calls").read_text().splitlines()) if verb in call[:2]]
+
+    @property
+    def pod(self):
+        return json.loads((self.folder / "pod.json").read_text())
+
+
+@pytest.fixture
+def cluster(tmp_path, monkeypatch):
+    made = Cluster(tmp_path)
+    (tmp_path / "kubectl").write_text(KUBECTL.format(python=sys.executable, folder=str(tmp_path)))
+    (tmp_path / "kubectl").chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+    monkeypatch.delenv("GVM_READER_IMAGE", raising=False)
+    for folder in ("samples", "checkpoints/final"):
+        (made.run / folder).mkdir(parents=True)
+    (made.run / "job.yaml").write_text(json.dumps(new_job("sums")))
+    (made.run / "metrics.jsonl").write_text('{"iteration": 0}\n')
+    for name in ("model é.bin", ".model.writing"):
+        (made.run / "checkpoints/final" / name).write_bytes(bytes(range(256)) * 4)
+    for iteration in (1, 2):
+        row = {"prompt_id": "a", "stage": "main", "completion": f"of iteration {iteration}", "token_ids": [1]}
+        pq.write_table(pa.Table.from_pylist([row]), made.run / f"samples/{iteration:06}.parquet")
+    (tmp_path / "here").mkdir()
+    monkeypatch.chdir(tmp_path / "here")
+    made.set()
+    return made
+
+
+def gvm(*arguments):
+    return CliRunner().invoke(app, arguments)
+
+
+def download(*paths):
+    with JobFiles("sums") as files:
+        return files.download(Path("copy"), paths)
+
+
+def test_a_running_job_is_read_in_its_allocator(cluster):
+    cluster.set(allocator=True)
+    assert download("checkpoints", "nothing", "job.yaml") == ["checkpoints/final/model é.bin", "job.yaml"]
+    assert Path("copy/checkpoints/final/model é.bin").read_bytes() == bytes(range(256)) * 4
+    assert cluster.calls("create") == []
+
+
+def test_a_job_that_has_ended_is_read_in_a_pod_that_the_operator_ignores_and_that_is_deleted(cluster):
+    cluster.set(spec={"storage": {"accessModes": ["ReadWriteOnce"]}, "allocator": {"nodeSelector": {"pool": "a"}}})
+    assert download("job.yaml") == ["job.yaml"]
+    metadata, spec = cluster.pod["metadata"], cluster.pod["spec"]
+    assert [call[2] for call in cluster.calls("delete")] == [metadata["name"]]
+    assert metadata["labels"] == {"app.kubernetes.io/component": "reader"}
+    assert metadata["ownerReferences"][0]["uid"] == "u-1"
+    assert (spec["affinity"], spec["nodeSelector"]) == ({}, {"pool": "a"}), "there is no learner to run beside"
+    assert {"name": "run", "persistentVolumeClaim": {"claimName": "sums-run"}} in spec["volumes"]
+    (container,) = spec["containers"]
+    assert (container["image"], spec["imagePullSecrets"]) == ("team/allocator:1", [{"name": "pull"}])
+    assert {"name": "run", "mountPath": "/gvm/run", "readOnly": True} in container["volumeMounts"]
+    assert "env" not in container
+
+
+def test_a_job_that_ends_while_it_is_read_is_read_again(cluster):
+    cluster.set(allocator=True, ends=True)
+    assert download("job.yaml") == ["job.yaml"]
+    assert len(cluster.calls("delete")) == 1
+
+
+def test_a_job_of_an_earlier_operator_is_read_with_its_learner_s_image_or_the_user_s(cluster, monkeypatch):
+    learner = {"containers": [{"image": "team/trainer:0.3.0", "imagePullPolicy": "Never"}]}
+    cluster.set(status={"allocatorImage": ""}, learners=[{"spec": {"template": {"spec": learner}}}])
+    download("job.yaml")
+    assert cluster.pod["spec"]["containers"][0]["image"] == "team/trainer:0.3.0"
+    cluster.set(status={"allocatorImage": ""})
+    with pytest.raises(ClusterFilesError, match="set GVM_READER_IMAGE"):
+        download("job.yaml")
+    monkeypatch.setenv("GVM_READER_IMAGE", "python:3.11")
+    download("job.yaml")
+    assert cluster.pod["spec"]["containers"][0]["image"] == "python:3.11"
+
+
+@pytest.mark.parametrize("cut", [0, 700, 2560, 3072])
+def test_a_stream_that_ends_early_is_an_error_and_leaves_no_half_file(cluster, cut):
+    cluster.set(allocator=True, cut=cut)
+    with pytest.raises(ClusterFilesError, match="the transfer broke off"):
+        download("checkpoints")
+    assert [path.stat().st_size for path in Path().rglob("*") if path.is_file()] in ([], [1024])
+
+
+def test_a_silent_stream_is_given_up(monkeypatch):
+    monkeypatch.setattr(job_files, "_ANSWER_SECONDS", 0.01)
+    reading, writing = os.pipe()
+    with os.fdopen(reading, "rb") as pipe, os.fdopen(writing, "wb"), pytest.raises(TimeoutError):
+        job_files._unpack(job_files._Patient(pipe), None)
+
+
+@pytest.mark.parametrize(("name", "kind"), [("../out", tarfile.REGTYPE), ("link", tarfile.SYMTYPE)])
+def test_only_files_inside_the_destination_are_written(tmp_path, name, kind):
+    content, entry = io.BytesIO(), tarfile.TarInfo(name)
+    entry.type = kind
+    with tarfile.open(fileobj=content, mode="w") as archive:
+        archive.addfile(entry)
+    with pytest.raises(tarfile.ReadError, match="unexpected entry"):
+        job_files._unpack(io.BytesIO(content.getvalue()), tmp_path / "copy")
+    assert list(tmp_path.iterdir()) == []
+
+
+def waiting(reason):
+    return {"containerStatuses": [{"name": "allocator", "state": {"waiting": {"reason": reason, "message": "why"}}}]}
+
+
+GONE = {"status": "False", "reason": "Unschedulable", "message": 'persistentvolumeclaim "sums-run" not found'}
+
+
+@pytest.mark.parametrize(
+    ("state", "words"),
+    [
+        ({"reader": waiting("ImagePullBackOff")}, "did not start (ImagePullBackOff: why)"),
+        ({"reader": {"conditions": [GONE]}}, '"sums-run" not found'),
+        ({"refuses": "Pod", "refusal": "Error from server (Forbidden): exceeded quota"}, "exceeded quota"),
+    ],
+)
+def test_a_reader_that_cannot_start_is_explained_and_deleted(cluster, state, words):
+    cluster.set(**state)
+    result = gvm("report", "sums")
+    assert (result.exit_code, words in result.stderr) == (2, True), result.stderr
+    assert len(cluster.calls("delete")) == 1
+
+
+def test_what_is_no_job_or_has_no_files_says_so(cluster):
+    with pytest.raises(NoSuchJobError), JobFiles("other"):
+        pass
+    with pytest.raises(ClusterFilesError, match="is not in the run directory"):
+        download("../other")
+    assert "other: is not a run directory (it has no job.yaml), and was not found in a cluster: there is no job" in (
+        gvm("report", "other").stderr
+    )
+    assert "runs/a: is not the name of a job" in gvm("report", "runs/a", "-n", "research").stderr
+    (cluster.run / "metrics.jsonl").unlink()
+    assert gvm("report", "sums").stderr.startswith("gvm: sums: has no iteration yet")
+    cluster.set(status={"startTime": None})
+    assert "job sums has not started" in gvm("samples", "sums").stderr
+
+
+def test_the_report_of_a_job_is_written_here_with_the_job_s_status(cluster):
+    Path("sums").mkdir()  # as the folder of an example's data
+    result = gvm("report", "sums", "-n", "research")
+    assert (result.exit_code, result.stdout) == (0, "sums.html\n"), result.stderr
+    assert "The run failed: out of disk." in Path("sums.html").read_text()
+    assert len(cluster.calls("create")) == 1
+    assert {call[0] for call in cluster.calls("exec")} == {"--namespace=research"}
+
+
+def test_only_the_samples_that_are_asked_for_are_fetched(cluster):
+    assert "of iteration 2" in gvm("samples", "sums").stdout
+    fetched = [word for call in cluster.calls("exec") for word in call if word.endswith(".parquet")]
+    assert fetched == ["samples/000002.parquet"]
+    assert "samples exist for iterations 1-2" in gvm("samples", "sums", "-i", "7").stderr
+    assert "write --namespace research" in gvm("samples", "sums", "-n", "research").stderr
+
+
+def test_a_run_directory_comes_before_a_job_of_its_name(cluster):
+    Path("sums").symlink_to(cluster.run)
+    assert "of iteration 2" in gvm("samples", "sums").stdout
+    assert not (cluster.folder / "calls").exists()

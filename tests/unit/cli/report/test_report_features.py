@@ -1,0 +1,73 @@
+"""The report of a job with every feature, and of a run whose cost was not counted."""
+
+import html
+from collections import defaultdict
+from dataclasses import replace
+
+from cluster_in_memory import new_job
+from featured_records import MESSAGES, featured
+
+from gvm_api.iteration import IterationRecord
+from gvm_api.spec import GVMTrainingJob
+from gvm_cli.records.run import Run
+from gvm_cli.report import cost, plots, spending, summary
+from gvm_cli.report.page import render
+from gvm_cli.report.samples import sample_card
+
+PLAIN = [{"iteration": i, "eval": {"held": {"accuracy": 0.5}} if i % 4 == 0 else None} for i in range(5)]
+
+
+def run_of(lines):
+    records = tuple(IterationRecord(**line) for line in lines)
+    job = GVMTrainingJob.model_validate(new_job("sums"))
+    return Run(directory=None, job=job, status=None, lines=records, plans=(), num_unreadable=0)
+
+
+RUN = run_of(map(featured, PLAIN))
+
+
+def test_the_report_leads_with_the_cost_and_the_tokens_without_gradient():
+    lead = (
+        "The cost went 11 % to prefill, 22 % to generation, 44 % to training on new responses and 22 % to training on "
+        "stored responses. Of the generated tokens, 40 % produced no gradient."
+    )
+    page = render(RUN, defaultdict(list), [], arguments="")
+    assert page.index(lead) < page.index('class="tiles"')
+    assert [tile[:2] for tile in summary.tiles(RUN)[1:3]] == [("cost", "18k"), ("no gradient", "40 %")]
+    assert spending.cost_table(RUN)[3][:4] == ("training on new responses", "4,000", "8,000", "44.4%")
+
+
+def test_a_run_of_an_earlier_release_has_an_unknown_cost():
+    run = run_of(PLAIN)
+    assert [tile[1] for tile in spending.tiles(run)] == ["unknown", "unknown"]
+    assert (spending.headline(run), spending.cost_table(run)) == ("", [])
+    assert [plot for section in ("cost", "task", "convergence") for plot in plots.series_plots(run, section)] == []
+
+
+def test_decisions_are_listed_when_they_change():
+    assert spending.decision_table(RUN)[1:] == [
+        ("replay", "1", "51", "replay pays: worth 71% of a new one"),
+        ("replay", "3", "0", "replay does not pay"),
+        ("baseline", "1", "token", "fitted on earlier iterations"),
+    ]
+    restless = run_of({"iteration": i, "decisions": {"replay": {"value": i % 2}}} for i in range(1, 101))
+    assert [row[1] for row in spending.decision_table(restless)[-3:]] == ["11", "…", "100"]
+
+
+def test_sources_pass_at_k_tools_and_the_mirror_have_their_rows():
+    assert summary.source_table(RUN)[1:] == [("code", "25 %", "5.0 %"), ("math", "75 %", "95 %")]
+    assert summary.accuracy_table(RUN)[2][:3] == ("held pass@8", "75.0%", "75.0%")
+    problems = {row[0]: row[1] for row in cost.problem_table(RUN)}
+    assert (problems["tool calls that raised"], problems["mirrored"]) == ("12 (2%)", "iteration 3")
+
+
+def test_names_from_the_job_are_drawn_as_text_even_if_there_is_only_one():
+    only = {"reward_metrics": {"_$x$<i>": 1.0}}
+    (plot,) = plots.series_plots(replace(RUN, lines=(IterationRecord(iteration=1, **only),)), "task")
+    assert html.escape("_$x$<i>") in plot.svg
+
+
+def test_an_episode_is_shown_turn_by_turn():
+    card = sample_card({"prompt": "2+3", "answer": "5", "messages": MESSAGES, "reward_parts": {"right": 1.0}})
+    assert [label for label, _ in card.texts] == ["prompt", "answer", "call", "tool add", "assistant"]
+    assert card.facts.endswith(" · right 1")
