@@ -1,18 +1,24 @@
 """What `gvm validate` and `gvm run` check beyond the job file itself: its model, data and reward function."""
 
 import re
+import subprocess
+import sys
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
 import typer
 
+from gvm_api.cost import ModelSize
 from gvm_api.load import InvalidJobError, one_line
 from gvm_api.model_folder import check_folder, check_model_files, check_positions, is_hub_id
 from gvm_api.spec import GVMTrainingJob, JobSpec
-from gvm_cli.job_inputs import check_reward
+from gvm_api.training_warnings import training_warnings
+from gvm_api.user_code import code_folder
+from gvm_cli.job_inputs import check_reward, learner_variables
 from gvm_cli.model_configuration import configuration_here
 from gvm_cli.terminal import printable
+from gvm_operator.children.pods import is_for_one_node
 
 _GENERATION = re.compile(r"\{%-?\s*(end)?generation\s*-?%\}")
 
@@ -29,7 +35,7 @@ def check_job(job: GVMTrainingJob, *, runs_here: bool) -> list[str]:
         InvalidJobError: the job cannot start.
     """
     warnings, problems = [], []
-    for check in (_model, _server_length, _chat_template, _data, _function):
+    for check in (_model, _server_length, _chat_template, _data, _function, _environment, _training, _one_node):
         try:
             warnings += list(check(job, runs_here=runs_here))
         except ValueError as error:
@@ -125,9 +131,60 @@ def _data(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
 
 
 def _function(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
+    if not runs_here and job.spec.code is not None and _lacks_code(job):
+        yield _not_here("spec.code.path", job.spec.code.path)
+        return
+    code_folder(job)
     try:
         check_reward(job)
     except ValueError as error:
         if runs_here or "(ModuleNotFoundError: " not in str(error):
             raise
-        yield _not_here("spec.reward.function", job.spec.reward.function)
+        field = str(error).partition(": ")[0]
+        index = re.search(r"parts\[(\d+)\]", field)
+        yield _not_here(field, job.spec.reward.resolved_parts[int(index[1]) if index else 0].function)
+
+
+def _environment(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
+    """Imports the tools or the agent. Only the learner makes an object, because that may need the cluster."""
+    if job.spec.environment is None or _lacks_code(job):  # `_function` says so
+        return
+    command = [sys.executable, "-m", "gvm_trainer.environments.startup", job.spec.model_dump_json()]
+    try:
+        done = subprocess.run(
+            command,
+            env=learner_variables(job),
+            capture_output=True,
+            text=True,
+            errors="replace",
+            timeout=120,
+            check=False,
+        )
+    except subprocess.TimeoutExpired:
+        return  # the learner has more time
+    said = done.stdout.strip()  # empty if all is well, or if the learner is not installed here
+    if "(ModuleNotFoundError: " in said and not runs_here:
+        yield _not_here("spec.environment", said.split("'")[3])
+    elif said and not job.spec.learner.env:  # it may need a variable, or a folder, that only the learner has
+        raise ValueError(said)
+
+
+def _lacks_code(job: GVMTrainingJob) -> bool:
+    return job.spec.code is not None and not Path(job.spec.code.path).expanduser().is_dir()
+
+
+def _training(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:  # noqa: ARG001 (like the other checks)
+    try:
+        configuration = configuration_here(job.spec.model)
+    except ValueError:  # `_model` says why
+        configuration = None
+    yield from training_warnings(job.spec, ModelSize.of(configuration).num_parameters if configuration else None)
+
+
+def _one_node(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
+    learner = job.spec.learner
+    if not runs_here and learner.replicas > 1 and learner.resources.num_gpus and is_for_one_node(job):
+        yield (
+            f"spec.storage.accessModes: without ReadWriteMany, all {learner.replicas} of the learner's pods must fit "
+            f"on one node, with {learner.replicas * learner.resources.num_gpus} GPUs; use a storage class that has it"
+        )

@@ -60,3 +60,4 @@ def init(
     for note in plan.notes:
         typer.echo(note)
     typer.echo(f"Check it, then run gvm run {file} or kubectl apply -f {file}")
+    typer.echo(f"Before a long run, gvm doctor {file} checks the machine, and gvm probe {file} suggests settings")

@@ -54,6 +54,7 @@ def job_text(model: str, dataset: str, config: str, plan: DataPlan, *, reward: s
   learner:{nodes}
     processesPerNode: {num_learners}             # one per GPU
     learningRate: 1.0e-6
+    adamEpsilon: 1.0e-15            # the default of 1e-8 is close to the gradients
     gradientCheckpointing: true     # saves memory, costs time
     resources:
       limits: {{nvidia.com/gpu: {num_learners}}}"""
@@ -63,6 +64,7 @@ def job_text(model: str, dataset: str, config: str, plan: DataPlan, *, reward: s
     maxResponseTokens: {response_tokens}
   learner:
     learningRate: 1.0e-5
+    adamEpsilon: 1.0e-15            # the default of 1e-8 is close to the gradients
     microBatchTokens: 8192          # lower it to save memory"""
     return f"""\
 # All other fields have defaults, see docs/job-reference.md or kubectl explain gvmjob.spec
@@ -84,6 +86,7 @@ spec:
     promptsPerIteration: {num_prompts}       # considered per iteration; many get no sample{num_updates}
   allocation:
     policy: gvm                     # for comparison: uniform, samplesPerPrompt 1, promptsPerIteration {num_uniform}
+    cost: total                     # predict and replay only as much as pays
     samplesPerPrompt: 0.5           # on average{servers if gpus else on_cpu}
 {_evaluation(source, plan)}
   storage:

@@ -9,6 +9,7 @@ from gvm_api.load import InvalidJobError
 from gvm_api.recorded import is_of_first_release
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
+from gvm_api.spec.mirror import MirrorSpec
 from gvm_api.summary import unchanged_message
 from gvm_cli.job_argument import JobFile, read_here
 from gvm_cli.job_checks import check_job, warn
@@ -51,6 +52,8 @@ def run(
     exit_unless_installed(job.spec, has_gpus=bool(visible_gpus()))
     base = run_dir or Path("runs") / job.metadata.name
     chosen = run_directory.choose(base, job=job, fresh=new, is_named=run_dir is not None)
+    if not chosen.resumes:
+        _check_mirror(job, beside=chosen.path)
     with run_directory.lock(chosen.path):
         if chosen.resumes:
             job = run_directory.check_same_job(job, chosen.path)
@@ -59,6 +62,24 @@ def run(
                 warnings = [_first_release_warning(job, chosen.path)]
         warn([*warnings, *remarks])
         _execute(job, chosen, quiet=quiet, as_json=as_json)
+
+
+def _check_mirror(job: GVMTrainingJob, *, beside: Path) -> None:
+    """Refuse a new run that would restore an earlier one from their common mirror, and then write over its copy."""
+    if (mirror := job.spec.storage.mirror) is None or not beside.parent.is_dir():
+        return
+    for earlier in sorted(beside.parent.iterdir()):
+        theirs = _mirror_of(RunDirectory(earlier))
+        if theirs and (theirs.url.rstrip("/"), theirs.endpoint) == (mirror.url.rstrip("/"), mirror.endpoint):
+            fault = f"{mirror.url!r} holds the run in {earlier}, which a new run would continue"
+            raise InvalidJobError([f"spec.storage.mirror.url: {fault}; give the new run its own url"])
+
+
+def _mirror_of(run: RunDirectory) -> MirrorSpec | None:
+    try:
+        return run.read_job().spec.storage.mirror if run.find_checkpoints() else None
+    except (InvalidJobError, OSError):  # not a run
+        return None
 
 
 def _check_checkpoints(job: GVMTrainingJob, run_dir: Path) -> None:

@@ -32,6 +32,8 @@ def advise(spec: JobSpec, probe: Probe) -> Advice:
     if algorithm.needs_groups:
         advice.settings["algorithm"] |= {"baseline": "weighted"} | _unbiased(spec)
         advice.reasons.append("a fitted baseline needs only one sample of each prompt")
+    if algorithm.family != "raft" or advice.settings["allocation"]["policy"] == "gvm":
+        advice.settings["allocation"]["cost"] = "total"
     return advice
 
 

@@ -80,7 +80,7 @@ def _failure(status: JobStatus, *, waited: float, timeout: float) -> str:
     for condition in status.conditions:
         if condition.reason in _HOPELESS:
             return f"{condition.type}: {condition.reason}: {condition.message}"
-    if status.observed_generation is None and waited > min(timeout, _OPERATOR_SECONDS):
+    if status.observed_generation in (None, -1) and waited > min(timeout, _OPERATOR_SECONDS):
         return f"cluster: no operator has picked up the job in {waited:.0f} s"
     return f"not finished within --timeout {timeout:g}: {status.message or status.phase}" if waited > timeout else ""
 

@@ -28,6 +28,8 @@ FEWEST_PROMPTS = 10
 """A forecast needs this many prompts with an accepted response, and as many with a rejected one."""
 
 _SHARES = (0.5, 0.25, 0.125)
+_KEPT = (1.0, 0.3, 0.1, 0.03)
+"""Shares of rejected responses that a baseline may train on, as with `allocation.cost: total`."""
 _EXPLORATION = 0.1
 _NUM_RESAMPLES = 300
 _TINY = 1e-30
@@ -38,35 +40,48 @@ Rows = NDArray[np.intp]
 
 def forecast(pool: Pool, prices: Prices, *, family: Family, width: int = 8) -> Forecast | None:
     """The savings on a pool with n ≥ 4, for uniform sampling with `width` ≥ 2. None if the pool says too little."""
-    if min(pool.accepted.any(axis=1).sum(), (~pool.accepted).any(axis=1).sum()) < FEWEST_PROMPTS:
+    has_gradient = np.isfinite(pool.sq_norms).all() & (pool.sq_norms > 0)
+    if min((has_gradient & kind).any(axis=1).sum() for kind in (pool.accepted, ~pool.accepted)) < FEWEST_PROMPTS:
         return None
-    single = _Single(pool=pool, prices=prices, has_baseline=family != "raft", predicted=pool.predicted_rates())
+    predicted = pool.predicted_rates()
+    designs = [_Single(pool, prices, predicted, kept) for kept in ((0.0,) if family == "raft" else _KEPT)]
+    single = min(designs, key=lambda design: np.mean(design.measured(), axis=1).prod())
     share, realised = _realised(single)
     breadth = _breadth(single, width)
     return Forecast(width=width, breadth=breadth, ceiling=_ceiling(single), realised=realised, share=share)
 
 
-@dataclass(frozen=True, kw_only=True, slots=True, eq=False)
+@dataclass(frozen=True, slots=True, eq=False)
 class _Single:
-    """The design with one sample of every prompt. With a baseline it predicts rates, and trains on all responses."""
+    """The design with one sample of every prompt. With a baseline it predicts rates, and trains on rejected ones."""
 
     pool: Pool
     prices: Prices
-    has_baseline: bool
     predicted: FloatArray
+    kept: float
+    """The share of the rejected responses that is trained on, with the weight 1/kept."""
+
+    @property
+    def has_baseline(self) -> bool:
+        return self.kept > 0
+
+    @property
+    def sq_norms(self) -> FloatArray:
+        """[m, n] mean squares of the scores with those weights."""
+        return self.pool.sq_norms / np.where(self.pool.accepted, 1, self.kept or 1)
 
     def measured(self) -> tuple[FloatArray, FloatArray]:
         """Noise and cost of a sample of each prompt, [m] each, as the means over its samples."""
         pool, p, baseline = self.pool, self.predicted[:, None], np.zeros(1)
         if self.has_baseline:
-            good, bad = pool.sq_norms[pool.accepted].mean(), pool.sq_norms[~pool.accepted].mean()
+            good, bad = self.sq_norms[pool.accepted].mean(), self.sq_norms[~pool.accepted].mean()
             baseline = p * good / (p * good + (1 - p) * bad)
-        noise = (pool.accepted - baseline) ** 2 * pool.sq_norms
+        noise = (pool.accepted - baseline) ** 2 * self.sq_norms
         return noise.mean(axis=1), self._cost(pool.prompt_tokens[:, None], pool.response_tokens, pool.accepted).mean(1)
 
     def expected(self, rows: Rows, rates: Rates, p: FloatArray) -> tuple[FloatArray, FloatArray]:
         """Noise and cost of a sample of prompts with the true rates p, as some prompts and their `rates` suggest."""
-        accepted, norms, tokens = self.pool.accepted[rows], self.pool.sq_norms[rows], self.pool.response_tokens[rows]
+        accepted, norms, tokens = self.pool.accepted[rows], self.sq_norms[rows], self.pool.response_tokens[rows]
         prompt = self.pool.prompt_tokens[rows].mean()
         noise = p * rates.curve(norms, accepted, at=p)
         if self.has_baseline:
@@ -80,7 +95,7 @@ class _Single:
         self, prompt: NDArray[np.number], response: NDArray[np.number], is_accepted: NDArray[np.bool_] | bool
     ) -> FloatArray:
         prefill = self.prices.prefilled * prompt * (1 + self.has_baseline)
-        training = self.prices.trained * (prompt + response) * (is_accepted | self.has_baseline)
+        training = self.prices.trained * (prompt + response) * np.where(is_accepted, 1, self.kept)
         return np.asarray(prefill + response + training, dtype=np.float64)
 
 

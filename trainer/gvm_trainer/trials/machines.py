@@ -82,7 +82,7 @@ def all_reduce(ranks: Sequence[RankFacts]) -> Check:
     if len(ranks) == 1:
         return Check(name="all-reduce", found="not needed with a single rank")
     speed = min(rank.bytes_per_second for rank in ranks)
-    check = Check(name="all-reduce", found=f"{speed / 1e9:.2g} GB/s between {len(ranks)} ranks")
+    check = Check(name="all-reduce", found=f"{speed / 1e9:.3g} GB/s between {len(ranks)} ranks")
     if not all(rank.is_sum_right for rank in ranks):
         return check.failed(
             "the sum is wrong; test the nodes with nccl-tests, and try NCCL_P2P_DISABLE=1 in learner.env"

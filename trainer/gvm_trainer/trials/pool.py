@@ -14,7 +14,7 @@ from scipy.special import betaincinv, comb
 
 from gvm_trainer.allocation.predictor import FloatArray, Predictor
 
-_NUM_RATES = 200
+_NUM_RATES = 100
 _NUM_FOLDS = 8
 _EDGE = 1e-6
 

@@ -1,0 +1,54 @@
+"""`gvm validate` warns of valid jobs that will not do what their author expects."""
+
+import json
+from pathlib import Path
+
+import pytest
+from job_cases import job_with
+from typer.testing import CliRunner
+
+from gvm_api.load import InvalidJobError, validate_job
+from gvm_cli.job_checks import check_job
+from gvm_cli.main import app
+
+FITTING = {"spec/model/path": "org/model", "spec/dataset": {"path": "org/data"}}
+
+
+@pytest.fixture(autouse=True)
+def _in_a_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def validate(changes):
+    Path("job.yaml").write_text(json.dumps(job_with(FITTING | changes)))
+    return CliRunner().invoke(app, ["validate", "job.yaml"])
+
+
+def test_a_folder_of_code_that_is_not_here_is_a_warning_for_a_cluster_and_an_error_for_this_machine():
+    code = {"spec/code": {"path": "task", "configMap": "task"}}
+    result = validate(code)
+    assert result.exit_code == 0
+    assert "spec.code.path 'task' was not checked" in result.stderr
+    with pytest.raises(InvalidJobError, match=r"spec\.code\.path: 'task' is not a folder"):
+        check_job(validate_job(job_with(FITTING | code)), runs_here=True)
+
+
+def test_a_reward_part_that_is_not_here_is_named():
+    parts = [{"name": "right", "type": "exact"}, {"name": "tidy", "type": "python", "function": "elsewhere:tidy"}]
+    result = validate({"spec/reward": {"parts": parts, "acceptBy": "right"}})
+    assert result.exit_code == 0
+    assert "spec.reward.parts[1].function 'elsewhere:tidy' was not checked" in result.stderr
+    assert "only acceptBy (right) is trained on" in result.stderr
+
+
+def test_an_epsilon_close_to_the_gradients_of_a_large_model_gets_a_warning():
+    on_gpu = {"spec/learner/resources": {"limits": {"nvidia.com/gpu": 1}}}
+    assert "spec.learner.adamEpsilon: 1e-06" in validate(on_gpu | {"spec/learner/adamEpsilon": 1e-6}).stderr
+    assert "adamEpsilon" not in validate(on_gpu | {"spec/learner/adamEpsilon": 1e-15}).stderr
+
+
+@pytest.mark.parametrize(("mode", "warns"), [("ReadWriteOnce", True), ("ReadWriteMany", False)])
+def test_learners_with_gpus_that_must_share_a_node_get_a_warning(mode, warns):
+    learner = {"replicas": 2, "processesPerNode": 8, "resources": {"limits": {"nvidia.com/gpu": 8}}}
+    said = validate({"spec/learner": learner, "spec/storage/accessModes": [mode]}).stderr
+    assert ("must fit on one node, with 16 GPUs" in said) == warns

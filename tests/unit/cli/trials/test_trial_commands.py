@@ -1,0 +1,179 @@
+"""`gvm probe` and `gvm doctor` around processes that are tiny programs."""
+
+import json
+import signal
+from pathlib import Path
+
+import pytest
+from job_cases import job_with
+from local_runs import FOREVER, manifest
+from typer.testing import CliRunner
+
+from gvm_api import names
+from gvm_api.load import validate_job
+from gvm_api.trial import Check, Forecast, Interval, Probe, Quantiles, Responses, as_line, read_findings
+from gvm_cli.main import app
+from gvm_cli.trials.advice import advise
+from gvm_cli.trials.doctor import STEPS
+from gvm_cli.trials.running import trial_job
+
+
+@pytest.fixture(autouse=True)
+def _in_a_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(signal, "signal", lambda *_: None)  # the handlers would outlast the command
+
+
+def probe_of(breadth=2.0, ceiling=1.5, realised=1.3, **changes):
+    savings = {"breadth": breadth, "ceiling": ceiling, "realised": realised}
+    intervals = {name: Interval(value=x, low=x - 0.1, high=x + 0.1) for name, x in savings.items()}
+    spread = Quantiles(p10=1, median=2, p90=3)
+    fields = {
+        "num_training_prompts": 10**5,
+        "num_samples": 512,
+        "num_unjudged": 0,
+        "prompts_by_accepted": (64, 32, 16, 8, 8),
+        "accepted": Responses(count=120, tokens=spread, grad_norm=spread),
+        "rejected": Responses(count=392, tokens=spread, grad_norm=spread),
+        "cut_off_share": 0.3,
+        "accepted_token_share": 0.14,
+        "prices": {"prefilled": 0.1, "trained": 0.4},
+        "forecast": Forecast(width=8, share=0.25, **intervals),
+    }
+    return Probe(**fields | changes)
+
+
+def call(command, *options, spec=None, **programs):
+    job = manifest(**programs)
+    job["spec"] |= {"model": {"path": "org/model"}, **(spec or {})}
+    Path("job.yaml").write_text(json.dumps(job))
+    return CliRunner().invoke(app, [command, "job.yaml", *options])
+
+
+def saying(*findings):
+    return "".join(f"print({as_line(each)!r})\n" for each in findings)
+
+
+def ending_with(message):
+    return f"import os; open(os.environ['GVM_TERMINATION_LOG'], 'w').write({message!r}); exit(1)"
+
+
+def test_a_probe_prints_forecast_and_settings_and_leaves_the_run_alone():
+    Path("runs/a").mkdir(parents=True)
+    Path("runs/a/metrics.jsonl").write_text("mine")
+    asked = "import os; assert (os.environ['TRIAL_OF_GVM'], os.environ['TRIAL_OF_GVM_PROMPTS']) == ('probe', '50')\n"
+    result = call("probe", "--prompts", "50", learner=asked + saying(probe_of()))
+    assert result.exit_code == 0, result.output
+    assert "1.30 (1.20 to 1.40)" in result.stdout
+    assert "samplesPerPrompt: 0.25" in result.stdout
+    assert [str(path) for path in sorted(Path("runs").rglob("*"))] == ["runs/a", "runs/a/metrics.jsonl"]
+
+
+def test_a_probe_without_a_forecast_says_why_in_json_and_keeps_its_samples():
+    found = probe_of(forecast=None, accepted=None, remarks=("all 512 responses were rejected",))
+    printed = json.loads(call("probe", "--json", learner=saying(found)).stdout)
+    assert (printed["forecast"], printed["settings"]) == (None, {})
+    assert "too few responses are accepted" in printed["reasons"][0]
+    assert len(list(Path("runs").glob("a-probe-*"))) == 1
+
+
+@pytest.mark.parametrize(
+    ("learner", "code", "words"),
+    [(ending_with("InvalidInput: spec.reward: raises; correct it"), 2, "spec.reward: raises"), ("", 1, "same release")],
+)
+def test_a_probe_that_finds_nothing_fails(learner, code, words):
+    result = call("probe", learner=learner)
+    assert (result.exit_code, result.stdout) == (code, "")
+    assert words in result.stderr
+
+
+def test_the_doctor_passes_if_every_check_does_and_text_stays_text():
+    checks = [Check(name=name, found="[red]\x1b[2J") for name in STEPS]
+    result = call("doctor", learner=saying(*checks))
+    assert result.exit_code == 0, result.output
+    assert result.stdout.count(r"[red]\x1b[2J") == len(STEPS)
+    assert list(Path("runs").iterdir()) == []
+
+
+OUT_OF_MEMORY = Check(name="update", found="OutOfMemoryError").failed("lower learner.microBatchTokens")
+GPU = {"limits": {"nvidia.com/gpu": 1}}
+FAULTS = [
+    ("model", "does not exist", {"spec": {"model": {"path": "./missing"}}}),
+    ("data", "missing.jsonl", {"spec": {"dataset": {"path": "missing.jsonl"}}}),
+    ("reward", "spec.code.path", {"spec": {"code": {"path": "missing"}}}),
+    ("learner's GPUs", "nvidia-smi", {"spec": {"learner": {"resources": GPU}}}),
+    ("servers", "no CUDA here", {"rollout": "raise RuntimeError('no CUDA here')", "learner": FOREVER}),
+    ("data", "has no rows", {"learner": ending_with("InvalidInput: spec.dataset.path: has no rows; add some")}),
+    ("volume", "No space", {"learner": ending_with("StorageUnusable: /x cannot be written: No space; free some")}),
+    ("update", "microBatchTokens", {"learner": saying(OUT_OF_MEMORY) + "exit(1)"}),
+    ("processes", "SIGKILL", {"learner": saying(Check(name="model")) + "import os; os.kill(os.getpid(), 9)"}),
+    ("versions", "same release", {"learner": ""}),
+]
+
+
+@pytest.mark.parametrize(("name", "words", "fault"), FAULTS)
+def test_the_doctor_names_each_fault_with_a_remedy(name, words, fault, monkeypatch):
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "")
+    result = call("doctor", "--json", **fault)
+    checks = json.loads(result.stdout)
+    (failed,) = [check for check in checks if check["result"] == "failed"]
+    assert (result.exit_code, failed["name"]) == (1, name)
+    assert failed["remedy"]
+    assert words in failed["found"] + failed["remedy"]
+    assert {check["name"] for check in checks} >= set(STEPS)
+
+
+def test_the_doctor_gives_up_at_its_deadline():
+    result = call("doctor", "--timeout", "1", learner=FOREVER)
+    assert result.exit_code == 1
+    assert "longer than --timeout (1)" in result.stdout
+
+
+def test_a_trial_touches_nothing_of_the_job_itself():
+    storage = {"mirror": {"url": "s3://b/run"}, "claimRetentionPolicy": "Retain"}
+    changes = {"spec/storage": storage, "spec/learner/reportTo": ["wandb"], "spec/suspend": True}
+    queue = {"kueue.x-k8s.io/queue-name": "q"}
+    metadata = {"name": "a" * names.MAX_JOB_NAME, "labels": queue, "resourceVersion": "7"}
+    job = validate_job(job_with(changes) | {"metadata": metadata})
+    copy = trial_job(job, "doctor", timeout=60)
+    assert copy.metadata.name != job.metadata.name
+    assert copy.metadata.model_extra == {"labels": queue}
+    assert (copy.spec.storage.mirror, copy.spec.storage.claim_retention_policy) == (None, "Delete")
+    assert (copy.spec.learner.report_to, copy.spec.suspend) == ((), False)
+    assert (copy.spec.model, copy.spec.reward, copy.spec.rollout) == (job.spec.model, job.spec.reward, job.spec.rollout)
+
+
+def test_findings_are_read_among_other_output_and_not_before_their_line_is_complete():
+    check = Check(name="sample", found="two\nlines \u2028 é")
+    log = f"loading\n 50%|██{as_line(check)}\n{as_line(probe_of())}\n{as_line(check)[:30]}"
+    assert read_findings(log, Check) == [check]
+
+
+GROUPS = {"spec/allocation": {"policy": "uniform", "samplesPerPrompt": 8}, "spec/algorithm/promptsPerIteration": 64}
+GRPO = GROUPS | {"spec/algorithm/name": "grpo"}
+PAPER = GROUPS | {"spec/allocation": {"policy": "gvm_paper", "schedule": "two_stage"}}
+
+
+@pytest.mark.parametrize(
+    ("job", "found", "expected"),
+    [
+        (GROUPS, probe_of(), ("gvm", 0.25, 2048, False)),
+        (GROUPS, probe_of(realised=1.05), ("gvm", 0.5, 1024, False)),
+        (GROUPS, probe_of(ceiling=1.05, realised=0.9), ("uniform", 1, 512, False)),
+        (GROUPS, probe_of(num_training_prompts=1000), ("gvm", 0.512, 1000, False)),
+        (GROUPS, probe_of(ceiling=1.05, realised=0.9, num_training_prompts=100), ("uniform", 5, 100, False)),
+        (PAPER, probe_of(), ("gvm", 0.25, 2048, False)),
+        (GRPO, probe_of(), ("gvm", 0.25, 2048, True)),
+        (GRPO | {"spec/algorithm/weights": "token_mean"}, probe_of(), ("gvm", 0.25, 2048, True)),
+        (GRPO, probe_of(ceiling=1.05, realised=0.9), ("uniform", 1, 512, True)),
+        (GRPO, probe_of(breadth=0.8), ("uniform", 8, 64, False)),
+    ],
+)
+def test_the_advice_follows_the_forecast_keeps_the_budget_and_is_a_valid_job(job, found, expected):
+    written = job_with(job)
+    for part, fields in advise(validate_job(written).spec, found).settings.items():
+        written["spec"][part] = written["spec"][part] | fields
+    spec = validate_job(written).spec
+    chosen = (spec.allocation.policy, spec.allocation.samples_per_prompt, spec.algorithm.prompts_per_iteration)
+    assert (*chosen, spec.algorithm.fits_baseline) == expected
+    assert (spec.allocation.cost == "total") == (spec.allocation.policy == "gvm" or spec.algorithm.fits_baseline)
