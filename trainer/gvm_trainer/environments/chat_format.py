@@ -12,7 +12,7 @@ from contextlib import suppress
 from datetime import datetime
 from typing import Any, NamedTuple
 
-from jinja2 import TemplateError
+from pydantic_core import from_json
 from transformers import PreTrainedTokenizerBase
 from transformers.utils.chat_parsing.response_templates import load_response_template
 from trl import chat_template_utils as trl_templates
@@ -123,7 +123,7 @@ class ChatFormat:
         text = self.decode(token_ids)
         ending = self._special.get(token_ids[-1], "")
         if self._response_template is not None and tools:
-            with suppress(ValueError, TypeError, LookupError, RecursionError):
+            with suppress(ValueError, TypeError, LookupError, AttributeError, RecursionError):
                 parsed = self._tokenizer.parse_response(text, self._response_template, prefix=after, tools=list(tools))
                 return _checked(parsed, ending)
         return {"role": "assistant", "content": text.removesuffix(ending)}
@@ -166,7 +166,7 @@ class ChatFormat:
             return str(
                 self._tokenizer.apply_chat_template(messages, tokenize=False, **{**self._variables, **variables})
             )
-        except (TemplateError, TypeError, ValueError) as error:
+        except Exception as error:  # a template is a program, and an agent may give it anything
             raise UnrenderableError(f"spec.model.chatTemplate: the template rejects the messages ({error})") from error
 
     def _encode(self, text: str) -> list[int]:
@@ -219,7 +219,7 @@ def _checked(parsed: Any, ending: str) -> Message:
             {"type": "function", "function": {"name": each["name"], "arguments": each.get("arguments") or {}}}
             for each in functions
         ]
-    json.dumps(message, ensure_ascii=False, allow_nan=False).encode()
+    from_json(json.dumps(message), allow_inf_nan=False)  # also refuses half a character, and very deep nesting
     return message
 
 

@@ -15,6 +15,7 @@ import numpy as np
 from gvm_api.spec import JobSpec
 from gvm_trainer.environments.base import Generate
 from gvm_trainer.environments.chat_format import ChatFormat, Message, Rendered, Tools, UnrenderableError
+from gvm_trainer.environments.hosted import MOST_CHARACTERS_PER_TOKEN
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rollouts.messages import Completion
@@ -108,16 +109,15 @@ class Recorder:
         """
         if not self.may_go_on():
             return None
+        size = sum(len(each["content"]) for each in messages if each["role"] != "tool")
+        if size > MOST_CHARACTERS_PER_TOKEN * (self._max_prompt_tokens + self._generate.max_tokens):
+            self._no_room(f"{size} characters")  # encoding them would hold up all other episodes
+            return None
         part, context, new = self._context(messages, tools)
         free = 0 if self._parts else min(len(context.token_ids), self._max_prompt_tokens)
         room = self._room + free - len(context.token_ids)
-        if room < 1 and not self._parts:
-            raise UnrenderableError(
-                f"the opening messages have {len(context.token_ids)} tokens with the descriptions of the tools, which "
-                "leaves no room for a response; raise dataset.maxPromptTokens"
-            )
         if room < 1:
-            self.has_hit_limit = True
+            self._no_room(f"{len(context.token_ids)} tokens with the descriptions of the tools")
             return None
         read = (*part.token_ids, *context.token_ids)
         drawn = await self._generate(read, _turn_seed(self.seed, self.num_turns), min(room, max_tokens or room))
@@ -171,6 +171,13 @@ class Recorder:
                 tool_seconds=self.tool_seconds,
             ),
         )
+
+    def _no_room(self, size: str) -> None:
+        if not self._parts:
+            raise UnrenderableError(
+                f"the opening messages have {size}, which leaves no room for a response; raise dataset.maxPromptTokens"
+            )
+        self.has_hit_limit = True
 
     def _context(self, messages: Sequence[Message], tools: Tools) -> tuple[_Part, Rendered, list[Message]]:
         """The part that the conversation continues or a new one, what is added to it, and the messages that are new."""

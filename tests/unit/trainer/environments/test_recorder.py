@@ -143,6 +143,7 @@ def test_a_long_result_is_cut(text: str, kept: str) -> None:
         '{"name": "add", "arguments": {"step": NaN}}',
         '{"name": "\\ud800"}',
         "[" * 1500,
+        '{"name": "add", "arguments": ' + "[" * 600 + "]" * 600 + "}",
     ],
     ids=lambda body: body[:20],
 )
@@ -205,9 +206,10 @@ def test_all_parts_together_stay_within_the_limit(max_tokens: int, is_rewritten:
     assert rollout.finish_reason == "length"
 
 
-def test_opening_messages_without_room_for_a_response_name_the_limit() -> None:
+@pytest.mark.parametrize("length", [7000, 10**7])
+def test_opening_messages_without_room_for_a_response_name_the_limit(length: int) -> None:
     with pytest.raises(UnrenderableError, match=r"raise dataset\.maxPromptTokens"):
-        Episode("Done.").turn(GO | {"content": "x" * 7000})
+        Episode("Done.").turn(GO | {"content": "x" * length})
 
 
 @pytest.mark.parametrize(
