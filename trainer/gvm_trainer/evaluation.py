@@ -39,7 +39,8 @@ class Evaluator:
 
         with self.reporter.timed("evaluate"):
             for dataset in datasets:
-                scores[dataset.name] = score(await self._sample(dataset, report), samples=dataset.samples)
+                groups = await self._sample(dataset, report)
+                scores[dataset.name] = score(groups, samples=dataset.samples, pass_at=dataset.pass_at)
         return scores
 
     async def _sample(self, dataset: EvaluationDataset, on_progress: Callable[[float], None]) -> list[Group]:
@@ -61,7 +62,7 @@ class Evaluator:
         )
 
 
-def score(groups: Sequence[Group], *, samples: int) -> EvaluationScore:
+def score(groups: Sequence[Group], *, samples: int, pass_at: Sequence[int] = ()) -> EvaluationScore:
     """Results of judged groups with k samples each."""
     flat = [rollout for group in groups for rollout in group.rollouts]
     num_tokens = sum(r.num_generated for r in flat)
@@ -69,6 +70,7 @@ def score(groups: Sequence[Group], *, samples: int) -> EvaluationScore:
     return EvaluationScore(
         accuracy=sum(r.is_accepted for r in flat) / len(flat),
         standard_error=statistics.stdev(accuracies) / math.sqrt(len(groups)) if len(groups) > 1 else None,
+        pass_at={str(k): statistics.fmean(_passes(group, k) for group in groups) for k in sorted(pass_at)} or None,
         num_prompts=len(groups),
         samples=samples,
         num_unjudged=sum(not r.is_judged for r in flat),
@@ -79,3 +81,9 @@ def score(groups: Sequence[Group], *, samples: int) -> EvaluationScore:
         tokens_prompt=sum(len(group.prompt.token_ids) for group in groups),
         tokens_generated=num_tokens,
     )
+
+
+def _passes(group: Group, k: int) -> float:
+    """The share of all choices of k rollouts that contain an accepted one: pass@k without bias (Chen et al., 2021)."""
+    num = len(group.rollouts)
+    return 1 - math.comb(num - group.num_accepted, k) / math.comb(num, k)

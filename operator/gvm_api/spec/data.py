@@ -1,12 +1,32 @@
 """The prompts to train on and to evaluate with: `dataset` and `evaluation`."""
 
 import re
-from typing import Annotated
+from collections.abc import Sequence
+from typing import Annotated, Self
 
 from pydantic import Field, field_validator
 
 from gvm_api.base import SpecPart, rule
-from gvm_api.spec.values import Location, Name, Positive, Template, refuse_escapes
+from gvm_api.spec.reward import Label, RewardSpec
+from gvm_api.spec.values import Fraction, Location, Name, Positive, Template, refuse_escapes
+
+PartNames = Annotated[tuple[Label, ...], Field(max_length=16)]
+
+
+def _check_templates(system_prompt: str | None, prompt_template: str | None) -> None:
+    refuse_escapes("systemPrompt", system_prompt)
+    refuse_escapes("promptTemplate", prompt_template)
+
+
+def _with_a_column(template: str | None) -> str | None:
+    if template is not None and not re.search(r"\{[^{}]+\}", template):
+        raise ValueError("contains no column; write {prompt} where the question should go")
+    return template
+
+
+def _refuse_twice(names: Sequence[str], what: str) -> None:
+    if twice := sorted({name for name in names if names.count(name) > 1}):
+        raise ValueError(f"name {twice[0]!r} is used twice; give each {what} a different name")
 
 
 class DataSpec(SpecPart):
@@ -27,7 +47,8 @@ class DataSpec(SpecPart):
 
     answer_field: Name = "answer"
     """Column with the correct answer, which is passed to the reward. `a.b` is the entry b of the objects in column a,
-    such as reward_model.ground_truth. Rows with an empty answer are left out."""
+    such as reward_model.ground_truth. Rows with an empty answer are left out. "": the rows have no answers, and the
+    reward needs none."""
 
     id_field: Name | None = None
     """Column with a unique ID for each row. Set it if rows may be added or reordered between runs. Unset: rows are
@@ -37,8 +58,62 @@ class DataSpec(SpecPart):
     """Number of rows to use, from the first one. Unset: all rows."""
 
 
+class DataSource(SpecPart):
+    """One data set of a mixture. Fields that are unset have the value in `dataset`, which describes them."""
+
+    name: Label
+    """Name of the source in reports, and the beginning of its prompts' IDs."""
+
+    path: Location
+    """A file, a directory or a hub ID."""
+
+    weight: Annotated[float, Field(gt=0)] = 1.0
+    """The source's share of each iteration's prompts is its weight divided by all weights, whatever its size. Its share
+    of the samples is up to the allocation."""
+
+    rewards: PartNames = ()
+    """Names of the `reward.parts` that judge this source. The first decides acceptance. Unset: all parts."""
+
+    config: Name | None = None
+    """Configuration of a hub data set."""
+
+    split: Name | None = None
+    """Split of a hub data set or a directory."""
+
+    prompt_field: Name | None = None
+    """Column with the question."""
+
+    answer_field: Name | None = None
+    """Column with the correct answer."""
+
+    id_field: Name | None = None
+    """Column with a unique ID for each row."""
+
+    limit: Positive | None = None
+    """Number of rows to use, from the first one."""
+
+    system_prompt: Template | None = None
+    """System message placed before the question."""
+
+    prompt_template: Template | None = None
+    """Template of the user message."""
+
+    _holds_a_column = field_validator("prompt_template")(_with_a_column)
+
+    @rule
+    def _is_not_escaped(self) -> None:
+        _check_templates(self.system_prompt, self.prompt_template)
+
+
 class DatasetSpec(DataSpec):
     """The training prompts, and how a row is turned into a prompt."""
+
+    path: Annotated[str, Field(max_length=4096)] = ""
+    """A .jsonl, .json, .parquet, .csv or .tsv file, also compressed (.gz), a directory of such files or one that
+    `datasets` saved, or the hub ID of a Hugging Face data set. Required unless there are `sources`."""
+
+    sources: Annotated[tuple[DataSource, ...], Field(max_length=32)] = ()
+    """Several data sets in place of `path`, mixed by weight."""
 
     system_prompt: Template | None = None
     """System message placed before the question, except in rows whose chat messages have one of their own. Without a
@@ -59,24 +134,45 @@ class DatasetSpec(DataSpec):
     shuffle: bool = True
     """Draw prompts in random order, reshuffled every epoch. The order depends only on algorithm.seed."""
 
-    @field_validator("prompt_template")
-    @classmethod
-    def _holds_a_column(cls, template: str) -> str:
-        if not re.search(r"\{[^{}]+\}", template):
-            raise ValueError("contains no column; write {prompt} where the question should go")
-        return template
+    _holds_a_column = field_validator("prompt_template")(_with_a_column)
+
+    @property
+    def sets(self) -> tuple[Self, ...]:
+        """Each source as a data set of its own, with what it inherits. Without sources, only this one."""
+        given = [
+            each.model_dump(by_alias=False, exclude={"name", "weight", "rewards"}, exclude_none=True)
+            for each in self.sources
+        ]
+        return tuple(self.model_copy(update=fields | {"sources": ()}) for fields in given) or (self,)
+
+    @property
+    def paths(self) -> str:
+        """The paths of all sources, for messages."""
+        return ", ".join(each.path for each in self.sets)
 
     @rule
-    def _is_not_escaped(self) -> None:
-        for name, text in (("systemPrompt", self.system_prompt), ("promptTemplate", self.prompt_template)):
-            refuse_escapes(name, text)
+    def _fits_together(self) -> None:
+        _check_templates(self.system_prompt, self.prompt_template)
+        if not self.path and not self.sources:
+            raise ValueError("path is missing; add it, or sources")
+        if self.path and self.sources:
+            raise ValueError(f"path {self.path!r} is not used next to sources; remove it, or make it one of them")
+        _refuse_twice([source.name for source in self.sources], "source")
 
 
 class EvaluationDataset(DataSpec):
     """A held-out set. Its prompts are rendered like the training prompts."""
 
-    name: str = Field(min_length=1, max_length=40, pattern=r"^[a-z0-9]([a-z0-9_-]*[a-z0-9])?$")
+    name: Label
     """Name of the set in metrics and reports."""
+
+    source: Label | None = None
+    """The entry of `dataset.sources` whose templates and rewards this set has. Unset: the one with the same name, or
+    else with the same path, or else those of `dataset`."""
+
+    rewards: PartNames = ()
+    """Names of the `reward.parts` that judge this set. The first decides acceptance. Unset: those of its source, or all
+    parts."""
 
     hold_out: Positive | None = None
     """Number of rows to evaluate on, spread over the data set and the same in every run. No row with one of their
@@ -86,6 +182,9 @@ class EvaluationDataset(DataSpec):
     samples: Positive = 1
     """Responses per prompt, by default 1; accuracy is the mean over them (avg@k). Needs a temperature above 0 if more
     than 1."""
+
+    pass_at: Annotated[tuple[Positive, ...], Field(max_length=8)] = ()
+    """Values of k, at most `samples`, for which pass@k is reported: the chance that one of k responses is accepted."""
 
     temperature: Annotated[float, Field(ge=0)] = 0.0
     """Sampling temperature. 0, the default, is greedy decoding."""
@@ -103,6 +202,36 @@ class EvaluationDataset(DataSpec):
                 f"samples {self.samples} at temperature 0 would all be the same; set a temperature above 0, or "
                 "samples: 1"
             )
+        if (largest := max(self.pass_at, default=1)) > self.samples:
+            raise ValueError(
+                f"passAt {largest} is more than samples {self.samples}; raise samples to {largest} or more"
+            )
+
+    def source_in(self, dataset: DatasetSpec) -> int | None:
+        """The index of this set's source, if it has one."""
+        by_name = [at for at, each in enumerate(dataset.sources) if each.name == (self.source or self.name)]
+        by_path = [
+            at
+            for at, each in enumerate(dataset.sets)
+            if dataset.sources and (each.path, each.config) == (self.path, self.config)
+        ]
+        return next(iter(by_name + by_path), None)
+
+
+class StopSpec(SpecPart):
+    """Ends a job before maxIterations, by its accuracy on the first evaluation set. It succeeds, and names its best
+    checkpoint. The evaluation before training does not count."""
+
+    at_accuracy: Fraction | None = None
+    """Stop at the first evaluation with at least this accuracy, between 0 and 1."""
+
+    patience: Positive | None = None
+    """Stop after this many evaluations in a row without a new best accuracy."""
+
+    @rule
+    def _has_a_reason(self) -> None:
+        if self.at_accuracy is None and self.patience is None:
+            raise ValueError("atAccuracy and patience are both missing; add one of them")
 
 
 class EvaluationSpec(SpecPart):
@@ -115,11 +244,33 @@ class EvaluationSpec(SpecPart):
     """Held-out sets. The accuracy on the first one is shown as the job's accuracy and decides which checkpoint is
     best. Split and columns have the same defaults as in spec.dataset."""
 
+    stop: StopSpec | None = None
+    """When to end the job early. Unset: it runs until algorithm.maxIterations."""
+
     @field_validator("datasets")
     @classmethod
     def _names_differ(cls, datasets: tuple[EvaluationDataset, ...]) -> tuple[EvaluationDataset, ...]:
-        names = [d.name for d in datasets]
-        twice = sorted({n for n in names if names.count(n) > 1})
-        if twice:
-            raise ValueError(f"name {twice[0]!r} is used twice; give each set a different name")
+        _refuse_twice([data.name for data in datasets], "set")
         return datasets
+
+    @rule
+    def _can_stop(self) -> None:
+        if self.stop is not None and not self.datasets:
+            raise ValueError("stop needs an accuracy; add a set to datasets")
+
+
+def check_names(dataset: DatasetSpec, evaluation: EvaluationSpec, reward: RewardSpec) -> None:
+    """Raise ValueError if a data set names a part of the reward or a source that does not exist."""
+    parts, sources = [part.name for part in reward.parts], [source.name for source in dataset.sources]
+    sets: dict[str, DataSource | EvaluationDataset] = {
+        f"dataset.sources[{at}]": each for at, each in enumerate(dataset.sources)
+    }
+    sets |= {f"evaluation.datasets[{at}]": each for at, each in enumerate(evaluation.datasets)}
+    for field, data in sets.items():
+        for name in data.rewards:
+            if name not in parts or data.rewards.count(name) > 1:
+                fix = f"write some of {', '.join(parts)}, each once" if parts else "add reward.parts"
+                raise ValueError(f"{field}.rewards {name!r} is not one of reward.parts, or is repeated; {fix}")
+        if isinstance(data, EvaluationDataset) and data.source not in (None, *sources):
+            fix = f"write one of {', '.join(sources)}" if sources else "remove it"
+            raise ValueError(f"{field}.source {data.source!r} is not one of dataset.sources; {fix}")

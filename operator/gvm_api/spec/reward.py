@@ -62,6 +62,11 @@ class Judge(SpecPart):
         """Whether it compares the response with the answer by our own rules, and gives 0 or 1."""
         return self.type in ("math", "exact", "regex")
 
+    @property
+    def needs_answer(self) -> bool:
+        """Whether it is known to need a row's answer."""
+        return self.type in ("math", "exact") or (self.type == "regex" and "{answer}" in (self.pattern or ""))
+
     @rule
     def _fits_its_type(self) -> None:
         if self.type == "regex" and self.pattern is None:

@@ -18,13 +18,14 @@ def check_files(spec: JobSpec, *, renders: bool = False) -> list[str]:
     Raises:
         ValueError: the first problem, with field, value and fix.
     """
-    if not _is_here(spec.dataset):
+    if not all(map(_is_here, spec.dataset.sets)):
         return [remark for field, data in by_field(spec).items() if _is_here(data) for remark in _alone(data, field)]
     problems = read_problems(spec, is_wanted=_is_here)
     if renders and _has_tokenizer(spec.model):
         return _rendered(problems)
-    num_prompts, *_ = [_count(each, spec) for each in (problems.training, *problems.evaluation.values())]
-    check_number(spec, problems.training, num_prompts)
+    counts = [_count(each, spec) for each in (*problems.training, *problems.evaluation.values())]
+    for each, num_prompts in zip(problems.training, counts, strict=False):
+        check_number(spec, each, num_prompts)
     return problems.remarks()
 
 
@@ -58,7 +59,7 @@ def _is_here(data: DataSpec) -> bool:
 
 
 def _alone(data: DataSpec, field: str) -> list[str]:
-    """Check an evaluation set without the template, whose placeholders depend on the training set's columns."""
+    """Check a data set without the template, whose placeholders depend on the training set's columns."""
     rows = open_rows(data, field=field)
     rows.require_columns(data, field=field)
     problems = Problems(rows=rows, data=data, field_name=field, template="{prompt}", placeholders=())

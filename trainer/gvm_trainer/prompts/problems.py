@@ -1,14 +1,17 @@
 """The rows that a job uses, each checked and reduced to its problem and answer. It needs no tokenizer."""
 
 import hashlib
+import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
-from gvm_api.spec import DataSpec, EvaluationDataset, JobSpec
+from gvm_api.spec import DatasetSpec, DataSpec, EvaluationDataset, JobSpec
+from gvm_api.spec.reward import RewardPart
 from gvm_trainer.prompts.cells import Message, as_answer, as_variables, folded
+from gvm_trainer.prompts.mixture import shares
 from gvm_trainer.prompts.prefill import is_solution, without_prefill
-from gvm_trainer.prompts.rows import Rows, open_rows
+from gvm_trainer.prompts.rows import Rows, open_rows, training_by_field
 from gvm_trainer.prompts.template import Placeholder, find_placeholders, remarks_on_template
 
 VARIABLES_COLUMN = "chat_template_kwargs"
@@ -44,6 +47,9 @@ class Problems:
     """The spec's field that contains `data`."""
     template: str
     placeholders: Sequence[Placeholder]
+    source: str = ""
+    """Name of the entry of `dataset.sources` that these problems are. Otherwise empty."""
+    rewards: Sequence[str] = ()
     chosen: Sequence[int] | None = None
     """Numbers of the rows to use. None: all."""
     held_out: frozenset[tuple[str, ...]] = frozenset()
@@ -94,14 +100,14 @@ class Problems:
         if not isinstance(problem.answer, str):
             if not self.first_object and _has_object(problem.answer):
                 self.first_object = problem.number
-        elif folded(problem.answer.lstrip("\ufeff")) == self._answer_header:
+        elif problem.answer and folded(problem.answer.lstrip("\ufeff")) == self._answer_header:
             is_header = folded(str(problem.question).lstrip("\ufeff")) == folded(self.data.prompt_field)
             self.first_header = self.first_header or (problem.number if is_header else 0)
 
     def at(self, number: int) -> Problem | None:
         """The problem in a row. None if its answer is empty. Raises ValueError if the row is faulty."""
         rows, data = self.rows, self.data
-        answer = rows.cell(number, data.answer_field, as_answer)
+        answer = rows.cell(number, data.answer_field, as_answer) if data.answer_field else ""
         if answer is None:
             return None
         question = rows.question(number, data.prompt_field)
@@ -120,6 +126,7 @@ class Problems:
             values = tuple(rows.cell(number, each.column, each.meaning) for each in self.placeholders)
             texts += tuple(values[at] for at in self._uses_of_values)
         row_id = str(number) if data.id_field is None else rows.text(number, data.id_field)
+        row_id = f"{self.source}/{row_id}" if self.source else row_id
         variables = rows.cell(number, VARIABLES_COLUMN, as_variables) if self._has_variables else {}
         return Problem(number, row_id, question, values, answer, variables, texts)
 
@@ -175,24 +182,34 @@ class JobProblems:
     """The problems of a job: those to train on, and those of each evaluation set by its name."""
 
     spec: JobSpec
-    training: Problems
+    training: Sequence[Problems]
+    """One for each of `spec.dataset.sets`."""
     evaluation: Mapping[str, Problems]
 
     def remarks(self) -> list[str]:
         """What the user should know about files, rows and template, after all problems have been iterated."""
-        sets = [self.training, *self.evaluation.values()]
+        sets = [*self.training, *self.evaluation.values()]
         known = {file.resolve() for each in sets for file, _ in each.rows.files}
-        found = list(remarks_on_template(self.spec.dataset, self.training.placeholders, self.training.rows))
+        found = [
+            remark
+            for dataset, each in zip(self.spec.dataset.sets, self.training, strict=True)
+            for remark in remarks_on_template(dataset, each.placeholders, each.rows)
+        ]
         for each in sets:
             found += [*each.rows.remarks_on_files(field=each.field_name, known=known), *each.remarks()]
             known |= {file.resolve() for file in each.rows.left_out}
-            if each.first_object and self.spec.reward.deciding.is_built_in:
+            built_in = [part.type for part in _parts_for(each, self.spec) if part.is_built_in]
+            if each.first_object and built_in:
                 found.append(
-                    f"{each.field_name}.answerField: the reward {self.spec.reward.deciding.type} cannot judge an "
+                    f"{each.field_name}.answerField: the reward {built_in[0]} cannot judge an "
                     f"answer that is an object, as in {each.rows.where(each.first_object)}; name one of its "
                     f"entries, like {each.data.answer_field}.NAME, or set spec.reward.type: python"
                 )
-        return found
+        return list(dict.fromkeys(found))
+
+
+def _parts_for(problems: Problems, spec: JobSpec) -> list[RewardPart]:
+    return [part for part in spec.reward.resolved_parts if not problems.rewards or part.name in problems.rewards]
 
 
 def _has_object(answer: Any) -> bool:
@@ -205,26 +222,41 @@ def read_problems(spec: JobSpec, *, is_wanted: Callable[[DataSpec], bool] = lamb
     Raises:
         ValueError: a data set cannot be read, or lacks a column. The message names the spec's field and the fix.
     """
-    rows = open_rows(spec.dataset, field="spec.dataset")
-    rows.require_columns(spec.dataset, field="spec.dataset")
-    training = Problems(
-        rows=rows,
-        data=spec.dataset,
-        field_name="spec.dataset",
-        template=spec.dataset.prompt_template,
-        placeholders=find_placeholders(spec.dataset, rows),
-    )
+    training = [_read(data, data, field_name) for field_name, data in training_by_field(spec).items()]
+    for problems, source in zip(training, spec.dataset.sources, strict=False):
+        problems.source, problems.rewards = source.name, source.rewards
     evaluation = {}
     for index, data in enumerate(spec.evaluation.datasets):
         if not is_wanted(data):
             continue
-        problems = evaluation_problems(training, data, field_name=f"spec.evaluation.datasets[{index}]")
+        field_name, at = f"spec.evaluation.datasets[{index}]", data.source_in(spec.dataset)
+        if spec.dataset.sources and at is None:
+            problems = _read(data, spec.dataset, field_name)
+        else:
+            problems = evaluation_problems(training[at or 0], data, field_name=field_name)
+        problems.rewards = data.rewards or problems.rewards
         if data.hold_out is not None:
             chosen = problems.spread(data.hold_out)
             problems.chosen = sorted(chosen.values()) or None  # without any, iterating says why
-            training.held_out |= frozenset(chosen)
+            for each in training:
+                each.held_out |= frozenset(chosen)
         evaluation[data.name] = problems
+    for each in (*training, *evaluation.values()):
+        if not each.data.answer_field and any(part.needs_answer for part in _parts_for(each, spec)):
+            raise ValueError(
+                f"{each.field_name}.answerField: is empty, but the reward needs answers; name their column"
+            )
     return JobProblems(spec=spec, training=training, evaluation=evaluation)
+
+
+def _read(data: DataSpec, dataset: DatasetSpec, field_name: str) -> Problems:
+    """The problems in `data`, for the template of `dataset`."""
+    rows = open_rows(data, field=field_name)
+    rows.require_columns(data, field=field_name)
+    placeholders = find_placeholders(dataset.model_copy(update={"answer_field": data.answer_field}), rows)
+    return Problems(
+        rows=rows, data=data, field_name=field_name, template=dataset.prompt_template, placeholders=placeholders
+    )
 
 
 def evaluation_problems(training: Problems, data: EvaluationDataset, *, field_name: str) -> Problems:
@@ -235,13 +267,14 @@ def evaluation_problems(training: Problems, data: EvaluationDataset, *, field_na
     for each in training.placeholders:
         hint = ". {prompt} stands for the column that promptField names"
         rows.require(each.column, field="spec.dataset.promptTemplate", hint=hint)
-    return replace(training, rows=rows, data=data, field_name=field_name, held_out=frozenset())
+    return replace(training, rows=rows, data=data, field_name=field_name, source="", held_out=frozenset())
 
 
 def check_number(spec: JobSpec, training: Problems, num_prompts: int, *, num_dropped: int = 0) -> None:
-    """Raise ValueError if the training set has fewer prompts than an iteration considers."""
-    wanted = spec.algorithm.prompts_per_iteration
-    if num_prompts >= wanted:
+    """Raise ValueError if the training set, or a source, has fewer prompts than an iteration takes from it."""
+    wanted, names = spec.algorithm.prompts_per_iteration, [source.name for source in spec.dataset.sources]
+    share = shares(spec)[names.index(training.source) if names else 0]
+    if num_prompts >= wanted * share:
         return
     reasons = {
         "are longer than maxPromptTokens": num_dropped,
@@ -249,8 +282,15 @@ def check_number(spec: JobSpec, training: Problems, num_prompts: int, *, num_dro
         "are held out": training.num_held_out,
     }
     others = ", ".join(f"{num} more {reason}" for reason, num in reasons.items() if num)
-    fix = f"set it to {num_prompts} or less" if num_prompts else "lower holdOut in spec.evaluation.datasets"
-    raise ValueError(
-        f"spec.algorithm.promptsPerIteration: {wanted} is more than the {num_prompts} prompts of "
-        f"{spec.dataset.path!r}{f' ({others})' if others else ''}; {fix}"
-    )
+    has = f"the {num_prompts} prompts of {training.data.path!r}{f' ({others})' if others else ''}"
+    most = math.floor(num_prompts / share)
+    if not num_prompts:
+        fix = "lower holdOut in spec.evaluation.datasets"
+    else:
+        fix = f"lower it, or set promptsPerIteration to {most} or less" if names else f"set it to {most} or less"
+    if names:
+        raise ValueError(
+            f"{training.field_name}.weight: takes {math.ceil(wanted * share)} prompts of an iteration, "
+            f"more than {has}; {fix}"
+        )
+    raise ValueError(f"spec.algorithm.promptsPerIteration: {wanted} is more than {has}; {fix}")

@@ -1,5 +1,6 @@
 """The prompts of a run. All rows are checked at the start, but a prompt is only tokenised when it is drawn."""
 
+import bisect
 import hashlib
 import itertools
 import json
@@ -14,7 +15,7 @@ from typing import overload
 import numpy as np
 from transformers import PreTrainedTokenizerBase
 
-from gvm_api.spec import JobSpec
+from gvm_api.spec import DatasetSpec, JobSpec
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.prompts.cells import plain
 from gvm_trainer.prompts.files.formats import format_of
@@ -52,6 +53,11 @@ class PromptSet:
     warnings: Sequence[str] = ()
 
     @property
+    def sizes(self) -> list[int]:
+        """Numbers of prompts in the sources, which follow one another in `prompts`."""
+        return [len(part) for part in _parts(self.prompts)]
+
+    @property
     def checksum(self) -> str:
         """Depends on IDs, answers, questions and their order. Checkpoints record it, so it must never change."""
         return (self.answers or hashlib.sha256(_ids_and_answers(self.prompts)).hexdigest()) + self.questions
@@ -87,17 +93,36 @@ def load_prompts(spec: JobSpec, tokenizer: PreTrainedTokenizerBase) -> tuple[Pro
 def prompts_of(problems: JobProblems, tokenizer: PreTrainedTokenizerBase) -> tuple[PromptSet, dict[str, PromptSet]]:
     """`load_prompts` for data sets that have been read, without warnings in the log."""
     spec = problems.spec
-    renderer = PromptRenderer(spec, tokenizer, problems.training.placeholders)
-    if spec.dataset.use_chat_template and not renderer.has_chat_template:
-        logger.info("%s has no chat template, so prompts are plain text", spec.model.path)
     limit = spec.dataset.max_prompt_tokens
-    training = _prompt_set(problems.training, renderer, limit=limit, source="")
-    check_number(spec, problems.training, len(training.prompts), num_dropped=training.num_dropped)
-    evaluation = {
-        name: _prompt_set(each, renderer, limit=limit, source=name) for name, each in problems.evaluation.items()
-    }
-    warnings = (*problems.remarks(), *renderer.remarks(next(iter(problems.training)).variables))
-    return replace(training, warnings=warnings), evaluation
+
+    def renderer_of(dataset: DatasetSpec, each: Problems) -> PromptRenderer:
+        return PromptRenderer(spec.model_copy(update={"dataset": dataset}), tokenizer, each.placeholders)
+
+    renderers = list(map(renderer_of, spec.dataset.sets, problems.training))
+    if spec.dataset.use_chat_template and not renderers[0].has_chat_template:
+        logger.info("%s has no chat template, so prompts are plain text", spec.model.path)
+    sources = []
+    for each, renderer in zip(problems.training, renderers, strict=True):
+        sources.append(prompts := _prompt_set(each, renderer, limit=limit, source=each.source))
+        check_number(spec, each, len(prompts.prompts), num_dropped=prompts.num_dropped)
+    evaluation = {}
+    for data in spec.evaluation.datasets:
+        if (held_out := problems.evaluation.get(data.name)) is not None:
+            at = data.source_in(spec.dataset) if spec.dataset.sources else 0
+            renderer = renderer_of(spec.dataset, held_out) if at is None else renderers[at]
+            evaluation[data.name] = _prompt_set(held_out, renderer, limit=limit, source=data.name)
+    warnings = (*problems.remarks(), *renderers[0].remarks(next(iter(problems.training[0])).variables))
+    return replace(_joined(sources) if spec.dataset.sources else sources[0], warnings=warnings), evaluation
+
+
+def _joined(sources: Sequence[PromptSet]) -> PromptSet:
+    return PromptSet(
+        prompts=_JoinedPrompts([each.prompts for each in sources]),
+        num_dropped=sum(each.num_dropped for each in sources),
+        answers=hashlib.sha256("".join(each.checksum for each in sources).encode()).hexdigest(),
+        fingerprints=array("q", itertools.chain.from_iterable(each.fingerprints for each in sources)),
+        markup=next((each.markup for each in sources if each.markup), ""),
+    )
 
 
 def check_tokens(sets: Iterable[PromptSet], tokenizer: PreTrainedTokenizerBase, *, num_vocab: int) -> None:
@@ -111,7 +136,7 @@ def check_tokens(sets: Iterable[PromptSet], tokenizer: PreTrainedTokenizerBase, 
         return
     texts = [str(tokenizer.decode([token_id])).strip(" \ufffd") for token_id in unknown]
     pattern = re.compile("|".join(map(re.escape, texts)), re.IGNORECASE)
-    for prompts in (each.prompts for each in sets):
+    for prompts in (part for each in sets for part in _parts(each.prompts)):
         for prompt in prompts.that_may_contain(pattern) if isinstance(prompts, _LazyPrompts) else prompts:
             if (largest := max(prompt.token_ids)) >= num_vocab:
                 raise ValueError(
@@ -195,11 +220,38 @@ class _LazyPrompts(Sequence[Prompt]):
             messages=self._renderer.messages(problem) if self._renderer.is_chat else (),
             variables=problem.variables,
             source=self._source,
+            rewards=self._problems.rewards,
         )
         if self._num_tokens < _MAX_REMEMBERED_TOKENS:
             self._remembered[number] = prompt
             self._num_tokens += len(prompt.token_ids) + len(repr(prompt.row)) // 32 + 16
         return prompt
+
+
+class _JoinedPrompts(Sequence[Prompt]):
+    """The prompts of one source after those of another."""
+
+    def __init__(self, parts: Sequence[Sequence[Prompt]]) -> None:
+        self.parts = parts
+        self._starts = [0, *itertools.accumulate(map(len, parts))]
+
+    def __len__(self) -> int:
+        return self._starts[-1]
+
+    @overload
+    def __getitem__(self, index: int) -> Prompt: ...
+    @overload
+    def __getitem__(self, index: slice) -> tuple[Prompt, ...]: ...
+    def __getitem__(self, index: int | slice) -> Prompt | tuple[Prompt, ...]:
+        place = range(len(self))[index]
+        if isinstance(place, range):
+            return tuple(self[each] for each in place)
+        at = bisect.bisect(self._starts, place) - 1
+        return self.parts[at][place - self._starts[at]]
+
+
+def _parts(prompts: Sequence[Prompt]) -> Sequence[Sequence[Prompt]]:
+    return prompts.parts if isinstance(prompts, _JoinedPrompts) else [prompts]
 
 
 def _prompt_set(problems: Problems, renderer: PromptRenderer, *, limit: int, source: str) -> PromptSet:

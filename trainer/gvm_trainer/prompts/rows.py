@@ -12,7 +12,7 @@ import httpx
 import numpy as np
 
 from gvm_api.model_folder import is_hub_id
-from gvm_api.spec import DataSpec, JobSpec
+from gvm_api.spec import DatasetSpec, DataSpec, JobSpec
 from gvm_trainer.prompts.cells import Message, Row, as_question, as_text, folded, value_of
 from gvm_trainer.prompts.files.arrow import batch_rows, label_name
 from gvm_trainer.prompts.files.folders import Split, find_split, listed
@@ -74,7 +74,8 @@ class Rows:
     def require_columns(self, data: DataSpec, *, field: str) -> None:
         """Raise ValueError unless the columns with questions, answers and IDs exist, and all IDs differ."""
         self.require(data.prompt_field, field=f"{field}.promptField")
-        self.require(data.answer_field, field=f"{field}.answerField")
+        if data.answer_field:
+            self.require(data.answer_field, field=f"{field}.answerField")
         if data.id_field is not None:
             self.require(data.id_field, field=f"{field}.idField")
             self._require_unique(data.id_field, field=f"{field}.idField")
@@ -164,7 +165,7 @@ def open_rows(data: DataSpec, *, field: str, columns: Collection[str] = ()) -> R
     path = Path(data.path).expanduser()
     if path.is_file():
         _check_file(path, data, field)
-    local = _LocalRows(path, data, columns or (data.prompt_field, data.answer_field))
+    local = _LocalRows(path, data, columns or tuple(filter(None, (data.prompt_field, data.answer_field))))
     try:
         rows = PackedRows(itertools.islice(local if path.exists() else _hub_rows(data), data.limit))
     except ValueError as error:
@@ -190,9 +191,16 @@ def is_missing(data: DataSpec) -> bool:
 
 
 def by_field(spec: JobSpec) -> dict[str, DataSpec]:
-    """A job's data sets, the training set first, by the field that contains them."""
+    """A job's data sets, those for training first, by the field that contains them."""
     evaluation = {f"spec.evaluation.datasets[{index}]": data for index, data in enumerate(spec.evaluation.datasets)}
-    return {"spec.dataset": spec.dataset, **evaluation}
+    return {**training_by_field(spec), **evaluation}
+
+
+def training_by_field(spec: JobSpec) -> dict[str, DatasetSpec]:
+    """The training set, or each of its sources, by the field that contains it."""
+    if not spec.dataset.sources:
+        return {"spec.dataset": spec.dataset}
+    return {f"spec.dataset.sources[{index}]": data for index, data in enumerate(spec.dataset.sets)}
 
 
 def _check_file(path: Path, data: DataSpec, field: str) -> None:

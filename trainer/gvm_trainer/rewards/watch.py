@@ -60,16 +60,19 @@ class RewardWatch:
         """What the user should know about the first iteration's rewards, although the run can go on."""
         if batch.iteration != 1:
             return []
-        deciding = self._reward.deciding
-        responses = [
-            self._judged(group, rollout, deciding.name) for group in batch.groups for rollout in group.rollouts
-        ]
-        found = [remark] if (remark := diagnose(responses, deciding, self._run_dir)) else []
-        if self._spec.algorithm.family == "rloo" and _is_ruled(batch) and has_partial_credit(batch.rollouts):
+        found = []
+        for part in self._reward.resolved_parts:
+            groups = [g for g in batch.groups if (g.prompt.rewards or self._reward.deciding_first)[0] == part.name]
+            responses = [self._judged(group, rollout, part.name) for group in groups for rollout in group.rollouts]
+            if remark := diagnose(responses, part, self._run_dir):
+                found.append(f"reward part {part.name}: {remark}" if self._reward.parts else remark)
+        algorithm = self._spec.algorithm
+        is_discarded = algorithm.family == "rloo" and _is_ruled(batch) and not self._spec.counts_rewards
+        if is_discarded and has_partial_credit(batch.rollouts):
+            fix = "policy: uniform" if algorithm.name == "maxrl" else "algorithm.partialCredit: true"
             found.append(
                 "rewards differ among accepted or among rejected samples, but with allocation.policy "
-                f"{self._spec.allocation.policy} only the outcome counts; set policy: uniform to train on the rewards "
-                "themselves"
+                f"{self._spec.allocation.policy} only the outcome counts; set {fix} to train on the rewards themselves"
             )
         return found
 
