@@ -96,9 +96,14 @@ class RewardWatch:
         if not is_hopeless and self._num_poor < _IN_A_ROW:
             return None
         since = "" if is_hopeless else f" (half or more, {_IN_A_ROW} iterations in a row)"
+        said = str(unjudged_message(rollouts))
+        if said.startswith("environment: "):  # the episode failed before the reward was asked
+            fix = "raise environment.stepTimeoutSeconds, or correct that" if " took longer " in said else "correct that"
+        else:
+            said, fix = f"reward: {said}", self._fix(rollouts)
         return (
-            f"spec.reward: {unjudged_message(rollouts)}; {num_unjudged} of {len(rollouts)} samples of iteration "
-            f"{iteration} could not be judged{since}, and cannot be trained on: {self._fix(rollouts)}"
+            f"spec.{said}; {num_unjudged} of {len(rollouts)} samples of iteration {iteration} could not be "
+            f"judged{since}, and cannot be trained on: {fix}"
         )
 
     def _fix(self, rollouts: Sequence[Rollout]) -> str:
