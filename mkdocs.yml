@@ -41,6 +41,7 @@ nav:
   - Kubernetes cluster: tutorials/cluster.md
   - Your own data and model: tutorials/own-data.md
   - Your own reward: tutorials/own-reward.md
+  - Tools and agents: tutorials/tools.md
   - Your own policy: examples/own_policy/README.md
   - Coming from TRL or verl: tutorials/from-trl.md
   - The allocator in another trainer: tutorials/other-trainer.md
@@ -55,6 +56,8 @@ nav:
   - Word problems: examples/word-problems/README.md
   - The paper's experiments: examples/paper/README.md
 - Running jobs:
+  - Checking before a paid run: doctor.md
+  - Python client: python-client.md
   - Installation: install.md
   - Chart values: chart-values.md
   - Images: images.md

@@ -9,9 +9,10 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from gvm_api import names
+from gvm_api.changes import ANY_TIME, WHILE_SUSPENDED
 from gvm_api.spec import API_VERSION, KIND, PodSpec
 from tools.crd.definition import schema
-from tools.crd.immutability import mutable_paths
+from tools.crd.immutability import paths
 from tools.crd.rules import rules
 from tools.crd.structural import Schema
 
@@ -145,7 +146,8 @@ def _changing() -> str:
         "## Changing a running job\n\nAfter a job has started (`status.startTime` is set), only these fields can be "
         "changed:"
     )
-    return f"{head}\n\n" + "\n".join(f"- `{path}`" for path in mutable_paths())
+    always, suspended = (", ".join(f"`{path}`" for path in paths(each)) for each in (ANY_TIME, WHILE_SUSPENDED))
+    return f"{head}\n\n- At any time: {always}.\n- While the job is suspended: {suspended}."
 
 
 if __name__ == "__main__":

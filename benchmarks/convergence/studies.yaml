@@ -251,3 +251,31 @@ word-problems:
   designs:
     gvm: {algorithm.promptsPerIteration: 512, allocation.samplesPerPrompt: 0.25}
     uniform: {algorithm.promptsPerIteration: 128, allocation: {policy: uniform, samplesPerPrompt: 1}}
+
+# Total cost. Every design decides at GPU-like prices, and those with replay run for half as long, which costs as much.
+cost-nine: &cost
+  job: examples/nine.yaml
+  lab: true
+  seeds: [200, 201, 202]
+  greedy: true
+  settings: &priced
+    algorithm.maxIterations: 12
+    evaluation.everyIterations: 4
+    allocation.cost: total
+    allocation.prices: {prefilled: 0.62, trained: 3.1}
+  designs: &raftpp-by-cost
+    gvm: {}
+    uniform-1: &one-each
+      algorithm.promptsPerIteration: 128
+      allocation.policy: uniform
+      allocation.samplesPerPrompt: 1
+    uniform-replay:
+      <<: *one-each
+      algorithm.replay.responsesPerIteration: 128
+      algorithm.maxIterations: 6
+      evaluation.everyIterations: 3
+
+cost-arithmetic: {<<: *cost, job: examples/arithmetic.yaml}
+cost-sorting: {<<: *cost, job: examples/sorting.yaml}
+cost-countdown: {<<: *cost, job: examples/countdown.yaml}
+cost-calculator: {<<: *cost, job: examples/calculator.yaml, designs: {<<: *raftpp-by-cost}}

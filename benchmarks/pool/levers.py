@@ -48,6 +48,7 @@ class Levers:
         self._truths = [predictions.true_rates(accepted, generator) for _ in range(_NUM_TRUTHS)]
         features = np.stack([prompt.features for prompt in pool])
         self.rates = predictions.predicted_rates(features, accepted)
+        self._free_rates = predictions.predicted_rates(np.log([[prompt.num_tokens] for prompt in pool]), accepted)
         self._head_norms = by_response(pool, [[each.head_norm for each in prompt.projected] for prompt in pool])
         own = np.ma.array(self._head_norms, mask=~accepted).mean(axis=1).filled(np.nan)
         self._own_norms = np.where(np.isnan(own), np.nanmean(own), own)
@@ -66,6 +67,10 @@ class Levers:
             "prompts by p": self._choice(designs, one, one, is_weighted=True),
             "prompts by p and G": self._choice(designs, self._own_norms, self._predicted_norms, is_weighted=True),
             "prompts by p q², unweighted": self._choice(designs, one, one, is_weighted=False),
+            "the same, by the prompt's length": (
+                None,
+                self._choice(designs, one, one, is_weighted=False, reads=False)[1],
+            ),
             "baseline p": (_mean(map(designs.with_baseline, self._truths)), designs.with_baseline(self.rates)),
             "baseline weighted": (
                 _mean(designs.with_baseline(self._weighted(squares, rates)) for rates in self._truths),
@@ -89,7 +94,7 @@ class Levers:
         return Gain(float(design.efficiency() / reference.efficiency()), float(low), float(high))
 
     def _choice(
-        self, designs: Designs, own_norms: np.ndarray, norms: np.ndarray, *, is_weighted: bool
+        self, designs: Designs, own_norms: np.ndarray, norms: np.ndarray, *, is_weighted: bool, reads: bool = True
     ) -> tuple[Design, Design]:
         """With weights, chances follow √(p G²/cost). Without, they are those of gvm's single round."""
         accepted, prices, prompt = self._accepted, designs.prices, designs.prompt_tokens[:, 0]
@@ -104,7 +109,7 @@ class Levers:
 
         return (
             _best(_mean(design(p, own_norms, each, reads=False) for p in self._truths) for each in _QUANTILES),
-            _best(design(self.rates, norms, each, reads=True) for each in _QUANTILES),
+            _best(design(self.rates if reads else self._free_rates, norms, each, reads=reads) for each in _QUANTILES),
         )
 
     def _weighted(self, squares: np.ndarray, rates: np.ndarray) -> np.ndarray:

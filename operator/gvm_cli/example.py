@@ -12,6 +12,7 @@ from gvm_cli.terminal import exit_on_problems
 
 EXAMPLES = {
     "arithmetic": "a tiny model learns to add numbers; start here",
+    "calculator": "a tiny model learns to use a tool over several turns",
     "countdown": "a tiny model learns to reach a target number, with a reward in Python",
     "skills": "a tiny model learns when to use which of five operations",
     "sorting": "a tiny model learns to sort by swapping, with a reward in Python",

@@ -10,6 +10,8 @@ spec:
     trustRemoteCode: false
     revision: v1.0
     chatTemplate: '{{ messages }}'
+    responseTemplate:
+      version: 1
     chatTemplateArgs:
       reasoning_effort: low
     chatTemplateKwargs:
