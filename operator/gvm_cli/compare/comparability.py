@@ -18,7 +18,7 @@ from gvm_cli.compare.differences import (
 )
 from gvm_cli.compare.groups import Group
 from gvm_cli.records.run import Run
-from gvm_cli.records.run_directory import by_path
+from gvm_cli.records.run_directory import OF_WORKERS, by_path, is_among
 
 DEFAULT_TOKEN_TOLERANCE = 0.1
 _BUDGET_TOLERANCE = 0.01
@@ -36,6 +36,7 @@ _MUST_MATCH = (
     "learner.learningRateSchedule",
     "learner.weightDecay",
     "learner.adamBetas",
+    "learner.adamEpsilon",
     "learner.maxGradNorm",
     "learner.deepspeed",
     "rollout.maxResponseTokens",
@@ -48,9 +49,7 @@ _MAY_DIFFER = (
     "algorithm.maxIterations",
     "algorithm.promptsPerIteration",
     "algorithm.replay.",
-    "reward.workers",
-    "reward.concurrency",
-    "environment.concurrency",
+    *OF_WORKERS,
     # How a server uses its machine does not affect the samples.
     "rollout.engineArgs.gpu-memory-utilization",
     "rollout.engineArgs.tensor-parallel-size",
@@ -187,5 +186,5 @@ def _differing(
 ) -> Iterator[tuple[str, object, object]]:
     left, right = (by_path(run.job.spec.model_dump(mode="json", by_alias=True)) for run in (a, b))
     for key in sorted(left.keys() | right.keys()):
-        if key.startswith(prefixes) and not key.startswith(exempt) and left.get(key) != right.get(key):
+        if key.startswith(prefixes) and not is_among(key, exempt) and left.get(key) != right.get(key):
             yield key, left.get(key), right.get(key)

@@ -6,6 +6,7 @@ import re
 import tempfile
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import IO, Any
 
@@ -20,13 +21,20 @@ from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus
 from gvm_operator.children import manifests
 
+OF_WORKERS = (
+    "reward.concurrency", "reward.retries", "reward.workerMemoryGib", "reward.workers",
+    "reward.parts.*.concurrency", "reward.parts.*.retries", "environment.concurrency", "environment.workerMemoryGib",
+)  # fmt: skip
+"""Fields that only say how rewards and environments use their machine."""
+
 _MAY_CHANGE = (
     "algorithm.maxIterations", "allocator.", "code", "commonMetadata", "evaluation.everyIterations", "managedBy",
     "runPolicy.", "storage.", "suspend", "weightSync.parityTolerance", "weightSync.timeoutSeconds",
     "learner.collectiveTimeoutSeconds", "learner.env", "learner.gradientCheckpointing", "learner.microBatchTokens",
     "learner.offload", "learner.processesPerNode", "learner.resources", "learner.zeroStage",
     "learner.deepspeed.optimizer", "learner.deepspeed.scheduler",  # earlier releases accepted and ignored them
-    "reward.timeoutSeconds", "reward.workerMemoryGib", "reward.workers",
+    "learner.reportTo",
+    *OF_WORKERS, "reward.timeoutSeconds", "reward.parts.*.timeoutSeconds", "environment.stepTimeoutSeconds",
     "rollout.concurrency", "rollout.engineArgs", "rollout.env", "rollout.replicas", "rollout.request",
     "rollout.resources",
 )  # fmt: skip
@@ -187,8 +195,13 @@ def _changes(job: GVMTrainingJob, recorded: GVMTrainingJob) -> dict[str, tuple[o
     return {
         key: (before.get(key), now.get(key))
         for key in sorted(before.keys() | now.keys())
-        if before.get(key) != now.get(key) and not key.startswith(_MAY_CHANGE)
+        if before.get(key) != now.get(key) and not is_among(key, _MAY_CHANGE)
     }
+
+
+def is_among(path: str, patterns: Sequence[str]) -> bool:
+    """Whether the path of a field starts with one of the patterns, in which * stands for a name."""
+    return any(fnmatchcase(path, f"{pattern}*") for pattern in patterns)
 
 
 def by_path(value: Any, path: str = "") -> dict[str, Any]:

@@ -59,8 +59,12 @@ def sample_rows(iteration: int, groups: Sequence[Group]) -> list[Row]:
 def _as_text(answer: Any) -> str:
     if isinstance(answer, str):
         return answer
-    # A tool may return half of a surrogate pair, which Parquet cannot store except as JSON's escape.
-    return json.dumps(answer, ensure_ascii=False, default=str).encode(errors="backslashreplace").decode()
+    return _encodable(json.dumps(answer, ensure_ascii=False, default=str))
+
+
+def _encodable(text: str) -> str:
+    """A tool may return half of a surrogate pair, which UTF-8 only has room for as an escape."""
+    return text.encode(errors="backslashreplace").decode()
 
 
 def preview_rows(rows: Sequence[Row]) -> list[Row]:
@@ -91,7 +95,7 @@ def _preview(row: Row) -> Row:
     parts = transcript(json.loads(row["messages"]))
     if (num_hidden := len(parts) - _PREVIEW_PARTS) > 0:
         parts[_PREVIEW_PARTS // 2 : -_PREVIEW_PARTS // 2] = [("…", f"{num_hidden} more; gvm samples prints all")]
-    return shown | {"transcript": [[label, _cut(text)] for label, text in parts]}
+    return shown | {"transcript": [[_encodable(label), _encodable(_cut(text))] for label, text in parts]}
 
 
 def _cut(value: Any) -> Any:

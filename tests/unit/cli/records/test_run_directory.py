@@ -257,6 +257,19 @@ def test_a_resumed_job_may_change_what_does_not_affect_the_result(tmp_path: Path
     run_directory.check_same_job(job_with(**changed), tmp_path / "a")
 
 
+def test_a_resumed_job_may_change_the_limits_of_its_parts_and_tools_but_not_a_weight(tmp_path: Path) -> None:
+    def spec(weight: float = 1.0, **limits: int) -> dict[str, Any]:
+        part = {"name": "right", "type": "python", "function": "task:score", "weight": weight}
+        seconds = {"timeoutSeconds": 9} if limits else {}
+        steps = {"stepTimeoutSeconds": 9, "workerMemoryGib": 9} if limits else {}
+        return {"reward": {"parts": [part | limits | seconds]}, "environment": {"tools": ["task:add"]} | limits | steps}
+
+    (tmp_path / "job.yaml").write_text(json.dumps(new_job("a", **spec())))
+    run_directory.check_same_job(job_with(**spec(concurrency=3)), tmp_path)
+    with pytest.raises(InvalidJobError, match=r"^spec\.reward\.parts\.right\.weight: 2\.0 differs"):
+        run_directory.check_same_job(job_with(**spec(weight=2.0)), tmp_path)
+
+
 def test_a_run_resumes_without_the_scheduler_that_is_no_longer_accepted(tmp_path: Path) -> None:
     recorded = new_job("a", learner={"deepspeed": {"scheduler": {"type": "WarmupLR"}}})
     (tmp_path / "job.yaml").write_text(json.dumps(recorded))

@@ -9,6 +9,7 @@ from drawn_samples import rollout_of
 from featured_records import MESSAGES
 from typer.testing import CliRunner
 
+from gvm_allocator.live.run_record import RunRecord
 from gvm_cli.main import app
 from gvm_trainer.records.run_directory import Records
 from gvm_trainer.records.sample_rows import preview_rows, sample_rows
@@ -77,6 +78,8 @@ def test_gvm_samples_prints_and_finds_the_episodes_that_were_written(tmp_path: P
     odd = episode([{"role": "tool", "content": 'say "\ud83d"\x1b[2J'}], "math/odd")
     groups = [episode(MESSAGES), odd, group("plain", 0.5, [sample("plain", 0, "rejected")])]
     Records(tmp_path, saves_samples=True).write_samples(1, groups)
+
+    assert RunRecord(tmp_path).samples() is not None, "the live page can send them"
 
     def printed(*options: str) -> str:
         result = CliRunner().invoke(app, ["samples", str(tmp_path), *options])
