@@ -191,9 +191,10 @@ spec:
                     type: string
                     description: A .jsonl, .json, .parquet, .csv or .tsv file, also
                       compressed (.gz), a directory of such files or one that `datasets`
-                      saved, or the hub ID of a Hugging Face data set.
-                    minLength: 1
+                      saved, or the hub ID of a Hugging Face data set. Required unless
+                      there are `sources`.
                     maxLength: 4096
+                    default: ''
                   config:
                     type: string
                     description: 'Configuration of a hub data set, the `name` argument
@@ -213,10 +214,11 @@ spec:
                     default: prompt
                   answerField:
                     type: string
-                    description: Column with the correct answer, which is passed to
-                      the reward. `a.b` is the entry b of the objects in column a,
-                      such as reward_model.ground_truth. Rows with an empty answer
-                      are left out.
+                    description: 'Column with the correct answer, which is passed
+                      to the reward. `a.b` is the entry b of the objects in column
+                      a, such as reward_model.ground_truth. Rows with an empty answer
+                      are left out. "": the rows have no answers, and the reward needs
+                      none.'
                     maxLength: 253
                     default: answer
                   idField:
@@ -230,6 +232,82 @@ spec:
                     description: 'Number of rows to use, from the first one. Unset:
                       all rows.'
                     minimum: 1
+                  sources:
+                    type: array
+                    description: Several data sets in place of `path`, mixed by weight.
+                    maxItems: 32
+                    default: []
+                    items:
+                      type: object
+                      description: One data set of a mixture. Fields that are unset
+                        have the value in `dataset`, which describes them.
+                      properties:
+                        name:
+                          type: string
+                          description: Name of the source in reports, and the beginning
+                            of its prompts' IDs.
+                          pattern: ^[a-z0-9]([a-z0-9_-]*[a-z0-9])?$
+                          minLength: 1
+                          maxLength: 40
+                        path:
+                          type: string
+                          description: A file, a directory or a hub ID.
+                          minLength: 1
+                          maxLength: 4096
+                        weight:
+                          type: number
+                          description: The source's share of each iteration's prompts
+                            is its weight divided by all weights, whatever its size.
+                            Its share of the samples is up to the allocation.
+                          minimum: 0
+                          exclusiveMinimum: true
+                        rewards:
+                          type: array
+                          description: 'Names of the `reward.parts` that judge this
+                            source. The first decides acceptance. Unset: all parts.'
+                          maxItems: 16
+                          items:
+                            type: string
+                            pattern: ^[a-z0-9]([a-z0-9_-]*[a-z0-9])?$
+                            minLength: 1
+                            maxLength: 40
+                          x-kubernetes-list-type: atomic
+                        config:
+                          type: string
+                          description: Configuration of a hub data set.
+                          maxLength: 253
+                        split:
+                          type: string
+                          description: Split of a hub data set or a directory.
+                          maxLength: 253
+                        promptField:
+                          type: string
+                          description: Column with the question.
+                          maxLength: 253
+                        answerField:
+                          type: string
+                          description: Column with the correct answer.
+                          maxLength: 253
+                        idField:
+                          type: string
+                          description: Column with a unique ID for each row.
+                          maxLength: 253
+                        limit:
+                          type: integer
+                          description: Number of rows to use, from the first one.
+                          minimum: 1
+                        systemPrompt:
+                          type: string
+                          description: System message placed before the question.
+                          maxLength: 65536
+                        promptTemplate:
+                          type: string
+                          description: Template of the user message.
+                          maxLength: 65536
+                      required:
+                      - name
+                      - path
+                    x-kubernetes-list-type: atomic
                   systemPrompt:
                     type: string
                     description: 'System message placed before the question, except
@@ -263,8 +341,6 @@ spec:
                     description: Draw prompts in random order, reshuffled every epoch.
                       The order depends only on algorithm.seed.
                     default: true
-                required:
-                - path
                 x-kubernetes-validations:
                 - rule: self.promptTemplate.matches('[{][^{}]+[}]')
                   message: promptTemplate contains no column; write {prompt} where
@@ -2506,10 +2582,11 @@ spec:
                           maxLength: 253
                         answerField:
                           type: string
-                          description: Column with the correct answer, which is passed
+                          description: 'Column with the correct answer, which is passed
                             to the reward. `a.b` is the entry b of the objects in
                             column a, such as reward_model.ground_truth. Rows with
-                            an empty answer are left out.
+                            an empty answer are left out. "": the rows have no answers,
+                            and the reward needs none.'
                           maxLength: 253
                         idField:
                           type: string
@@ -2528,6 +2605,26 @@ spec:
                           pattern: ^[a-z0-9]([a-z0-9_-]*[a-z0-9])?$
                           minLength: 1
                           maxLength: 40
+                        source:
+                          type: string
+                          description: 'The entry of `dataset.sources` whose templates
+                            and rewards this set has. Unset: the one with the same
+                            name, or else with the same path, or else those of `dataset`.'
+                          pattern: ^[a-z0-9]([a-z0-9_-]*[a-z0-9])?$
+                          minLength: 1
+                          maxLength: 40
+                        rewards:
+                          type: array
+                          description: 'Names of the `reward.parts` that judge this
+                            set. The first decides acceptance. Unset: those of its
+                            source, or all parts.'
+                          maxItems: 16
+                          items:
+                            type: string
+                            pattern: ^[a-z0-9]([a-z0-9_-]*[a-z0-9])?$
+                            minLength: 1
+                            maxLength: 40
+                          x-kubernetes-list-type: atomic
                         holdOut:
                           type: integer
                           description: 'Number of rows to evaluate on, spread over
@@ -2542,6 +2639,16 @@ spec:
                             is the mean over them (avg@k). Needs a temperature above
                             0 if more than 1.
                           minimum: 1
+                        passAt:
+                          type: array
+                          description: 'Values of k, at most `samples`, for which
+                            pass@k is reported: the chance that one of k responses
+                            is accepted.'
+                          maxItems: 8
+                          items:
+                            type: integer
+                            minimum: 1
+                          x-kubernetes-list-type: atomic
                         temperature:
                           type: number
                           description: Sampling temperature. 0, the default, is greedy
@@ -2569,6 +2676,23 @@ spec:
                     x-kubernetes-list-type: map
                     x-kubernetes-list-map-keys:
                     - name
+                  stop:
+                    type: object
+                    description: 'When to end the job early. Unset: it runs until
+                      algorithm.maxIterations.'
+                    properties:
+                      atAccuracy:
+                        type: number
+                        description: Stop at the first evaluation with at least this
+                          accuracy, between 0 and 1.
+                        maximum: 1
+                        minimum: 0
+                        exclusiveMinimum: true
+                      patience:
+                        type: integer
+                        description: Stop after this many evaluations in a row without
+                          a new best accuracy.
+                        minimum: 1
               storage:
                 type: object
                 description: Where checkpoints, samples and metrics are kept.

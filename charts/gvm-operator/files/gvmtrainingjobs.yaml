@@ -74,7 +74,8 @@ spec:
                   path:
                     type: string
                     description: Hugging Face hub ID, or a directory that both the
-                      servers and the learner can read.
+                      servers and the learner can read. If it contains a PEFT adapter,
+                      training starts from that adapter and the model that it names.
                     minLength: 1
                     maxLength: 4096
                   revision:
@@ -109,6 +110,19 @@ spec:
                       for its row.'
                     maxProperties: 32
                     default: {}
+                    x-kubernetes-preserve-unknown-fields: true
+                  chatTemplateArgs:
+                    type: object
+                    description: Another name for chatTemplateKwargs. If both set
+                      a variable, this one counts.
+                    maxProperties: 32
+                    default: {}
+                    x-kubernetes-preserve-unknown-fields: true
+                  responseTemplate:
+                    type: object
+                    description: 'How tool calls are read from a response, as a `response_template`
+                      of transformers. Unset: the tokenizer''s own, or the one that
+                      TRL has for its chat template. Only used with `environment`.'
                     x-kubernetes-preserve-unknown-fields: true
                   lora:
                     type: object
@@ -177,9 +191,10 @@ spec:
                     type: string
                     description: A .jsonl, .json, .parquet, .csv or .tsv file, also
                       compressed (.gz), a directory of such files or one that `datasets`
-                      saved, or the hub ID of a Hugging Face data set.
-                    minLength: 1
+                      saved, or the hub ID of a Hugging Face data set. Required unless
+                      there are `sources`.
                     maxLength: 4096
+                    default: ''
                   config:
                     type: string
                     description: 'Configuration of a hub data set, the `name` argument
@@ -199,10 +214,11 @@ spec:
                     default: prompt
                   answerField:
                     type: string
-                    description: Column with the correct answer, which is passed to
-                      the reward. `a.b` is the entry b of the objects in column a,
-                      such as reward_model.ground_truth. Rows with an empty answer
-                      are left out.
+                    description: 'Column with the correct answer, which is passed
+                      to the reward. `a.b` is the entry b of the objects in column
+                      a, such as reward_model.ground_truth. Rows with an empty answer
+                      are left out. "": the rows have no answers, and the reward needs
+                      none.'
                     maxLength: 253
                     default: answer
                   idField:
@@ -216,6 +232,82 @@ spec:
                     description: 'Number of rows to use, from the first one. Unset:
                       all rows.'
                     minimum: 1
+                  sources:
+                    type: array
+                    description: Several data sets in place of `path`, mixed by weight.
+                    maxItems: 32
+                    default: []
+                    items:
+                      type: object
+                      description: One data set of a mixture. Fields that are unset
+                        have the value in `dataset`, which describes them.
+                      properties:
+                        name:
+                          type: string
+                          description: Name of the source in reports, and the beginning
+                            of its prompts' IDs.
+                          pattern: ^[a-z0-9]([a-z0-9_-]*[a-z0-9])?$
+                          minLength: 1
+                          maxLength: 40
+                        path:
+                          type: string
+                          description: A file, a directory or a hub ID.
+                          minLength: 1
+                          maxLength: 4096
+                        weight:
+                          type: number
+                          description: The source's share of each iteration's prompts
+                            is its weight divided by all weights, whatever its size.
+                            Its share of the samples is up to the allocation.
+                          minimum: 0
+                          exclusiveMinimum: true
+                        rewards:
+                          type: array
+                          description: 'Names of the `reward.parts` that judge this
+                            source. The first decides acceptance. Unset: all parts.'
+                          maxItems: 16
+                          items:
+                            type: string
+                            pattern: ^[a-z0-9]([a-z0-9_-]*[a-z0-9])?$
+                            minLength: 1
+                            maxLength: 40
+                          x-kubernetes-list-type: atomic
+                        config:
+                          type: string
+                          description: Configuration of a hub data set.
+                          maxLength: 253
+                        split:
+                          type: string
+                          description: Split of a hub data set or a directory.
+                          maxLength: 253
+                        promptField:
+                          type: string
+                          description: Column with the question.
+                          maxLength: 253
+                        answerField:
+                          type: string
+                          description: Column with the correct answer.
+                          maxLength: 253
+                        idField:
+                          type: string
+                          description: Column with a unique ID for each row.
+                          maxLength: 253
+                        limit:
+                          type: integer
+                          description: Number of rows to use, from the first one.
+                          minimum: 1
+                        systemPrompt:
+                          type: string
+                          description: System message placed before the question.
+                          maxLength: 65536
+                        promptTemplate:
+                          type: string
+                          description: Template of the user message.
+                          maxLength: 65536
+                      required:
+                      - name
+                      - path
+                    x-kubernetes-list-type: atomic
                   systemPrompt:
                     type: string
                     description: 'System message placed before the question, except
@@ -249,8 +341,6 @@ spec:
                     description: Draw prompts in random order, reshuffled every epoch.
                       The order depends only on algorithm.seed.
                     default: true
-                required:
-                - path
                 x-kubernetes-validations:
                 - rule: self.promptTemplate.matches('[{][^{}]+[}]')
                   message: promptTemplate contains no column; write {prompt} where
@@ -266,7 +356,10 @@ spec:
                 description: How responses are judged.
                 default:
                   type: math
+                  retries: 3
+                  parts: []
                   skipSpecialTokens: true
+                  requireFinished: false
                   acceptThreshold: 1.0
                   timeoutSeconds: 5.0
                   workers: 2
@@ -276,12 +369,16 @@ spec:
                     type: string
                     description: 'math: compare numbers and LaTeX expressions with
                       math-verify. exact: compare the extracted answer as text. regex:
-                      search the response for a pattern. python: call your own function.'
+                      search the response for a pattern. python: call your own function.
+                      http: ask a service. environment: take what the environment
+                      or the agent gives.'
                     enum:
                     - math
                     - exact
                     - regex
                     - python
+                    - http
+                    - environment
                     default: math
                   pattern:
                     type: string
@@ -293,10 +390,188 @@ spec:
                     maxLength: 65536
                   function:
                     type: string
-                    description: Function for the type python, as `package.module:function`.
-                      Called as function(completion, answer), it returns a number
-                      or a bool.
+                    description: Function for the type python, as `package.module:function`,
+                      plain or async. It takes (completion, answer) and returns a
+                      number or a bool, or has the signature of a reward for TRL or
+                      verl.
                     maxLength: 253
+                  arguments:
+                    type: object
+                    description: 'python: further keyword arguments. A function or
+                      class that takes just these is called once, and has to return
+                      the reward function. http: further fields of each request.'
+                    x-kubernetes-preserve-unknown-fields: true
+                  url:
+                    type: string
+                    description: Address for the type http. It gets a POST with the
+                      JSON fields prompt, response, label (the answer) and row, and
+                      replies with a number, or an object with `score` or `reward`.
+                    maxLength: 2048
+                  headers:
+                    type: object
+                    description: 'Headers for the type http, with variables of the
+                      learner in place of keys: {Authorization: "Bearer ${KEY}"}.'
+                    maxProperties: 8
+                    additionalProperties:
+                      type: string
+                      maxLength: 253
+                  retries:
+                    type: integer
+                    description: 'For the type http: further attempts after a timeout,
+                      a lost connection, or the status 408, 429 or 5xx. If all fail,
+                      the response is not judged.'
+                    minimum: 0
+                    maximum: 10
+                    default: 3
+                  includeThinking:
+                    type: boolean
+                    description: 'Whether the reward sees a response''s thoughts (`<think>...</think>`).
+                      If not, it gets what follows them, and nothing if they never
+                      end. Unset: only the types python and http see them, and a `pattern`
+                      that contains one of the tags.'
+                  parts:
+                    type: array
+                    description: Several rewards in place of `type`. A response gets
+                      their weighted sum, and is not judged if one of them fails.
+                      A function for TRL that returns None is left out of the sum.
+                    maxItems: 16
+                    default: []
+                    items:
+                      type: object
+                      description: One term of a reward that is a weighted sum.
+                      properties:
+                        type:
+                          type: string
+                          description: 'math: compare numbers and LaTeX expressions
+                            with math-verify. exact: compare the extracted answer
+                            as text. regex: search the response for a pattern. python:
+                            call your own function. http: ask a service. environment:
+                            take what the environment or the agent gives.'
+                          enum:
+                          - math
+                          - exact
+                          - regex
+                          - python
+                          - http
+                          - environment
+                        pattern:
+                          type: string
+                          description: 'Regular expression. math and exact: its one
+                            group captures the final answer; the last match counts.
+                            Unset: math looks for an answer that the response declares,
+                            and exact compares the whole response. regex: a response
+                            that matches is accepted; `{answer}` is replaced by the
+                            row''s answer.'
+                          maxLength: 65536
+                        function:
+                          type: string
+                          description: Function for the type python, as `package.module:function`,
+                            plain or async. It takes (completion, answer) and returns
+                            a number or a bool, or has the signature of a reward for
+                            TRL or verl.
+                          maxLength: 253
+                        arguments:
+                          type: object
+                          description: 'python: further keyword arguments. A function
+                            or class that takes just these is called once, and has
+                            to return the reward function. http: further fields of
+                            each request.'
+                          x-kubernetes-preserve-unknown-fields: true
+                        url:
+                          type: string
+                          description: Address for the type http. It gets a POST with
+                            the JSON fields prompt, response, label (the answer) and
+                            row, and replies with a number, or an object with `score`
+                            or `reward`.
+                          maxLength: 2048
+                        headers:
+                          type: object
+                          description: 'Headers for the type http, with variables
+                            of the learner in place of keys: {Authorization: "Bearer
+                            ${KEY}"}.'
+                          maxProperties: 8
+                          additionalProperties:
+                            type: string
+                            maxLength: 253
+                        retries:
+                          type: integer
+                          description: 'For the type http: further attempts after
+                            a timeout, a lost connection, or the status 408, 429 or
+                            5xx. If all fail, the response is not judged.'
+                          minimum: 0
+                          maximum: 10
+                        includeThinking:
+                          type: boolean
+                          description: 'Whether the reward sees a response''s thoughts
+                            (`<think>...</think>`). If not, it gets what follows them,
+                            and nothing if they never end. Unset: only the types python
+                            and http see them, and a `pattern` that contains one of
+                            the tags.'
+                        name:
+                          type: string
+                          description: Name of the part in `acceptBy`, metrics and
+                            reports.
+                          pattern: ^[a-z0-9]([a-z0-9_-]*[a-z0-9])?$
+                          minLength: 1
+                          maxLength: 40
+                        weight:
+                          type: number
+                          description: Factor of this part in the sum. With 0 it is
+                            only reported, or only decides acceptance.
+                        acceptThreshold:
+                          type: number
+                          description: 'What this part has to reach, before its weight,
+                            if it decides acceptance. Unset: reward.acceptThreshold.'
+                        timeoutSeconds:
+                          type: number
+                          description: 'Seconds allowed for one response. Unset: reward.timeoutSeconds.'
+                          minimum: 0
+                          exclusiveMinimum: true
+                        concurrency:
+                          type: integer
+                          description: 'Responses that this part judges at the same
+                            time. Unset: reward.concurrency.'
+                          minimum: 1
+                          maximum: 4096
+                      required:
+                      - name
+                      x-kubernetes-validations:
+                      - rule: self.type != 'regex' || has(self.pattern)
+                        message: 'type regex needs pattern; add pattern: ''...{answer}...'''
+                      - rule: self.type != 'python' || has(self.__function__)
+                        message: 'type python needs function; add function: package.module:function'
+                      - rule: self.type in ['math', 'exact', 'regex'] || !has(self.pattern)
+                        message: pattern is not used by this type; remove it
+                      - rule: '!has(self.pattern) || !self.pattern.matches(''[\\x00-\\x08\\x0b\\x0c\\x0e-\\x1f]'')'
+                        message: pattern contains a control character; use single
+                          quotes for text with \
+                      - rule: self.type == 'python' || !has(self.__function__)
+                        message: 'function is only used by type python; remove it,
+                          or set type: python'
+                      - rule: '!has(self.__function__) || self.__function__.matches(''^[\\p{L}\\p{N}_.]+:[\\p{L}\\p{N}_]+$'')'
+                        message: function is not a function's name; write package.module:function
+                      - rule: self.type != 'http' || has(self.url)
+                        message: 'type http needs url; add url: http://judge:8000/score'
+                      - rule: self.type == 'http' || (!has(self.url) && (!has(self.headers)
+                          || size(self.headers) == 0))
+                        message: 'url and headers are only used by type http; remove
+                          them, or set type: http'
+                      - rule: '!has(self.url) || self.url.matches(''^https?://[^ /@?#]+([/?][^
+                          ]*)?$'')'
+                        message: url is not an address without a password; write http://HOST:PORT/PATH,
+                          and use headers
+                      - rule: '!has(self.headers) || self.headers.all(name, self.headers[name].matches(''[$][{][A-Za-z_][A-Za-z0-9_]*[}]''))'
+                        message: headers need a variable in each value, because a
+                          job is no place for keys; write 'Bearer ${JUDGE_KEY}'
+                    x-kubernetes-list-type: atomic
+                  acceptBy:
+                    type: string
+                    description: The part that decides whether a response is accepted.
+                      Required with several parts, so that a reward for the format
+                      cannot make a wrong answer count as right.
+                    pattern: ^[a-z0-9]([a-z0-9_-]*[a-z0-9])?$
+                    minLength: 1
+                    maxLength: 40
                   skipSpecialTokens:
                     type: boolean
                     description: Remove the tokenizer's special tokens from a response
@@ -304,34 +579,43 @@ spec:
                       of them. The tags around thoughts, such as `<think>`, always
                       stay, and the token that ends a response never does.
                     default: true
-                  includeThinking:
+                  requireFinished:
                     type: boolean
-                    description: 'Whether the reward sees a response''s thoughts (`<think>...</think>`).
-                      If not, it gets what follows them, and nothing if they never
-                      end. Unset: only the type python sees them, and a `pattern`
-                      that contains one of the tags.'
+                    description: Reject a response that was cut off at the token limit,
+                      with the reward 0, in training and in evaluations. Set it if
+                      the reward takes the last number, which an unfinished response
+                      gets right by luck.
+                    default: false
                   acceptThreshold:
                     type: number
-                    description: 'Responses with at least this reward count as accepted.
-                      raft and raftpp train only on accepted responses. Other algorithms
-                      train on the reward itself, except with policies such as gvm
-                      that stop sampling a prompt depending on its results: then it
-                      only matters whether a response is accepted.'
+                    description: Responses with at least this reward count as accepted;
+                      with `parts`, the reward of `acceptBy` counts, before its weight.
+                      The budget is divided by acceptance rates, and raft and raftpp
+                      train only on accepted responses.
                     default: 1.0
                   timeoutSeconds:
                     type: number
-                    description: Seconds allowed for judging one response. After that
-                      the worker is killed, and the response counts as a timeout,
-                      not as a wrong answer.
+                    description: Seconds allowed for judging one response, or for
+                      one request to a service. After that the response counts as
+                      a timeout, not as a wrong answer.
                     minimum: 0
                     exclusiveMinimum: true
                     default: 5.0
                   workers:
                     type: integer
-                    description: Number of processes that judge responses. Raise it
-                      if the metric gvm_queue_depth shows a growing verifier queue.
+                    description: Number of processes that judge responses, for each
+                      part. Raise it if the metric gvm_queue_depth shows a growing
+                      verifier queue.
                     minimum: 1
                     default: 2
+                  concurrency:
+                    type: integer
+                    description: 'Responses that are judged at the same time, by each
+                      part. Unset: 512 for services and async functions, and one per
+                      worker for plain functions. Above `workers`, plain functions
+                      run in threads, which helps if they wait.'
+                    minimum: 1
+                    maximum: 4096
                   workerMemoryGib:
                     type: number
                     description: Memory of one verifier process (GiB). One that takes
@@ -345,8 +629,8 @@ spec:
                   message: 'type regex needs pattern; add pattern: ''...{answer}...'''
                 - rule: self.type != 'python' || has(self.__function__)
                   message: 'type python needs function; add function: package.module:function'
-                - rule: self.type != 'python' || !has(self.pattern)
-                  message: pattern is not used by the type python; remove it
+                - rule: self.type in ['math', 'exact', 'regex'] || !has(self.pattern)
+                  message: pattern is not used by this type; remove it
                 - rule: '!has(self.pattern) || !self.pattern.matches(''[\\x00-\\x08\\x0b\\x0c\\x0e-\\x1f]'')'
                   message: pattern contains a control character; use single quotes
                     for text with \
@@ -355,19 +639,155 @@ spec:
                     type: python'
                 - rule: '!has(self.__function__) || self.__function__.matches(''^[\\p{L}\\p{N}_.]+:[\\p{L}\\p{N}_]+$'')'
                   message: function is not a function's name; write package.module:function
+                - rule: self.type != 'http' || has(self.url)
+                  message: 'type http needs url; add url: http://judge:8000/score'
+                - rule: self.type == 'http' || (!has(self.url) && (!has(self.headers)
+                    || size(self.headers) == 0))
+                  message: 'url and headers are only used by type http; remove them,
+                    or set type: http'
+                - rule: '!has(self.url) || self.url.matches(''^https?://[^ /@?#]+([/?][^
+                    ]*)?$'')'
+                  message: url is not an address without a password; write http://HOST:PORT/PATH,
+                    and use headers
+                - rule: '!has(self.headers) || self.headers.all(name, self.headers[name].matches(''[$][{][A-Za-z_][A-Za-z0-9_]*[}]''))'
+                  message: headers need a variable in each value, because a job is
+                    no place for keys; write 'Bearer ${JUDGE_KEY}'
+                - rule: size(self.parts) == 0 || (self.type == 'math' && !has(self.pattern))
+                  message: parts replace type and its settings; remove them, and give
+                    them to a part
+                - rule: self.parts.all(a, self.parts.exists_one(b, a.name == b.name))
+                  message: parts use a name twice; give each part a different name
+                - rule: size(self.parts) < 2 || has(self.acceptBy)
+                  message: parts need acceptBy; add the name of the part that says
+                    if an answer is right
+                - rule: '!has(self.acceptBy) || self.parts.exists(part, part.name
+                    == self.acceptBy)'
+                  message: acceptBy is not the name of a part; write one of their
+                    names
+              code:
+                type: object
+                description: 'Your own rewards, tools and agents, without building
+                  an image. Unset: modules are imported from the learner''s working
+                  directory and its PYTHONPATH.'
+                properties:
+                  path:
+                    type: string
+                    description: The folder on your machine, relative to where you
+                      call `gvm run`. Modules are imported from it. In a cluster,
+                      configMap or volume takes its place, also in the paths of data
+                      sets.
+                    minLength: 1
+                    maxLength: 4096
+                    default: .
+                  configMap:
+                    type: string
+                    description: A ConfigMap with the folder's files, from `kubectl
+                      create configmap NAME --from-file=PATH`. It holds up to 1 MiB,
+                      and no subfolders. `gvm run` ignores it.
+                    pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                    maxLength: 253
+                  volume:
+                    type: object
+                    description: 'A volume with the folder''s content, for more than
+                      a ConfigMap holds, e.g. {persistentVolumeClaim: {claimName:
+                      task}}. `gvm run` ignores it.'
+                    maxProperties: 1
+                    default: {}
+                    additionalProperties:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - rule: '!has(self.configMap) || size(self.volume) == 0'
+                  message: configMap cannot be combined with volume; remove one of
+                    them
+              environment:
+                type: object
+                description: 'Tools or an agent, for episodes of several turns. Unset:
+                  the model answers once.'
+                properties:
+                  tools:
+                    type: array
+                    description: Functions that the model may call, each as `package.module:function`.
+                      They need type hints and a docstring, like TRL's `tools`, and
+                      may be async.
+                    maxItems: 128
+                    default: []
+                    items:
+                      type: string
+                      pattern: ^[A-Za-z0-9_.]+:[A-Za-z0-9_]+$
+                      maxLength: 253
+                    x-kubernetes-list-type: atomic
+                  class:
+                    type: string
+                    description: A class like TRL's `environment_factory`, as `package.module:Class`.
+                      Its `reset(**row)` begins an episode, its other public methods
+                      are tools, and `get_reward()` is optional.
+                    pattern: ^[A-Za-z0-9_.]+:[A-Za-z0-9_]+$
+                    maxLength: 253
+                  agent:
+                    type: string
+                    description: A class with a method `run(data, **kwargs)`, or such
+                      a function, as `package.module:name`. It gets the row, and `base_url`
+                      and `api_key` of an OpenAI-compatible endpoint that serves the
+                      policy. It may return the reward.
+                    pattern: ^[A-Za-z0-9_.]+:[A-Za-z0-9_]+$
+                    maxLength: 253
+                  maxTurns:
+                    type: integer
+                    description: Largest number of the model's turns in an episode.
+                      An episode that reaches it is judged as it is, and counts as
+                      cut off.
+                    minimum: 1
+                    default: 16
+                  stepTimeoutSeconds:
+                    type: number
+                    description: Seconds allowed for one call of a tool, or for an
+                      agent between two requests. After that its process is killed,
+                      and the episode counts as a timeout, not as a wrong answer.
+                    minimum: 0
+                    exclusiveMinimum: true
+                    default: 30.0
+                  maxToolResultTokens:
+                    type: integer
+                    description: A tool's result is cut after this many tokens.
+                    minimum: 1
+                    default: 512
+                  concurrency:
+                    type: integer
+                    description: 'Number of episodes that run at the same time, each
+                      in a process of its own. Unset: as many samples as the servers
+                      draw at the same time, but at most 256.'
+                    minimum: 1
+                  workerMemoryGib:
+                    type: number
+                    description: Memory of one episode's process (GiB). One that takes
+                      more is killed, and the outcome is `error`.
+                    minimum: 0.25
+                    default: 4.0
+                x-kubernetes-validations:
+                - rule: has(self.agent) || (has(self.class) || size(self.tools) >
+                    0)
+                  message: 'needs `tools`, `class` or `agent`; add tools: [package.module:function]'
+                - rule: '!has(self.agent) || !(has(self.class) || size(self.tools)
+                    > 0)'
+                  message: agent calls its own tools; remove `tools` and `class`,
+                    or `agent`
               algorithm:
                 type: object
                 description: The update rule, and how long to train.
                 default:
                   name: raftpp
+                  baseline: group
                   maxIterations: 100
                   promptsPerIteration: 1024
                   updatesPerIteration: 4
                   weights: prompt_mean
                   maskTruncated: false
+                  loss: clip
                   clipLow: 0.2
                   clipHigh: 0.2
                   dualClip: 3.0
+                  cispoCap: 5.0
                   klCoefficient: 0.0
                   replay:
                     maxAge: 32
@@ -392,6 +812,28 @@ spec:
                     - rloo
                     - maxrl
                     default: raftpp
+                  baseline:
+                    type: string
+                    description: 'What grpo, dr_grpo and rloo subtract from a reward.
+                      group: the mean reward of the prompt''s samples, so a prompt
+                      needs several, and teaches nothing if they are all alike. weighted:
+                      the prompt''s predicted reward, with accepted and rejected responses
+                      weighted by their measured gradient norms. token: the reward
+                      as predicted at every token, from the policy''s probabilities.
+                      The last two are fitted on earlier iterations, and need only
+                      one sample per prompt.'
+                    enum:
+                    - group
+                    - weighted
+                    - token
+                    default: group
+                  partialCredit:
+                    type: boolean
+                    description: 'Whether grpo, dr_grpo and rloo with baseline group
+                      learn from the values of rewards under policies that stop by
+                      results, such as gvm. false: they only learn from which responses
+                      were accepted. Unset: true with reward.parts, otherwise false.
+                      With other policies or baselines the values always count.'
                   maxIterations:
                     type: integer
                     description: Number of iterations. Each one samples responses,
@@ -419,7 +861,9 @@ spec:
                       in Dr. GRPO; this is the objective whose variance the allocation
                       minimises. sequence_mean: every response is divided by its own
                       length instead, as in GRPO. token_mean: every token has the
-                      same weight, as in DAPO and the paper''s code.'
+                      same weight, as in DAPO and the paper''s code. With loss gspo,
+                      prompt_mean is read as sequence_mean, because GSPO is defined
+                      with it.'
                     enum:
                     - prompt_mean
                     - sequence_mean
@@ -431,6 +875,19 @@ spec:
                       The advantages and weights of the prompt's other responses are
                       still calculated from all of them.
                     default: false
+                  loss:
+                    type: string
+                    description: 'How the importance ratio is limited. clip: for each
+                      token, as in PPO; raft has no ratio. gspo: for each response,
+                      whose ratio is the geometric mean over its tokens; it needs
+                      oldLogprobs learner and far narrower bounds, such as clipLow
+                      0.0003 and clipHigh 0.0004. cispo: the ratio is a weight of
+                      at most cispoCap, so no token loses its gradient.'
+                    enum:
+                    - clip
+                    - gspo
+                    - cispo
+                    default: clip
                   clipLow:
                     type: number
                     description: "Importance ratios below 1 \u2212 clipLow are clipped."
@@ -452,6 +909,22 @@ spec:
                     minimum: 1
                     exclusiveMinimum: true
                     default: 3.0
+                  cispoCap:
+                    type: number
+                    description: Largest weight of a token with loss cispo. TRL calls
+                      it epsilon_high.
+                    minimum: 1
+                    exclusiveMinimum: true
+                    default: 5.0
+                  maskMismatchAbove:
+                    type: number
+                    description: 'Do not train on a new response whose log-probabilities
+                      on the learner and on the server differ by more than this, in
+                      nats, as a mean over its tokens with signs. With oldLogprobs
+                      rollout, the difference includes the iteration''s earlier updates.
+                      Unset: all responses are trained on.'
+                    minimum: 0
+                    exclusiveMinimum: true
                   klCoefficient:
                     type: number
                     description: Weight of the KL divergence from the initial model
@@ -529,12 +1002,38 @@ spec:
                     != 'raft' && self.oldLogprobs == 'rollout')
                   message: 'maxStaleness above 0 trains on samples from an older policy,
                     which nothing corrects for; set importanceCap: 2'
+                - rule: self.loss == 'clip' || self.name != 'raft'
+                  message: 'loss gspo or cispo limits an importance ratio, but name
+                    raft has none; set name: raftpp, or remove loss'
+                - rule: self.loss != 'gspo' || self.oldLogprobs == 'learner'
+                  message: 'loss gspo does not work with oldLogprobs rollout, because
+                    the difference between server and learner would fill its narrow
+                    bounds; set oldLogprobs: learner'
+                - rule: self.baseline == 'group' || self.name in ['grpo', 'dr_grpo',
+                    'rloo']
+                  message: 'baseline weighted or token is for grpo, dr_grpo, rloo;
+                    set name: grpo, or remove baseline'
+                - rule: self.baseline == 'group' || self.weights == 'prompt_mean'
+                  message: 'baseline weighted or token is biased with these weights,
+                    because a baseline does not cancel out if a response''s weight
+                    depends on its length; set weights: prompt_mean, or baseline:
+                    group'
+                - rule: self.baseline == 'group' || self.loss != 'gspo'
+                  message: 'baseline weighted or token is biased with loss gspo, because
+                    a baseline does not cancel out if a response''s weight depends
+                    on its length; set loss: clip, or baseline: group'
+                - rule: self.baseline == 'group' || !self.maskTruncated
+                  message: 'baseline weighted or token is biased with maskTruncated
+                    true, because a baseline does not cancel out if a response''s
+                    weight depends on its length; set maskTruncated: false, or baseline:
+                    group'
               allocation:
                 type: object
                 description: How the sampling budget is divided among the prompts.
                 default:
                   policy: gvm
                   schedule: sequential
+                  cost: generated
                   groupSize: 8
                   exploration: 0.1
                   pilotSamples: 4
@@ -600,6 +1099,39 @@ spec:
                       and knapsack.'
                     minimum: 0
                     exclusiveMinimum: true
+                  cost:
+                    type: string
+                    description: 'What policy gvm economises. generated: only the
+                      tokens of responses. total: also prefill and training, at `prices`.
+                      The predictor then reads only as many prompts as pay for it,
+                      and unless algorithm.replay.responsesPerIteration is set, responses
+                      are only replayed while that pays. The budget still counts samples
+                      or generated tokens.'
+                    enum:
+                    - generated
+                    - total
+                    default: generated
+                  prices:
+                    type: object
+                    description: 'What tokens cost, for `cost: total` and for the
+                      cost that every run reports. Unset: calculated from the model''s
+                      size and the job, for an A100 if it requests GPUs and otherwise
+                      for a CPU.'
+                    properties:
+                      prefilled:
+                        type: number
+                        description: 'A token that is only read: of a prompt on a
+                          server or for the predictor, or of a response that is scored.'
+                        minimum: 0
+                        maximum: 1000
+                      trained:
+                        type: number
+                        description: A token of a prompt or of a response in an update.
+                        minimum: 0
+                        maximum: 1000
+                    required:
+                    - prefilled
+                    - trained
                   groupSize:
                     type: integer
                     description: 'Samples for each prompt that is sampled at all:
@@ -869,6 +1401,8 @@ spec:
                   maxResponseTokens: 3072
                   temperature: 1.0
                   topP: 1.0
+                  stop: []
+                  stopTokenIds: []
                   concurrency: 256
                   requestTimeoutSeconds: 600.0
                   requestRetries: 3
@@ -1155,30 +1689,57 @@ spec:
                     default: 3072
                   temperature:
                     type: number
-                    description: Sampling temperature of training samples. Must be
-                      1, because any other value samples from a different distribution
-                      than the one being trained.
+                    description: Sampling temperature of training samples. The learner
+                      computes its probabilities at the same temperature, so training
+                      improves the policy as it is sampled at this temperature.
+                    minimum: 0.01
+                    maximum: 2
                     default: 1.0
                   topP:
                     type: number
                     description: Nucleus sampling of training samples. Must be 1,
-                      for the same reason.
+                      because any other value samples from a different distribution
+                      than the one being trained.
                     default: 1.0
+                  stop:
+                    type: array
+                    description: Texts that end a response in training and evaluation,
+                      e.g. ["</answer>"]. The response keeps the text, up to the end
+                      of the token that completes it.
+                    maxItems: 16
+                    default: []
+                    items:
+                      type: string
+                      minLength: 1
+                      maxLength: 256
+                    x-kubernetes-list-type: atomic
+                  stopTokenIds:
+                    type: array
+                    description: 'Tokens that end a response as the model''s EOS does:
+                      they are trained on, but the reward does not see them.'
+                    maxItems: 16
+                    default: []
+                    items:
+                      type: integer
+                      minimum: 0
+                    x-kubernetes-list-type: atomic
                   concurrency:
                     type: integer
-                    description: Responses that one server generates at the same time
-                      (vLLM's max-num-seqs), for each copy of the model if engineArgs
-                      sets data-parallel-size. Lower it if a server runs out of GPU
-                      memory.
+                    description: Most responses that one server generates at the same
+                      time (vLLM's max-num-seqs), for each copy of the model if engineArgs
+                      sets data-parallel-size. The learner sends fewer if no more
+                      of the usual length fit the server's KV cache. Raise it for
+                      small models on large GPUs, and lower it if a server runs out
+                      of GPU memory.
                     minimum: 1
                     default: 256
                   requestTimeoutSeconds:
                     type: number
-                    description: Seconds without any output after which a server's
-                      unfinished samples are requested from another server, but at
-                      least 0.1 s for each of maxResponseTokens. Also how long to
-                      wait while no server answers at all. Raise it for models that
-                      take longer to load.
+                    description: Seconds in which a server generates nothing, after
+                      which its unfinished samples are requested from another server,
+                      but at least 0.1 s for each of maxResponseTokens. Also how long
+                      to wait while no server answers at all. Raise it for models
+                      that take longer to load.
                     minimum: 0
                     exclusiveMinimum: true
                     default: 600.0
@@ -1204,9 +1765,6 @@ spec:
                     default: {}
                     x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
-                - rule: self.temperature == 1.0
-                  message: 'temperature other than 1 would sample from a different
-                    distribution than the one being trained; set temperature: 1'
                 - rule: self.topP == 1.0
                   message: 'topP other than 1 would sample from a different distribution
                     than the one being trained; set topP: 1'
@@ -1238,6 +1796,7 @@ spec:
                   adamBetas:
                   - 0.9
                   - 0.999
+                  adamEpsilon: 1.0e-08
                   maxGradNorm: 1.0
                   microBatchTokens: 16384
                   gradientCheckpointing: false
@@ -1568,6 +2127,16 @@ spec:
                       maximum: 1
                       exclusiveMaximum: true
                     x-kubernetes-list-type: atomic
+                  adamEpsilon:
+                    type: number
+                    description: "AdamW's \u03B5. A weight whose gradient is g makes\
+                      \ g / (g + \u03B5) of its step, so with large models, many prompts\
+                      \ or long responses the default slows training down. Use 1e-15\
+                      \ there."
+                    maximum: 0.001
+                    minimum: 0
+                    exclusiveMinimum: true
+                    default: 1.0e-08
                   maxGradNorm:
                     type: number
                     description: L2 norm to which gradients are clipped.
@@ -1620,14 +2189,16 @@ spec:
                     type: array
                     description: 'Where else to send each iteration''s metrics. tensorboard:
                       event files in the run directory. wandb: Weights & Biases; pass
-                      WANDB_API_KEY through envFrom.'
-                    maxItems: 2
+                      WANDB_API_KEY through envFrom. mlflow: set MLFLOW_TRACKING_URI
+                      in env.'
+                    maxItems: 3
                     default: []
                     items:
                       type: string
                       enum:
                       - tensorboard
                       - wandb
+                      - mlflow
                     x-kubernetes-list-type: set
                 x-kubernetes-validations:
                 - rule: self.offload != 'all' || self.zeroStage == 3
@@ -2011,10 +2582,11 @@ spec:
                           maxLength: 253
                         answerField:
                           type: string
-                          description: Column with the correct answer, which is passed
+                          description: 'Column with the correct answer, which is passed
                             to the reward. `a.b` is the entry b of the objects in
                             column a, such as reward_model.ground_truth. Rows with
-                            an empty answer are left out.
+                            an empty answer are left out. "": the rows have no answers,
+                            and the reward needs none.'
                           maxLength: 253
                         idField:
                           type: string
@@ -2033,6 +2605,26 @@ spec:
                           pattern: ^[a-z0-9]([a-z0-9_-]*[a-z0-9])?$
                           minLength: 1
                           maxLength: 40
+                        source:
+                          type: string
+                          description: 'The entry of `dataset.sources` whose templates
+                            and rewards this set has. Unset: the one with the same
+                            name, or else with the same path, or else those of `dataset`.'
+                          pattern: ^[a-z0-9]([a-z0-9_-]*[a-z0-9])?$
+                          minLength: 1
+                          maxLength: 40
+                        rewards:
+                          type: array
+                          description: 'Names of the `reward.parts` that judge this
+                            set. The first decides acceptance. Unset: those of its
+                            source, or all parts.'
+                          maxItems: 16
+                          items:
+                            type: string
+                            pattern: ^[a-z0-9]([a-z0-9_-]*[a-z0-9])?$
+                            minLength: 1
+                            maxLength: 40
+                          x-kubernetes-list-type: atomic
                         holdOut:
                           type: integer
                           description: 'Number of rows to evaluate on, spread over
@@ -2047,6 +2639,16 @@ spec:
                             is the mean over them (avg@k). Needs a temperature above
                             0 if more than 1.
                           minimum: 1
+                        passAt:
+                          type: array
+                          description: 'Values of k, at most `samples`, for which
+                            pass@k is reported: the chance that one of k responses
+                            is accepted.'
+                          maxItems: 8
+                          items:
+                            type: integer
+                            minimum: 1
+                          x-kubernetes-list-type: atomic
                         temperature:
                           type: number
                           description: Sampling temperature. 0, the default, is greedy
@@ -2074,6 +2676,23 @@ spec:
                     x-kubernetes-list-type: map
                     x-kubernetes-list-map-keys:
                     - name
+                  stop:
+                    type: object
+                    description: 'When to end the job early. Unset: it runs until
+                      algorithm.maxIterations.'
+                    properties:
+                      atAccuracy:
+                        type: number
+                        description: Stop at the first evaluation with at least this
+                          accuracy, between 0 and 1.
+                        maximum: 1
+                        minimum: 0
+                        exclusiveMinimum: true
+                      patience:
+                        type: integer
+                        description: Stop after this many evaluations in a row without
+                          a new best accuracy.
+                        minimum: 1
               storage:
                 type: object
                 description: Where checkpoints, samples and metrics are kept.
@@ -2162,6 +2781,35 @@ spec:
                     description: Keep every sample of every iteration, for `gvm samples`
                       and reports.
                     default: true
+                  mirror:
+                    type: object
+                    description: 'Upload checkpoints and records to an object store
+                      in the background, and restore an empty run directory from there.
+                      Unset: the volume has the only copy.'
+                    properties:
+                      url:
+                        type: string
+                        description: 'The folder of this one run: s3://BUCKET/PATH,
+                          gs://BUCKET/PATH, az://CONTAINER/PATH, or file:///PATH for
+                          a second volume.'
+                        pattern: ^((s3|gs|az)://[^\s/?#@:]+(/[^\s?#]*)?|file:///[^?#]+)$
+                        maxLength: 1024
+                      endpoint:
+                        type: string
+                        description: 'Address of a store other than the cloud''s own,
+                          e.g. http://minio.storage:9000. Unset: the cloud''s.'
+                        pattern: ^https?://[^\s/?#@]+(/[^\s?#]*)?$
+                        maxLength: 1024
+                      timeoutSeconds:
+                        type: number
+                        description: Seconds allowed for one request, which carries
+                          8 MiB, or more for files above 70 GiB.
+                        maximum: 86400
+                        minimum: 0
+                        exclusiveMinimum: true
+                        default: 120.0
+                    required:
+                    - url
                 x-kubernetes-validations:
                 - rule: '!has(self.existingClaim) || size(self.volume) == 0'
                   message: existingClaim cannot be combined with volume; remove one
@@ -2217,6 +2865,28 @@ spec:
                     type: boolean
                     description: 'Deprecated: write spec.suspend. The job is suspended
                       while either is true.'
+              commonMetadata:
+                type: object
+                description: 'Labels and annotations of everything that is created
+                  for the job. Unset: only the operator''s own.'
+                properties:
+                  labels:
+                    type: object
+                    description: 'Labels, e.g. {team: research}. The operator''s own
+                      labels, and those of a podTemplate, take precedence.'
+                    maxProperties: 64
+                    default: {}
+                    additionalProperties:
+                      type: string
+                      pattern: ^([A-Za-z0-9]([-_.A-Za-z0-9]{0,61}[A-Za-z0-9])?)?$
+                      maxLength: 63
+                  annotations:
+                    type: object
+                    description: Annotations. Those of a podTemplate take precedence.
+                    maxProperties: 64
+                    default: {}
+                    additionalProperties:
+                      type: string
               suspend:
                 type: boolean
                 description: Set to true to stop the job and free all its pods. Set
@@ -2233,25 +2903,51 @@ spec:
             - model
             - dataset
             x-kubernetes-validations:
+            - rule: '!has(self.storage.mirror) || !self.learner.env.exists(e, e.name
+                in [''AWS_SECRET_ACCESS_KEY'', ''AWS_SESSION_TOKEN'', ''AWS_TOKEN'',
+                ''AWS_CONTAINER_AUTHORIZATION_TOKEN'', ''GOOGLE_SERVICE_ACCOUNT_KEY'',
+                ''GOOGLE_BEARER_TOKEN'', ''AZURE_STORAGE_ACCOUNT_KEY'', ''AZURE_STORAGE_ACCESS_KEY'',
+                ''AZURE_STORAGE_MASTER_KEY'', ''AZURE_STORAGE_SAS_KEY'', ''AZURE_STORAGE_SAS_TOKEN'',
+                ''AZURE_STORAGE_TOKEN'', ''AZURE_CLIENT_SECRET'', ''AZURE_STORAGE_CLIENT_SECRET'',
+                ''AZURE_STORAGE_CONNECTION_STRING''] && has(e.value) && e.value !=
+                '''')'
+              message: learner.env gives the value of a store's key, which would be
+                recorded and uploaded with the job; use valueFrom or envFrom with
+                a Secret
             - rule: self.allocation.parity != 'reference' || self.allocation.policy
                 == 'gvm_paper' || (self.allocation.policy == 'gvm' && self.algorithm.name
                 in ['raft', 'raftpp', 'grpo'] && (!has(self.allocation.samplesPerPrompt)
                 || self.allocation.samplesPerPrompt == double(int(self.allocation.samplesPerPrompt)))
-                && !has(self.model.lora) && self.algorithm.maskTruncated == false
-                && self.algorithm.replay.maxAge == 32 && self.algorithm.importanceCap
-                == 2.0 && self.algorithm.maxStaleness == 0 && self.allocation.schedule
-                == 'sequential' && !has(self.allocation.tokensPerPrompt) && self.allocation.groupSize
-                == 8 && self.allocation.exploration == 0.1 && !has(self.allocation.discountPer)
-                && self.allocation.memory == 2.0 && self.allocation.prior.source ==
-                'predicted')
+                && !has(self.model.responseTemplate) && !has(self.model.lora) && self.algorithm.baseline
+                == 'group' && !has(self.algorithm.partialCredit) && self.algorithm.maskTruncated
+                == false && self.algorithm.loss == 'clip' && self.algorithm.cispoCap
+                == 5.0 && !has(self.algorithm.maskMismatchAbove) && self.algorithm.replay.maxAge
+                == 32 && self.algorithm.importanceCap == 2.0 && self.algorithm.maxStaleness
+                == 0 && self.allocation.schedule == 'sequential' && !has(self.allocation.tokensPerPrompt)
+                && self.allocation.cost == 'generated' && !has(self.allocation.prices)
+                && self.allocation.groupSize == 8 && self.allocation.exploration ==
+                0.1 && !has(self.allocation.discountPer) && self.allocation.memory
+                == 2.0 && self.allocation.prior.source == 'predicted')
               message: 'allocation.parity reference needs policy gvm_paper; set policy:
                 gvm_paper'
-            - rule: self.algorithm.name in ['raft', 'raftpp'] || !(self.allocation.policy
-                in ['gvm_paper', 'uniform']) || !has(self.allocation.samplesPerPrompt)
-                || self.allocation.samplesPerPrompt != 1.0
+            - rule: self.algorithm.name in ['raft', 'raftpp'] || self.algorithm.baseline
+                != 'group' || !(self.allocation.policy in ['gvm_paper', 'uniform'])
+                || !has(self.allocation.samplesPerPrompt) || self.allocation.samplesPerPrompt
+                != 1.0
               message: 'allocation.samplesPerPrompt 1 leaves this algorithm nothing
-                to compare a sample with; set samplesPerPrompt: 2 or more, or algorithm.name:
-                raftpp'
+                to compare a sample with; set samplesPerPrompt: 2 or more, algorithm.baseline:
+                token, or algorithm.name: raftpp'
+            - rule: '!(self.algorithm.baseline != ''group'') || self.allocation.schedule
+                == ''sequential'''
+              message: 'algorithm.baseline weighted or token is biased with allocation.schedule
+                two_stage, where the pilot''s own results decide its estimates and
+                sizes; set schedule: sequential with policy gvm or uniform, or baseline:
+                group'
+            - rule: '!(self.algorithm.baseline != ''group'') || self.allocation.policy
+                != ''dapo_filter'''
+              message: 'algorithm.baseline weighted or token is biased with allocation.policy
+                dapo_filter, which drops samples because of their results; set policy:
+                gvm or uniform, or baseline: group'
             - rule: self.learner.microBatchTokens >= self.dataset.maxPromptTokens
                 + self.rollout.maxResponseTokens
               message: learner.microBatchTokens is less than the longest sequence;
@@ -2273,16 +2969,20 @@ spec:
                 set learner.resources.limits {nvidia.com/gpu: 1} or weightSync.backend:
                 http'
             - rule: self.allocation.policy != 'gvm' || self.algorithm.name in ['raft',
-                'raftpp'] || self.allocation.maxSamples >= 4 || (self.allocation.policy
-                == 'gvm' && self.algorithm.name in ['raft', 'raftpp', 'grpo'] && (!has(self.allocation.samplesPerPrompt)
+                'raftpp'] || self.algorithm.baseline != 'group' || self.allocation.maxSamples
+                >= 4 || (self.allocation.policy == 'gvm' && self.algorithm.name in
+                ['raft', 'raftpp', 'grpo'] && (!has(self.allocation.samplesPerPrompt)
                 || self.allocation.samplesPerPrompt == double(int(self.allocation.samplesPerPrompt)))
-                && !has(self.model.lora) && self.algorithm.maskTruncated == false
-                && self.algorithm.replay.maxAge == 32 && self.algorithm.importanceCap
-                == 2.0 && self.algorithm.maxStaleness == 0 && self.allocation.schedule
-                == 'sequential' && !has(self.allocation.tokensPerPrompt) && self.allocation.groupSize
-                == 8 && self.allocation.exploration == 0.1 && !has(self.allocation.discountPer)
-                && self.allocation.memory == 2.0 && self.allocation.prior.source ==
-                'predicted')
+                && !has(self.model.responseTemplate) && !has(self.model.lora) && self.algorithm.baseline
+                == 'group' && !has(self.algorithm.partialCredit) && self.algorithm.maskTruncated
+                == false && self.algorithm.loss == 'clip' && self.algorithm.cispoCap
+                == 5.0 && !has(self.algorithm.maskMismatchAbove) && self.algorithm.replay.maxAge
+                == 32 && self.algorithm.importanceCap == 2.0 && self.algorithm.maxStaleness
+                == 0 && self.allocation.schedule == 'sequential' && !has(self.allocation.tokensPerPrompt)
+                && self.allocation.cost == 'generated' && !has(self.allocation.prices)
+                && self.allocation.groupSize == 8 && self.allocation.exploration ==
+                0.1 && !has(self.allocation.discountPer) && self.allocation.memory
+                == 2.0 && self.allocation.prior.source == 'predicted')
               message: 'allocation.maxSamples is too low: this algorithm starts with
                 4 samples per prompt; raise it to 4 or more'
             - rule: '!(self.allocation.policy in [''first_accept'']) || self.algorithm.name
@@ -2300,13 +3000,16 @@ spec:
                 != 'token_mean' || (self.allocation.policy == 'gvm' && self.algorithm.name
                 in ['raft', 'raftpp', 'grpo'] && (!has(self.allocation.samplesPerPrompt)
                 || self.allocation.samplesPerPrompt == double(int(self.allocation.samplesPerPrompt)))
-                && !has(self.model.lora) && self.algorithm.maskTruncated == false
-                && self.algorithm.replay.maxAge == 32 && self.algorithm.importanceCap
-                == 2.0 && self.algorithm.maxStaleness == 0 && self.allocation.schedule
-                == 'sequential' && !has(self.allocation.tokensPerPrompt) && self.allocation.groupSize
-                == 8 && self.allocation.exploration == 0.1 && !has(self.allocation.discountPer)
-                && self.allocation.memory == 2.0 && self.allocation.prior.source ==
-                'predicted')
+                && !has(self.model.responseTemplate) && !has(self.model.lora) && self.algorithm.baseline
+                == 'group' && !has(self.algorithm.partialCredit) && self.algorithm.maskTruncated
+                == false && self.algorithm.loss == 'clip' && self.algorithm.cispoCap
+                == 5.0 && !has(self.algorithm.maskMismatchAbove) && self.algorithm.replay.maxAge
+                == 32 && self.algorithm.importanceCap == 2.0 && self.algorithm.maxStaleness
+                == 0 && self.allocation.schedule == 'sequential' && !has(self.allocation.tokensPerPrompt)
+                && self.allocation.cost == 'generated' && !has(self.allocation.prices)
+                && self.allocation.groupSize == 8 && self.allocation.exploration ==
+                0.1 && !has(self.allocation.discountPer) && self.allocation.memory
+                == 2.0 && self.allocation.prior.source == 'predicted')
               message: 'algorithm.weights token_mean is biased under this policy,
                 whose sample sizes depend on the results; set weights: prompt_mean,
                 or allocation.policy: uniform'
@@ -2613,155 +3316,480 @@ spec:
             digits and '-', starting with a letter
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.model
             == oldSelf.spec.model)'
-          message: spec.model cannot be changed after the job has started; change
-            it back, or create a job with another name
+          message: 'spec.model cannot be changed after the job has started; change
+            it back, or create a job with another name. Before you delete this one,
+            keep its checkpoints with storage.claimRetentionPolicy: Retain'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.dataset
             == oldSelf.spec.dataset)'
-          message: spec.dataset cannot be changed after the job has started; change
-            it back, or create a job with another name
+          message: 'spec.dataset cannot be changed after the job has started; change
+            it back, or create a job with another name. Before you delete this one,
+            keep its checkpoints with storage.claimRetentionPolicy: Retain'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.reward
             == oldSelf.spec.reward)'
-          message: spec.reward cannot be changed after the job has started; change
-            it back, or create a job with another name
+          message: 'spec.reward cannot be changed after the job has started; change
+            it back, or create a job with another name. Before you delete this one,
+            keep its checkpoints with storage.claimRetentionPolicy: Retain'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || has(self.spec.code) == has(oldSelf.spec.code)
+            && (!has(self.spec.code) || self.spec.code == oldSelf.spec.code))'
+          message: 'spec.code cannot be changed while the job runs; set suspend: true,
+            change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.environment)
+            == has(oldSelf.spec.environment) && (!has(self.spec.environment) || self.spec.environment
+            == oldSelf.spec.environment))'
+          message: 'spec.environment cannot be changed after the job has started;
+            change it back, or create a job with another name. Before you delete this
+            one, keep its checkpoints with storage.claimRetentionPolicy: Retain'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.algorithm
             == oldSelf.spec.algorithm)'
-          message: spec.algorithm cannot be changed after the job has started; change
-            it back, or create a job with another name
+          message: 'spec.algorithm cannot be changed after the job has started; change
+            it back, or create a job with another name. Before you delete this one,
+            keep its checkpoints with storage.claimRetentionPolicy: Retain'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.allocation
             == oldSelf.spec.allocation)'
-          message: spec.allocation cannot be changed after the job has started; change
-            it back, or create a job with another name
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.rollout.image)
-            == has(oldSelf.spec.rollout.image) && (!has(self.spec.rollout.image) ||
-            self.spec.rollout.image == oldSelf.spec.rollout.image))'
-          message: spec.rollout.image cannot be changed after the job has started;
-            change it back, or create a job with another name
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.rollout.imagePullPolicy)
-            == has(oldSelf.spec.rollout.imagePullPolicy) && (!has(self.spec.rollout.imagePullPolicy)
-            || self.spec.rollout.imagePullPolicy == oldSelf.spec.rollout.imagePullPolicy))'
-          message: spec.rollout.imagePullPolicy cannot be changed after the job has
-            started; change it back, or create a job with another name
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.rollout.imagePullSecrets
-            == oldSelf.spec.rollout.imagePullSecrets)'
-          message: spec.rollout.imagePullSecrets cannot be changed after the job has
-            started; change it back, or create a job with another name
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.rollout.resources
-            == oldSelf.spec.rollout.resources)'
-          message: spec.rollout.resources cannot be changed after the job has started;
-            change it back, or create a job with another name
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.rollout.env
-            == oldSelf.spec.rollout.env)'
-          message: spec.rollout.env cannot be changed after the job has started; change
-            it back, or create a job with another name
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.rollout.envFrom
-            == oldSelf.spec.rollout.envFrom)'
-          message: spec.rollout.envFrom cannot be changed after the job has started;
-            change it back, or create a job with another name
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.rollout.nodeSelector
-            == oldSelf.spec.rollout.nodeSelector)'
-          message: spec.rollout.nodeSelector cannot be changed after the job has started;
-            change it back, or create a job with another name
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.rollout.tolerations
-            == oldSelf.spec.rollout.tolerations)'
-          message: spec.rollout.tolerations cannot be changed after the job has started;
-            change it back, or create a job with another name
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.rollout.affinity
-            == oldSelf.spec.rollout.affinity)'
-          message: spec.rollout.affinity cannot be changed after the job has started;
-            change it back, or create a job with another name
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.rollout.volumes
-            == oldSelf.spec.rollout.volumes)'
-          message: spec.rollout.volumes cannot be changed after the job has started;
-            change it back, or create a job with another name
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.rollout.volumeMounts
-            == oldSelf.spec.rollout.volumeMounts)'
-          message: spec.rollout.volumeMounts cannot be changed after the job has started;
-            change it back, or create a job with another name
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.rollout.securityContext
-            == oldSelf.spec.rollout.securityContext)'
-          message: spec.rollout.securityContext cannot be changed after the job has
-            started; change it back, or create a job with another name
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.rollout.priorityClassName)
-            == has(oldSelf.spec.rollout.priorityClassName) && (!has(self.spec.rollout.priorityClassName)
+          message: 'spec.allocation cannot be changed after the job has started; change
+            it back, or create a job with another name. Before you delete this one,
+            keep its checkpoints with storage.claimRetentionPolicy: Retain'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || has(self.spec.rollout.image) == has(oldSelf.spec.rollout.image)
+            && (!has(self.spec.rollout.image) || self.spec.rollout.image == oldSelf.spec.rollout.image))'
+          message: 'spec.rollout.image cannot be changed while the job runs; set suspend:
+            true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || has(self.spec.rollout.imagePullPolicy) == has(oldSelf.spec.rollout.imagePullPolicy)
+            && (!has(self.spec.rollout.imagePullPolicy) || self.spec.rollout.imagePullPolicy
+            == oldSelf.spec.rollout.imagePullPolicy))'
+          message: 'spec.rollout.imagePullPolicy cannot be changed while the job runs;
+            set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.rollout.imagePullSecrets == oldSelf.spec.rollout.imagePullSecrets)'
+          message: 'spec.rollout.imagePullSecrets cannot be changed while the job
+            runs; set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.rollout.resources == oldSelf.spec.rollout.resources)'
+          message: 'spec.rollout.resources cannot be changed while the job runs; set
+            suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.rollout.env == oldSelf.spec.rollout.env)'
+          message: 'spec.rollout.env cannot be changed while the job runs; set suspend:
+            true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.rollout.envFrom == oldSelf.spec.rollout.envFrom)'
+          message: 'spec.rollout.envFrom cannot be changed while the job runs; set
+            suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.rollout.nodeSelector == oldSelf.spec.rollout.nodeSelector)'
+          message: 'spec.rollout.nodeSelector cannot be changed while the job runs;
+            set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.rollout.tolerations == oldSelf.spec.rollout.tolerations)'
+          message: 'spec.rollout.tolerations cannot be changed while the job runs;
+            set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.rollout.affinity == oldSelf.spec.rollout.affinity)'
+          message: 'spec.rollout.affinity cannot be changed while the job runs; set
+            suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.rollout.volumes == oldSelf.spec.rollout.volumes)'
+          message: 'spec.rollout.volumes cannot be changed while the job runs; set
+            suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.rollout.volumeMounts == oldSelf.spec.rollout.volumeMounts)'
+          message: 'spec.rollout.volumeMounts cannot be changed while the job runs;
+            set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.rollout.securityContext == oldSelf.spec.rollout.securityContext)'
+          message: 'spec.rollout.securityContext cannot be changed while the job runs;
+            set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || has(self.spec.rollout.priorityClassName) ==
+            has(oldSelf.spec.rollout.priorityClassName) && (!has(self.spec.rollout.priorityClassName)
             || self.spec.rollout.priorityClassName == oldSelf.spec.rollout.priorityClassName))'
-          message: spec.rollout.priorityClassName cannot be changed after the job
-            has started; change it back, or create a job with another name
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.rollout.schedulerName)
-            == has(oldSelf.spec.rollout.schedulerName) && (!has(self.spec.rollout.schedulerName)
-            || self.spec.rollout.schedulerName == oldSelf.spec.rollout.schedulerName))'
-          message: spec.rollout.schedulerName cannot be changed after the job has
-            started; change it back, or create a job with another name
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.rollout.maxUnavailable)
-            == has(oldSelf.spec.rollout.maxUnavailable) && (!has(self.spec.rollout.maxUnavailable)
-            || self.spec.rollout.maxUnavailable == oldSelf.spec.rollout.maxUnavailable))'
-          message: spec.rollout.maxUnavailable cannot be changed after the job has
-            started; change it back, or create a job with another name
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.rollout.podTemplate
-            == oldSelf.spec.rollout.podTemplate)'
-          message: spec.rollout.podTemplate cannot be changed after the job has started;
-            change it back, or create a job with another name
+          message: 'spec.rollout.priorityClassName cannot be changed while the job
+            runs; set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || has(self.spec.rollout.schedulerName) == has(oldSelf.spec.rollout.schedulerName)
+            && (!has(self.spec.rollout.schedulerName) || self.spec.rollout.schedulerName
+            == oldSelf.spec.rollout.schedulerName))'
+          message: 'spec.rollout.schedulerName cannot be changed while the job runs;
+            set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || has(self.spec.rollout.maxUnavailable) == has(oldSelf.spec.rollout.maxUnavailable)
+            && (!has(self.spec.rollout.maxUnavailable) || self.spec.rollout.maxUnavailable
+            == oldSelf.spec.rollout.maxUnavailable))'
+          message: 'spec.rollout.maxUnavailable cannot be changed while the job runs;
+            set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.rollout.podTemplate == oldSelf.spec.rollout.podTemplate)'
+          message: 'spec.rollout.podTemplate cannot be changed while the job runs;
+            set suspend: true, change it, and set suspend: false'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.rollout.colocate
             == oldSelf.spec.rollout.colocate)'
-          message: spec.rollout.colocate cannot be changed after the job has started;
-            change it back, or create a job with another name
+          message: 'spec.rollout.colocate cannot be changed after the job has started;
+            change it back, or create a job with another name. Before you delete this
+            one, keep its checkpoints with storage.claimRetentionPolicy: Retain'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.rollout.maxResponseTokens
             == oldSelf.spec.rollout.maxResponseTokens)'
-          message: spec.rollout.maxResponseTokens cannot be changed after the job
-            has started; change it back, or create a job with another name
+          message: 'spec.rollout.maxResponseTokens cannot be changed after the job
+            has started; change it back, or create a job with another name. Before
+            you delete this one, keep its checkpoints with storage.claimRetentionPolicy:
+            Retain'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.rollout.temperature
             == oldSelf.spec.rollout.temperature)'
-          message: spec.rollout.temperature cannot be changed after the job has started;
-            change it back, or create a job with another name
+          message: 'spec.rollout.temperature cannot be changed after the job has started;
+            change it back, or create a job with another name. Before you delete this
+            one, keep its checkpoints with storage.claimRetentionPolicy: Retain'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.rollout.topP
             == oldSelf.spec.rollout.topP)'
-          message: spec.rollout.topP cannot be changed after the job has started;
-            change it back, or create a job with another name
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.rollout.concurrency
-            == oldSelf.spec.rollout.concurrency)'
-          message: spec.rollout.concurrency cannot be changed after the job has started;
-            change it back, or create a job with another name
+          message: 'spec.rollout.topP cannot be changed after the job has started;
+            change it back, or create a job with another name. Before you delete this
+            one, keep its checkpoints with storage.claimRetentionPolicy: Retain'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.rollout.stop
+            == oldSelf.spec.rollout.stop)'
+          message: 'spec.rollout.stop cannot be changed after the job has started;
+            change it back, or create a job with another name. Before you delete this
+            one, keep its checkpoints with storage.claimRetentionPolicy: Retain'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.rollout.stopTokenIds
+            == oldSelf.spec.rollout.stopTokenIds)'
+          message: 'spec.rollout.stopTokenIds cannot be changed after the job has
+            started; change it back, or create a job with another name. Before you
+            delete this one, keep its checkpoints with storage.claimRetentionPolicy:
+            Retain'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.rollout.concurrency == oldSelf.spec.rollout.concurrency)'
+          message: 'spec.rollout.concurrency cannot be changed while the job runs;
+            set suspend: true, change it, and set suspend: false'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.rollout.requestTimeoutSeconds
             == oldSelf.spec.rollout.requestTimeoutSeconds)'
-          message: spec.rollout.requestTimeoutSeconds cannot be changed after the
-            job has started; change it back, or create a job with another name
+          message: 'spec.rollout.requestTimeoutSeconds cannot be changed after the
+            job has started; change it back, or create a job with another name. Before
+            you delete this one, keep its checkpoints with storage.claimRetentionPolicy:
+            Retain'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.rollout.requestRetries
             == oldSelf.spec.rollout.requestRetries)'
-          message: spec.rollout.requestRetries cannot be changed after the job has
-            started; change it back, or create a job with another name
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.rollout.sharedMemory
-            == oldSelf.spec.rollout.sharedMemory)'
-          message: spec.rollout.sharedMemory cannot be changed after the job has started;
-            change it back, or create a job with another name
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.rollout.engineArgs
-            == oldSelf.spec.rollout.engineArgs)'
-          message: spec.rollout.engineArgs cannot be changed after the job has started;
-            change it back, or create a job with another name
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.learner
-            == oldSelf.spec.learner)'
-          message: spec.learner cannot be changed after the job has started; change
-            it back, or create a job with another name
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.allocator
-            == oldSelf.spec.allocator)'
-          message: spec.allocator cannot be changed after the job has started; change
-            it back, or create a job with another name
+          message: 'spec.rollout.requestRetries cannot be changed after the job has
+            started; change it back, or create a job with another name. Before you
+            delete this one, keep its checkpoints with storage.claimRetentionPolicy:
+            Retain'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.rollout.sharedMemory == oldSelf.spec.rollout.sharedMemory)'
+          message: 'spec.rollout.sharedMemory cannot be changed while the job runs;
+            set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.rollout.engineArgs == oldSelf.spec.rollout.engineArgs)'
+          message: 'spec.rollout.engineArgs cannot be changed while the job runs;
+            set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || has(self.spec.learner.image) == has(oldSelf.spec.learner.image)
+            && (!has(self.spec.learner.image) || self.spec.learner.image == oldSelf.spec.learner.image))'
+          message: 'spec.learner.image cannot be changed while the job runs; set suspend:
+            true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || has(self.spec.learner.imagePullPolicy) == has(oldSelf.spec.learner.imagePullPolicy)
+            && (!has(self.spec.learner.imagePullPolicy) || self.spec.learner.imagePullPolicy
+            == oldSelf.spec.learner.imagePullPolicy))'
+          message: 'spec.learner.imagePullPolicy cannot be changed while the job runs;
+            set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.learner.imagePullSecrets == oldSelf.spec.learner.imagePullSecrets)'
+          message: 'spec.learner.imagePullSecrets cannot be changed while the job
+            runs; set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.learner.resources == oldSelf.spec.learner.resources)'
+          message: 'spec.learner.resources cannot be changed while the job runs; set
+            suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.learner.env == oldSelf.spec.learner.env)'
+          message: 'spec.learner.env cannot be changed while the job runs; set suspend:
+            true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.learner.envFrom == oldSelf.spec.learner.envFrom)'
+          message: 'spec.learner.envFrom cannot be changed while the job runs; set
+            suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.learner.nodeSelector == oldSelf.spec.learner.nodeSelector)'
+          message: 'spec.learner.nodeSelector cannot be changed while the job runs;
+            set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.learner.tolerations == oldSelf.spec.learner.tolerations)'
+          message: 'spec.learner.tolerations cannot be changed while the job runs;
+            set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.learner.affinity == oldSelf.spec.learner.affinity)'
+          message: 'spec.learner.affinity cannot be changed while the job runs; set
+            suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.learner.volumes == oldSelf.spec.learner.volumes)'
+          message: 'spec.learner.volumes cannot be changed while the job runs; set
+            suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.learner.volumeMounts == oldSelf.spec.learner.volumeMounts)'
+          message: 'spec.learner.volumeMounts cannot be changed while the job runs;
+            set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.learner.securityContext == oldSelf.spec.learner.securityContext)'
+          message: 'spec.learner.securityContext cannot be changed while the job runs;
+            set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || has(self.spec.learner.priorityClassName) ==
+            has(oldSelf.spec.learner.priorityClassName) && (!has(self.spec.learner.priorityClassName)
+            || self.spec.learner.priorityClassName == oldSelf.spec.learner.priorityClassName))'
+          message: 'spec.learner.priorityClassName cannot be changed while the job
+            runs; set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || has(self.spec.learner.schedulerName) == has(oldSelf.spec.learner.schedulerName)
+            && (!has(self.spec.learner.schedulerName) || self.spec.learner.schedulerName
+            == oldSelf.spec.learner.schedulerName))'
+          message: 'spec.learner.schedulerName cannot be changed while the job runs;
+            set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || has(self.spec.learner.maxUnavailable) == has(oldSelf.spec.learner.maxUnavailable)
+            && (!has(self.spec.learner.maxUnavailable) || self.spec.learner.maxUnavailable
+            == oldSelf.spec.learner.maxUnavailable))'
+          message: 'spec.learner.maxUnavailable cannot be changed while the job runs;
+            set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.learner.podTemplate == oldSelf.spec.learner.podTemplate)'
+          message: 'spec.learner.podTemplate cannot be changed while the job runs;
+            set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.learner.replicas == oldSelf.spec.learner.replicas)'
+          message: 'spec.learner.replicas cannot be changed while the job runs; set
+            suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.learner.processesPerNode == oldSelf.spec.learner.processesPerNode)'
+          message: 'spec.learner.processesPerNode cannot be changed while the job
+            runs; set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.learner.zeroStage == oldSelf.spec.learner.zeroStage)'
+          message: 'spec.learner.zeroStage cannot be changed while the job runs; set
+            suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.learner.learningRate
+            == oldSelf.spec.learner.learningRate)'
+          message: 'spec.learner.learningRate cannot be changed after the job has
+            started; change it back, or create a job with another name. Before you
+            delete this one, keep its checkpoints with storage.claimRetentionPolicy:
+            Retain'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.learner.warmupSteps
+            == oldSelf.spec.learner.warmupSteps)'
+          message: 'spec.learner.warmupSteps cannot be changed after the job has started;
+            change it back, or create a job with another name. Before you delete this
+            one, keep its checkpoints with storage.claimRetentionPolicy: Retain'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.learner.learningRateSchedule
+            == oldSelf.spec.learner.learningRateSchedule)'
+          message: 'spec.learner.learningRateSchedule cannot be changed after the
+            job has started; change it back, or create a job with another name. Before
+            you delete this one, keep its checkpoints with storage.claimRetentionPolicy:
+            Retain'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.learner.weightDecay
+            == oldSelf.spec.learner.weightDecay)'
+          message: 'spec.learner.weightDecay cannot be changed after the job has started;
+            change it back, or create a job with another name. Before you delete this
+            one, keep its checkpoints with storage.claimRetentionPolicy: Retain'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.learner.adamBetas
+            == oldSelf.spec.learner.adamBetas)'
+          message: 'spec.learner.adamBetas cannot be changed after the job has started;
+            change it back, or create a job with another name. Before you delete this
+            one, keep its checkpoints with storage.claimRetentionPolicy: Retain'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.learner.adamEpsilon
+            == oldSelf.spec.learner.adamEpsilon)'
+          message: 'spec.learner.adamEpsilon cannot be changed after the job has started;
+            change it back, or create a job with another name. Before you delete this
+            one, keep its checkpoints with storage.claimRetentionPolicy: Retain'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.learner.maxGradNorm
+            == oldSelf.spec.learner.maxGradNorm)'
+          message: 'spec.learner.maxGradNorm cannot be changed after the job has started;
+            change it back, or create a job with another name. Before you delete this
+            one, keep its checkpoints with storage.claimRetentionPolicy: Retain'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.learner.microBatchTokens == oldSelf.spec.learner.microBatchTokens)'
+          message: 'spec.learner.microBatchTokens cannot be changed while the job
+            runs; set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.learner.gradientCheckpointing ==
+            oldSelf.spec.learner.gradientCheckpointing)'
+          message: 'spec.learner.gradientCheckpointing cannot be changed while the
+            job runs; set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.learner.offload == oldSelf.spec.learner.offload)'
+          message: 'spec.learner.offload cannot be changed while the job runs; set
+            suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.learner.deepspeed
+            == oldSelf.spec.learner.deepspeed)'
+          message: 'spec.learner.deepspeed cannot be changed after the job has started;
+            change it back, or create a job with another name. Before you delete this
+            one, keep its checkpoints with storage.claimRetentionPolicy: Retain'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.learner.sharedMemory == oldSelf.spec.learner.sharedMemory)'
+          message: 'spec.learner.sharedMemory cannot be changed while the job runs;
+            set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.learner.collectiveTimeoutSeconds
+            == oldSelf.spec.learner.collectiveTimeoutSeconds)'
+          message: 'spec.learner.collectiveTimeoutSeconds cannot be changed after
+            the job has started; change it back, or create a job with another name.
+            Before you delete this one, keep its checkpoints with storage.claimRetentionPolicy:
+            Retain'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.learner.reportTo
+            == oldSelf.spec.learner.reportTo)'
+          message: 'spec.learner.reportTo cannot be changed after the job has started;
+            change it back, or create a job with another name. Before you delete this
+            one, keep its checkpoints with storage.claimRetentionPolicy: Retain'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || has(self.spec.allocator.image) == has(oldSelf.spec.allocator.image)
+            && (!has(self.spec.allocator.image) || self.spec.allocator.image == oldSelf.spec.allocator.image))'
+          message: 'spec.allocator.image cannot be changed while the job runs; set
+            suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || has(self.spec.allocator.imagePullPolicy) ==
+            has(oldSelf.spec.allocator.imagePullPolicy) && (!has(self.spec.allocator.imagePullPolicy)
+            || self.spec.allocator.imagePullPolicy == oldSelf.spec.allocator.imagePullPolicy))'
+          message: 'spec.allocator.imagePullPolicy cannot be changed while the job
+            runs; set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.allocator.imagePullSecrets == oldSelf.spec.allocator.imagePullSecrets)'
+          message: 'spec.allocator.imagePullSecrets cannot be changed while the job
+            runs; set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.allocator.resources == oldSelf.spec.allocator.resources)'
+          message: 'spec.allocator.resources cannot be changed while the job runs;
+            set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.allocator.env == oldSelf.spec.allocator.env)'
+          message: 'spec.allocator.env cannot be changed while the job runs; set suspend:
+            true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.allocator.envFrom == oldSelf.spec.allocator.envFrom)'
+          message: 'spec.allocator.envFrom cannot be changed while the job runs; set
+            suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.allocator.nodeSelector == oldSelf.spec.allocator.nodeSelector)'
+          message: 'spec.allocator.nodeSelector cannot be changed while the job runs;
+            set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.allocator.tolerations == oldSelf.spec.allocator.tolerations)'
+          message: 'spec.allocator.tolerations cannot be changed while the job runs;
+            set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.allocator.affinity == oldSelf.spec.allocator.affinity)'
+          message: 'spec.allocator.affinity cannot be changed while the job runs;
+            set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.allocator.volumes == oldSelf.spec.allocator.volumes)'
+          message: 'spec.allocator.volumes cannot be changed while the job runs; set
+            suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.allocator.volumeMounts == oldSelf.spec.allocator.volumeMounts)'
+          message: 'spec.allocator.volumeMounts cannot be changed while the job runs;
+            set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.allocator.securityContext == oldSelf.spec.allocator.securityContext)'
+          message: 'spec.allocator.securityContext cannot be changed while the job
+            runs; set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || has(self.spec.allocator.priorityClassName)
+            == has(oldSelf.spec.allocator.priorityClassName) && (!has(self.spec.allocator.priorityClassName)
+            || self.spec.allocator.priorityClassName == oldSelf.spec.allocator.priorityClassName))'
+          message: 'spec.allocator.priorityClassName cannot be changed while the job
+            runs; set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || has(self.spec.allocator.schedulerName) == has(oldSelf.spec.allocator.schedulerName)
+            && (!has(self.spec.allocator.schedulerName) || self.spec.allocator.schedulerName
+            == oldSelf.spec.allocator.schedulerName))'
+          message: 'spec.allocator.schedulerName cannot be changed while the job runs;
+            set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || has(self.spec.allocator.maxUnavailable) ==
+            has(oldSelf.spec.allocator.maxUnavailable) && (!has(self.spec.allocator.maxUnavailable)
+            || self.spec.allocator.maxUnavailable == oldSelf.spec.allocator.maxUnavailable))'
+          message: 'spec.allocator.maxUnavailable cannot be changed while the job
+            runs; set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.allocator.podTemplate == oldSelf.spec.allocator.podTemplate)'
+          message: 'spec.allocator.podTemplate cannot be changed while the job runs;
+            set suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.allocator.requestTimeoutSeconds
+            == oldSelf.spec.allocator.requestTimeoutSeconds)'
+          message: 'spec.allocator.requestTimeoutSeconds cannot be changed after the
+            job has started; change it back, or create a job with another name. Before
+            you delete this one, keep its checkpoints with storage.claimRetentionPolicy:
+            Retain'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.weightSync
             == oldSelf.spec.weightSync)'
-          message: spec.weightSync cannot be changed after the job has started; change
-            it back, or create a job with another name
+          message: 'spec.weightSync cannot be changed after the job has started; change
+            it back, or create a job with another name. Before you delete this one,
+            keep its checkpoints with storage.claimRetentionPolicy: Retain'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.evaluation
             == oldSelf.spec.evaluation)'
-          message: spec.evaluation cannot be changed after the job has started; change
-            it back, or create a job with another name
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.storage
-            == oldSelf.spec.storage)'
-          message: spec.storage cannot be changed after the job has started; change
-            it back, or create a job with another name
+          message: 'spec.evaluation cannot be changed after the job has started; change
+            it back, or create a job with another name. Before you delete this one,
+            keep its checkpoints with storage.claimRetentionPolicy: Retain'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.storage.existingClaim)
+            == has(oldSelf.spec.storage.existingClaim) && (!has(self.spec.storage.existingClaim)
+            || self.spec.storage.existingClaim == oldSelf.spec.storage.existingClaim))'
+          message: 'spec.storage.existingClaim cannot be changed after the job has
+            started; change it back, or create a job with another name. Before you
+            delete this one, keep its checkpoints with storage.claimRetentionPolicy:
+            Retain'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.storage.size
+            == oldSelf.spec.storage.size)'
+          message: 'spec.storage.size cannot be changed after the job has started;
+            change it back, or create a job with another name. Before you delete this
+            one, keep its checkpoints with storage.claimRetentionPolicy: Retain'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.storage.storageClassName)
+            == has(oldSelf.spec.storage.storageClassName) && (!has(self.spec.storage.storageClassName)
+            || self.spec.storage.storageClassName == oldSelf.spec.storage.storageClassName))'
+          message: 'spec.storage.storageClassName cannot be changed after the job
+            has started; change it back, or create a job with another name. Before
+            you delete this one, keep its checkpoints with storage.claimRetentionPolicy:
+            Retain'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.storage.accessModes
+            == oldSelf.spec.storage.accessModes)'
+          message: 'spec.storage.accessModes cannot be changed after the job has started;
+            change it back, or create a job with another name. Before you delete this
+            one, keep its checkpoints with storage.claimRetentionPolicy: Retain'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.storage.volume
+            == oldSelf.spec.storage.volume)'
+          message: 'spec.storage.volume cannot be changed after the job has started;
+            change it back, or create a job with another name. Before you delete this
+            one, keep its checkpoints with storage.claimRetentionPolicy: Retain'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.storage.checkpointEveryIterations
+            == oldSelf.spec.storage.checkpointEveryIterations)'
+          message: 'spec.storage.checkpointEveryIterations cannot be changed after
+            the job has started; change it back, or create a job with another name.
+            Before you delete this one, keep its checkpoints with storage.claimRetentionPolicy:
+            Retain'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || self.spec.storage.keepLast == oldSelf.spec.storage.keepLast)'
+          message: 'spec.storage.keepLast cannot be changed while the job runs; set
+            suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.storage.keepBest
+            == oldSelf.spec.storage.keepBest)'
+          message: 'spec.storage.keepBest cannot be changed after the job has started;
+            change it back, or create a job with another name. Before you delete this
+            one, keep its checkpoints with storage.claimRetentionPolicy: Retain'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.storage.saveSamples
+            == oldSelf.spec.storage.saveSamples)'
+          message: 'spec.storage.saveSamples cannot be changed after the job has started;
+            change it back, or create a job with another name. Before you delete this
+            one, keep its checkpoints with storage.claimRetentionPolicy: Retain'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || has(self.spec.storage.mirror) == has(oldSelf.spec.storage.mirror)
+            && (!has(self.spec.storage.mirror) || self.spec.storage.mirror == oldSelf.spec.storage.mirror))'
+          message: 'spec.storage.mirror cannot be changed while the job runs; set
+            suspend: true, change it, and set suspend: false'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend
+            || oldSelf.spec.suspend || has(self.spec.commonMetadata) == has(oldSelf.spec.commonMetadata)
+            && (!has(self.spec.commonMetadata) || self.spec.commonMetadata == oldSelf.spec.commonMetadata))'
+          message: 'spec.commonMetadata cannot be changed while the job runs; set
+            suspend: true, change it, and set suspend: false'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.managedBy)
             == has(oldSelf.spec.managedBy) && (!has(self.spec.managedBy) || self.spec.managedBy
             == oldSelf.spec.managedBy))'
-          message: spec.managedBy cannot be changed after the job has started; change
-            it back, or create a job with another name
+          message: 'spec.managedBy cannot be changed after the job has started; change
+            it back, or create a job with another name. Before you delete this one,
+            keep its checkpoints with storage.claimRetentionPolicy: Retain'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.evaluation.datasets.map(d,
             d.name) == oldSelf.spec.evaluation.datasets.map(d, d.name))'
-          message: spec.evaluation.datasets cannot be changed after the job has started;
-            change it back, or create a job with another name
+          message: 'spec.evaluation.datasets cannot be changed after the job has started;
+            change it back, or create a job with another name. Before you delete this
+            one, keep its checkpoints with storage.claimRetentionPolicy: Retain'
