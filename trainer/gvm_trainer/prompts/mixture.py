@@ -56,6 +56,11 @@ def shares(spec: JobSpec) -> list[Fraction]:
     return [weight / sum(weights) for weight in weights]
 
 
+def largest_draw(spec: JobSpec, sizes: Sequence[int]) -> int:
+    """The most prompts that an iteration can have, if the sources have these sizes."""
+    return min(math.floor(size / share) for size, share in zip(sizes, shares(spec), strict=True))
+
+
 def prompt_order(
     spec: JobSpec, sizes: Sequence[int], saved: Mapping[str, Any] | None = None
 ) -> PromptOrder | MixtureOrder:

@@ -10,7 +10,7 @@ from transformers import PreTrainedTokenizerFast
 
 from gvm_api.spec import JobSpec
 from gvm_trainer.prompts.file_checks import check_files
-from gvm_trainer.prompts.mixture import prompt_order
+from gvm_trainer.prompts.mixture import largest_draw, prompt_order
 from gvm_trainer.prompts.prompt_set import load_prompts
 
 PARTS = {"acceptBy": "number", "parts": [{"name": "number"}, {"name": "word", "type": "exact"}]}
@@ -70,6 +70,11 @@ def test_every_draw_and_all_together_have_the_shares_and_each_source_has_its_own
             assert abs(sum(index // 10 == at for index in drawn) - share) < 1 - 1e-9
             assert abs(sum(visits) - iteration * share) < 1.5
             assert max(visits) - min(visits) <= 1
+
+
+def test_the_source_that_runs_out_first_limits_a_draw():
+    assert largest_draw(weighted(3, 1), [100, 5]) == 20
+    assert len(set(prompt_order(weighted(3, 1), [100, 5]).draw(20))) == 20
 
 
 def test_sources_of_equal_size_are_shuffled_differently():
