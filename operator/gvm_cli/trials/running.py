@@ -55,11 +55,13 @@ def trial_job(job: GVMTrainingJob, trial: Trial, *, timeout: int, variables: Map
     kept = {key: value for key, value in manifest["metadata"].items() if key in ("namespace", "labels")}
     manifest["metadata"] = {**kept, "name": job.metadata.name[: names.MAX_JOB_NAME - len(suffix)] + suffix}
     own = [{"name": name, "value": value} for name, value in {TRIAL: trial, **variables}.items()]
+    storage = job.spec.storage  # the doctor asks for as much room as the job's own checkpoints take
+    num_kept = min(storage.keep_last, -(-job.spec.algorithm.max_iterations // storage.checkpoint_every_iterations))
     changes: dict[str, dict[str, object]] = {
         "learner": {"env": [*job.spec.learner.env, *own], "reportTo": []},
         "dataset": {"shuffle": True},
         "algorithm": {"maxIterations": 1},  # the learner of an earlier release would train
-        "storage": {"claimRetentionPolicy": "Delete", "saveSamples": True},
+        "storage": {"claimRetentionPolicy": "Delete", "saveSamples": True, "keepLast": num_kept},
         "runPolicy": {
             "backoffLimit": 0,
             "activeDeadlineSeconds": timeout,

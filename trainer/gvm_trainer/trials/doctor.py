@@ -169,6 +169,7 @@ def _stretched(sample: TrainingSample, prompt_tokens: int, response_tokens: int)
         prompt_token_ids=tuple(np.resize(sample.prompt_token_ids, prompt_tokens).tolist()),
         response_token_ids=np.resize(sample.response_token_ids, response_tokens),
         loss_mask=None,
+        starts=(),
         old_logprobs=logprobs,
         rollout_logprobs=logprobs,
         advantages=np.ones(response_tokens),

@@ -13,7 +13,7 @@ from gvm_api.spec import JobSpec
 from gvm_api.trial import PROBE_PROMPTS, PROBE_SAMPLES, Probe, Quantiles, Responses
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.loop import TrainingLoop
-from gvm_trainer.samples import Group, TokenSequence
+from gvm_trainer.samples import Group, TrainingSample
 from gvm_trainer.termination import InvalidInputError
 from gvm_trainer.trials.forecast import forecast
 from gvm_trainer.trials.pool import Pool
@@ -61,9 +61,7 @@ async def probe(loop: TrainingLoop) -> None:
 
 async def _pool(groups: Sequence[Group], collective: Collective) -> Pool:
     sequences = [
-        TokenSequence(prompt_token_ids=group.prompt.token_ids, response_token_ids=r.token_ids, loss_mask=r.loss_mask)
-        for group in groups
-        for r in group.rollouts
+        TrainingSample.of(group.prompt, r, advantage=1.0, weight=1.0) for group in groups for r in group.rollouts
     ]
     sketches = await collective.call(collective.engine.sketch, sequences)
     return Pool(
