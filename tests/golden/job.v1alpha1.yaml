@@ -220,6 +220,7 @@ spec:
     paritySamples: 4
     parityTolerance: 0.1
   evaluation:
+    stop: {atAccuracy: 0.9, patience: 3}
     everyIterations: 5
     datasets:
     - path: HuggingFaceH4/MATH-500
@@ -229,6 +230,8 @@ spec:
       idField: unique_id
       name: math500
       samples: 1
+      passAt: [1]
+      rewards: []
       temperature: 0.0
       topP: 1.0
       holdOut: 100

@@ -57,6 +57,7 @@ _BAD_JUDGES = [
     ({"type": "http", "url": "http://me:password@judge"}, "url is not an address"),
     ({"type": "http", "url": "http://judge", "headers": {"Authorization": "Bearer 123"}}, "headers need a variable"),
 ]
+_SET = {"name": "a", "path": "a.jsonl"}
 BAD: list[tuple[Changes, str, str]] = [
     ({"metadata/name": "a" * 64}, "", "metadata.name"),
     ({"metadata/name": "7b"}, "", "metadata.name"),
@@ -116,6 +117,21 @@ BAD: list[tuple[Changes, str, str]] = [
         {"spec/allocation/pilotReuse": "fixed", "spec/algorithm/weights": "token_mean"},
         "spec",
         "allocation.pilotReuse fixed",
+    ),
+    ({"spec/dataset": {}}, "spec.dataset", "path is missing"),
+    ({"spec/dataset/sources": [_SET]}, "spec.dataset", "path is not used"),
+    ({"spec/dataset": {"sources": [_SET, _SET]}}, "spec.dataset", "a name twice"),
+    ({"spec/dataset": {"sources": [_SET | {"promptTemplate": "Solve!"}]}}, "spec.dataset.sources[]", "no column"),
+    ({"spec/dataset": {"sources": [_SET | {"rewards": ["a"]}]}}, "spec", "dataset.sources have rewards"),
+    ({"spec/evaluation": {"datasets": [_SET | {"rewards": ["a"]}]}}, "spec", "evaluation.datasets have rewards"),
+    ({"spec/evaluation": {"datasets": [_SET | {"source": "a"}]}}, "spec", "have a source"),
+    ({"spec/evaluation": {"datasets": [_SET | {"passAt": [2]}]}}, "spec.evaluation.datasets[]", "passAt"),
+    ({"spec/evaluation": {"stop": {"patience": 1}}}, "spec.evaluation", "stop needs"),
+    ({"spec/evaluation": {"datasets": [_SET], "stop": {}}}, "spec.evaluation.stop", "both missing"),
+    (
+        {"spec/evaluation": {"datasets": [_SET], "stop": {"patience": 1}}, "spec/storage/keepBest": False},
+        "spec",
+        "evaluation.stop names",
     ),
     ({"spec/dataset/promptTemplate": "Solve!"}, "spec.dataset", "promptTemplate"),
     ({"spec/dataset/promptTemplate": "Solve {}!"}, "spec.dataset", "promptTemplate"),

@@ -36,6 +36,9 @@ def rules() -> dict[str, tuple[Rule, ...]]:
         "spec": _SPEC,
         "spec.model.lora": _LORA,
         "spec.dataset": _DATASET,
+        "spec.dataset.sources[]": _SOURCE,
+        "spec.evaluation": _EVALUATION,
+        "spec.evaluation.stop": _STOP,
         "spec.environment": _ENVIRONMENT,
         "spec.reward": (*_JUDGE, *_REWARD),
         "spec.reward.parts[]": _JUDGE,
@@ -86,6 +89,21 @@ _IS_GVM_OF_0_1 = " && ".join(
 """Whether the operator reads policy gvm as gvm_paper if nothing else fits, as `gvm_api.earlier_releases` says."""
 
 _SPEC = (
+    *(
+        Rule(
+            f"self.{sets}.all(s, s.rewards.all(name, self.reward.parts.exists(part, part.name == name)))",
+            f"{sets} have rewards that are not in reward.parts; write names of parts",
+        )
+        for sets in ("dataset.sources", "evaluation.datasets")
+    ),
+    Rule(
+        "self.evaluation.datasets.all(d, !has(d.source) || self.dataset.sources.exists(s, s.name == d.source))",
+        "evaluation.datasets have a source that is not in dataset.sources; write the name of one",
+    ),
+    Rule(
+        "!has(self.evaluation.stop) || self.storage.keepBest",
+        "evaluation.stop names the best checkpoint, which is not kept; set storage.keepBest: true",
+    ),
     Rule(
         f"!has(self.storage.mirror) || !self.learner.env.exists(e, e.name in {list(SECRETS)} "
         "&& has(e.value) && e.value != '')",
@@ -222,6 +240,22 @@ _DATASET = (
     ),
     _no_escapes("promptTemplate"),
     _no_escapes("systemPrompt"),
+    Rule("self.path != '' || size(self.sources) > 0", "path is missing; add it, or sources"),
+    Rule("self.path == '' || size(self.sources) == 0", "path is not used next to sources; remove it"),
+    Rule(
+        "self.sources.all(a, self.sources.exists_one(b, a.name == b.name))",
+        "sources use a name twice; give each source a different name",
+    ),
+)
+_SOURCE = (
+    Rule(
+        "!has(self.promptTemplate) || self.promptTemplate.matches('[{][^{}]+[}]')",
+        "promptTemplate contains no column; write {prompt} where the question should go",
+    ),
+)
+_EVALUATION = (Rule("!has(self.stop) || size(self.datasets) > 0", "stop needs an accuracy; add a set to datasets"),)
+_STOP = (
+    Rule("has(self.atAccuracy) || has(self.patience)", "atAccuracy and patience are both missing; add one of them"),
 )
 
 # `function` is a reserved word in CEL, so Kubernetes surrounds it with underscores.
@@ -417,6 +451,7 @@ _EVALUATION_DATASET = (
         "!has(self.samples) || self.samples == 1 || (has(self.temperature) && self.temperature > 0.0)",
         "samples at temperature 0 would all be the same; set a temperature above 0, or samples: 1",
     ),
+    Rule("self.passAt.all(k, k <= self.samples)", "passAt is more than samples; raise samples"),
 )
 
 _STORAGE = (

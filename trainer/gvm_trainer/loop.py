@@ -12,6 +12,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
+from gvm_api.early_stop import stop_message
 from gvm_api.iteration import IterationRecord, Synced
 from gvm_api.spec import JobSpec
 from gvm_trainer.checkpointing import Checkpointer
@@ -47,7 +48,7 @@ class TrainingLoop:
     reporter: Reporter
 
     async def run(self) -> None:
-        """Train until maxIterations, and write the model."""
+        """Train until maxIterations or `evaluation.stop`, and write the model."""
         state = await self.checkpointer.restore()
         self.reporter.restart_stopwatch()
         with self.reporter.timed("sync", shown_as="sync" if state.iteration else "first sync"):
@@ -57,10 +58,17 @@ class TrainingLoop:
             self.schedule.first_score = next(iter(scores.values()), self.schedule.first_score)
             self.reporter.write(self.reporter.stamped(IterationRecord(iteration=0, step=0, eval=scores), state), [])
         self.reporter.running(remarks(self.training, self.evaluator.held_out))
-        while state.iteration < self.spec.algorithm.max_iterations:
+        while state.iteration < self.spec.algorithm.max_iterations and not self._stop_message(state):
             await self._iterate(state)
         self.reporter.stage("saving")
         await self.checkpointer.save_final()
+        if message := self._stop_message(state):
+            self.reporter.conclude(message)
+
+    def _stop_message(self, state: RunState) -> str:
+        return stop_message(
+            self.spec, iteration=state.iteration, best_iteration=state.best_iteration, best_accuracy=state.best_accuracy
+        )
 
     async def _iterate(self, state: RunState) -> None:
         spec, reporter = self.spec, self.reporter
@@ -78,7 +86,11 @@ class TrainingLoop:
         scores = await self.evaluator.run() if spec.evaluates_after(state.iteration) else None
         state.note_scores(scores)
         line = reporter.record(state, batch, trained, synced, scores, num_dropped=self.training.num_dropped)
-        if state.best_iteration == state.iteration or spec.checkpoints_after(state.iteration):
+        if (
+            state.best_iteration == state.iteration
+            or spec.checkpoints_after(state.iteration)
+            or self._stop_message(state)
+        ):
             with reporter.timed("checkpoint"):
                 await self.checkpointer.save(state, reporter.stamped(line, state))
         reporter.write(reporter.stamped(line, state), [rollout.num_generated for rollout in batch.rollouts])

@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from gvm_api.iteration import EvaluationScore
+from gvm_trainer.prompts.mixture import MixtureOrder
 from gvm_trainer.prompts.order import PromptOrder
 from gvm_trainer.samples import SampledBatch
 
@@ -13,7 +14,7 @@ from gvm_trainer.samples import SampledBatch
 class RunState:
     """What the loop carries from one iteration to the next, and from a checkpoint to a resumed run."""
 
-    order: PromptOrder
+    order: PromptOrder | MixtureOrder
     iteration: int = 0
     """Number of iterations that have been trained."""
     served_version: int = 0

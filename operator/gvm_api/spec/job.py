@@ -8,11 +8,11 @@ from gvm_api import names
 from gvm_api.base import Contract, SpecPart, rule
 from gvm_api.spec.allocation import AllocationSpec
 from gvm_api.spec.code import CodeSpec
-from gvm_api.spec.data import DatasetSpec, EvaluationSpec
+from gvm_api.spec.data import DatasetSpec, EvaluationSpec, check_names
+from gvm_api.spec.environment import EnvironmentSpec
 from gvm_api.spec.metadata import CommonMetadataSpec
 from gvm_api.spec.mirror import SECRETS
 from gvm_api.spec.model import ModelSpec
-from gvm_api.spec.environment import EnvironmentSpec
 from gvm_api.spec.policies import BUILT_IN, PolicyFacts, those_that
 from gvm_api.spec.reward import RewardSpec
 from gvm_api.spec.roles import AllocatorSpec, LearnerSpec, RolloutSpec
@@ -81,6 +81,12 @@ class JobSpec(SpecPart):
     managed_by: Annotated[str, Field(max_length=63, pattern=r"^[a-z0-9.-]+/[A-Za-z0-9/._-]+$")] | None = None
     """The controller that runs this job. Unset: gvm.rlhflow.dev/gvm-operator, the GVM operator, which ignores jobs with
     any other value, such as kueue.x-k8s.io/multikueue. Cannot be changed later."""
+
+    @rule
+    def _can_judge_and_stop(self) -> None:
+        check_names(self.dataset, self.evaluation, self.reward)
+        if self.evaluation.stop is not None and not self.storage.keep_best:
+            raise ValueError("evaluation.stop names the best checkpoint, which is not kept; set storage.keepBest: true")
 
     @rule
     def _fits_together(self) -> None:

@@ -14,7 +14,14 @@ from gvm_api import env, yaml_format
 from gvm_api.load import load_job
 
 GOLDEN = Path(__file__).parents[2] / "golden" / "job.v1alpha1.yaml"
-ELSEWHERE = {"environment.agent", "reward.function", "storage.volume", "runPolicy.suspend"}
+ELSEWHERE = {
+    *(f"reward.{name}" for name in ("arguments", "url", "headers", "retries", "parts", "acceptBy")),
+    "dataset.sources",
+    "environment.agent",
+    "reward.function",
+    "storage.volume",
+    "runPolicy.suspend",
+}
 """Fields that exclude others of the file, and old spellings."""
 
 

@@ -1,0 +1,45 @@
+# A mixture of two generated tasks, with a reward of two parts. README.md says how to write the data.
+apiVersion: gvm.rlhflow.dev/v1alpha1
+kind: GVMTrainingJob
+metadata:
+  name: procedural
+spec:
+  model:
+    path: HuggingFaceTB/SmolLM2-135M-Instruct
+    dtype: float32
+  code:
+    path: examples/procedural
+  dataset:
+    maxPromptTokens: 160
+    sources:
+    - {name: sums, path: examples/procedural/chain_sum.jsonl, weight: 3}
+    - {name: legs, path: examples/procedural/leg_counting.jsonl, weight: 1, rewards: [correct]}
+  reward:
+    acceptBy: correct
+    requireFinished: true
+    parts:
+    - {name: correct, type: python, function: "tasks:compute_score"}
+    - name: length
+      type: python
+      function: trl.rewards:get_soft_overlong_punishment
+      arguments: {max_completion_len: 96, soft_punish_cache: 48}
+      weight: 0.2
+  algorithm:
+    name: rloo
+    maxIterations: 8
+    promptsPerIteration: 64
+    updatesPerIteration: 2
+  allocation:
+    policy: gvm
+    samplesPerPrompt: 2
+  rollout:
+    maxResponseTokens: 96
+  learner:
+    learningRate: 1.0e-5
+    microBatchTokens: 4096
+  evaluation:
+    everyIterations: 2
+    stop: {patience: 2}
+    datasets:
+    - {name: sums, path: examples/procedural/chain_sum.jsonl, holdOut: 32, temperature: 1.0, samples: 4, passAt: [1, 4]}
+    - {name: legs, path: examples/procedural/leg_counting.jsonl, holdOut: 32}
