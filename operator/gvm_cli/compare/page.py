@@ -65,7 +65,7 @@ def render(
     """The comparison as HTML."""
     labels = " and ".join(group.label for group in groups) if len(groups) < 3 else f"{len(groups)} groups"
     spec = groups[0].runs[0].job.spec
-    about = f"accuracy on {comparison.evaluation_set} · model {spec.model.path} · data {spec.dataset.path}"
+    about = f"accuracy on {comparison.evaluation_set} · model {spec.model.path} · data {spec.dataset.paths}"
     return page(
         f"Comparison of {labels}",
         paragraph(f"{about} · algorithm {spec.algorithm.name}", kind="muted"),

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from gvm_api.early_stop import recorded_stop_message
 from gvm_api.iteration import EvaluationScore, IterationRecord, read_object
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
@@ -64,7 +65,10 @@ class Run:
     @property
     def is_whole(self) -> bool:
         """Whether the job's last iteration is finished, which shows the end of a run without a status."""
-        return self.lines[-1].iteration >= self.job.spec.algorithm.max_iterations
+        spec = self.job.spec
+        return self.lines[-1].iteration >= spec.algorithm.max_iterations or bool(
+            recorded_stop_message(spec, self.lines)
+        )
 
     @property
     def trained(self) -> tuple[IterationRecord, ...]:

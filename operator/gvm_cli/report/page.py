@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 
+from gvm_api.early_stop import recorded_stop_message
 from gvm_api.status import TERMINAL
 from gvm_api.summary import unchanged_message
 from gvm_cli.drawing.html import (
@@ -63,7 +64,7 @@ def _facts(run: Run) -> str:
     spec = run.job.spec
     facts = [
         f"model {spec.model.path}",
-        f"data {spec.dataset.path}",
+        f"data {spec.dataset.paths}",
         f"algorithm {spec.algorithm.name}",
         f"allocation {spec.allocation.policy}",
         f"seed {spec.algorithm.seed}",
@@ -73,7 +74,8 @@ def _facts(run: Run) -> str:
 
 
 def _remarks(run: Run) -> list[str]:
-    remarks = []
+    stopped = recorded_stop_message(run.job.spec, run.lines)
+    remarks = [f"The run {stopped}."] if stopped else []
     if run.status is None:
         if not run.is_whole:
             place = f"{run.lines[-1].iteration:,} of {run.job.spec.algorithm.max_iterations:,}"

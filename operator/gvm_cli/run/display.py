@@ -217,7 +217,7 @@ def _within(width: int, texts: Sequence[str]) -> str:
 
 def _loading(spec: JobSpec) -> str:
     servers = counted(spec.rollout.replicas, "vLLM server")
-    return f"loading {spec.model.path} into the learner and {servers}\nreading prompts from {spec.dataset.path}"
+    return f"loading {spec.model.path} into the learner and {servers}\nreading prompts from {spec.dataset.paths}"
 
 
 def final_table(lines: Sequence[IterationRecord], facts: Mapping[str, str]) -> Table:

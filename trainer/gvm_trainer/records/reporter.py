@@ -111,6 +111,11 @@ class Reporter:
         with suppress(AllocatorError):
             await self._allocator.progress(last)
 
+    def conclude(self, message: str) -> None:
+        """Say why the run succeeds before its last iteration. `succeeded` reports it."""
+        logger.info("%s", message)
+        self._progress = self._progress.model_copy(update={"message": message})
+
     def warn(self, message: str) -> None:
         """Report a problem that does not stop the run."""
         logger.warning("%s", message)
