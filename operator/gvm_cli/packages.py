@@ -9,7 +9,7 @@ import typer
 
 from gvm_api.spec import JobSpec
 
-_FOR_A_RUN = ("vllm", "torch", "deepspeed", "transformers", "pebble")
+_FOR_A_RUN = ("vllm", "torch", "deepspeed", "transformers", "math_verify")
 
 
 def bundled(name: str) -> Path:

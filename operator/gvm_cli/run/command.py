@@ -5,6 +5,7 @@ from typing import Annotated
 
 import typer
 
+from gvm_api.early_stop import recorded_stop_message
 from gvm_api.load import InvalidJobError
 from gvm_api.recorded import is_of_first_release
 from gvm_api.run_directory import RunDirectory
@@ -128,6 +129,8 @@ def _execute(job: GVMTrainingJob, chosen: run_directory.Choice, *, quiet: bool, 
     console.print(final_table(lines, {**baseline_facts(job, lines), **facts}))
     if unchanged := unchanged_message(lines):
         console.print(unchanged, style="yellow", soft_wrap=False)
+    if stopped := recorded_stop_message(job.spec, lines):
+        console.print(stopped, soft_wrap=False)
 
 
 def _write_report(run_dir: Path) -> str:

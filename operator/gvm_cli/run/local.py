@@ -17,6 +17,7 @@ from typing import Any
 import httpx
 
 from gvm_api import env, names
+from gvm_api.early_stop import recorded_stop_message
 from gvm_api.load import InvalidJobError
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
@@ -177,8 +178,9 @@ class LocalRun:
             while not self._learner_is_done():
                 self._poll()
             self._set_progress(self._progress())
-            unchanged = unchanged_message(self._files.read_metrics().records)
-            self._set(phase="Succeeded", completion_time=_now(), message=unchanged)
+            lines = self._files.read_metrics().records
+            message = unchanged_message(lines) or recorded_stop_message(self.job.spec, lines)
+            self._set(phase="Succeeded", completion_time=_now(), message=message)
         except (RunFailedError, InvalidJobError) as error:
             self._set(phase="Failed", completion_time=_now(), message=str(error).splitlines()[0])
             raise

@@ -13,6 +13,7 @@ from gvm_api.spec import JobSpec
 from gvm_api.trial import PROBE_PROMPTS, PROBE_SAMPLES, Probe, Quantiles, Responses
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.loop import TrainingLoop
+from gvm_trainer.prompts.mixture import largest_draw
 from gvm_trainer.samples import Group, TrainingSample
 from gvm_trainer.termination import InvalidInputError
 from gvm_trainer.trials.forecast import forecast
@@ -44,7 +45,7 @@ async def probe(loop: TrainingLoop) -> None:
     found = await asyncio.to_thread(forecast, pool, prices, family=spec.algorithm.family, width=_width(spec))
     say(
         Probe(
-            num_training_prompts=len(loop.training.prompts),
+            num_training_prompts=largest_draw(spec, loop.training.sizes),
             num_samples=len(batch.rollouts),
             num_unjudged=sum(not rollout.is_judged for rollout in batch.rollouts),
             prompts_by_accepted=np.bincount(pool.accepted.sum(axis=1), minlength=PROBE_SAMPLES + 1).tolist(),

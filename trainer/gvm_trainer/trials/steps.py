@@ -4,6 +4,7 @@ from gvm_api.base import Contract
 from gvm_api.stopping import StoppingRule
 from gvm_api.trial import as_line
 from gvm_trainer.loop import TrainingLoop
+from gvm_trainer.prompts.mixture import largest_draw
 from gvm_trainer.run_state import RunState
 from gvm_trainer.samples import Group, PlanFigures, SampledBatch
 from gvm_trainer.schedules.base import SamplingPlan
@@ -18,8 +19,8 @@ async def begin(loop: TrainingLoop) -> RunState:
 
 async def sample_evenly(loop: TrainingLoop, state: RunState, *, num_prompts: int, num_samples: int) -> SampledBatch:
     """Draw and judge `num_samples` responses to each of the run's first prompts, and record them."""
-    prompts = loop.training.prompts
-    groups = [Group(prompt=prompts[i]) for i in state.order.draw(min(num_prompts, len(prompts)))]
+    prompts, most = loop.training.prompts, largest_draw(loop.spec, loop.training.sizes)
+    groups = [Group(prompt=prompts[i]) for i in state.order.draw(min(num_prompts, most))]
     plan = SamplingPlan(
         iteration=1,
         policy_version=0,
