@@ -10,7 +10,7 @@ BIN := $(VENV)/bin
 READY := $(VENV)/.ready
 # PyTorch's own index of CPU wheels, asked when pip's indexes have none.
 TORCH_INDEX ?= https://download.pytorch.org/whl/cpu
-PACKAGES := operator/gvm_api operator/gvm_metrics operator/gvm_operator operator/gvm_allocator operator/gvm_cli trainer/gvm_trainer trainer/gvm_vllm
+PACKAGES := operator/gvm_api operator/gvm_metrics operator/gvm_operator operator/gvm_allocator operator/gvm_cli operator/gvm_client trainer/gvm_trainer trainer/gvm_vllm
 # tests/conftest.py says how many workers run, and which tests stay together. Not reordered: the long ones come first.
 PARALLEL := --numprocesses auto --maxprocesses 8 --no-loadscope-reorder
 

@@ -57,6 +57,7 @@ nav:
   - The paper's experiments: examples/paper/README.md
 - Running jobs:
   - Checking before a paid run: doctor.md
+  - Forecasting the saving: probe.md
   - Python client: python-client.md
   - Installation: install.md
   - Chart values: chart-values.md
