@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from typing import Any
 
+from gvm_api.cost import Prices
 from gvm_api.spec import AlgorithmSpec, JobSpec
 from gvm_trainer.estimator.advantages.alone import Alone
 from gvm_trainer.estimator.advantages.base import Advantage
@@ -22,18 +23,24 @@ _BASELINES: dict[str, type[Baseline[Any]]] = {"weighted": Weighted, "token": Tok
 _LOSSES = {"gspo": GSPO, "cispo": CISPO}
 
 
-def estimator_of(spec: JobSpec, strata: Callable[[Group], Strata] = as_one) -> Estimator:
-    """The gradient estimator of a job. Only its baseline changes, and only between iterations."""
+def estimator_of(spec: JobSpec, strata: Callable[[Group], Strata] = as_one, prices: Prices | None = None) -> Estimator:
+    """The gradient estimator of a job. Only its baseline changes, and only between iterations.
+
+    `prices` are those of the job's tokens. They are only used with `allocation.cost: total`.
+    """
     algorithm = spec.algorithm
     standardises = algorithm.name == "grpo"
     advantage: Advantage = ALGORITHMS[algorithm.name].advantage
+    baseline = None
     if algorithm.fits_baseline:
+        paid = prices if spec.allocation.cost == "total" else None
         advantage = Alone()
+        baseline = _BASELINES[algorithm.baseline](standardises=standardises, prices=paid, seed=algorithm.seed)
     elif spec.stops_by_verdicts and spec.counts_rewards:
         advantage = PartialCredit(advantage, standardises=standardises)
     return Estimator(
         advantage=advantage,
-        baseline=_BASELINES[algorithm.baseline](standardises=standardises) if algorithm.fits_baseline else None,
+        baseline=baseline,
         weighting=algorithm.weighting,
         strata=strata,
         response_length=spec.rollout.max_response_tokens,

@@ -79,7 +79,13 @@ def training_samples(groups: Sequence[Group], estimator: Estimator) -> list[Trai
         graded = [(group, rollout, advantage, 1.0) for group, rollout, advantage, _ in graded]
     common = num_tokens if estimator.weighting == "token_mean" else estimator.response_length
     by_length = estimator.weighting == "sequence_mean"
-    keeps_zero = estimator.keeps_zero_advantage or estimator.baseline is not None
+    if (baseline := estimator.baseline) is not None:
+        graded = [
+            (group, rollout, advantage, weight * factor)
+            for group, rollout, advantage, weight in graded
+            if (factor := baseline.factor(rollout, group.accept_rate))
+        ]
+    keeps_zero = estimator.keeps_zero_advantage or baseline is not None
     return [
         _training_sample(
             group, rollout, advantage, weight / (rollout.num_generated if by_length else common), estimator

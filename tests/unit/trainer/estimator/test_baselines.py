@@ -65,7 +65,7 @@ def test_the_first_iteration_subtracts_the_expected_rate_whatever_its_own_result
 def test_noisier_rejected_responses_lower_the_weighted_baseline() -> None:
     baseline = Weighted()
     iterate(baseline, drawn(0))
-    assert baseline.decision.measured == {"norm_ratio": pytest.approx(3.0)}
+    assert baseline.decision.measured == {"norm_ratio": pytest.approx(3.0), "rejected_trained": 1.0}
     (sample,) = samples_of(baseline, groups_of(np.zeros(1)))
     assert sample.advantages[0] == pytest.approx(-0.25 / (0.25 + 3 * 0.75))
 
@@ -115,7 +115,7 @@ def test_old_iterations_are_forgotten_and_a_checkpoint_has_a_largest_size(tmp_pa
     assert spans == [9.0] * 5 + [1.0]
     iterate(baseline, drawn(0, MOST_RESPONSES + 1000))
     baseline.save(tmp_path)
-    assert next(tmp_path.iterdir()).stat().st_size < 3.1e6
+    assert next(tmp_path.iterdir()).stat().st_size < 3.2e6
 
 
 @pytest.mark.parametrize("form", FORMS)

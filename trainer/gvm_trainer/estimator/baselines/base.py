@@ -7,9 +7,8 @@ GRPO divides by the standard deviation of a group. Here it is √(p̂(1 − p̂)
 shows no smaller spread either, and without a limit a lucky answer to a hopeless prompt would be the whole update.
 """
 
-import math
+import hashlib
 from abc import ABC, abstractmethod
-from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -20,8 +19,11 @@ from numpy.typing import NDArray
 from safetensors import SafetensorError
 from safetensors.numpy import load_file, save_file
 
+from gvm_api.cost import Prices
 from gvm_api.iteration import Decision
-from gvm_trainer.samples import Group, TrainingSample
+from gvm_trainer.estimator.advantages.alone import Alone
+from gvm_trainer.estimator.baselines.thinning import Floats, Observed, Thinning, first_thinning, fit_thinning
+from gvm_trainer.samples import Group, Rollout, TrainingSample
 
 Fit = TypeVar("Fit")
 
@@ -36,14 +38,16 @@ _LEAST_VARIANCE = 1 / 8 * 7 / 8
 class Responses(NamedTuple):
     """B judged responses that were trained on, the oldest first."""
 
-    rewards: NDArray[np.float64]
+    rewards: Floats
     is_accepted: NDArray[np.bool_]
-    accept_rates: NDArray[np.float64]
+    accept_rates: Floats
     """p̂ of their prompts, from before they were drawn."""
-    shares: NDArray[np.float64]
-    """Their weights among the responses to the same prompt, which add up to 1."""
+    shares: Floats
+    """Their weights, which add up to 1 for a prompt, on average if some were left out at random."""
     measured: NDArray[Any]
     """[B, …] what the update measured for the baseline."""
+    lengths: NDArray[np.int64] = np.empty((0, 2), np.int64)
+    """[B, 2] tokens of prompt and response. Only `thinning` needs them."""
 
 
 class DivergedError(Exception):
@@ -55,13 +59,15 @@ class Baseline(ABC, Generic[Fit]):
 
     Args:
         standardises: whether advantages are divided by the expected standard deviation, as for GRPO.
+        prices: if given, rejected responses are only trained on as far as this pays, see `thinning`.
+        seed: chooses these responses.
     """
 
     name: ClassVar[str]
     """Its value of `algorithm.baseline`."""
 
-    def __init__(self, *, standardises: bool = False) -> None:
-        self._standardises = standardises
+    def __init__(self, *, standardises: bool = False, prices: Prices | None = None, seed: int = 0) -> None:
+        self._standardises, self._prices, self._seed = standardises, prices, seed
         self._forget()
 
     @abstractmethod
@@ -70,7 +76,11 @@ class Baseline(ABC, Generic[Fit]):
 
     @abstractmethod
     def _subtracted(self, sample: TrainingSample, accept_rate: float, scale: float) -> TrainingSample:
-        """Subtract `scale` times the baseline from a sample whose advantages are `scale` times its reward."""
+        """Subtract `scale` times the baseline from a sample's advantages."""
+
+    @abstractmethod
+    def _terms(self, fit: Fit, responses: Responses) -> tuple[Floats, Floats | None]:
+        """`Observed.squares` and `Observed.baselines`."""
 
     @abstractmethod
     def _figures(self, fit: Fit) -> dict[str, float | None]:
@@ -84,13 +94,32 @@ class Baseline(ABC, Generic[Fit]):
         """The baseline that is in use, for the records."""
         if self.fit is None:
             return Decision(value="rate", reason="the expected acceptance rate, until the baseline has been fitted")
-        return Decision(value=self.name, reason="fitted on earlier iterations", measured=self._figures(self.fit))
+        measured = self._figures(self.fit) | {"rejected_trained": self.rejected_share()}
+        return Decision(value=self.name, reason="fitted on earlier iterations", measured=measured)
+
+    def rejected_share(self) -> float:
+        """The share of rejected responses that will be trained on, if prompts are like the last ones. 1 at first."""
+        if self._thinning is None or (seen := self._kept) is None:
+            return 1.0
+        kept, _ = self._thinning.at(seen.accept_rates, self._scales(seen.accept_rates))
+        kept[seen.rewards != self._thinning.plain_reward] = 1.0
+        return float(np.average(kept, weights=seen.shares * ~seen.is_accepted))
 
     def subtracted(self, sample: TrainingSample, accept_rate: float) -> TrainingSample:
         """A sample whose advantages are its reward, with the baseline. `accept_rate` is p̂ of its prompt."""
         assert 0.0 <= accept_rate <= 1.0, "every sampled prompt has an estimate"
-        scale = 1 / math.sqrt(max(accept_rate * (1 - accept_rate), _LEAST_VARIANCE)) if self._standardises else 1.0
-        return self._subtracted(replace(sample, advantages=scale * sample.advantages), accept_rate, scale)
+        scale, (plain_reward, _, shrunk) = float(self._scales(accept_rate)), self._thinned(accept_rate)
+        rewards = sample.advantages - (1 - shrunk) * plain_reward
+        return self._subtracted(replace(sample, advantages=scale * rewards), accept_rate, scale * shrunk)
+
+    def factor(self, rollout: Rollout, accept_rate: float) -> float:
+        """What a rollout's weight is multiplied by: 1, or if it is thinned out, 1/κ with probability κ and else 0."""
+        plain_reward, kept, _ = self._thinned(accept_rate)
+        if rollout.is_accepted or rollout.reward != plain_reward or kept == 1.0:
+            return 1.0
+        name = repr((self._seed, rollout.policy_version, rollout.key)).encode()
+        lot = int.from_bytes(hashlib.blake2b(name, digest_size=8).digest(), "big") / 2**64
+        return 1 / kept if lot < kept else 0.0
 
     def learn(
         self, groups: Sequence[Group], updates: Iterable[tuple[Sequence[TrainingSample], NDArray[Any] | None]]
@@ -101,7 +130,7 @@ class Baseline(ABC, Generic[Fit]):
             groups: the iteration's prompts.
             updates: the samples of each of its updates, and `UpdateStats.for_baseline`.
         """
-        new = _responses(groups, updates)
+        new = self._responses(groups, updates)
         if new is None:
             return None
         try:
@@ -134,8 +163,7 @@ class Baseline(ABC, Generic[Fit]):
         try:
             arrays = load_file(file)
             self._sizes = arrays["sizes"].tolist()
-            self._kept = Responses(*(arrays[name] for name in Responses._fields))
-            self.fit = self._fitted(self._kept)
+            self._refit(Responses(*(arrays[name] for name in Responses._fields)))
         except (OSError, KeyError, ValueError, SafetensorError, DivergedError) as error:
             raise ValueError(f"{file} is damaged: {error}") from error
 
@@ -144,6 +172,7 @@ class Baseline(ABC, Generic[Fit]):
 
     def _forget(self) -> None:
         self.fit: Fit | None = None
+        self._thinning: Thinning | None = None
         self._kept: Responses | None = None
         self._sizes: list[int] = []
 
@@ -151,34 +180,58 @@ class Baseline(ABC, Generic[Fit]):
         self._sizes = [*self._sizes, len(new.rewards)][-NUM_ITERATIONS:]
         size = min(max(sum(self._sizes), FEWEST_RESPONSES), MOST_RESPONSES)
         parts = [new] if self._kept is None else [self._kept, new]
-        self._kept = Responses(*(np.concatenate(column)[-size:].copy() for column in zip(*parts, strict=True)))
-        self.fit = self._fitted(self._kept)
+        self._refit(Responses(*(np.concatenate(column)[-size:].copy() for column in zip(*parts, strict=True))))
+
+    def _refit(self, kept: Responses) -> None:
+        self._kept, self.fit, self._thinning = kept, None, None
+        if self._prices is not None and kept.is_accepted.all():
+            return  # the rejected ones may just have been left out
+        self.fit = self._fitted(kept)
+        if self._prices is not None:
+            prompts = (kept.accept_rates, self._scales(kept.accept_rates), kept.lengths)
+            seen = Observed(kept.rewards, kept.is_accepted, kept.shares, *prompts, *self._terms(self.fit, kept))
+            self._thinning = fit_thinning(seen, self._prices)
+
+    def _scales(self, accept_rates: Floats | float) -> Floats:
+        variances = np.maximum(accept_rates * (1 - accept_rates), _LEAST_VARIANCE)
+        return np.asarray(variances**-0.5 if self._standardises else np.ones_like(variances))
+
+    def _thinned(self, accept_rate: float) -> tuple[float, float, float]:
+        """r₀, κ and α of `thinning`."""
+        if self._prices is None:
+            return 0.0, 1.0, 1.0
+        if self._thinning is None:
+            rule, scale = first_thinning(round(accept_rate, 2), self._prices), 1.0
+        else:
+            rule, scale = self._thinning, float(self._scales(accept_rate))
+        kept, shrunk = rule.at(accept_rate, scale)
+        return rule.plain_reward, float(kept), float(shrunk)
+
+    def _responses(
+        self, groups: Sequence[Group], updates: Iterable[tuple[Sequence[TrainingSample], NDArray[Any] | None]]
+    ) -> Responses | None:
+        """The new responses that were trained on, except in an update that was skipped for its NaNs."""
+        found = {}
+        for samples, measured in updates:
+            assert measured is not None, "the engine measures what the job's baseline needs"
+            found |= {sample.key: own for sample, own in zip(samples, measured, strict=True) if np.isfinite(own).all()}
+        rows = [
+            (
+                reward,
+                rollout.is_accepted,
+                group.accept_rate,
+                self.factor(rollout, group.accept_rate) / divisor,
+                found[rollout.key],
+                (len(group.prompt.token_ids), len(rollout.token_ids)),
+            )
+            for group in groups
+            for rollout, reward, divisor in Alone().grade(group.rollouts, group.rule)
+            if rollout.key in found
+        ]
+        return Responses(*(np.array(column) for column in zip(*rows, strict=True))) if rows else None
 
 
-def log_odds(accept_rates: NDArray[np.float64] | float) -> NDArray[np.float64]:
+def log_odds(accept_rates: Floats | float) -> Floats:
     """log p/(1 − p), finite even if an estimate is certain."""
     rates = np.clip(accept_rates, _LEAST_RATE, 1 - _LEAST_RATE)
     return np.asarray(np.log(rates / (1 - rates)))
-
-
-def _responses(
-    groups: Sequence[Group], updates: Iterable[tuple[Sequence[TrainingSample], NDArray[Any] | None]]
-) -> Responses | None:
-    """The new responses, without stored ones, and without those of an update that was skipped for its NaNs."""
-    drawn = {rollout.key: (group, rollout) for group in groups for rollout in group.rollouts}
-    found = []
-    for samples, measured in updates:
-        assert measured is not None, "the engine measures what the job's baseline needs"
-        found += [
-            (*drawn[sample.key], sample.weight, own)  # type: ignore[index]  # the key of a new sample
-            for sample, own in zip(samples, measured, strict=True)
-            if not sample.is_replayed and np.isfinite(own).all()
-        ]
-    totals: dict[str, float] = defaultdict(float)
-    for group, _, weight, _ in found:
-        totals[group.prompt.id] += weight
-    rows = [
-        (rollout.reward, rollout.is_accepted, group.accept_rate, weight / totals[group.prompt.id], own)
-        for group, rollout, weight, own in found
-    ]
-    return Responses(*(np.array(column) for column in zip(*rows, strict=True))) if rows else None

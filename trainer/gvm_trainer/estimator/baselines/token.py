@@ -3,7 +3,7 @@
     Q = low + span·σ(a₀ + a₁·log(p̂/q̂) + b·features)
 
 with the range of the rewards that were seen. It is a ridge logistic regression of the reward on sampled tokens, each
-weighted by how much it adds to the gradient's noise. The weights add up to the number of responses and not of tokens,
+weighted by how much it adds to the gradient's noise. The weights add up to the effective number of responses,
 because all tokens of a response share one reward: long responses must not make a fit look better known than it is.
 """
 
@@ -11,9 +11,9 @@ from dataclasses import replace
 from typing import NamedTuple
 
 import numpy as np
-from numpy.typing import NDArray
 
 from gvm_trainer.estimator.baselines.base import Baseline, DivergedError, Responses, log_odds
+from gvm_trainer.estimator.baselines.thinning import Floats
 from gvm_trainer.estimator.logistic import most_likely, sigmoid
 from gvm_trainer.samples import NUM_TOKEN_FEATURES, TokenBaseline, TrainingSample
 
@@ -28,14 +28,14 @@ class TokenFit(NamedTuple):
 
     low: float
     span: float
-    coefficients: NDArray[np.float64]
+    coefficients: Floats
     """a₀, a₁ and b"""
     mean: float
     """The best constant in place of Q."""
     explained: float | None = None
     """The share of that constant's squared error that Q removes, on the responses that it was fitted on."""
 
-    def predicted(self, responses: Responses) -> NDArray[np.float64]:
+    def predicted(self, responses: Responses) -> Floats:
         """Q [B, M] of the responses' measured tokens."""
         return self.low + self.span * sigmoid(_rows(responses) @ self.coefficients)
 
@@ -54,7 +54,7 @@ def fit_token(responses: Responses) -> TokenFit:
     low, span, start = float(rewards.min()), float(np.ptp(rewards)), np.zeros(2 + NUM_TOKEN_FEATURES)
     if not span or not weights.any():
         return TokenFit(low, span, start, mean=low + span / 2)
-    weights *= len(rewards) / weights.sum()
+    weights *= responses.shares.sum() ** 2 / (responses.shares**2).sum() / weights.sum()
     successes = weights * (rewards[:, None] - low) / span
     ridge = np.diag([_RIDGE_OF_CONSTANT] + [_RIDGE] * (len(start) - 1))
     found = most_likely(_rows(responses).reshape(-1, len(start)), weights.ravel(), successes.ravel(), start, ridge)
@@ -65,21 +65,21 @@ def fit_token(responses: Responses) -> TokenFit:
     return fit._replace(explained=float(1 - own / constant) if constant else None)
 
 
-def squared_errors(fit: TokenFit, responses: Responses) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
+def squared_errors(fit: TokenFit, responses: Responses) -> tuple[Floats, Floats]:
     """Each response's weighted squared error [B]: of Q, and of the best constant."""
     weights, rewards = _weights(responses), responses.rewards[:, None]
     own, constant = ((weights * (rewards - each) ** 2).sum(axis=1) for each in (fit.predicted(responses), fit.mean))
     return own, constant
 
 
-def _rows(responses: Responses) -> NDArray[np.float64]:
+def _rows(responses: Responses) -> Floats:
     """[B, M, 2 + F]"""
     features = responses.measured[..., :-1]
     ones = np.ones((*features.shape[:2], 1))
     return np.concatenate([ones, ones * log_odds(responses.accept_rates)[:, None, None], features], axis=2)
 
 
-def _weights(responses: Responses) -> NDArray[np.float64]:
+def _weights(responses: Responses) -> Floats:
     """[B, M]"""
     return np.asarray(responses.shares[:, None] * responses.measured[..., -1])
 
@@ -112,6 +112,9 @@ class Token(Baseline[TokenFit]):
         )
         expected = fit.low + fit.span * accept_rate
         return replace(sample, advantages=sample.advantages - scale * expected, token_baseline=baseline)
+
+    def _terms(self, fit: TokenFit, responses: Responses) -> tuple[Floats, Floats]:
+        return responses.measured[..., -1], fit.predicted(responses)
 
     def _figures(self, fit: TokenFit) -> dict[str, float | None]:
         return {"explained_in_fit": fit.explained}

@@ -15,6 +15,7 @@ from typing import NamedTuple
 import numpy as np
 
 from gvm_trainer.estimator.baselines.base import Baseline, Responses
+from gvm_trainer.estimator.baselines.thinning import Floats
 from gvm_trainer.samples import TrainingSample
 
 
@@ -64,6 +65,9 @@ class Weighted(Baseline[WeightedFit]):
     def _subtracted(self, sample: TrainingSample, accept_rate: float, scale: float) -> TrainingSample:
         baseline = accept_rate if self.fit is None else self.fit.baseline(accept_rate)
         return replace(sample, advantages=sample.advantages - scale * baseline)
+
+    def _terms(self, fit: WeightedFit, responses: Responses) -> tuple[Floats, None]:  # noqa: ARG002 (for all forms)
+        return responses.measured[:, None], None
 
     def _figures(self, fit: WeightedFit) -> dict[str, float | None]:
         return {"norm_ratio": fit.rejected.square / fit.accepted.square if fit.accepted.square else None}

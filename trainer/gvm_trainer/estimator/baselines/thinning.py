@@ -1,0 +1,119 @@
+"""With `allocation.cost: total`, a baseline only trains on as many rejected responses as pay for themselves. Pure.
+
+Most rejected responses have the same reward r₀. With the baseline r₀ these *plain* ones have no gradient and need no
+training, as in RAFT. A better baseline removes noise, but then they have to be trained on. In between, each is kept at
+random with probability κ and weight 1/κ, and the baseline b shrinks to r₀ + α·(b − r₀). Any κ and α are unbiased.
+
+Let C be what b − r₀ subtracts from a sample's gradient. The noise of a sample, and its cost, are
+
+    N − 2αX + α²(Y + Y₀/κ)    N = E‖(r − r₀)s‖², X = E⟨(r − r₀)s, C⟩, Y₀ and Y = E‖C‖² on plain and other responses
+    c + κ·c₀                  c₀ is the cost of training on plain responses, c everything else
+
+The best α leaves N − X²/(Y + Y₀/κ). A run makes the most progress for its cost if the product of mean noise and mean
+cost is least. One price λ of noise per cost then holds for all prompts, and κ = (X·√(Y₀/(λc₀)) − Y₀)/Y.
+"""
+
+from functools import lru_cache
+from typing import NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from gvm_api.cost import Prices
+
+Floats = NDArray[np.float64]
+
+LEAST_KEPT = 0.02
+"""Smallest κ, so that the run notices if the baseline begins to pay."""
+
+_TRIED_PRICES = np.geomspace(0.05, 20.0, 41)
+"""Values of λ, as multiples of noise per cost at κ = 1."""
+
+
+class Thinning(NamedTuple):
+    """κ and α as functions of a prompt's p̂."""
+
+    plain_reward: float
+    """r₀"""
+    accepted: Floats
+    """N, X, Y, Y₀, c and c₀ of accepted responses."""
+    rejected: Floats
+    price: float = 0.0
+    """λ"""
+
+    def at(self, accept_rates: Floats | float, scales: Floats | float = 1.0) -> tuple[Floats, Floats]:
+        """κ and α for prompts whose advantages are multiplied by `scales`."""
+        _, X, Y, Y0, _, c0 = self._terms(accept_rates, scales)
+        with np.errstate(divide="ignore", invalid="ignore"):
+            best = (np.abs(X) * np.sqrt(Y0 / (self.price * c0)) - Y0) / Y
+            kept = np.where(c0 > 0, np.clip(np.nan_to_num(best), LEAST_KEPT, 1.0), 1.0)
+            return kept, np.where(Y0 > 0, (Y + Y0) / (Y + Y0 / kept), 1.0)
+
+    def noise_and_cost(self, accept_rates: Floats, scales: Floats) -> tuple[Floats, Floats]:
+        """Of one sample of each prompt."""
+        N, X, Y, Y0, c, c0 = self._terms(accept_rates, scales)
+        kept, _ = self.at(accept_rates, scales)
+        return N - X**2 / np.maximum(Y + Y0 / kept, np.finfo(float).tiny), c + kept * c0
+
+    def _terms(self, accept_rates: Floats | float, scales: Floats | float) -> Floats:
+        terms = np.multiply.outer(self.accepted, accept_rates) + np.multiply.outer(self.rejected, 1 - accept_rates)
+        terms[:4] *= scales**2
+        return np.asarray(terms)
+
+
+class Observed(NamedTuple):
+    """B responses, at least one of them rejected, whose gradients are sums of M independent terms."""
+
+    rewards: Floats
+    is_accepted: NDArray[np.bool_]
+    shares: Floats
+    """How many responses each stands for."""
+    accept_rates: Floats
+    scales: Floats
+    lengths: NDArray[np.int64]
+    """[B, 2] tokens of prompt and response."""
+    squares: Floats
+    """[B, M] squared norms of the terms' scores."""
+    baselines: Floats | None = None
+    """[B, M] b of each term; None if it is one number for each prompt."""
+
+
+def fit_thinning(seen: Observed, prices: Prices) -> Thinning:
+    """The rule with the least product of noise and cost on these responses."""
+    values, places = np.unique(seen.rewards[~seen.is_accepted], return_inverse=True)
+    plain_reward = float(values[np.bincount(places, seen.shares[~seen.is_accepted]).argmax()])
+    is_plain = ~seen.is_accepted & (seen.rewards == plain_reward)
+    above = seen.rewards[:, None] - plain_reward
+    control = 1.0 if seen.baselines is None else seen.baselines - plain_reward
+    N, X, Y = ((seen.squares * each).sum(axis=1) for each in (above**2, above * control, control**2))
+    prompt, response = seen.lengths.T
+    sampling, training = response + prices.prefilled * prompt, prices.trained * (prompt + response)
+    terms = np.stack([N, X, Y * ~is_plain, Y * is_plain, sampling + training * ~is_plain, training * is_plain])
+    accepted, rejected = (
+        np.average(terms[:, own], axis=1, weights=seen.shares[own]) if own.any() else np.zeros(len(terms))
+        for own in (seen.is_accepted, ~seen.is_accepted)
+    )
+
+    def totals(price: float) -> Floats:
+        rule = Thinning(plain_reward, accepted, rejected, price)
+        return np.asarray(np.stack(rule.noise_and_cost(seen.accept_rates, seen.scales)) @ seen.shares)
+
+    noise, cost = totals(0.0)
+    tried = _TRIED_PRICES * (noise / cost if noise > 0 else 0.0)
+    return Thinning(plain_reward, accepted, rejected, float(min(tried, key=lambda price: totals(price).prod())))
+
+
+@lru_cache(maxsize=1024)
+def first_thinning(accept_rate: float, prices: Prices) -> Thinning:
+    """The rule before anything is measured: for rewards of 0 and 1, and equal norms and lengths."""
+    ones = np.ones(2)
+    seen = Observed(
+        rewards=np.array([1.0, 0.0]),
+        is_accepted=np.array([True, False]),
+        shares=ones,
+        accept_rates=accept_rate * ones,
+        scales=ones,
+        lengths=np.ones((2, 2), np.int64),
+        squares=np.ones((2, 1)),
+    )
+    return fit_thinning(seen, prices)
