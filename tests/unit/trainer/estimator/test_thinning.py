@@ -37,6 +37,12 @@ def test_no_other_share_and_baseline_have_less_noise_for_their_cost(p: float, ra
     assert product(kept, shrunk * p / (p + (1 - p) * ratio)) < 1.01 * least
 
 
+def test_the_price_is_the_runs_noise_per_cost_even_if_a_lower_one_would_do_for_its_own_prompts() -> None:
+    rule = fit_thinning(two_kinds(0.15, 2.6), GPU_LIKE)
+    noise, cost = rule.noise_and_cost(np.array([0.15]), np.ones(1))
+    assert rule.price == pytest.approx(noise[0] / cost[0])
+
+
 def estimator(baseline: str, prices: Prices = GPU_LIKE, cost: str = "total") -> Estimator:
     spec = {"model": {"path": "m"}, "dataset": {"path": "d"}, "rollout": {"maxResponseTokens": 1}}
     spec |= {"algorithm": {"name": "rloo", "baseline": baseline}, "allocation": {"cost": cost}}
@@ -74,7 +80,7 @@ def test_on_average_every_reward_still_loses_the_same_baseline(baseline: str) ->
     iterate(own, [2.0] * 30 + [-1.0] * 100 + [-0.5] * 10)
     means, counts = {}, {}
     for reward in (2.0, -0.5, -1.0):
-        samples = training_samples(groups_of([reward] * (size if reward == -1.0 else 5), rate=0.45), own)
+        samples = training_samples(groups_of([reward] * (size if reward == -1.0 else 5), rate=0.40), own)
         means[reward], counts[reward] = sum(s.weight * s.advantages[0] for s in samples), len(samples)
     assert (counts[2.0], counts[-0.5]) == (5, 5)
     assert 0.1 * size < counts[-1.0] < 0.8 * size

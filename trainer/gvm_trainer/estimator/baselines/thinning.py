@@ -99,8 +99,9 @@ def fit_thinning(seen: Observed, prices: Prices) -> Thinning:
         return np.asarray(np.stack(rule.noise_and_cost(seen.accept_rates, seen.scales)) @ seen.shares)
 
     noise, cost = totals(0.0)
-    tried = _TRIED_PRICES * (noise / cost if noise > 0 else 0.0)
-    return Thinning(plain_reward, accepted, rejected, float(min(tried, key=lambda price: totals(price).prod())))
+    # Many prices can give these prompts the same κ, so the one that also suits others is taken from the result.
+    noise, cost = min(map(totals, _TRIED_PRICES * max(noise, 0.0) / cost), key=np.prod)
+    return Thinning(plain_reward, accepted, rejected, float(max(noise, 0.0) / cost))
 
 
 @lru_cache(maxsize=1024)
