@@ -114,6 +114,7 @@ async def lead(
         policy_sync = PolicySync(spec=spec, sync=peers.sync, client=client, collective=collective, metrics=measures)
         measures.begun(parity_tolerance=policy_sync.tolerance, num_dropped=training.num_dropped)
         measures.follow_queues(rollout=lambda: client.num_waiting, verifier=lambda: reward.num_waiting)
+        prices = prices_of(spec, collective.engine.policy.model.config.to_dict())
         reporter = Reporter(
             max_iterations=spec.algorithm.max_iterations,
             learner_id=settings.learner_id,
@@ -122,7 +123,7 @@ async def lead(
             records=records,
             metrics=measures,
             trackers=trackers,
-            prices=prices_of(spec, collective.engine.policy.model.config.to_dict()),
+            prices=prices,
         )
         if damaged:
             reporter.warn(damaged)
@@ -137,7 +138,9 @@ async def lead(
             collective=collective,
             reporter=reporter,
         )
-        estimator = estimator_of(spec, schedule.strata)
+        estimator = estimator_of(spec, schedule.strata, prices)
+        if estimator.baseline is not None:
+            schedule.rejected_share = estimator.baseline.rejected_share
         updater = Updater(spec, estimator, collective=collective, allocator=allocator, reporter=reporter)
         loop = TrainingLoop(
             spec=spec,
