@@ -71,9 +71,10 @@ class Designs:
         noise = (2 * same + 4 * (width - 2) * one + (width - 2) * (width - 3) * apart) / (width * (width - 1))
         return self._design(noise, trained=mixed[:, None], width=width)
 
-    def with_baseline(self, baseline: np.ndarray) -> Design:
-        """One response, with the advantage r − baseline [m]."""
-        return self.with_gradients((self.accepted - baseline[:, None])[..., None] * self.scores)
+    def with_baseline(self, baseline: np.ndarray, kept: np.ndarray | float = 1.0) -> Design:
+        """One response with the advantage r − baseline [m], which is trained on with the probability `kept` [m, n]."""
+        advantages = (self.accepted - baseline[:, None]) / np.sqrt(kept)
+        return self._design(_squared(advantages[..., None] * self.scores), trained=kept * np.ones_like(self.accepted))
 
     def with_gradients(self, gradients: np.ndarray) -> Design:
         """One response, which is always trained on and has these estimates [m, n, K]."""

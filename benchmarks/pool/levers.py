@@ -14,6 +14,7 @@ from benchmarks.pool.designs import Design, Designs, by_response
 from benchmarks.pool.recorded import PooledPrompt
 
 from gvm_api.cost import Prices
+from gvm_trainer.estimator.baselines.thinning import Observed, fit_thinning
 from gvm_trainer.estimator.baselines.weighted import Moments, WeightedFit
 
 _NUM_RESAMPLES, _NUM_TRUTHS = 2000, 40
@@ -76,6 +77,7 @@ class Levers:
                 _mean(designs.with_baseline(self._weighted(squares, rates)) for rates in self._truths),
                 designs.with_baseline(self._weighted(self._head_norms, self.rates)),
             ),
+            "the same, thinned": (None, self._thinned(designs)),
             "baseline of the prefix": (None, self._control_variate(designs, self._prefix_values)),
             "baseline token": (None, self._control_variate(designs, self._token_values)),
             "stopping early": (
@@ -115,6 +117,22 @@ class Levers:
     def _weighted(self, squares: np.ndarray, rates: np.ndarray) -> np.ndarray:
         fit = WeightedFit(Moments(squares[self._accepted].mean(), 1.0), Moments(squares[~self._accepted].mean(), 0.0))
         return np.array([fit.baseline(rate) for rate in rates])
+
+    def _thinned(self, designs: Designs) -> Design:
+        """The weighted baseline under `allocation.cost: total`, which trains on only some rejected responses."""
+        accepted = self._accepted
+        seen = Observed(
+            rewards=designs.accepted.ravel(),
+            is_accepted=accepted.ravel(),
+            shares=np.ones(accepted.size),
+            accept_rates=self.rates.repeat(accepted.shape[1]),
+            scales=np.ones(accepted.size),
+            lengths=np.stack(np.broadcast_arrays(designs.prompt_tokens, designs.lengths), axis=2).reshape(-1, 2),
+            squares=self._head_norms.reshape(-1, 1),
+        )
+        kept, shrunk = fit_thinning(seen, designs.prices).at(self.rates)
+        baseline = shrunk * self._weighted(self._head_norms, self.rates)
+        return designs.with_baseline(baseline, kept=np.where(accepted, 1.0, kept[:, None]))
 
     def _control_variate(self, designs: Designs, values: Sequence[Sequence[np.ndarray]]) -> Design:
         gradients: list[list[np.ndarray]] = [[] for _ in self._pool]
