@@ -46,6 +46,7 @@ def estimator_of(spec: JobSpec, strata: Callable[[Group], Strata] = as_one, pric
         response_length=spec.rollout.max_response_tokens,
         keeps_zero_advantage=algorithm.kl_coefficient > 0,
         masks_truncated=algorithm.mask_truncated,
+        replays_by_reward=isinstance(advantage, Alone | PartialCredit),
         old_logprobs=algorithm.old_logprobs,
     )
 

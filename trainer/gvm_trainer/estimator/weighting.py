@@ -12,6 +12,8 @@ Weights, with m prompts in the mini-batch (including those without accepted samp
     token_mean     1/(response tokens of the mini-batch's training samples), the weights of the paper's code.
 """
 
+import statistics
+from collections import defaultdict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Literal
@@ -47,6 +49,8 @@ class Estimator:
     """Whether rollouts with advantage 0 are kept, because another term such as a KL loss uses them."""
     masks_truncated: bool = False
     """Whether rollouts that were cut off are left out, after they were compared with the others."""
+    replays_by_reward: bool = False
+    """Whether only the better accepted rollouts are stored for replay, see `to_replay`."""
     old_logprobs: Literal["learner", "rollout"] = "rollout"
     """Source of log π_old. The server's is used if the learner has not scored the rollout."""
 
@@ -99,6 +103,25 @@ def trained_on(groups: Sequence[Group], advantage: Advantage) -> list[Rollout]:
     """The rollouts that can be trained on: accepted ones, and rejected ones if the advantage compares the two."""
     with_rejected = advantage.trains_on_rejected
     return [r for group in groups for r in group.rollouts if r.is_accepted or (with_rejected and r.is_judged)]
+
+
+def to_replay(groups: Sequence[Group], estimator: Estimator) -> Sequence[Group]:
+    """The groups with the rollouts that may be stored for replay if they are accepted.
+
+    Replay trains on all its responses alike, so it would undo partial credit. With `replays_by_reward` it only gets
+    those whose reward reaches the median of the accepted ones from their source, which is all if rewards are equal.
+    """
+    if not estimator.replays_by_reward:
+        return groups
+    rewards: dict[str, list[float]] = defaultdict(list)
+    for group in groups:
+        rewards[group.prompt.source] += [r.reward for r in group.rollouts if r.is_accepted and r.reward is not None]
+    least = {source: statistics.median_high(own) for source, own in rewards.items() if own}
+    return [
+        replace(g, rollouts=tuple(r for r in g.rollouts if r.reward is not None and r.reward >= least[g.prompt.source]))
+        for g in groups
+        if g.num_accepted
+    ]
 
 
 def unfiltered(groups: Sequence[Group], advantage: Advantage) -> list[Group]:

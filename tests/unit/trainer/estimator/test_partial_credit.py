@@ -3,10 +3,11 @@
 import itertools
 import math
 from collections.abc import Iterator
+from dataclasses import replace
 
 import numpy as np
 import pytest
-from drawn_samples import rollout_of
+from drawn_samples import named, rollout_of
 
 from gvm_api.spec import JobSpec
 from gvm_api.stopping import StoppingRule
@@ -14,6 +15,8 @@ from gvm_trainer.estimator.advantages.alone import Alone
 from gvm_trainer.estimator.advantages.base import Advantage
 from gvm_trainer.estimator.algorithms import ALGORITHMS
 from gvm_trainer.estimator.choice import estimator_of
+from gvm_trainer.estimator.weighting import to_replay
+from gvm_trainer.samples import Group
 
 PI = np.array([0.12, 0.08, 0.5, 0.3])
 REWARDS = np.array([1.2, -0.3, 0.2, -1.0])
@@ -116,3 +119,20 @@ def test_reward_parts_turn_partial_credit_on_unless_the_job_says_otherwise() -> 
     assert advantage_of("dr_grpo", reward, partialCredit=False) is ALGORITHMS["dr_grpo"].advantage
     assert advantage_of("maxrl", reward) is ALGORITHMS["maxrl"].advantage
     assert advantage_of("raftpp", reward) is ALGORITHMS["raftpp"].advantage
+
+
+@pytest.mark.parametrize(
+    ("algorithm", "stored"),
+    [({}, [1.0, 1.2, 1.2, 0.5]), ({"partialCredit": True}, [1.2, 1.2, 0.5]), ({"baseline": "token"}, [1.2, 1.2, 0.5])],
+)
+def test_replay_does_not_undo_partial_credit(algorithm: dict, stored: list[float]) -> None:
+    spec = {"model": {"path": "m"}, "dataset": {"path": "d"}, "algorithm": {"name": "grpo", **algorithm}}
+    groups = [
+        Group(
+            prompt=replace(named(source), source=source),
+            rollouts=(rollout_of("error"), rollout_of("rejected", reward=9.0), rollout_of("accepted", reward=reward)),
+        )
+        for source, reward in [("math", 1.0), ("math", 1.2), ("math", 1.2), ("code", 0.5)]
+    ]
+    found = to_replay([*groups, Group(prompt=named("unsampled"))], estimator_of(JobSpec.model_validate(spec)))
+    assert [r.reward for group in found for r in group.rollouts if r.is_accepted] == stored
