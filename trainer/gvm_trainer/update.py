@@ -16,7 +16,7 @@ from gvm_trainer.engine.scoring import scored
 from gvm_trainer.engine.update_watch import UpdateWatch, skipped_message
 from gvm_trainer.estimator.gradient_signal import Agreement, agreement
 from gvm_trainer.estimator.replay import ReplayBuffer, StoredResponse, with_replay
-from gvm_trainer.estimator.weighting import Estimator, trained_on, training_samples, unfiltered
+from gvm_trainer.estimator.weighting import Estimator, to_replay, trained_on, training_samples, unfiltered
 from gvm_trainer.records.iteration_metrics import Trained, replay_metrics, update_metrics
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.work import training_work
@@ -58,7 +58,7 @@ class Updater:
                 groups, replayed, sketches, iteration=batch.iteration, policy_version=batch.policy_version
             )
         if self._spec.replays:
-            self.replay.add(batch.iteration, groups)
+            self.replay.add(batch.iteration, to_replay(groups, self._estimator))
         decisions = self._fit_baseline(groups, done) | ({"replay": decision} if decision else {})
         return Trained(
             step=self._collective.engine.num_updates,
