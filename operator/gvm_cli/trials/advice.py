@@ -27,7 +27,9 @@ def advise(spec: JobSpec, probe: Probe) -> Advice:
     if algorithm.needs_groups and algorithm.name not in WITH_BASELINES:
         return Advice(settings={}, reasons=[f"{algorithm.name} needs groups; the savings are those of name: grpo"])
     if algorithm.needs_groups and found.breadth.value <= 1:
-        return _evenly(spec, probe, found.width, "groups cost no more than single samples here, so keep them")
+        return _with_budget(
+            spec, probe, "uniform", found.width, "groups cost no more than single samples here, so keep them"
+        )
     advice = _by_choice(spec, probe, found)
     if algorithm.needs_groups:
         advice.settings["algorithm"] |= {"baseline": "weighted"} | _unbiased(spec)
@@ -39,19 +41,11 @@ def advise(spec: JobSpec, probe: Probe) -> Advice:
 
 def _by_choice(spec: JobSpec, probe: Probe, found: Forecast) -> Advice:
     if found.realised.low > 1:
-        return _chosen(spec, probe, found.share, "the predictor finds the prompts that are worth a sample")
+        return _with_budget(spec, probe, "gvm", found.share, "the predictor finds the prompts that are worth a sample")
     if found.ceiling.value < _WORTH_IT:
-        return _evenly(spec, probe, 1, "the prompts are too alike for a choice among them to pay")
+        return _with_budget(spec, probe, "uniform", 1, "the prompts are too alike for a choice among them to pay")
     why = "a choice could pay, but the predictor does not show it yet; a run stops predicting if it never does"
-    return _chosen(spec, probe, 0.5, why)
-
-
-def _chosen(spec: JobSpec, probe: Probe, share: float, why: str) -> Advice:
-    return _with_budget(spec, probe, "gvm", share, why)
-
-
-def _evenly(spec: JobSpec, probe: Probe, width: int, why: str) -> Advice:
-    return _with_budget(spec, probe, "uniform", width, why)
+    return _with_budget(spec, probe, "gvm", 0.5, why)
 
 
 def _with_budget(spec: JobSpec, probe: Probe, policy: str, per_prompt: float, why: str) -> Advice:
