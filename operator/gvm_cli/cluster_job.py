@@ -56,6 +56,15 @@ class ClusterJob:
         with _connected() as (api, _):
             return Cluster(api).get(KIND, self.namespace, self.name)
 
+    def poll(self) -> Manifest | None:
+        """The same, or None if the API server is away or overloaded, which a long wait has to outlast."""
+        try:
+            return self.read()
+        except ClusterError as error:
+            if 400 <= error.code < 500 and error.code != 429:
+                raise
+            return None
+
     def suspend(self) -> None:
         """Stop its pods, and keep its checkpoints."""
         with _connected() as (api, _):

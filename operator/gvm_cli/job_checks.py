@@ -149,10 +149,10 @@ def _environment(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
     """Imports the tools or the agent. Only the learner makes an object, because that may need the cluster."""
     if job.spec.environment is None or _lacks_code(job):  # `_function` says so
         return
-    command = [sys.executable, "-m", "gvm_trainer.environments.startup", job.spec.model_dump_json()]
     try:
         done = subprocess.run(
-            command,
+            [sys.executable, "-m", "gvm_trainer.environments.startup"],
+            input=job.spec.model_dump_json(ensure_ascii=True),
             env=learner_variables(job),
             capture_output=True,
             text=True,
@@ -165,7 +165,9 @@ def _environment(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
     said = done.stdout.strip()  # empty if all is well, or if the learner is not installed here
     if "(ModuleNotFoundError: " in said and not runs_here:
         yield _not_here("spec.environment", said.split("'")[3])
-    elif said and not job.spec.learner.env:  # it may need a variable, or a folder, that only the learner has
+    elif said and job.spec.learner.env:
+        yield f"{said}, unless it needs a variable or a folder that only the learner has"
+    elif said:
         raise ValueError(said)
 
 

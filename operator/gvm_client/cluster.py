@@ -48,15 +48,14 @@ class JobInCluster(Job):
 
     def _look(self) -> tuple[JobStatus, bool]:
         with _as_job_error():
-            try:
-                manifest = self._resource.read()
-            except ClusterError as error:
-                if 400 <= error.code < 500 and error.code != 429:
-                    raise
-                return JobStatus(message=str(error)), False  # a long wait outlasts a restart of the API server
+            manifest = self._resource.poll()
+        if manifest is None:
+            return JobStatus(message="the API server does not answer"), False
         status = read_status(manifest)
         # A job that waits in a queue is suspended too, but not by its spec.
-        return status, status.phase in TERMINAL or (status.phase == "Suspended" and manifest["spec"].get("suspend"))
+        return status, status.phase in TERMINAL or (
+            status.phase == "Suspended" and bool(manifest["spec"].get("suspend"))
+        )
 
     def _copy(self, path: str, folder: Path) -> None:
         with _as_job_error(), JobFiles(self.name, namespace=self.namespace) as files:

@@ -11,8 +11,6 @@ from typing import Any
 from gvm_api.run_directory import RunDirectory
 from gvm_api.status import JobStatus
 
-_POLL_SECONDS = 0.5
-
 
 class JobError(RuntimeError):
     """The job has failed or was stopped, or cannot be reached. The message says why."""
@@ -38,7 +36,7 @@ class Job(ABC):
             JobError: it has failed or was stopped.
             TimeoutError: it has not ended in time. It keeps running.
         """
-        deadline = time.monotonic() + timeout
+        begun = time.monotonic()
         while True:
             status, has_ended = self._look()
             state = f"{status.phase}: {status.message}".removesuffix(": ")
@@ -46,9 +44,9 @@ class Job(ABC):
                 return status
             if has_ended:
                 raise JobError(f"job {self.name} is {state}")
-            if (left := deadline - time.monotonic()) <= 0:
+            if (waited := time.monotonic() - begun) >= timeout:
                 raise TimeoutError(f"job {self.name} has not ended within {timeout:g} s, and goes on ({state})")
-            time.sleep(min(_POLL_SECONDS, left))
+            time.sleep(min(0.5 + waited / 30, 30, timeout - waited))  # in a cluster, each look may fetch a token
 
     def metrics(self) -> list[dict[str, Any]]:
         """The lines of metrics.jsonl so far, one for each iteration from 0. `pandas.json_normalize` makes a table."""

@@ -83,6 +83,8 @@ class LocalJob(Job):
 
     def _look(self) -> tuple[JobStatus, bool]:
         has_ended, status = self._running() is None, run_directory.read_status(self.run_dir)
+        if has_ended and status.phase == "Pending" and RunDirectory(self.run_dir).final_model.exists():
+            status = JobStatus(phase="Succeeded")  # a copy of a cluster's run has no status
         if has_ended and status.phase not in (*TERMINAL, "Suspended"):
             status = status.model_copy(update={"phase": "Suspended", "message": "it was killed; submit it to resume"})
         return status, has_ended

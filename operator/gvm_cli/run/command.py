@@ -55,6 +55,10 @@ def run(
     chosen = run_directory.choose(base, job=job, fresh=new, is_named=run_dir is not None)
     if not chosen.resumes:
         _check_mirror(job, beside=chosen.path)
+    if new and job.spec.storage.mirror is not None:
+        warnings.append(
+            "spec.storage.mirror.url: if it holds a run, that one continues in spite of --new; use a new url"
+        )
     with run_directory.lock(chosen.path):
         if chosen.resumes:
             job = run_directory.check_same_job(job, chosen.path)

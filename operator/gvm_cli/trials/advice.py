@@ -2,7 +2,8 @@
 
 from dataclasses import dataclass
 
-from gvm_api.spec import JobSpec
+from gvm_api.load import InvalidJobError, validate_job
+from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.spec.training import MAX_PROMPTS, WITH_BASELINES
 from gvm_api.trial import Forecast, Probe
 
@@ -10,68 +11,88 @@ _WORTH_IT = 1.15
 """A smaller ceiling does not pay for a predictor."""
 
 
+Fields = dict[str, str | float | None]
+
+
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Advice:
     """What to set, and why."""
 
-    settings: dict[str, dict[str, str | float]]
-    """Fields by their part of the spec. They keep the job's number of samples per iteration."""
+    settings: dict[str, Fields]
+    """Fields by their part of the spec; None removes one. They keep the job's number of samples per iteration."""
     reasons: list[str]
 
 
-def advise(spec: JobSpec, probe: Probe) -> Advice:
+def advise(job: GVMTrainingJob, probe: Probe) -> Advice:
     """The design with the lowest forecast cost. What the probe cannot decide is left as the job has it."""
-    found, algorithm = probe.forecast, spec.algorithm
+    found, spec, algorithm = probe.forecast, job.spec, job.spec.algorithm
     if found is None:
         return Advice(settings={}, reasons=[_too_few(probe)])
     if algorithm.needs_groups and algorithm.name not in WITH_BASELINES:
         return Advice(settings={}, reasons=[f"{algorithm.name} needs groups; the savings are those of name: grpo"])
-    if algorithm.needs_groups and found.breadth.value <= 1:
-        return _with_budget(
-            spec, probe, "uniform", found.width, "groups cost no more than single samples here, so keep them"
-        )
-    advice = _by_choice(spec, probe, found)
-    if algorithm.needs_groups:
-        advice.settings["algorithm"] |= {"baseline": "weighted"} | _unbiased(spec)
-        advice.reasons.append("a fitted baseline needs only one sample of each prompt")
-    if algorithm.family != "raft" or advice.settings["allocation"]["policy"] == "gvm":
-        advice.settings["allocation"]["cost"] = "total"
-    return advice
-
-
-def _by_choice(spec: JobSpec, probe: Probe, found: Forecast) -> Advice:
-    if found.realised.low > 1:
-        return _with_budget(spec, probe, "gvm", found.share, "the predictor finds the prompts that are worth a sample")
-    if found.ceiling.value < _WORTH_IT:
-        return _with_budget(spec, probe, "uniform", 1, "the prompts are too alike for a choice among them to pay")
-    why = "a choice could pay, but the predictor does not show it yet; a run stops predicting if it never does"
-    return _with_budget(spec, probe, "gvm", 0.5, why)
-
-
-def _with_budget(spec: JobSpec, probe: Probe, policy: str, per_prompt: float, why: str) -> Advice:
-    num_samples = spec.allocation.samples_per_prompt * spec.algorithm.prompts_per_iteration
-    wanted = max(spec.algorithm.updates_per_iteration, round(num_samples / per_prompt))
-    num_prompts, reasons = min(wanted, probe.num_training_prompts, MAX_PROMPTS), [why]
+    keeps_groups = algorithm.needs_groups and found.breadth.value <= 1
+    policy, per_prompt, why = _design(found, keeps_groups=keeps_groups)
+    num_samples, reasons = _num_samples(spec, probe), [why]
+    wanted = max(algorithm.updates_per_iteration, round(num_samples / per_prompt))
+    num_prompts = min(wanted, probe.num_training_prompts, MAX_PROMPTS)
     if num_prompts < wanted:
         per_prompt = round(num_samples / num_prompts, 3 if policy == "gvm" else None)
         reasons.append(f"the forecast holds for {wanted:,} prompts per iteration, which are more than there can be")
-    allocation: dict[str, str | float] = {"policy": policy, "samplesPerPrompt": per_prompt}
-    if spec.allocation.schedule != "sequential":
-        allocation["schedule"] = "sequential"
-    return Advice(
-        settings={"algorithm": {"promptsPerIteration": num_prompts}, "allocation": allocation}, reasons=reasons
+    has_baseline = algorithm.family != "raft" and not keeps_groups
+    needed: dict[str, Fields] = {
+        "algorithm": {"promptsPerIteration": num_prompts},
+        "allocation": {"policy": policy, "samplesPerPrompt": per_prompt},
+    }
+    for (part, name, value), is_needed in {
+        ("algorithm", "baseline", "weighted"): has_baseline and algorithm.needs_groups,
+        ("algorithm", "weights", "prompt_mean"): (has_baseline and algorithm.weights != "prompt_mean")
+        or (policy == "gvm" and algorithm.weights == "token_mean"),
+        ("algorithm", "loss", "clip"): has_baseline and algorithm.loss == "gspo",
+        ("algorithm", "maskTruncated", False): has_baseline and algorithm.mask_truncated,
+        ("allocation", "cost", "total"): has_baseline or policy == "gvm",
+        ("allocation", "schedule", "sequential"): spec.allocation.schedule != "sequential",
+        ("allocation", "parity", "none"): spec.allocation.parity != "none",
+        ("allocation", "tokensPerPrompt", None): spec.allocation.tokens_per_prompt is not None,
+    }.items():
+        if is_needed:
+            needed[part][name] = value
+    return Advice(settings=needed, reasons=[*reasons, *_obstacles(job, needed)])
+
+
+def _design(found: Forecast, *, keeps_groups: bool) -> tuple[str, float, str]:
+    """Policy, samples per prompt, and the reason for them."""
+    if keeps_groups:
+        return "uniform", found.width, "groups cost no more than single samples here, so keep them"
+    if found.realised.low > 1:
+        return "gvm", found.share, "the predictor finds the prompts that are worth a sample"
+    if found.ceiling.value < _WORTH_IT:
+        return "uniform", 1, "the prompts are too alike for a choice among them to pay"
+    return (
+        "gvm",
+        0.5,
+        "a choice could pay, but the predictor does not show it yet; a run stops predicting if it never does",
     )
 
 
-def _unbiased(spec: JobSpec) -> dict[str, str | float]:
-    """What else has to change for a fitted baseline."""
-    algorithm = spec.algorithm
-    needed = {
-        "weights": (algorithm.weights != "prompt_mean", "prompt_mean"),
-        "loss": (algorithm.loss == "gspo", "clip"),
-        "maskTruncated": (algorithm.mask_truncated, False),
-    }
-    return {name: value for name, (differs, value) in needed.items() if differs}
+def _num_samples(spec: JobSpec, probe: Probe) -> float:
+    """Of an iteration. A budget in tokens is converted at the probe's typical lengths."""
+    per_prompt = spec.allocation.samples_per_prompt
+    if spec.allocation.tokens_per_prompt is not None:
+        kinds = [each for each in (probe.accepted, probe.rejected) if each]
+        length = sum(each.count * each.tokens.median for each in kinds) / sum(each.count for each in kinds)
+        per_prompt = spec.allocation.tokens_per_prompt / max(1, length)
+    return per_prompt * spec.algorithm.prompts_per_iteration
+
+
+def _obstacles(job: GVMTrainingJob, settings: dict[str, Fields]) -> list[str]:
+    """What else has to change in the job, in the words of gvm validate."""
+    manifest = job.model_dump(mode="json", exclude_unset=True)
+    manifest["spec"] |= {part: manifest["spec"].get(part, {}) | fields for part, fields in settings.items()}
+    try:
+        validate_job(manifest)
+    except InvalidJobError as error:
+        return [f"with these settings, {problem}" for problem in error.problems]
+    return []
 
 
 def _too_few(probe: Probe) -> str:

@@ -6,6 +6,7 @@ import time
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
+from functools import partial
 
 import typer
 
@@ -16,9 +17,9 @@ from gvm_cli.jobs.hints import next_steps
 from gvm_cli.jobs.view import read_status
 from gvm_cli.terminal import printable
 from gvm_cli.trials.running import Outcome
+from gvm_operator.children.site import RUN_DIR
 from gvm_operator.clients.cluster import ClusterError
 
-_POLL_SECONDS = 1.0
 _OPERATOR_SECONDS = 60.0
 _HOPELESS = (
     *("ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName"),
@@ -30,7 +31,7 @@ _HOPELESS = (
 def run_in_cluster(job: GVMTrainingJob, *, namespace: str | None, timeout: int) -> Outcome:
     """Run a `trial_job`, and show its progress on standard error.
 
-    A job that has failed is kept for its logs until its ttlSecondsAfterFinished. Any other is deleted.
+    A job that has ended is kept for its logs and samples, until `Outcome.tidy` or its ttlSecondsAfterFinished.
     """
     try:
         created = ClusterJob.create(job, namespace)
@@ -39,17 +40,19 @@ def run_in_cluster(job: GVMTrainingJob, *, namespace: str | None, timeout: int) 
     typer.echo(f"created job {created.name} in namespace {created.namespace}", err=True)
     signal.signal(signal.SIGINT, signal.default_int_handler)
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
-    has_failed = False
+    has_ended = False
     try:
         outcome, status = _follow(created, timeout)
-        has_failed = status.phase == "Failed"
-        return replace(outcome, log=created.learner_log())
+        by_name = f"gvm samples {created.name} --namespace {created.namespace}"
+        log = created.learner_log().replace(f"gvm samples {RUN_DIR}/{created.name}", by_name)
+        has_ended = status.phase in TERMINAL
+        return replace(outcome, log=log, tidy=partial(_delete, created))
     except ClusterError as error:
         return Outcome(
             failure=f"cluster: {error}", hints=("check the connection, and kubectl auth can-i get pods/log",)
         )
     finally:
-        if not has_failed:
+        if not has_ended:
             _delete(created)
 
 
@@ -66,12 +69,8 @@ def _follow(job: ClusterJob, timeout: float) -> tuple[Outcome, JobStatus]:
             is_invalid = any(condition.reason == "InvalidInput" for condition in status.conditions)
             hints = () if is_invalid else tuple(next_steps(manifest, status, datetime.now(UTC)))
             return Outcome(failure=failure, is_invalid=is_invalid, hints=hints), status
-        time.sleep(_POLL_SECONDS)
-        try:
-            manifest = job.read()
-        except ClusterError as error:
-            if 400 <= error.code < 500 and error.code != 429:  # anything else may pass before the deadline
-                raise
+        time.sleep(min(1 + (time.monotonic() - begun) / 30, 15))  # each look may fetch a token
+        manifest = job.poll() or manifest
 
 
 def _failure(status: JobStatus, *, waited: float, timeout: float) -> str:

@@ -58,7 +58,7 @@ def probe(
     found = _found(outcome)
     if not found.remarks:  # which refer to the samples
         outcome.tidy()
-    advice = advise(job.spec, found)
+    advice = advise(job, found)
     if as_json:
         typer.echo(json.dumps(found.model_dump(mode="json") | asdict(advice), indent=2))
     else:

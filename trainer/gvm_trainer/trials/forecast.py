@@ -40,7 +40,7 @@ Rows = NDArray[np.intp]
 
 def forecast(pool: Pool, prices: Prices, *, family: Family, width: int = 8) -> Forecast | None:
     """The savings on a pool with n ≥ 4, for uniform sampling with `width` ≥ 2. None if the pool says too little."""
-    has_gradient = np.isfinite(pool.sq_norms).all() & (pool.sq_norms > 0)
+    has_gradient = pool.sq_norms > 0
     if min((has_gradient & kind).any(axis=1).sum() for kind in (pool.accepted, ~pool.accepted)) < FEWEST_PROMPTS:
         return None
     predicted = pool.predicted_rates()

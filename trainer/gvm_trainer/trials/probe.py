@@ -41,6 +41,10 @@ async def probe(loop: TrainingLoop) -> None:
         raise InvalidInputError(f"spec.reward: every prompt has a sample that was not judged ({message}); correct it")
     with loop.reporter.timed("score"):
         pool = await _pool(groups, collective)
+    if num_odd := np.count_nonzero(~np.isfinite(pool.sq_norms)):
+        raise InvalidInputError(
+            f"spec.model: {num_odd} gradients are not finite; check its weights, or try dtype: float32"
+        )
     prices = prices_of(spec, collective.engine.policy.model.config.to_dict())
     found = await asyncio.to_thread(forecast, pool, prices, family=spec.algorithm.family, width=_width(spec))
     say(

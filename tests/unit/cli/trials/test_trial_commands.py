@@ -5,12 +5,12 @@ import signal
 from pathlib import Path
 
 import pytest
-from job_cases import job_with
+from job_cases import ROOT, job_with
 from local_runs import FOREVER, manifest
 from typer.testing import CliRunner
 
 from gvm_api import names
-from gvm_api.load import validate_job
+from gvm_api.load import load_job, validate_job
 from gvm_api.trial import Check, Forecast, Interval, Probe, Quantiles, Responses, as_line, read_findings
 from gvm_cli.main import app
 from gvm_cli.trials.advice import advise
@@ -162,6 +162,8 @@ PAPER = GROUPS | {"spec/allocation": {"policy": "gvm_paper", "schedule": "two_st
         (GROUPS, probe_of(ceiling=1.05, realised=0.9), ("uniform", 1, 512, False)),
         (GROUPS, probe_of(num_training_prompts=1000), ("gvm", 0.512, 1000, False)),
         (GROUPS, probe_of(ceiling=1.05, realised=0.9, num_training_prompts=100), ("uniform", 5, 100, False)),
+        (GROUPS | {"spec/algorithm/weights": "token_mean"}, probe_of(), ("gvm", 0.25, 2048, False)),
+        (GROUPS | {"spec/allocation": {"tokensPerPrompt": 10}}, probe_of(), ("gvm", 0.25, 1280, False)),
         (PAPER, probe_of(), ("gvm", 0.25, 2048, False)),
         (GRPO, probe_of(), ("gvm", 0.25, 2048, True)),
         (GRPO | {"spec/algorithm/weights": "token_mean"}, probe_of(), ("gvm", 0.25, 2048, True)),
@@ -171,9 +173,22 @@ PAPER = GROUPS | {"spec/allocation": {"policy": "gvm_paper", "schedule": "two_st
 )
 def test_the_advice_follows_the_forecast_keeps_the_budget_and_is_a_valid_job(job, found, expected):
     written = job_with(job)
-    for part, fields in advise(validate_job(written).spec, found).settings.items():
+    for part, fields in advise(validate_job(written), found).settings.items():
         written["spec"][part] = written["spec"][part] | fields
     spec = validate_job(written).spec
     chosen = (spec.allocation.policy, spec.allocation.samples_per_prompt, spec.algorithm.prompts_per_iteration)
     assert (*chosen, spec.algorithm.fits_baseline) == expected
     assert (spec.allocation.cost == "total") == (spec.allocation.policy == "gvm" or spec.algorithm.fits_baseline)
+
+
+@pytest.mark.parametrize("pattern", ["examples/[!q]*.yaml", "examples/paper/1.5b/*.yaml"])
+def test_the_advice_for_every_example_needs_no_further_change(pattern):
+    jobs = [load_job(path) for path in sorted(ROOT.glob(pattern))]
+    assert len(jobs) > 3
+    for found in (probe_of(), probe_of(ceiling=1.05, realised=0.9), probe_of(breadth=0.8)):
+        assert [why for job in jobs for why in advise(job, found).reasons if "with these settings" in why] == []
+
+
+def test_the_advice_says_what_else_has_to_change():
+    job = validate_job(job_with(GROUPS | {"spec/allocation/maxSamples": 8}))
+    assert "raise maxSamples" in advise(job, probe_of(num_training_prompts=16)).reasons[-1]
