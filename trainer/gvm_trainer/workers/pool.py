@@ -5,11 +5,15 @@ import math
 from collections import deque
 from collections.abc import Callable
 from typing import Any
+from weakref import WeakSet
 
 from gvm_trainer.workers.text import CallError
 from gvm_trainer.workers.worker import Load, LostError, Worker
 
 _RESTART_SECONDS = 1.0
+_AHEAD = 64
+"""Calls that are sent to a plain handler, which takes them in turn. With one, it would wait for the parent's busy
+interpreter after each."""
 
 
 class Pool:
@@ -32,6 +36,7 @@ class Pool:
         self._limits: dict[Worker, list[int]] = {}
         """For each call in a worker, how many calls it allows there."""
         self._waiting: deque[tuple[int, asyncio.Future[Worker]]] = deque()
+        self._lost: WeakSet[Worker] = WeakSet()
         self._about: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
         self._keepers = [asyncio.create_task(self._keep()) for _ in range(size)]
 
@@ -49,9 +54,13 @@ class Pool:
             try:
                 return await (await place).call(*arguments, seconds=seconds)
             except LostError as error:
-                if error.company == 1 and (was_lost or error.is_timeout):  # a first crash may be the system's doing
+                worker = place.result()
+                if not worker.is_concurrent and worker in self._lost:
+                    continue  # the oldest call learns of the loss first, and the others had not begun
+                self._lost.add(worker)
+                company = error.company if worker.is_concurrent else 1
+                if company == 1 and (was_lost or error.is_timeout):  # a first crash may be the system's doing
                     raise
-                company = error.company
             finally:
                 if place.done() and not place.cancelled() and not place.exception():
                     self._limits.get(place.result(), [limit]).remove(limit)
@@ -71,7 +80,8 @@ class Pool:
             free = [
                 worker
                 for worker, limits in self._limits.items()
-                if worker.is_usable and len(limits) < min([limit if worker.is_concurrent else 1, *limits])
+                if worker.is_usable
+                and len(limits) < min([limit if worker.is_concurrent else min(limit, _AHEAD), *limits])
             ]
             if not free:
                 return
