@@ -48,6 +48,8 @@ def score(
 
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # so that the workers end too
     try:
+        if reward == "math" and not (job or settings):
+            _require_math()
         chosen = {"type": reward, "pattern": pattern, "function": function, "url": url}
         chosen_too = {"includeThinking": include_thinking, "timeoutSeconds": timeout, "workers": workers}
         spec = RewardSpec.model_validate_json(settings) if settings else RewardSpec.model_validate(chosen | chosen_too)
@@ -60,8 +62,8 @@ def score(
             os.environ.update(learner_variables(loaded))
             sys.path[:0] = filter(None, os.environ["PYTHONPATH"].split(os.pathsep))
         types = {part.type for part in spec.resolved_parts}
-        if "math" in types and importlib.util.find_spec("math_verify") is None:
-            raise ValueError(missing_package("math_verify"))
+        if "math" in types:
+            _require_math()
         if "python" in types:
             # The learner finds functions there, because it is started with `python -m`. Installed commands do not.
             sys.path.insert(0, str(Path.cwd()))
@@ -76,3 +78,8 @@ def score(
     except ValueError as error:
         typer.echo(f"gvm: {error}", err=True)
         raise typer.Exit(2) from error
+
+
+def _require_math() -> None:
+    if importlib.util.find_spec("math_verify") is None:
+        raise ValueError(missing_package("math_verify"))

@@ -171,8 +171,8 @@ class EvaluationDataset(DataSpec):
     else with the same path, or else those of `dataset`."""
 
     rewards: PartNames = ()
-    """Names of the `reward.parts` that judge this set. The first decides acceptance. Unset: those of its source, or all
-    parts."""
+    """Names of the `reward.parts` for this set, as in a source. Only the first is asked, because it decides acceptance.
+    Unset: that of its source, or reward.acceptBy."""
 
     hold_out: Positive | None = None
     """Number of rows to evaluate on, spread over the data set and the same in every run. No row with one of their

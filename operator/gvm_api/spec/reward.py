@@ -168,8 +168,8 @@ class RewardSpec(Judge):
     does."""
 
     require_finished: bool = False
-    """Reject a response that was cut off at the token limit, with the reward 0, in training and in evaluations. Set it
-    if the reward takes the last number, which an unfinished response gets right by luck."""
+    """Reject a response that was cut off at the token limit, in training and in evaluations. It gets the reward 0, or
+    its own if that is negative. Set it if the reward takes the last number, which may be right by luck."""
 
     accept_threshold: float = 1.0
     """Responses with at least this reward count as accepted; with `parts`, the reward of `acceptBy` counts, before its

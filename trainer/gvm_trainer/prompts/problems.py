@@ -234,7 +234,8 @@ def read_problems(spec: JobSpec, *, is_wanted: Callable[[DataSpec], bool] = lamb
             problems = _read(data, spec.dataset, field_name)
         else:
             problems = evaluation_problems(training[at or 0], data, field_name=field_name)
-        problems.rewards = data.rewards or problems.rewards
+        # Accuracy needs only the part that decides, and must not fall because another one fails.
+        problems.rewards = tuple(data.rewards or problems.rewards or spec.reward.deciding_first)[:1]
         if data.hold_out is not None:
             chosen = problems.spread(data.hold_out)
             problems.chosen = sorted(chosen.values()) or None  # without any, iterating says why

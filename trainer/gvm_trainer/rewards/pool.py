@@ -1,7 +1,7 @@
 """The reward that has rollouts judged by the worker processes of a verifier."""
 
 import asyncio
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.rewards.context import Context, Ending
@@ -27,15 +27,19 @@ class PoolReward:
 
     async def score(self, prompt: Prompt, rollout: Rollout, ending: Ending | None = None) -> Verdict:
         """See `Reward.score`."""
-        if self.verifier.spec.require_finished and rollout.finish_reason != "stop":
-            return Verdict(reward=0.0, outcome="rejected")
+        # An episode begins with the context of its first turn, which is no part of the response.
+        start = int(rollout.loss_mask.argmax()) if len(rollout.loss_mask) else 0
         context = Context(
             question=prompt.question,
             row=prompt.row,
             source=prompt.source,
             rewards=prompt.rewards,
-            token_ids=rollout.token_ids.tolist(),
+            token_ids=rollout.token_ids[start:].tolist(),
             policy_version=rollout.policy_version,
             ending=ending,
         )
-        return await asyncio.wrap_future(self.verifier.submit(rollout.text, prompt.answer, context))
+        verdict = await asyncio.wrap_future(self.verifier.submit(rollout.text, prompt.answer, context))
+        if self.verifier.spec.require_finished and rollout.finish_reason != "stop":
+            # Where wrong answers get -1, a flat 0 would teach the model never to finish.
+            return replace(verdict, reward=min(verdict.reward or 0.0, 0.0), outcome="rejected", message="")
+        return verdict

@@ -11,9 +11,9 @@ from gvm_api.spec.mirror import is_credential
 _ALWAYS = (
     env.ALLOCATOR_TOKEN,
     *(f"WANDB_{name}" for name in ("API_KEY", "IDENTITY_TOKEN_FILE")),
-    *(f"MLFLOW_TRACKING_{name}" for name in ("TOKEN", "USERNAME", "PASSWORD")),
+    *(f"MLFLOW_TRACKING_{name}" for name in ("TOKEN", "USERNAME", "PASSWORD", "URI")),
 )
-_SECRET_NAME = re.compile(r"(KEY|TOKEN|SECRET|PASSWORD|CREDENTIALS?|AUTH)(_|$)", re.IGNORECASE)
+_SECRET_NAME = re.compile(r"(KEY(_ID)?|TOKEN|SECRET|PASSWORD|CREDENTIALS?|AUTH)(_?[0-9]+)?$", re.IGNORECASE)
 _SHORTEST_SECRET = 8  # characters; shorter values, such as "true", occur in ordinary text
 
 

@@ -121,7 +121,7 @@ def test_an_evaluation_set_is_rendered_and_judged_like_its_source(sources, token
     assert [(prompt.id, prompt.text, prompt.rewards) for (prompt,) in others] == [
         ("1", "Reverse xy", ("word",)),
         ("1", "Reverse xy", ("number",)),
-        ("1", "Q: xy", ()),
+        ("1", "Q: xy", ("number",)),
     ]
 
 
