@@ -3,6 +3,7 @@
 import math
 import re
 from collections.abc import Iterable, Sequence
+from operator import attrgetter
 from typing import get_args
 
 from gvm_api.iteration import Decision, IterationRecord, VarianceKind
@@ -27,6 +28,7 @@ _STAGE_NAMES = {
     "records": "writing samples",
 }
 _MISSING, _BEFORE = "–", "before training"
+_OF_ENVIRONMENT = "environment: "
 _NUM_STAGES = 3
 _LONGEST_MESSAGE = 200
 _SMALLEST_SHARE = 0.03
@@ -106,13 +108,11 @@ def _ratio_up_to(line: IterationRecord, earlier: Iterable[IterationRecord]) -> f
 
 def remarks(line: IterationRecord, earlier: Iterable[IterationRecord] = ()) -> list[str]:
     """The lines below an iteration's: evaluations, now and then the cost, decisions that changed, and warnings."""
-    before = max((each for each in earlier if each.iteration < line.iteration), key=_number, default=None)
+    before = max(
+        (each for each in earlier if each.iteration < line.iteration), key=attrgetter("iteration"), default=None
+    )
     is_due = line.iteration == 1 or line.iteration % RECENT_ITERATIONS == 0
     return [*_evaluations(line), *(_overview(line) if is_due else ()), *_new_decisions(line, before), *_warnings(line)]
-
-
-def _number(line: IterationRecord) -> int:
-    return line.iteration
 
 
 def _evaluations(line: IterationRecord) -> list[str]:
@@ -187,21 +187,19 @@ def changed_decisions(line: IterationRecord, before: IterationRecord | None) -> 
 
 def _gist(decision: Decision) -> tuple[object, str]:
     value = decision.value
-    return value if isinstance(value, str) else bool(value), re.sub(r"[-+]?\d[\d.,]*", "", decision.reason)
+    return value if isinstance(value, str) else bool(value), without_numbers(decision.reason)
+
+
+def without_numbers(message: str) -> str:
+    """What stays the same in a message that is repeated in every iteration."""
+    return re.sub(r"[-+]?\d[\d.,]*", "", message)
 
 
 def decision_value(decision: Decision) -> str:
     """What was chosen, as text."""
-    value = decision.value
-    return (
-        _MISSING
-        if value is None
-        else value
-        if isinstance(value, str)
-        else f"{value:,g}"
-        if value % 1
-        else f"{value:,.0f}"
-    )
+    if isinstance(decision.value, int | float):
+        return f"{decision.value:,.10g}"
+    return _MISSING if decision.value is None else decision.value
 
 
 def _new_decisions(line: IterationRecord, before: IterationRecord | None) -> list[str]:
@@ -225,7 +223,9 @@ def _warnings(line: IterationRecord) -> list[str]:
 
 
 def tool_trouble(line: IterationRecord) -> str:
-    """How many tool calls raised an exception, and the most frequent one. Empty if none did."""
+    """Why episodes failed, or else how many tool calls raised, with the most frequent message. Empty if none did."""
+    if (why := line.unjudged_message or "").startswith(_OF_ENVIRONMENT):
+        return _cut(why)
     if not line.num_tool_errors:
         return ""
     calls = counted(line.num_tool_calls or line.num_tool_errors, "tool call")

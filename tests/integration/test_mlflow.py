@@ -93,9 +93,12 @@ def test_a_run_waits_for_its_server_and_a_resumed_learner_continues_it(tmp_path,
         assert run.data.params["algorithm.name"] == "raftpp"
         assert "s3cret" not in str(run.data.params)
 
+        trackers = open_trackers(job(), tmp_path)
         client.delete_run(run_id)
-        open_trackers(job(), tmp_path).close()
-        assert (tmp_path / "mlflow-id").read_text() != run_id
+        trackers.log(line(4))
+        trackers.close()
+        assert (new_id := (tmp_path / "mlflow-id").read_text()) != run_id
+        assert client.get_run(new_id).data.metrics["train/loss"] == 1
 
         client.delete_experiment(run.info.experiment_id)
         with pytest.raises(ValueError, match=r"spec\.learner\.reportTo: mlflow cannot start .*deleted"):

@@ -1,8 +1,9 @@
 """Whether runs are comparable: they may differ only in allocation, seed, length and machines. Pure.
 
 Most wrong conclusions come from a baseline with fewer updates, another learning rate or fewer tokens. These are
-therefore compared as recorded, not only as configured. The number of prompts that share the budget, and replay, belong
-to the allocation; the budget of an iteration does not, unless the runs generated equally many tokens anyway.
+therefore compared as recorded, not only as configured. The number of prompts that share the budget, replay and the
+baseline belong to the allocation; the budget of an iteration does not, unless the runs generated equally many tokens
+anyway.
 """
 
 import math
@@ -49,6 +50,7 @@ _MAY_DIFFER = (
     "algorithm.maxIterations",
     "algorithm.promptsPerIteration",
     "algorithm.replay.",
+    "algorithm.baseline",
     *OF_WORKERS,
     # How a server uses its machine does not affect the samples.
     "rollout.engineArgs.gpu-memory-utilization",
@@ -56,7 +58,7 @@ _MAY_DIFFER = (
     "rollout.engineArgs.max-num-seqs",
     "rollout.engineArgs.max-num-batched-tokens",
 )
-_ALLOCATION = ("allocation.", "algorithm.promptsPerIteration", "algorithm.replay.")
+_ALLOCATION = ("allocation.", "algorithm.promptsPerIteration", "algorithm.replay.", "algorithm.baseline")
 _FIXES = {
     "learner.learningRate": "a higher learning rate is not a better allocation; repeat one run with the other's",
     "algorithm.updatesPerIteration": "more updates are not a better allocation; repeat one run with the other's value",

@@ -65,6 +65,10 @@ def remarks(groups: Sequence[Group], token_tolerance: float) -> list[str]:
             "tokens."
         )
     found += [remark] if (remark := steps_remark(groups)) else []
+    baselines = {group.label: group.runs[0].job.spec.algorithm.baseline for group in groups}
+    if len(set(baselines.values())) > 1:
+        named = ", ".join(f"{label} {baseline}" for label, baseline in baselines.items())
+        found.append(f"The estimators differ too (spec.algorithm.baseline: {named}), so not all is due to allocation.")
     first, *others = dict.fromkeys(name for group in groups for run in group.runs for name in run.evaluation_sets)
     if others:
         verbs = ("was", "is") if len(others) == 1 else ("were", "are")
@@ -131,7 +135,10 @@ def result_table(comparison: Comparison) -> Table:
 
 
 def savings_table(comparisons: Mapping[CostName, Comparison | None]) -> Table:
-    """Header and a row for each group but the baseline: how many times more the baseline spent, by each cost."""
+    """Header and a row for each group but the baseline: how many times more the baseline spent, by each cost.
+
+    Each cost has its own limit, and so the baseline's best accuracy within it differs. The header names it.
+    """
     known = next((each for each in comparisons.values() if each is not None), None)
     if known is None:
         return []
@@ -140,7 +147,8 @@ def savings_table(comparisons: Mapping[CostName, Comparison | None]) -> Table:
         for at, result in enumerate(known.results)
         if result.label != known.baseline
     ]
-    return [("saving in", *(COSTS[name].name for name in comparisons)), *rows] if rows else []
+    header = [COSTS[name].name + (f", to {each.best:.1%}" if each else "") for name, each in comparisons.items()]
+    return [("saving in", *header), *rows] if rows else []
 
 
 def caption(comparison: Comparison) -> str:

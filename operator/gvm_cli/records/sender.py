@@ -23,12 +23,15 @@ def main(action: str, run_dir: str, *paths: str) -> None:
     """Write the archive."""
     root, sizes = Path(run_dir), {}
     with tarfile.open(fileobj=sys.stdout.buffer, mode="w|", bufsize=2**16) as archive:
-        for path in dict.fromkeys(file for each in paths for file in _files(root / each)):
-            with suppress(FileNotFoundError), path.open("rb") as file:  # a running job removes old checkpoints
+        found = dict.fromkeys(file for each in paths for file in _files(root / each))
+        for path in found:
+            with suppress(FileNotFoundError), path.open("rb") as file:  # a resumed run removes some samples
                 entry = _entry(str(path.relative_to(root)), os.fstat(file.fileno()).st_size)
                 sizes[entry.name] = entry.size
                 if action == "send":
                     archive.addfile(entry, file)
+        if gone := [path for path in found if root / "checkpoints" in path.parents and not path.exists()]:
+            sys.exit(f"the job has removed {gone[0].relative_to(root)} meanwhile; copy a newer checkpoint")
         text = json.dumps(sizes).encode()
         archive.addfile(_entry(LIST, len(text)), io.BytesIO(text))
 

@@ -97,15 +97,11 @@ class MlflowRun:
 
     def _send(self, *, status: str = "") -> bool:
         """Whether everything arrived."""
-        from mlflow.entities import Metric
-
         try:
             if not self._run_id:
                 self._open()
             while self._waiting:
-                figures, step, moment = self._waiting[0]
-                metrics = [Metric(_name(key), value, int(1000 * moment), step) for key, value in figures.items()]
-                self._client.log_batch(self._run_id, metrics=metrics, synchronous=True)
+                self._send_one(*self._waiting[0])
                 self._waiting.popleft()
             if status:
                 self._client.set_terminated(self._run_id, status)
@@ -114,6 +110,23 @@ class MlflowRun:
             return False
         self._is_away = False
         return True
+
+    def _send_one(self, figures: Mapping[str, float], step: int, moment: float) -> None:
+        """Values that the server rejects for good are dropped, or they would hold up all later ones."""
+        from mlflow.entities import Metric
+        from mlflow.exceptions import MlflowException
+
+        metrics = [Metric(_name(key), value, int(1000 * moment), step) for key, value in figures.items()]
+        try:
+            self._client.log_batch(self._run_id, metrics=metrics, synchronous=True)
+        except MlflowException as error:
+            if error.get_http_status_code() not in (HTTPStatus.BAD_REQUEST, HTTPStatus.NOT_FOUND):
+                raise
+            if self._earlier_run() is not None:
+                logger.warning("MLflow rejects the values of iteration %d (%s)", step, _words(error))
+                return
+            self._open()  # somebody has deleted the run
+            self._client.log_batch(self._run_id, metrics=metrics, synchronous=True)
 
     def _open(self) -> None:
         from mlflow.entities import Param

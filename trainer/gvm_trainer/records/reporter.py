@@ -24,6 +24,7 @@ from gvm_api.summary import (
     unchanged_message,
     unjudged_fraction,
     variance_saved,
+    without_numbers,
 )
 from gvm_trainer.allocation.client import AllocatorClient, AllocatorError
 from gvm_trainer.pod_files import leave_result
@@ -122,13 +123,14 @@ class Reporter:
         self._progress = self._progress.model_copy(update={"message": message})
 
     def trouble(self, condition: LearnerCondition, message: str) -> None:
-        """Report what is wrong with a part of the run, in a condition and as a warning. Empty: it works."""
+        """Report what is wrong with a part of the run in a condition, and warn if it is new. Empty: it works."""
         before = self._progress.troubles.get(condition, "")
         changes: dict[str, object] = {"troubles": {**self._progress.troubles, condition: message}}
-        if before and before == self._progress.message:
+        is_new = without_numbers(message) != without_numbers(before)
+        if is_new and before and without_numbers(before) == without_numbers(self._progress.message):
             changes["message"] = message
         self._progress = self._progress.model_copy(update=changes)
-        if message and message != before:
+        if is_new and message:
             self.warn(message)
 
     def stage(self, name: str) -> None:
@@ -175,11 +177,10 @@ class Reporter:
     ) -> IterationRecord:
         """The record of the iteration that has just been trained, without its times."""
         num_sampled = sum(bool(group.rollouts) for group in batch.groups)
-        sampled = sample_metrics(batch.groups, batch.sampling_seconds)
-        work = sampling_work(sampled, tokens_predicted=batch.plan.tokens_predicted) + trained.work
+        work = sampling_work(batch.groups, tokens_predicted=batch.plan.tokens_predicted) + trained.work
         work_total = None if self._work_total is None else self._work_total + work
         return IterationRecord.of(
-            sampled,
+            sample_metrics(batch.groups, batch.sampling_seconds),
             plan_metrics(batch.plan, batch.groups, trained.realised),
             trained.replayed,
             trained.updated,
@@ -248,8 +249,8 @@ class Reporter:
         summary = summary_line(line, self._progress.max_iterations, earlier=self._recent)
         for text in (summary, *remarks(line, self._recent)):
             logger.info("%s", text)
-        if line.num_tool_calls is not None:
-            self.trouble("EnvironmentWorking", tool_trouble(line))
+        if (trouble := tool_trouble(line)) or line.num_tool_calls is not None:
+            self.trouble("EnvironmentWorking", trouble)
 
     def retries(self) -> Resent:
         """Number of requests that were repeated since the last call."""

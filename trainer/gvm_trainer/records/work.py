@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from itertools import compress
 
-from gvm_api.iteration import Sampled, Work
+from gvm_api.iteration import Work
 from gvm_trainer.engine.engine import UpdateStats
 from gvm_trainer.samples import Group, Rollout, TrainingSample
 
@@ -11,10 +11,13 @@ Updates = Sequence[tuple[Sequence[TrainingSample], UpdateStats]]
 """The optimiser steps of an iteration, each with its samples."""
 
 
-def sampling_work(sampled: Sampled, *, tokens_predicted: int) -> Work:
-    """What it took to draw an iteration's rollouts."""
-    read = (sampled.tokens_prompt_pilot, sampled.tokens_prompt_main, sampled.tokens_tool)
-    return Work(predicted=tokens_predicted, prefilled=sum(filter(None, read)), generated=sampled.tokens_generated)
+def sampling_work(groups: Sequence[Group], *, tokens_predicted: int) -> Work:
+    """What it took to draw an iteration's rollouts. The rollouts of a stage share the prefill of their prompt."""
+    rollouts = [r for group in groups for r in group.rollouts]
+    prompts = sum(len(g.prompt.token_ids) * len({r.stage for r in g.rollouts if 0 not in r.starts}) for g in groups)
+    generated = sum(r.num_generated for r in rollouts)
+    context = sum(len(r.token_ids) for r in rollouts) - generated
+    return Work(predicted=tokens_predicted, prefilled=prompts + context, generated=generated)
 
 
 def training_work(groups: Sequence[Group], updates: Updates, *, measures_grad_norms: bool) -> Work:
@@ -51,4 +54,5 @@ def _has_advantage(sample: TrainingSample) -> bool:
 
 
 def _tokens(groups: Sequence[Group], is_counted: Callable[[Rollout], bool]) -> int:
-    return sum(len(g.prompt.token_ids) + len(r.token_ids) for g in groups for r in g.rollouts if is_counted(r))
+    counted = [(group.prompt, r) for group in groups for r in group.rollouts if is_counted(r)]
+    return sum(len(prompt.token_ids) * (0 not in r.starts) + len(r.token_ids) for prompt, r in counted)

@@ -12,6 +12,7 @@ from gvm_api.status import JobStatus
 from gvm_cli.compare.comparability import caveats, check_comparable
 from gvm_cli.compare.differences import steps_remark, token_excess, token_means
 from gvm_cli.compare.groups import Group, read_groups
+from gvm_cli.compare.tables import remarks
 
 
 def write_run(
@@ -320,3 +321,12 @@ def test_runs_with_different_jobs_are_never_averaged(tmp_path: Path) -> None:
     write_run(tmp_path / "u0", policy="uniform")
     with pytest.raises(ValueError, match=r"spec\.learner\.learningRate"):
         caveats(read_groups(sorted(map(str, tmp_path.iterdir()))))
+
+
+def test_groups_may_differ_in_their_baseline_and_are_told_so_but_the_runs_of_one_may_not(tmp_path: Path) -> None:
+    groups = write_run(tmp_path / "u", policy="uniform", algorithm={"name": "grpo"})
+    fitted = write_run(tmp_path / "g", algorithm={"name": "grpo", "baseline": "weighted"})
+    assert problems(groups, fitted) == []
+    assert "baseline: uniform group, gvm weighted" in " ".join(remarks(read_groups([str(groups), str(fitted)]), 0.1))
+    (problem,) = problems(fitted, write_run(tmp_path / "g1", seed=1, algorithm={"name": "grpo"}))
+    assert problem.startswith("spec.algorithm.baseline: 'weighted' in ")

@@ -45,6 +45,7 @@ def test_each_cost_has_its_own_saving(tmp_path):
     savings = {name: comparison.results[1].ratio.estimate for name, comparison in by_cost.items()}
     assert savings == pytest.approx({"tokens": 2, "price": 2 / (1 + GPU_LIKE.trained), "seconds": 0.8})
     assert savings_table(by_cost)[1:] == [("gvm", "2.00x", f"{savings['price']:.2f}x", "0.80x")]
+    assert savings_table(by_cost)[0][1] == "generated tokens, to 60.0%"
     assert "with 1.25 times more seconds" in verdicts(by_cost["seconds"])[1]
     assert result_table(by_cost["price"])[0][3] == "accuracy at 1,600 priced tokens"
 

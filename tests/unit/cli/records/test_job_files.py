@@ -15,11 +15,11 @@ from cluster_in_memory import new_job
 from typer.testing import CliRunner
 
 from gvm_cli.main import app
-from gvm_cli.records import job_files
+from gvm_cli.records import job_files, sender
 from gvm_cli.records.job_files import ClusterFilesError, JobFiles, NoSuchJobError
 
 KUBECTL = """#!{python} -IS
-import json, pathlib, subprocess, sys, time
+import json, pathlib, subprocess, sys
 folder = pathlib.Path({folder!r})
 state = json.loads((folder / "state.json").read_text())
 words = [word for word in sys.argv[1:] if not word.startswith("--namespace")]
@@ -44,7 +44,6 @@ elif words[0] == "exec":
     if state.get("ends") and "allocator-1" in words[1]:
         (folder / "ended").touch()
         sys.exit("error: unable to upgrade connection: container not found")
-    time.sleep(state.get("silence", 0))
     _, *program = [word.replace("/gvm/run", str(folder / "volume")) for word in words[words.index("--") + 1 :]]
     output = subprocess.run([sys.executable, "-IS", *program], stdout=subprocess.PIPE, check=True).stdout
     sys.stdout.buffer.write(output[: state.get("cut")])
@@ -152,6 +151,21 @@ def test_a_stream_that_ends_early_is_an_error_and_leaves_no_half_file(cluster, c
     with pytest.raises(ClusterFilesError, match="the transfer broke off"):
         download("checkpoints")
     assert [path.stat().st_size for path in Path().rglob("*") if path.is_file()] in ([], [1024])
+
+
+def test_a_checkpoint_that_is_pruned_while_it_is_sent_is_not_complete(cluster, monkeypatch, capfdbinary):
+    folder = cluster.run / "checkpoints/final"
+    (folder / "z.bin").touch()
+    entry = sender._entry
+
+    def pruning(name, size):
+        (folder / "z.bin").unlink(missing_ok=True)
+        return entry(name, size)
+
+    monkeypatch.setattr(sender, "_entry", pruning)
+    with pytest.raises(SystemExit, match=r"has removed checkpoints/final/z\.bin meanwhile"):
+        sender.main("send", str(cluster.run), "checkpoints/final")
+    assert sender.LIST.encode() not in capfdbinary.readouterr().out
 
 
 def test_a_silent_stream_is_given_up(monkeypatch):

@@ -294,12 +294,10 @@ def test_totals_of_a_run_that_an_earlier_release_began_stay_unknown(tmp_path: Pa
     assert told.value("gvm_cost_tokens", part="generation") is None
 
 
-def test_tools_that_raise_are_a_trouble_until_they_no_longer_do(tmp_path: Path) -> None:
+def test_tools_that_raise_are_a_trouble_with_one_warning_until_they_no_longer_do(tmp_path: Path) -> None:
     told = Told(tmp_path)
-    for num_errors in (3, 0):
+    for num_errors in (3, 7, 0):
         told.reporter.write(IterationRecord(**featured(LINE) | {"num_tool_errors": num_errors}), [])
         asyncio.run(told.reporter.succeeded())
-    assert [progress.troubles["EnvironmentWorking"][:24] for progress in told.listener.heard] == [
-        "3 of 150 tool calls fail",
-        "",
-    ]
+    heard = [(each.troubles["EnvironmentWorking"][:8], each.message[:8]) for each in told.listener.heard]
+    assert heard == [("3 of 150", "3 of 150"), ("7 of 150", "3 of 150"), ("", "")]

@@ -45,9 +45,14 @@ def work_of(*updates, groups=GROUPS, measures=False):
 
 
 def test_a_sampled_prompt_is_prefilled_once_and_a_skipped_one_only_for_the_predictor():
-    assert sampling_work(sample_metrics(GROUPS, 1.0), tokens_predicted=12) == Work(
-        predicted=12, prefilled=9, generated=127
-    )
+    assert sampling_work(GROUPS, tokens_predicted=12) == Work(predicted=12, prefilled=9, generated=127)
+
+
+def test_what_tools_return_is_prefilled_and_a_prompt_that_an_agent_never_sent_is_not():
+    with_tool = group("a", ("accepted", 5), loss_mask=[1, 0, 0, 0, 1])
+    anew = group("b", ("accepted", 5), loss_mask=[0, 0, 0, 0, 1], starts=(0,))
+    assert sampling_work([with_tool], tokens_predicted=0) == Work(prefilled=3 + 3, generated=2)
+    assert sampling_work([anew], tokens_predicted=0) == Work(prefilled=4, generated=1)
 
 
 @pytest.mark.parametrize(
@@ -127,7 +132,6 @@ def test_episodes_parts_and_sources_are_summed_up():
         "code": {"num_prompts": 1, "num_samples": 0, "tokens_generated": 0, "accept_rate": None},
         "math": {"num_prompts": 2, "num_samples": 3, "tokens_generated": 7, "accept_rate": 0.5},
     }
-    assert sampling_work(sampled, tokens_predicted=0).prefilled == 6 + 15
     assert not {"sources", "reward_parts", "turns_mean"} & sample_metrics(GROUPS, 1.0).figures().keys()
 
 
