@@ -84,7 +84,12 @@ class Updater:
     async def _with_old_logprobs(self, groups: list[Group]) -> list[Group]:
         """Compute the learner's log-probabilities before the first update, if they are needed and not known yet."""
         unscored = [r for r in trained_on(groups, self._estimator.advantage) if r.score is None]
-        if self._estimator.old_logprobs == "rollout" or not unscored:
+        if self._estimator.old_logprobs == "rollout":
+            return groups
+        if (baseline := self._estimator.baseline) is not None:  # it may skip some
+            rates = {group.prompt.id: group.accept_rate for group in groups}
+            unscored = [r for r in unscored if baseline.factor(r, rates[r.prompt_id])]
+        if not unscored:
             return groups
         with self._reporter.timed("score"):
             groups, _ = await scored(self._collective, groups, unscored)

@@ -18,6 +18,9 @@ BOTH: Final[tuple[Family, ...]] = ("raft", "rloo")
 EstimatorKind = Family | Literal["baseline"]
 """The family, with rloo told apart by what a reward is compared with: other samples (rloo), or a fitted baseline."""
 
+REJECTED_NOISE: Final = 2.4
+"""Squared gradient of a rejected response, relative to that of an accepted one, as measured on SmolLM2-135M."""
+
 
 def estimator_kind(family: Family, *, fits_baseline: bool) -> EstimatorKind:
     """What decides the worth of a sample, and the error of a prompt's gradient."""

@@ -88,8 +88,8 @@ class _Iteration:
 class ReadsWhatPays:
     """Predicts from a prompt's length, then from its tokens, and from its hidden states only as far as that pays."""
 
-    def __init__(self, spec: JobSpec, prices: Prices) -> None:
-        self._spec, self._prices = spec, prices
+    def __init__(self, spec: JobSpec, prices: Prices, rejected_share: Callable[[], float]) -> None:
+        self._spec, self._prices, self._rejected_share = spec, prices, rejected_share
         self._outline = Predictor("predictor-outline")
         self._tokens, self._hidden = Correction("tokens"), Correction("hidden")
         self._store = FeatureStore()
@@ -101,7 +101,10 @@ class ReadsWhatPays:
 
     async def predict(self, prompts: Sequence[Prompt], read: Read, iteration: int, /) -> FloatArray | None:
         """See `Forecaster`."""
-        now = _Iteration(number=iteration, prompts=prompts, outlines=outlines(prompts), counts=token_counts(prompts))
+        sources = [source.name for source in self._spec.dataset.sources]
+        now = _Iteration(
+            number=iteration, prompts=prompts, outlines=outlines(prompts, sources), counts=token_counts(prompts)
+        )
         self._now, now.by_outline = now, self._outline.predict(now.outlines)
         if now.by_outline is None:
             return None
@@ -182,6 +185,7 @@ class ReadsWhatPays:
             rejected_tokens=rejected,
             num_samples=size * len(prompts),
             estimator=estimator_kind(algorithm.family, fits_baseline=algorithm.fits_baseline),
+            rejected_share=self._rejected_share() if algorithm.fits_baseline else 0.0,
             prices=self._prices,
         )
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 import numpy as np
 
 from gvm_api.cost import Prices
-from gvm_api.spec.policies import EstimatorKind
+from gvm_api.spec.policies import REJECTED_NOISE, EstimatorKind
 from gvm_trainer.allocation.correction import Evidence
 from gvm_trainer.allocation.predictor import FloatArray
 
@@ -28,6 +28,8 @@ _BELIEVED = 0.5
 _WORTHWHILE = 1.01
 _STRENGTH = 2.0
 """Number of samples that a prediction counts for."""
+_GROUP = 4
+"""Samples in the first round of a group."""
 _NUM_PROMPTS, _NUM_DRAWS = 256, 32
 
 
@@ -45,15 +47,26 @@ class Market:
     num_samples: float
     """The iteration's budget."""
     estimator: EstimatorKind
+    rejected_share: float
+    """With a fitted baseline, the share of rejected responses that are trained on. With RAFT 0."""
     prices: Prices
 
     def sample_cost(self, rates: FloatArray, prompt_tokens: FloatArray) -> FloatArray:
         """Expected total cost of a sample. The arguments are broadcast together."""
-        trained = rates * (prompt_tokens + self.accepted_tokens)
-        if self.estimator != "raft":
-            trained = trained + (1.0 - rates) * (prompt_tokens + self.rejected_tokens)
-        generated = rates * self.accepted_tokens + (1.0 - rates) * self.rejected_tokens
-        return generated + self.prices.prefilled * prompt_tokens + self.prices.trained * trained
+        p, q, size = rates, 1.0 - rates, _GROUP if self.estimator == "rloo" else 1
+        accepted, rejected = p * (prompt_tokens + self.accepted_tokens), q * (prompt_tokens + self.rejected_tokens)
+        if self.estimator == "rloo":
+            trained = (1.0 - p**size - q**size) * (accepted + rejected)
+        else:
+            trained = accepted + self.rejected_share * rejected
+        generated = p * self.accepted_tokens + q * self.rejected_tokens
+        return generated + self.prices.prefilled * prompt_tokens / size + self.prices.trained * trained
+
+    def benefit(self, rates: FloatArray) -> FloatArray:
+        """Of a first sample, as the allocator values it: a mean around the predicted rates."""
+        a, b = _STRENGTH * rates, _STRENGTH * (1.0 - rates)
+        solved = 1.0 if self.estimator == "rloo" else self.rejected_share / REJECTED_NOISE
+        return a * b * (b + 1.0 + solved * (a + 1.0))
 
     @property
     def cost(self) -> float:
@@ -98,10 +111,10 @@ def best_stride(market: Market, explained: float) -> tuple[int, float]:
     some = np.linspace(0, m - 1, _NUM_PROMPTS).round().astype(int)
     known, strength = np.clip(market.rates[some, None], 0.01, 0.99), 1.0 / min(explained, 0.9) - 1.0
     rates = np.random.default_rng(0).beta(strength * known, strength * (1.0 - known), (some.size, _NUM_DRAWS))
-    benefit, cost = _benefit(rates, market.estimator), market.sample_cost(rates, market.prompt_tokens[some, None])
+    benefit, cost = market.benefit(rates), market.sample_cost(rates, market.prompt_tokens[some, None])
     # An unread prompt is chosen by the mean of what reading it could have shown.
     read, unread = (benefit.ravel(), cost.ravel()), (benefit.mean(axis=1), cost.mean(axis=1))
-    chosen = min(market.num_samples / (4 if market.estimator == "rloo" else 1) / m, 0.5)
+    chosen = min(market.num_samples / (_GROUP if market.estimator == "rloo" else 1) / m, 0.5)
     without = _bought(read, unread, share_read=0.0, chosen=chosen)
     savings = {}
     for stride in STRIDES:
@@ -111,13 +124,6 @@ def best_stride(market: Market, explained: float) -> tuple[int, float]:
         savings[stride] = gain / (1.0 + reading / (market.num_samples * found[1]))
     stride = max(savings, key=lambda each: savings[each])
     return (stride, savings[stride]) if savings[stride] >= _WORTHWHILE else (0, 1.0)
-
-
-def _benefit(rates: FloatArray, estimator: EstimatorKind) -> FloatArray:
-    """Of a first sample: the mean of p q² for RAFT, and otherwise of p q, around the predicted rates."""
-    a, b = _STRENGTH * rates, _STRENGTH * (1.0 - rates)
-    pq = a * b / (_STRENGTH * (_STRENGTH + 1.0))
-    return pq * (b + 1.0) / (_STRENGTH + 2.0) if estimator == "raft" else pq
 
 
 def _bought(

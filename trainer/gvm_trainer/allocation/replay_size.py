@@ -61,10 +61,9 @@ def replay_size(
     ratios = np.arange(most + 1) / num_new
     savings = (1.0 + worth * np.log1p(ratios)) / (1.0 + relative_cost * ratios)
     size = int(savings.argmax()) if savings.max() >= _WORTHWHILE else 0
-    verdict = "pays" if size else "does not pay"
     return Decision(
         value=size,
-        reason=f"replay {verdict}: a stored response is worth {worth:.0%} of a new one and costs {relative_cost:.0%}",
+        reason=f"stored responses {'teach' if size else 'do not teach'} more for their cost than new ones",
         measured={
             "alike": alike,
             "relative_worth": worth,

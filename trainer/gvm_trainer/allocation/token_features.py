@@ -1,6 +1,6 @@
 """Features of prompts that need no pass through the model: their lengths, their sources, and the tokens in them."""
 
-import zlib
+import math
 from collections.abc import Sequence
 
 import numpy as np
@@ -9,17 +9,11 @@ from gvm_trainer.allocation.predictor import FloatArray
 from gvm_trainer.prompt import Prompt
 
 _TOKEN_BUCKETS = 61
-_SOURCE_SIGNS = 4
 
 
-def outlines(prompts: Sequence[Prompt]) -> FloatArray:
-    """The logarithm of each prompt's length, and a few bits of a checksum of its source's name; [m, 5].
-
-    The bits are constant unless the data set is a mixture, and the predictor ignores constant features.
-    """
-    lengths = np.log1p([len(prompt.token_ids) for prompt in prompts])
-    checksums = np.array([zlib.crc32(prompt.source.encode(errors="replace")) for prompt in prompts])
-    return np.column_stack([lengths, checksums[:, None] >> np.arange(_SOURCE_SIGNS) & 1])
+def outlines(prompts: Sequence[Prompt], sources: Sequence[str]) -> FloatArray:
+    """The logarithm of each prompt's length, and for each of a mixture's sources whether it is from it; [m, 1 + S]."""
+    return np.array([[math.log1p(len(p.token_ids)), *(p.source == name for name in sources)] for p in prompts])
 
 
 def token_counts(prompts: Sequence[Prompt]) -> FloatArray:

@@ -33,8 +33,10 @@ class Sequential(Schedule):
     def __post_init__(self) -> None:
         if self.spec.allocation.cost == "total":
             self._prices = prices_of(self.spec, self.collective.engine.policy.model.config.to_dict())
-        if self.spec.predicts_accept_rates:
-            self._forecaster = ReadsAll() if self._prices is None else ReadsWhatPays(self.spec, self._prices)
+        if self.spec.predicts_accept_rates and self._prices is not None:
+            self._forecaster = ReadsWhatPays(self.spec, self._prices, lambda: self.rejected_share())
+        elif self.spec.predicts_accept_rates:
+            self._forecaster = ReadsAll()
 
     async def plan(self, prompts: Sequence[Prompt], *, iteration: int, policy_version: int) -> SamplingPlan:
         """See `Schedule.plan`."""

@@ -13,13 +13,10 @@ import numpy as np
 
 from gvm_allocator.allocation.arrays import FloatArray
 from gvm_api.spec import Family
-from gvm_api.spec.policies import EstimatorKind
+from gvm_api.spec.policies import REJECTED_NOISE, EstimatorKind
 
 Gain = Callable[[FloatArray, FloatArray, FloatArray, FloatArray, FloatArray], FloatArray]
 """(a, b, n, k, noise) → benefit of one more sample. All arguments are broadcast together."""
-
-REJECTED_NOISE = 2.4
-"""Squared gradient of a rejected response, relative to that of an accepted one, as measured on SmolLM2-135M."""
 
 
 def raft_gain(a: FloatArray, b: FloatArray, n: FloatArray, k: FloatArray, noise: FloatArray) -> FloatArray:

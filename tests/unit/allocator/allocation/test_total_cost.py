@@ -6,11 +6,12 @@ import numpy as np
 import pytest
 
 from gvm_allocator.allocation.lengths import Lengths
-from gvm_allocator.allocation.sequential.gains import REJECTED_NOISE, baseline_error, baseline_gain
+from gvm_allocator.allocation.sequential.gains import baseline_error, baseline_gain
 from gvm_allocator.allocation.sequential.total_cost import total_cost
 from gvm_allocator.service.jobs import Jobs
 from gvm_allocator.service.store import Store
 from gvm_api.spec import AllocationSpec
+from gvm_api.spec.policies import REJECTED_NOISE
 from gvm_api.wire import ObserveRequest, PromptOutcome, RulesRequest, SampleCosts
 from gvm_cli.simulation.allocator import InMemoryAllocator
 

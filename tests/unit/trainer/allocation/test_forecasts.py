@@ -17,7 +17,7 @@ from gvm_api.spec import JobSpec
 from gvm_cli.simulation.allocator import InMemoryAllocator
 from gvm_trainer.allocation.correction import Correction
 from gvm_trainer.allocation.forecasts import ReadsWhatPays
-from gvm_trainer.allocation.reading import GLANCING, WATCHING
+from gvm_trainer.allocation.reading import GLANCING, WATCHING, Market, best_stride
 from gvm_trainer.samples import Prompt
 from gvm_trainer.schedules.base import outcomes
 from gvm_trainer.schedules.requests import Requests
@@ -54,7 +54,10 @@ class Run:
     benefits_of_any: list[float] = field(default_factory=list)
 
     def __post_init__(self):
-        self.forecaster, self.allocator = ReadsWhatPays(SPEC, self.prices), InMemoryAllocator(SPEC.allocation)
+        self.forecaster, self.allocator = (
+            ReadsWhatPays(SPEC, self.prices, lambda: 0.0),
+            InMemoryAllocator(SPEC.allocation),
+        )
 
     def iterate(self, times=1):
         for _ in range(times):
@@ -155,7 +158,7 @@ def test_a_resumed_run_reads_and_predicts_the_same(tmp_path, prices) -> None:
     through, resumed = (Run(prices, by_hidden=3.0, num_prompts=3 * NUM_CONSIDERED) for _ in range(2))
     resumed.iterate(4)
     resumed.forecaster.save(tmp_path)
-    resumed.forecaster = ReadsWhatPays(SPEC, prices)
+    resumed.forecaster = ReadsWhatPays(SPEC, prices, lambda: 0.0)
     resumed.forecaster.load(tmp_path)
     assert resumed.iterate(2) == through.iterate(6)
     assert (resumed.rates, resumed.tokens_read) == (through.rates, through.tokens_read)
@@ -185,3 +188,20 @@ def test_a_correction_is_trusted_and_credited_as_far_as_it_is_true(strength, tru
         correction.observe(np.full(200, 0.5), features, np.ones(200), 1.0 * (draw.random(200) < truth))
     assert trust[0] <= correction.evidence.trust <= trust[1]
     assert correction.evidence.explained(errors=0.0) == pytest.approx(truth.var() / 0.25, abs=0.07)
+
+
+def test_reading_is_weighed_against_only_the_training_that_a_baseline_does() -> None:
+    def stride(estimator, rejected_share):
+        market = Market(
+            rates=np.full(512, 0.15),
+            prompt_tokens=np.full(512, 60.0),
+            accepted_tokens=100,
+            rejected_tokens=150,
+            num_samples=256,
+            estimator=estimator,
+            rejected_share=rejected_share,
+            prices=Prices(prefilled=0.62, trained=3.1),
+        )
+        return best_stride(market, 0.35)[0]
+
+    assert stride("baseline", 1.0) > stride("baseline", 0.02) == stride("raft", 0.0) == 0

@@ -33,14 +33,15 @@ def test_alikeness_is_about_the_chance_that_two_accepted_responses_are_the_same(
 def test_responses_that_are_alike_are_replayed_and_fewer_the_more_training_costs() -> None:
     cheap, dear = (decided(sampled(0.75, 1), prices) for prices in (ON_A_CPU, GPU_LIKE))
     assert cheap.value > 400 > 100 > dear.value
-    assert cheap.reason == "replay pays: a stored response is worth 91% of a new one and costs 26%"
+    assert cheap.reason == "stored responses teach more for their cost than new ones"
+    assert (cheap.measured["relative_worth"], cheap.measured["relative_cost"]) == pytest.approx((0.91, 0.26), abs=0.01)
 
 
 @pytest.mark.parametrize(("rate", "prices"), [(0.75, ON_A_CPU), (0.75, GPU_LIKE), (0.25, GPU_LIKE)])
 def test_responses_that_all_differ_are_not_replayed(rate, prices) -> None:
     decision = decided(sampled(rate, 1e6), prices)
     assert (decision.value, decision.measured["expected_saving"]) == (0, 1.0)
-    assert decision.reason.startswith("replay does not pay: a stored response is worth 15% of a new one")
+    assert decision.reason == "stored responses do not teach more for their cost than new ones"
 
 
 def test_even_they_are_replayed_if_new_accepted_ones_are_rare_and_thus_dear() -> None:
