@@ -4,6 +4,8 @@ ARG BASE_IMAGE=python:3.11-slim
 # A base that brings torch or vLLM: set the REQUIREMENTS of what it brings to nothing.
 ARG TRAINER_BASE=${BASE_IMAGE}
 ARG ROLLOUT_BASE=${BASE_IMAGE}
+# With nvcc and a C++ compiler: Triton, FlashInfer and DeepSpeed's offloading compile kernels when they are first used.
+ARG CUDA_BASE=nvidia/cuda:13.0.2-devel-ubuntu24.04
 ARG TORCH_REQUIREMENTS=requirements/torch.txt
 ARG TRAINER_REQUIREMENTS=requirements/trainer.txt
 ARG ROLLOUT_REQUIREMENTS=requirements/rollout.txt
@@ -89,7 +91,10 @@ COPY ${TORCH_REQUIREMENTS:-requirements/none.txt} requirements/torch.txt
 RUN PYTHONPATH=installer python3 -m gvm_cli.setup --torch-index="${TORCH_INDEX}" requirements torch
 ARG TRAINER_REQUIREMENTS
 COPY ${TRAINER_REQUIREMENTS} requirements/trainer.txt
-RUN python3 -m pip install --no-deps -r requirements/trainer.txt
+COPY requirements/tracking.txt requirements/
+RUN python3 -m pip install --no-deps -r requirements/tracking.txt -r requirements/trainer.txt
+# Some packages are left out on purpose, but none may have the wrong version, as those of another base can.
+RUN ! python3 -m pip check | grep 'has requirement'
 COPY examples examples
 COPY --from=wheel /wheel wheel
 RUN python3 -m pip install --no-deps --no-index wheel/*.whl
@@ -132,6 +137,39 @@ RUN python3 -m pip install --no-deps --no-index wheel/*.whl
 ARG VERSION
 LABEL org.opencontainers.image.title="gvm-rollout" \
       org.opencontainers.image.description="vLLM server of a GVMTrainingJob, with its plugin for weight transfer" \
+      org.opencontainers.image.licenses="Apache-2.0" \
+      org.opencontainers.image.version="${VERSION}"
+USER 1000:1000
+ENTRYPOINT []
+
+
+# Servers and learner with GPUs. One image for both, because NCCL only connects to its own version. It has the
+# environment that `gvm setup` makes on a machine with GPUs, and needs NVIDIA driver 580 or later.
+FROM ${CUDA_BASE} AS cuda
+USER root
+ENV PIP_NO_CACHE_DIR=1 PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_ROOT_USER_ACTION=ignore PATH=/opt/venv/bin:${PATH} \
+    PYTHONDONTWRITEBYTECODE=1 PYTHONUNBUFFERED=1 HOME=/tmp LOGNAME=gvm
+# Without the verbs libraries, NCCL would silently use sockets instead of InfiniBand. The base's NCCL goes, so that
+# only the pinned one can be loaded.
+RUN set -e; export DEBIAN_FRONTEND=noninteractive; apt-get update; \
+    apt-get install --yes --no-install-recommends python3-dev python3-venv libnuma1 libibverbs1 ibverbs-providers librdmacm1; \
+    dpkg --purge --force-depends --force-hold libnccl2 libnccl-dev; rm -rf /var/lib/apt/lists/*; \
+    getent group 1000 || groupadd --gid 1000 gvm; \
+    getent passwd 1000 || useradd --uid 1000 --gid 1000 --home-dir /tmp --no-create-home --shell /usr/sbin/nologin gvm; \
+    python3 -m venv /opt/venv
+ARG PIP_INDEX_URL
+ARG PIP_EXTRA_INDEX_URL
+WORKDIR /opt/gvm
+COPY requirements/cuda.txt requirements/
+RUN python3 -m pip install --no-deps -r requirements/cuda.txt
+COPY examples examples
+COPY --from=wheel /wheel wheel
+RUN python3 -m pip install --no-deps --no-index wheel/*.whl
+RUN python3 -m pip check && \
+    python3 -c "import gvm_trainer.train, gvm_vllm.plugin, torch, vllm; assert torch.version.cuda, 'torch has no CUDA'"
+ARG VERSION
+LABEL org.opencontainers.image.title="gvm-cuda" \
+      org.opencontainers.image.description="vLLM server and learner of a GVMTrainingJob, for NVIDIA GPUs" \
       org.opencontainers.image.licenses="Apache-2.0" \
       org.opencontainers.image.version="${VERSION}"
 USER 1000:1000

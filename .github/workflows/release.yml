@@ -29,9 +29,12 @@ jobs:
     timeout-minutes: 90
     strategy:
       matrix:
-        target: [operator, allocator, trainer, rollout]
+        target: [operator, allocator, trainer, rollout, cuda]
     steps:
     - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+    - name: Make room for CUDA
+      if: matrix.target == 'cuda'
+      run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet /usr/local/.ghcup /opt/hostedtoolcache
     - uses: docker/setup-buildx-action@37fe631027851001ddb9b187196cc803df7f5f0e # v4.3.0
     - uses: docker/login-action@4907a6ddec9925e35a0a9e82d7399ccc52663121 # v4.1.0
       if: github.ref_type == 'tag'

@@ -42,6 +42,12 @@ images:
     repository: gvm-rollout
     tag: ""
     digest: ""
+  # Default of servers and learners that request GPUs. If you have chosen a trainer or rollout image above, and none
+  # here, yours is used with GPUs too.
+  cuda:
+    repository: gvm-cuda
+    tag: ""
+    digest: ""
 
 # Namespaces whose jobs the operator runs. They must exist. Empty: the release's own, unless rbac.clusterWide is set.
 # Prefer another: in the release's own, jobs that could reach the operator's account or token key are rejected.
@@ -79,6 +85,10 @@ settings:
   serveOwnNamespace: false
   # Let jobs with the label kueue.x-k8s.io/queue-name wait until Kueue (0.15 or later) admits them.
   kueue: false
+  # Refuse jobs without that label, which would otherwise run outside of Kueue's quotas.
+  requireQueue: false
+  # Run the operator and the jobs' pods as user and group 1000. Set to false on OpenShift, which assigns them.
+  setUserId: true
   # Create NetworkPolicies for each job. Only its learner can then reach the servers, whose API can replace the model.
   networkPolicies: true
   # Namespace whose pods may scrape metrics from the jobs and, with networkPolicy.enabled, from the operator.
@@ -95,6 +105,11 @@ settings:
   logFormat: plain
   # DEBUG | INFO | WARNING | ERROR
   logLevel: INFO
+
+# With settings.kueue: Kueue's service account, which gets to read GVMTrainingJobs to see who owns a Job or a pod.
+kueue:
+  serviceAccount: kueue-controller-manager
+  namespace: kueue-system
 
 # Additional environment variables for the operator, as in a pod's spec.
 extraEnv: []

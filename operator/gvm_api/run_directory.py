@@ -50,9 +50,9 @@ class RunDirectory:
         self.database = path / "allocator.sqlite"
         self.tensorboard = path / "tensorboard"
         self.report = path / "report.html"
-        # Only `gvm run` writes the rest. In a cluster, Kubernetes has the status and the logs.
-        self.status = path / "status.json"
         self.logs = path / "logs"
+        # Only `gvm run` writes the rest. In a cluster, Kubernetes has the status.
+        self.status = path / "status.json"
         self.termination_log = self.logs / "termination-log"
         self.processes = path / "processes.json"
         self.targets = path / "targets.json"

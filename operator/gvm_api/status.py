@@ -19,7 +19,8 @@ class Condition(Contract):
     """A Kubernetes metav1.Condition."""
 
     type: str
-    """Accepted, Created, RolloutReady, AllocatorReady, LearnerRunning, RewardJudging, Suspended, Complete or Failed."""
+    """Accepted, Created, RolloutReady, AllocatorReady, LearnerRunning, LearnerWarning, RewardJudging,
+    EnvironmentWorking, Mirrored, Suspended, Complete or Failed. Ready, Reconciling and Stalled summarise them."""
 
     status: Literal["True", "False", "Unknown"]
     """Whether the condition holds."""
@@ -124,7 +125,7 @@ class JobStatus(Contract):
     """Details with reasons, one entry per type."""
 
     observed_generation: int | None = None
-    """metadata.generation of the job that this status describes."""
+    """metadata.generation of the job that this status describes. -1 until an operator has seen the job."""
 
     progress: JobProgress = JobProgress()
     """Training progress."""
@@ -146,6 +147,15 @@ class JobStatus(Contract):
 
     restarts: int = 0
     """How often the learner has been restarted."""
+
+    disruptions: int = 0
+    """Restarts that do not count towards backoffLimit, because a pod was deleted or removed from its node."""
+
+    allocator_image: str = ""
+    """The allocator's image, with which `gvm report` reads the volume after the job has ended."""
+
+    pull_secrets: tuple[str, ...] = ()
+    """The operator's Secrets for pulling that image."""
 
     checkpoints: str = ""
     """Where to find the checkpoints: the volume and the directory on it."""

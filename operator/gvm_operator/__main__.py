@@ -2,7 +2,9 @@
 
 import argparse
 import logging
+import os
 import sys
+import threading
 
 import kopf
 from prometheus_client import start_http_server
@@ -16,6 +18,8 @@ from gvm_operator.runtime import handlers
 from gvm_operator.runtime.controller import Controller
 from gvm_operator.runtime.metrics import Metrics
 from gvm_operator.settings import Settings, describe_settings, read_settings
+
+_EXIT_SECONDS = 10.0
 
 
 def main() -> None:
@@ -47,6 +51,8 @@ def main() -> None:
                 service_account=settings.service_account, token_key_secret=settings.token_key_secret
             ),
             serves_queues=settings.kueue,
+            requires_queue=settings.require_queue,
+            sets_user_id=settings.set_user_id,
         ),
         token_key=key,
         progress=ProgressReader(settings.allocator_url),
@@ -56,13 +62,20 @@ def main() -> None:
         progress_seconds=settings.progress_seconds,
     )
     kopf.run(
-        registry=handlers.registry(controller, serves_queues=settings.kueue),
+        registry=handlers.registry(controller, serves_queues=settings.kueue, on_stop=_exit_soon),
         settings=handlers.settings(),
         standalone=True,
         clusterwide=not settings.watch_namespaces,
         namespaces=jobs.readable_namespaces() if settings.watch_namespaces else (),  # kopf ends if it may not read one
         liveness_endpoint=f"http://0.0.0.0:{settings.health_port}/healthz",
     )
+
+
+def _exit_soon() -> None:
+    """End the process if kopf does not, as after a failed watch. Until it has ended, no job is served."""
+    timer = threading.Timer(_EXIT_SECONDS, os._exit, args=(1,))
+    timer.daemon = True
+    timer.start()
 
 
 def _log(settings: Settings) -> None:

@@ -43,6 +43,15 @@ class Settings(Contract):
     learner_image: str = Images().learner
     """Default image of learners."""
 
+    rollout_cuda_image: str = ""
+    """Default image of servers with GPUs. Empty: the rollout image if that is set, or else gvm-cuda."""
+
+    learner_cuda_image: str = ""
+    """Default image of learners with GPUs. Empty: the learner image if that is set, or else gvm-cuda."""
+
+    set_user_id: bool = True
+    """Run the jobs' pods as user and group 1000. Turn it off where the cluster assigns them, as OpenShift does."""
+
     image_pull_policy: Literal["", "Always", "IfNotPresent", "Never"] = ""
     """Default pull policy of jobs. Empty: Kubernetes' default."""
 
@@ -58,6 +67,9 @@ class Settings(Contract):
 
     kueue: bool = False
     """Let jobs with the label kueue.x-k8s.io/queue-name wait until Kueue admits them."""
+
+    require_queue: bool = False
+    """Refuse jobs that name no queue, which would otherwise run outside of Kueue's quotas."""
 
     network_policies: bool = True
     """Create NetworkPolicies for each job."""
@@ -75,7 +87,7 @@ class Settings(Contract):
     """Number of jobs reconciled at the same time."""
 
     health_port: int = Field(default=8080, ge=1, le=65535)
-    """Port for GET /healthz, which fails if the last complete listing is too old."""
+    """Port for GET /healthz, which fails before the first complete listing, and if the last one is too old."""
 
     metrics_port: int = Field(default=9090, ge=1, le=65535)
     """Port for GET /metrics."""
@@ -115,7 +127,12 @@ class Settings(Contract):
     @property
     def images(self) -> Images:
         """Images of the jobs' pods."""
+        usual, given = Images(), self.model_fields_set
+        rollout_cuda = self.rollout_image if "rollout_image" in given else usual.rollout_cuda
+        learner_cuda = self.learner_image if "learner_image" in given else usual.learner_cuda
         return Images(
+            rollout_cuda=self.rollout_cuda_image or rollout_cuda,
+            learner_cuda=self.learner_cuda_image or learner_cuda,
             rollout=self.rollout_image,
             allocator=self.allocator_image,
             learner=self.learner_image,

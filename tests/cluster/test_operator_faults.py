@@ -9,7 +9,11 @@ import threading
 import time
 from pathlib import Path
 
+import pytest
 import yaml
+
+from gvm_cli.run.ports import free_ports
+from gvm_operator.clients.cluster import ClusterError
 
 
 def test_a_job_that_others_change_all_the_time_still_gets_its_status(bench, operator, wait) -> None:
@@ -89,6 +93,61 @@ def test_a_namespace_that_is_deleted_goes_and_the_operator_stays(bench, operator
     bench.kubectl("delete", "namespace", bench.namespace, "--timeout=120s")
     wait(lambda: not any('job="a"' in series for series in operator.metrics()), what="its metrics are gone")
     assert operator.is_healthy()
+
+
+def test_a_webhook_that_is_down_is_named_and_the_deadline_ends_the_job(bench, operator, wait) -> None:
+    webhook = {
+        "name": "down.example.com",
+        "admissionReviewVersions": ["v1"],
+        "sideEffects": "None",
+        "failurePolicy": "Fail",
+        "clientConfig": {"url": f"https://127.0.0.1:{free_ports(1)[0]}/"},
+        "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": bench.namespace}},
+        "rules": [{"apiGroups": ["batch"], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["jobs"]}],
+    }
+    kind = {"apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration"}
+    configuration = json.dumps({**kind, "metadata": {"name": bench.namespace}, "webhooks": [webhook]})
+
+    def is_in_effect() -> bool:
+        try:
+            bench.kubectl("create", "job", "probe", "--image=x", "--dry-run=server")
+        except AssertionError:
+            return True
+        return False
+
+    bench.kubectl("apply", "-f", "-", stdin=configuration)
+    try:
+        wait(is_in_effect)
+        bench.apply("a")
+        assert "failed calling webhook" in bench.until_condition("a", "Created", status="False")["message"]
+        wait(lambda: any(event["reason"] == "Refused" for event in bench.events("a")))
+        bench.patch("a", {"runPolicy": {"startupDeadlineSeconds": 1}})
+        assert "failed calling webhook" in bench.until_phase("a", "Failed")["message"]
+        assert bench.condition("a", "Stalled")["status"] == "True"
+        wait(lambda: not bench.children("a", "Deployment"), what="the servers are gone")
+    finally:
+        bench.kubectl("delete", "-f", "-", stdin=configuration)
+
+
+def test_a_job_gets_more_memory_while_it_is_suspended_and_its_claim_outlives_it(bench, operator, wait) -> None:
+    more = {"learner": {"resources": {"limits": {"memory": "8Gi"}}}}
+    bench.apply("a", spec={"commonMetadata": {"labels": {"team": "red"}}})
+    wait(lambda: bench.has_all_objects("a") and bench.status("a").get("startTime"))
+    with pytest.raises(ClusterError, match="set suspend: true"):
+        bench.patch("a", more)
+    bench.patch("a", {"suspend": True})
+    bench.until_phase("a", "Suspended")
+    bench.patch("a", {**more, "suspend": False, "storage": {"claimRetentionPolicy": "Retain"}})
+    (pod,) = bench.wait_for_pods("a", "learner", 1)
+    assert pod["spec"]["containers"][0]["resources"]["limits"] == {"memory": "8Gi"}
+    claim = bench.cluster.get("PersistentVolumeClaim", bench.namespace, "a-run")["metadata"]
+    assert (claim["labels"]["team"], claim.get("ownerReferences")) == ("red", None)
+    assert bench.condition("a", "Accepted")["status"] == "True"
+
+
+def test_a_job_that_no_operator_has_seen_does_not_look_ready(bench) -> None:
+    bench.apply("a")
+    assert bench.status("a") == {"observedGeneration": -1}
 
 
 def test_a_hundred_jobs_at_once_are_all_served(bench, operator, wait) -> None:

@@ -1,10 +1,11 @@
 """The whole product on a cluster, as its user meets it: `make e2e`, or `python tests/e2e/run.py --help`.
 
-Images are built, the chart is installed by Helm, `kubectl apply` runs the arithmetic example (short) to its end.
-On the way: a wrong image is named in the status, the live page and all metrics are looked at, a server that is lost
-costs what it had not answered, a pause frees all pods, a learner that is killed goes on from its checkpoint. At the
-end the job and the release are removed, and nothing of them may be left. Prints the time of every step, and one JSON
-object at the end.
+Images are built, the chart is installed by Helm, `kubectl apply` runs the arithmetic example (short) to its end, in a
+restricted namespace with a quota. On the way: a wrong image is named in the status, the live page and all metrics are
+looked at, a server that is lost costs what it had not answered, a pause frees all pods and adds memory, a learner
+that is killed goes on from its checkpoint, and the result is right although the token key has changed. Then the
+calculator example learns with its tool and data from a ConfigMap. At the end the jobs and the release are removed, and
+nothing of them may be left. Prints the time of every step, and one JSON object at the end.
 """
 
 import argparse
@@ -19,7 +20,7 @@ import time
 import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -27,10 +28,21 @@ import helm_python
 import yaml
 
 ROOT = Path(__file__).parents[2]
+sys.path.append(str(ROOT / "tests/support"))
+
+from s3_server import BUCKET, KEYS, s3_server  # noqa: E402
+
 NAMESPACE, SYSTEM, RELEASE = "gvm-e2e", "gvm-e2e-system", "gvm"
 """Of the jobs, and of the operator."""
 TARGETS = ("operator", "allocator", "trainer", "rollout")
-ITERATIONS = 8
+ITERATIONS = 12
+CALCULATOR_AT_LEAST = 0.5
+"""Its accuracy is about 0.4 at the start."""
+LIMITS = """
+{apiVersion: v1, kind: ResourceQuota, metadata: {name: team}, spec: {hard: {requests.cpu: "4", limits.memory: 20Gi}}}
+---
+{apiVersion: v1, kind: LimitRange, metadata: {name: team}, spec: {limits: [{type: Container, default: {cpu: "1", memory: 512Mi}}]}}
+"""  # noqa: E501
 KINDS = "gvmjobs,pods,deployments,replicasets,jobs,services,configmaps,secrets,pvc,networkpolicies"
 Manifest = dict[str, Any]
 
@@ -51,7 +63,7 @@ def main() -> None:
                 build = [f"{options.cluster}/build-image", f"gvm-{target}:e2e", "--target", target, str(ROOT)]
                 subprocess.run(build, check=True, stdout=subprocess.DEVNULL)
     with tidied() as folder:
-        everything(report, options.images, folder)
+        everything(report, options.images, folder, options.store_address)
     report["total_seconds"] = round(time.perf_counter() - begun, 1)
     print(json.dumps(report))
 
@@ -81,10 +93,16 @@ def arguments() -> argparse.Namespace:
     )
     parser.add_argument("--no-build", action="store_true", help="the images are in the cluster already")
     parser.add_argument("--images", default="localhost/gvm-{target}:e2e", help="image of each target")
+    parser.add_argument(
+        "--store-address",
+        metavar="IP",
+        help="an address of this machine that pods can reach. The calculator then has a mirror there, in SeaweedFS, "
+        "and loses its volume",
+    )
     return parser.parse_args()
 
 
-def everything(report: Manifest, images: str, folder: Path) -> None:
+def everything(report: Manifest, images: str, folder: Path, store_address: str | None) -> None:
     """Install, run the jobs, look at all, remove."""
     with step("install", report):
         install(images)
@@ -108,6 +126,9 @@ def everything(report: Manifest, images: str, folder: Path) -> None:
         pause_and_resume()
     with step("a learner that is killed goes on", report):
         kill_the_learner(report)
+    report["requests_of_the_job"] = operator_requests() - requests_before
+    with step("a new token key is named", report):
+        change_the_token_key()
     with step("to the end", report):
         until(lambda: status().get("phase") in ("Succeeded", "Failed"), 900, "the end")
         final = status()
@@ -118,9 +139,10 @@ def everything(report: Manifest, images: str, folder: Path) -> None:
         report |= {key: final["progress"][key] for key in ("accuracy", "acceptRate")} | {"restarts": final["restarts"]}
         until(lambda: not workloads("arithmetic"), 60, "servers and allocator to go")
     report["operator_memory_mib"] = operator_memory_mib()
-    report["requests_of_the_job"] = operator_requests() - requests_before
+    kubectl("delete", "gvmjob", "arithmetic", "--timeout=60s")
+    with step("tools from a ConfigMap", report):
+        calculator(report, folder, store_address)
     with step("delete", report):
-        kubectl("delete", "gvmjob", "arithmetic", "--timeout=60s")
         uninstall()
         until(lambda: not leftovers(), 120, "nothing to be left")
 
@@ -132,6 +154,66 @@ def short_example() -> Manifest:
     job["spec"]["storage"]["checkpointEveryIterations"] = 1
     job["spec"]["evaluation"]["everyIterations"] = 2
     return job
+
+
+def calculator(report: Manifest, folder: Path, store_address: str | None) -> None:
+    """examples/calculator.yaml as a user's own task: its tool and prompts are in no image under these names."""
+    example = ROOT / "examples/calculator"
+    job: Manifest = yaml.safe_load(example.with_suffix(".yaml").read_text())
+    spec = job["spec"]
+    spec["code"] = {"path": "task", "configMap": "task"}
+    spec["environment"]["class"], spec["dataset"]["path"] = "own_tools:Calculator", "task/train.jsonl"
+    spec["algorithm"]["maxIterations"], spec["storage"]["checkpointEveryIterations"] = 10, 2
+    tools = (example / "tools.py").read_text() + "\nimport os\n\nassert 'AWS_SECRET_ACCESS_KEY' not in os.environ\n"
+    files = [f"--from-literal=own_tools.py={tools}", f"--from-file={example / 'train.jsonl'}"]
+    kubectl("create", "configmap", "task", *files)
+    with ExitStack() as stack:
+        if store_address:
+            server = stack.enter_context(s3_server(folder, address=store_address))
+            kubectl("create", "secret", "generic", "store", *(f"--from-literal={k}={v}" for k, v in KEYS.items()))
+            stack.callback(kubectl, "delete", "secret", "store")
+            spec["storage"]["mirror"] = {"url": f"s3://{BUCKET}/calculator", "endpoint": server.endpoint}
+            spec["learner"]["envFrom"] = [{"secretRef": {"name": "store"}}]
+            apply(job, folder)
+            marker = "checkpoints/iteration-000002/SHA256SUMS"
+            until(lambda: marker in server.keys("calculator") or has_ended("calculator"), 900, "an upload")
+            assert not has_ended("calculator"), status("calculator")
+            kubectl("delete", "gvmjob", "calculator", "--timeout=60s")
+            until(lambda: not workloads("calculator", "pods,pvc"), 120, "the volume to go")
+        apply(job, folder)
+        until(lambda: has_ended("calculator"), 1800, "the calculator's end")
+        assert condition("Ready", "calculator")["reason"] == "Succeeded", status("calculator")
+        log = kubectl("logs", "job/calculator-learner-0")
+        if store_address:
+            assert "restored iteration-" in log, log
+            assert KEYS["AWS_SECRET_ACCESS_KEY"] not in log
+            assert "checkpoints/final/SHA256SUMS" in server.keys("calculator")
+    report["calculator_accuracy"] = accuracy = status("calculator")["progress"]["accuracy"]
+    assert accuracy > CALCULATOR_AT_LEAST, status("calculator")
+    kubectl("delete", "gvmjob", "calculator", "--timeout=60s")
+    kubectl("delete", "configmap", "task")
+
+
+def has_ended(name: str) -> bool:
+    """Whether a job has succeeded or failed."""
+    return status(name).get("phase") in ("Succeeded", "Failed")
+
+
+def condition(kind: str, name: str = "arithmetic") -> Manifest:
+    """A condition of a job, or nothing."""
+    return next((each for each in status(name).get("conditions", []) if each["type"] == kind), {})
+
+
+def change_the_token_key() -> None:
+    """The operator can no longer ask the allocator, and says why."""
+    key = json.dumps({"stringData": {"token-key": "another key of thirty-two letters"}})
+    run("kubectl", "patch", "secret", "-n", SYSTEM, f"{RELEASE}-gvm-operator-token-key", "-p", key)
+    run("kubectl", "rollout", "restart", "-n", SYSTEM, f"deployment/{RELEASE}-gvm-operator")
+    until(
+        lambda: "token key has changed" in condition("LearnerRunning")["message"] or has_ended("arithmetic"),
+        300,
+        "the rejected token in the status",
+    )
 
 
 def wrong_image(report: Manifest, folder: Path) -> None:
@@ -148,6 +230,7 @@ def wrong_image(report: Manifest, folder: Path) -> None:
     begun = time.perf_counter()
     until(is_named, 30, "the wrong image in the status")
     report["wrong_image_named_seconds"] = round(time.perf_counter() - begun, 1)
+    assert condition("Ready", "wrong")["status"] == "False"
     assert "ImagePullBackOff" in kubectl("describe", "gvmjob", "wrong")
     kubectl("delete", "gvmjob", "wrong", "--timeout=60s")
     until(lambda: not workloads("wrong", "pods,deployments,jobs"), 120, "its pods to go")
@@ -216,13 +299,17 @@ def lose_the_server(report: Manifest) -> None:
 
 
 def pause_and_resume() -> None:
-    """A suspended job has no pods, and goes on where it was."""
+    """A suspended job has no pods, can be given more memory, and goes on where it was. Its earlier log is kept."""
     iteration = status()["progress"]["iteration"]
     kubectl("patch", "gvmjob", "arithmetic", "--type=merge", "-p", '{"spec": {"suspend": true}}')
     until(lambda: status().get("phase") == "Suspended", 120, "the pause")
     until(lambda: not workloads("arithmetic", "pods"), 30, "the pods, whose processes have ended, to be removed")
-    kubectl("patch", "gvmjob", "arithmetic", "--type=merge", "-p", '{"spec": {"suspend": false}}')
+    more = {"suspend": False, "learner": {"resources": {"limits": {"memory": "5Gi"}}}}
+    kubectl("patch", "gvmjob", "arithmetic", "--type=merge", "-p", json.dumps({"spec": more}))
     until_running(300)
+    assert "5Gi" in kubectl("get", "job", "arithmetic-learner-0", "-o", "yaml")
+    log = kubectl("exec", "deployment/arithmetic-allocator", "--", "sh", "-c", "cat /gvm/run/arithmetic/logs/*.log")
+    assert f"1/{ITERATIONS}" in log, log
     assert status()["progress"]["iteration"] >= iteration, (iteration, status())
 
 
@@ -254,6 +341,8 @@ def install(images: str) -> None:
     }
     for namespace in (NAMESPACE, SYSTEM):
         run("kubectl", "create", "namespace", namespace)
+        run("kubectl", "label", "namespace", namespace, "pod-security.kubernetes.io/enforce=restricted")
+    run("kubectl", "apply", "-n", NAMESPACE, "-f", "-", stdin=LIMITS)
     with closing(helm()) as config:
         config.install(ROOT / "charts/gvm-operator", RELEASE, values)
     run("kubectl", "rollout", "status", "-n", SYSTEM, f"deployment/{RELEASE}-gvm-operator", "--timeout=120s")

@@ -23,6 +23,7 @@ data:
         dtype: auto
         trustRemoteCode: true
         chatTemplateKwargs: {}
+        chatTemplateArgs: {}
       dataset:
         path: RLHFlow/numia_prompt
         split: train
@@ -36,21 +37,29 @@ data:
         shuffle: true
       reward:
         type: math
+        arguments: {}
+        headers: {}
+        retries: 3
+        parts: []
         skipSpecialTokens: true
+        requireFinished: false
         acceptThreshold: 1.0
         timeoutSeconds: 5.0
         workers: 2
         workerMemoryGib: 4.0
       algorithm:
         name: grpo
+        baseline: group
         maxIterations: 200
         promptsPerIteration: 1024
         updatesPerIteration: 4
         weights: prompt_mean
         maskTruncated: false
+        loss: clip
         clipLow: 0.2
         clipHigh: 0.2
         dualClip: 3.0
+        cispoCap: 5.0
         klCoefficient: 0.0
         replay:
           maxAge: 32
@@ -62,6 +71,7 @@ data:
         policy: gvm_paper
         schedule: two_stage
         samplesPerPrompt: 8.0
+        cost: generated
         groupSize: 8
         exploration: 0.1
         pilotSamples: 4
@@ -158,6 +168,8 @@ data:
         maxResponseTokens: 3072
         temperature: 1.0
         topP: 1.0
+        stop: []
+        stopTokenIds: []
         concurrency: 256
         requestTimeoutSeconds: 600.0
         requestRetries: 3
@@ -211,6 +223,7 @@ data:
         adamBetas:
         - 0.9
         - 0.999
+        adamEpsilon: 1.0e-08
         maxGradNorm: 1.0
         microBatchTokens: 16384
         gradientCheckpointing: false
@@ -461,6 +474,7 @@ spec:
   - name: http
     port: 8000
     targetPort: 8000
+    appProtocol: tcp
   clusterIP: None
   publishNotReadyAddresses: false
 ---
@@ -486,9 +500,11 @@ spec:
   - name: rendezvous
     port: 29500
     targetPort: 29500
+    appProtocol: tcp
   - name: weights
     port: 8001
     targetPort: 8001
+    appProtocol: tcp
   clusterIP: None
   publishNotReadyAddresses: true
 ---
@@ -517,6 +533,8 @@ spec:
       gvm.rlhflow.dev/job: math-7b
   template:
     metadata:
+      annotations:
+        kubectl.kubernetes.io/default-container: allocator
       labels:
         app.kubernetes.io/name: gvm
         app.kubernetes.io/instance: math-7b
@@ -589,12 +607,12 @@ spec:
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
-        runAsUser: 1000
-        runAsGroup: 1000
-        fsGroup: 1000
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
+        runAsUser: 1000
+        runAsGroup: 1000
+        fsGroup: 1000
       volumes:
       - name: run
         persistentVolumeClaim:
@@ -627,14 +645,15 @@ spec:
       gvm.rlhflow.dev/job: math-7b
   template:
     metadata:
+      annotations:
+        kubectl.kubernetes.io/default-container: vllm
+        prometheus.io/scrape: 'true'
       labels:
         app.kubernetes.io/name: gvm
         app.kubernetes.io/instance: math-7b
         app.kubernetes.io/component: rollout
         app.kubernetes.io/managed-by: gvm-operator
         gvm.rlhflow.dev/job: math-7b
-      annotations:
-        prometheus.io/scrape: 'true'
     spec:
       containers:
       - name: vllm
@@ -755,12 +774,12 @@ spec:
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
-        runAsUser: 1000
-        runAsGroup: 1000
-        fsGroup: 1000
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
+        runAsUser: 1000
+        runAsGroup: 1000
+        fsGroup: 1000
       volumes:
       - name: run
         persistentVolumeClaim:
@@ -812,6 +831,10 @@ spec:
   backoffLimit: 0
   template:
     metadata:
+      annotations:
+        kubectl.kubernetes.io/default-container: learner
+        karpenter.sh/do-not-disrupt: 'true'
+        cluster-autoscaler.kubernetes.io/safe-to-evict: 'false'
       labels:
         app.kubernetes.io/name: gvm
         app.kubernetes.io/instance: math-7b
@@ -822,12 +845,14 @@ spec:
     spec:
       containers:
       - name: learner
-        image: gvm-trainer:0.3.0
+        image: gvm-cuda:0.3.0
         command:
         - python
         - -m
         - gvm_trainer.launch
         env:
+        - name: GVM_LOG_DIR
+          value: /gvm/run/math-7b/logs
         - name: GVM_JOB_FILE
           value: /gvm/job/job.yaml
         - name: GVM_RUN_DIR
@@ -890,12 +915,12 @@ spec:
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
-        runAsUser: 1000
-        runAsGroup: 1000
-        fsGroup: 1000
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
+        runAsUser: 1000
+        runAsGroup: 1000
+        fsGroup: 1000
       volumes:
       - name: run
         persistentVolumeClaim:

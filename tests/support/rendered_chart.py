@@ -88,7 +88,7 @@ RIGHTS = {
     ("gvm.rlhflow.dev", "gvmtrainingjobs/finalizers"): "update",
     ("", "configmaps"): "get list watch create patch delete",
     ("", "services"): "get list watch create delete",
-    ("", "persistentvolumeclaims"): "get list watch create delete",
+    ("", "persistentvolumeclaims"): "get list watch create patch delete",
     ("", "secrets"): "create delete",
     ("", "pods"): "get list watch",
     ("", "events"): "create get list patch",

@@ -54,8 +54,8 @@ class S3Server:
 
 
 @contextmanager
-def s3_server(folder: Path) -> Iterator[S3Server]:
-    """Run a server whose files are in `folder`."""
+def s3_server(folder: Path, *, address: str = "127.0.0.1") -> Iterator[S3Server]:
+    """Run a server whose files are in `folder`, on an address of this machine."""
     identities = [
         {"name": name, "credentials": [{"accessKey": key, "secretKey": secret}], "actions": actions}
         for name, (key, secret), actions in (
@@ -67,14 +67,14 @@ def s3_server(folder: Path) -> Iterator[S3Server]:
     options = [f"{part}.port{kind}" for part in ("master", "volume", "filer", "s3") for kind in ("", ".grpc")]
     ports = dict(zip(options, free_ports(len(options)), strict=True))
     command = [
-        *("weed", "server", "-s3", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", f"-dir={folder}"),
+        *("weed", "server", "-s3", f"-ip={address}", f"-ip.bind={address}", f"-dir={folder}"),
         *("-s3.config=s3.json", "-s3.port.iceberg=0", "-master.telemetry=false", "-master.raftHashicorp"),
         *("-master.volumeSizeLimitMB=1024", "-volume.max=64", "-volume.minFreeSpace=0"),
         *(f"-{name}={port}" for name, port in ports.items()),
     ]
     with (folder / "log").open("wb") as log, subprocess.Popen(command, cwd=folder, stdout=log, stderr=log) as process:
         try:
-            server = S3Server(f"http://127.0.0.1:{ports['s3.port']}", process)
+            server = S3Server(f"http://{address}:{ports['s3.port']}", process)
             _wait_for_bucket(server, folder / "log")
             yield server
         finally:

@@ -49,6 +49,18 @@ app.kubernetes.io/component: operator
 {{- if $image.digest }}@{{ $image.digest }}{{ else }}:{{ default $root.Chart.AppVersion $image.tag }}{{ end -}}
 {{- end -}}
 
+{{/* The image of a role with GPUs. Whoever has chosen one for the role, and none for CUDA, has built it for GPUs. */}}
+{{- define "gvm-operator.cudaImage" -}}
+{{- $root := index . 0 -}}
+{{- $role := index . 1 -}}
+{{- $own := index $root.Values.images $role -}}
+{{- $cuda := $root.Values.images.cuda | default dict -}}
+{{- $is_own_chosen := or $own.tag (ne $own.repository (printf "gvm-%s" $role)) (and $own.digest (not $cuda.digest)) -}}
+{{- $is_cuda_chosen := or $cuda.tag (ne (toString $cuda.repository) "gvm-cuda") -}}
+{{- $keeps_own := or (not $cuda) (and $is_own_chosen (not $is_cuda_chosen)) -}}
+{{- include "gvm-operator.image" (list $root (ternary $role "cuda" (not (not $keeps_own)))) -}}
+{{- end -}}
+
 {{/* The watched namespaces, comma-separated; empty for all. */}}
 {{- define "gvm-operator.watchNamespaces" -}}
 {{- if .Values.rbac.clusterWide -}}
@@ -76,7 +88,7 @@ app.kubernetes.io/component: operator
 {{- end -}}
 {{- range $bindings -}}
 {{- $labels := .metadata.labels | default dict -}}
-{{- $is_operator := and (eq (get $labels "app.kubernetes.io/name") "gvm-operator") (not (hasSuffix ":queues" .roleRef.name)) -}}
+{{- $is_operator := and (eq (get $labels "app.kubernetes.io/name") "gvm-operator") (not (regexMatch ":(queues|kueue)$" .roleRef.name)) -}}
 {{- $release := printf "%s in namespace %s" (get $labels "app.kubernetes.io/instance") (index (.subjects | default (list dict)) 0).namespace -}}
 {{- if and $is_operator (ne $release (printf "%s in namespace %s" $.Release.Name $.Release.Namespace)) -}}
 {{- fail (printf "release %s already runs the jobs of %s; two operators must not serve the same namespace" $release (.metadata.namespace | default "all namespaces")) -}}

@@ -36,7 +36,11 @@ spec:
       priorityClassName: {{ . }}
       {{- end }}
       securityContext:
+        {{- if eq (toString .Values.settings.setUserId) "false" }}
+        {{- toYaml (omit .Values.podSecurityContext "runAsUser" "runAsGroup" "fsGroup") | nindent 8 }}
+        {{- else }}
         {{- toYaml .Values.podSecurityContext | nindent 8 }}
+        {{- end }}
       containers:
       - name: operator
         image: {{ include "gvm-operator.image" (list . "operator") }}
@@ -56,6 +60,10 @@ spec:
           value: {{ include "gvm-operator.image" (list . "allocator") }}
         - name: GVM_OPERATOR_LEARNER_IMAGE
           value: {{ include "gvm-operator.image" (list . "trainer") }}
+        - name: GVM_OPERATOR_ROLLOUT_CUDA_IMAGE
+          value: {{ include "gvm-operator.cudaImage" (list . "rollout") }}
+        - name: GVM_OPERATOR_LEARNER_CUDA_IMAGE
+          value: {{ include "gvm-operator.cudaImage" (list . "trainer") }}
         - name: GVM_OPERATOR_IMAGE_PULL_SECRETS
           value: "{{ range $i, $secret := .Values.imagePullSecrets }}{{ if $i }},{{ end }}{{ $secret.name }}{{ end }}"
         - name: GVM_OPERATOR_IMAGE_PULL_POLICY
@@ -67,6 +75,9 @@ spec:
           value: {{ include "gvm-operator.serviceAccountName" . | quote }}
         - name: GVM_OPERATOR_TOKEN_KEY_SECRET
           value: {{ include "gvm-operator.tokenSecretName" . | quote }}
+        {{- end }}
+        {{- if and .Values.settings.requireQueue (not .Values.settings.kueue) }}
+        {{- fail "settings.requireQueue lets no job run without Kueue; set settings.kueue too" }}
         {{- end }}
         {{- range $name, $value := .Values.settings }}
         - name: GVM_OPERATOR_{{ snakecase $name | upper }}

@@ -10,10 +10,10 @@
   resources: [gvmtrainingjobs/finalizers]
   verbs: [update]
 - apiGroups: [""]
-  resources: [configmaps]
+  resources: [configmaps, persistentvolumeclaims]
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [""]
-  resources: [services, persistentvolumeclaims]
+  resources: [services]
   verbs: [get, list, watch, create, delete]
 - apiGroups: [""]
   resources: [secrets]
@@ -130,5 +130,34 @@ roleRef:
   name: {{ include "gvm-operator.clusterName" . }}:queues
 subjects:
 {{ include "gvm-operator.subjects" . }}
+{{- if (.Values.kueue | default dict).serviceAccount }}
+---
+# Kueue reads the owner of every Job and pod, and refuses them if it may not.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ include "gvm-operator.clusterName" . }}:kueue
+  labels:
+    {{- include "gvm-operator.labels" . | nindent 4 }}
+rules:
+- apiGroups: [gvm.rlhflow.dev]
+  resources: [gvmtrainingjobs]
+  verbs: [get, list, watch]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: {{ include "gvm-operator.clusterName" . }}:kueue
+  labels:
+    {{- include "gvm-operator.labels" . | nindent 4 }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: {{ include "gvm-operator.clusterName" . }}:kueue
+subjects:
+- kind: ServiceAccount
+  name: {{ .Values.kueue.serviceAccount }}
+  namespace: {{ .Values.kueue.namespace }}
+{{- end }}
 {{- end }}
 {{- end }}

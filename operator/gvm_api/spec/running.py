@@ -53,7 +53,7 @@ class StorageSpec(SpecPart):
 
     claim_retention_policy: Literal["Delete", "Retain"] = "Delete"
     """What happens to the created claim when the job is deleted. Delete: it is deleted, with all checkpoints. Retain:
-    it stays until you delete it."""
+    it stays until you delete it. Can be set to Retain at any time, also after the job has ended."""
 
     volume: dict[str, KubernetesObject] = Field(default={}, max_length=1)
     """A volume to use instead of a claim, e.g. {hostPath: {path: /data}}. The pods must be able to share it."""
@@ -96,8 +96,8 @@ class RunPolicySpec(SpecPart):
     """Restarts, deadlines, and what happens when the job ends."""
 
     backoff_limit: Annotated[int, Field(ge=0, le=1000)] = 3
-    """How many times the learner may be restarted before a failure ends the job. Pods that are deleted, or that
-    Kubernetes removes, e.g. from a drained node, do not end it."""
+    """How many times the learner may be restarted after failures of its own. Pods that are deleted, or that Kubernetes
+    removes, e.g. from a drained node, do not count."""
 
     active_deadline_seconds: Seconds | None = None
     """Seconds after which a job that is still running fails. Unset: no limit."""

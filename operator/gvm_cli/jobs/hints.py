@@ -1,5 +1,6 @@
 """What to try next if a job has a problem, by the reasons of its conditions. Pure."""
 
+import re
 from collections.abc import Iterator
 from datetime import datetime, timedelta
 from typing import Any
@@ -23,19 +24,19 @@ _NEW = timedelta(seconds=30)
 
 _IMAGE = (
     "check the name and tag of spec.{role}.image (or of the operator's default image). For a private registry, the "
-    "Secret in imagePullSecrets must exist in namespace {namespace}. To use another image, delete the job and apply "
-    "it again"
+    "Secret in imagePullSecrets must exist in namespace {namespace}. To use another image, suspend the job, change it "
+    "and resume"
 )
 _LOGS = "kubectl logs -n {namespace} -l {selector} --tail=50{previous}"
 _DESCRIBE = "kubectl describe pods -n {namespace} -l {selector}"
-_OUT_OF_MEMORY = "it used more memory than spec.{role}.resources.limits.memory: raise that limit{smaller}"
+_OUT_OF_MEMORY = "it used more memory than spec.{role}.resources.limits.memory: raise that limit{smaller}; {how}"
 _HINTS = {
     "InvalidSpec": "correct the field and apply the file again; gvm validate FILE checks it first",
-    "ImmutableField": "change it back and apply the file again, or create a job with another name",
+    "ImmutableField": "do as the message says; docs/operations.md lists what can be changed, and when",
     "OperatorNamespace": "kubectl delete gvmjob -n {namespace} {name}, then apply it without the field that the "
     "message names, or in another namespace that the operator serves",
     "InvalidQueue": "correct the label: kubectl label gvmjob -n {namespace} {name} --overwrite …",
-    "FailedCreate": "change spec.{role} as the message says and create the job again, or ask for more quota: "
+    "FailedCreate": "scale back, or change spec.{role} as the message says ({how}), or ask for more quota: "
     "kubectl describe quota -n {namespace}",
     "Refused": "see the message; usually it is a quota, an admission policy, or an existing object with the same name",
     "ClaimDeleted": "docs/operations.md shows how to copy checkpoints",
@@ -45,6 +46,12 @@ _HINTS = {
     "Unschedulable": "add or free nodes, lower spec.{role}.resources, or check nodeSelector, tolerations and affinity: "
     + _DESCRIBE,
     "CrashLoopBackOff": f"see why it fails: {_LOGS}",
+    "Restarting": f"see why it failed: {_LOGS}",
+    "JobSuspended": "a queue has taken the learner's Job for a job of its own; see docs/scheduling.md",
+    "ProgressUnknown": "training is not affected; if the message gives no remedy, check that NetworkPolicies let the "
+    "operator reach the allocator",
+    "UploadFailed": "training goes on and uploads are repeated, but the job only succeeds after the last one",
+    "FailedMount": "create the ConfigMap, Secret or claim that the message names; the pod then starts by itself",
     "Error": f"see why it failed: {_LOGS}",
     "OOMKilled": _OUT_OF_MEMORY,
     "Evicted": "its node ran out of memory or disk: raise spec.{role}.resources.requests",
@@ -55,8 +62,7 @@ _HINTS = {
     "CreateContainerConfigError": "create the Secret or ConfigMap that env or envFrom refers to in "
     "namespace {namespace}; the pod then starts by itself",
     "InvalidInput": "correct what the message names, delete the job and apply it again",
-    "StorageUnusable": "free space on the volume, or enlarge the claim; then delete the job, keep the claim, and "
-    "apply the job again under the same name: it continues from its last checkpoint",
+    "StorageUnusable": "free space on the volume, or enlarge the claim; {how}",
     "NoVerdicts": "see the message for what went wrong, and try the reward on a response: gvm score --help",
     "BackoffLimitExceeded": "see the last attempt: kubectl logs -n {namespace} job/{name}-learner-{restarts}",
     "DeadlineExceeded": "raise runPolicy.activeDeadlineSeconds; a new job with the same name and claim continues",
@@ -65,6 +71,15 @@ _HINTS = {
     "StartupDeadlineExceeded": "see the message for what did not start; raise runPolicy.startupDeadlineSeconds if "
     "nodes or a large model need more time",
 }
+_OWNER = (
+    "the pods' user may not write to the volume, as is usual on NFS, which ignores fsGroup: make the volume writable "
+    "for that user, or set securityContext.runAsUser of learner and allocator to its owner; {how}"
+)
+_WHILE_SUSPENDED = "suspend the job for such a change, and resume it"
+_AFTER_THE_END = (
+    "to continue from the last checkpoint, set storage.claimRetentionPolicy: Retain, delete the job, and apply it "
+    "again under the same name"
+)
 _CLAIM = (
     "the volume claim is missing or not bound; see kubectl describe pvc -n {namespace}, and "
     "spec.storage.storageClassName"
@@ -84,7 +99,7 @@ def next_steps(job: Manifest, status: JobStatus, now: datetime) -> Iterator[str]
     manager = (job.get("spec") or {}).get("managedBy") or OPERATOR
     if manager != OPERATOR:
         yield f"spec.managedBy assigns the job to {manager}, so the GVM operator ignores it"
-    elif status.observed_generation is None and age > _NEW:
+    elif (status.observed_generation or -1) < 0 and age > _NEW:
         yield (
             f"no operator has picked up the job; is one running that serves namespace {metadata['namespace']}? "
             "kubectl get pods -A -l app.kubernetes.io/name=gvm-operator"
@@ -109,7 +124,11 @@ def _hint(condition: Condition, status: JobStatus, now: datetime) -> str:
             return _CLAIM
         if "OOMKilled" in condition.message:  # as the cause of a CrashLoopBackOff, or of a waiting gang
             return _OUT_OF_MEMORY
+        if condition.reason == "StorageUnusable" and re.search("Permission denied|not permitted", condition.message):
+            return _OWNER
         return _HINTS.get(condition.reason, f"see {_DESCRIBE}" if condition.type in _ROLES else "")
+    if condition.reason == "Starting" and "OOMKilled" in condition.message:  # of the attempt before
+        return _OUT_OF_MEMORY
     since = time_of(condition.last_transition_time) or now
     is_slow = condition.reason == "Starting" and now - since > _SLOW and status.phase not in TERMINAL
     if not is_slow or condition.type not in _ROLES:
@@ -126,8 +145,9 @@ def _words(condition: Condition, status: JobStatus, metadata: Manifest) -> dict[
         "namespace": metadata["namespace"],
         "role": role or "ROLE",
         "restarts": status.restarts,
+        "how": _AFTER_THE_END if status.phase in TERMINAL else _WHILE_SUSPENDED,
         "selector": f"{JOB_LABEL}={metadata['name']}" + (f",{ROLE_LABEL}={role}" if role else ""),
         # The learner's pods are not restarted in place; each attempt has new pods.
-        "previous": " --previous" if condition.reason == "CrashLoopBackOff" else "",
+        "previous": " --previous" if condition.reason in ("CrashLoopBackOff", "Restarting") else "",
         "smaller": ", or lower learner.microBatchTokens" if role == names.LEARNER else "",
     }

@@ -14,6 +14,7 @@ from rich.text import Text
 from gvm_api import names
 from gvm_api.status import Condition, JobStatus
 from gvm_cli.jobs.hints import is_bad, next_steps
+from gvm_operator.decision.conditions import HEALTH
 from gvm_operator.decision.observed import time_of
 
 Manifest = dict[str, Any]
@@ -155,7 +156,7 @@ def _roles(status: JobStatus) -> Table:
 
 def _conditions(status: JobStatus, now: datetime) -> Group:
     shown = _table("CONDITION", "STATUS", "REASON", "AGE", "MESSAGE")
-    for each in status.conditions:
+    for each in (each for each in status.conditions if each.type not in HEALTH):  # they repeat the others
         verdict = Text(each.status, style=_condition_style(each))
         shown.add_row(each.type, verdict, each.reason, _age(each.last_transition_time, now), Text(each.message))
     return Group(Text(), shown)

@@ -3,6 +3,7 @@
 from typing import Any
 
 from gvm_api.spec import GVMTrainingJob
+from gvm_api.spec.metadata import CommonMetadataSpec
 
 JOB_LABEL = "gvm.rlhflow.dev/job"
 """Name of the job, on every child and pod."""
@@ -11,13 +12,14 @@ ATTEMPT_LABEL = "gvm.rlhflow.dev/attempt"
 UID_LABEL = "gvm.rlhflow.dev/job-uid"
 """UID of the job, on every pod, because a deleted job may have had the same name."""
 ROLE_LABEL = "app.kubernetes.io/component"
+INSTANCE_LABEL = "app.kubernetes.io/instance"
 
 
 def labels(job: GVMTrainingJob, role: str) -> dict[str, str]:
     """The recommended labels, and those of the job."""
     return {
         "app.kubernetes.io/name": "gvm",
-        "app.kubernetes.io/instance": job.metadata.name,
+        INSTANCE_LABEL: job.metadata.name,
         ROLE_LABEL: role,
         "app.kubernetes.io/managed-by": "gvm-operator",
         JOB_LABEL: job.metadata.name,
@@ -26,4 +28,11 @@ def labels(job: GVMTrainingJob, role: str) -> dict[str, str]:
 
 def metadata(job: GVMTrainingJob, name: str, role: str) -> dict[str, Any]:
     """The metadata of a child."""
-    return {"name": name, "namespace": job.metadata.namespace, "labels": labels(job, role)}
+    return {"name": name, "namespace": job.metadata.namespace, **common(job, labels(job, role))}
+
+
+def common(job: GVMTrainingJob, own_labels: dict[str, str]) -> dict[str, Any]:
+    """`spec.commonMetadata` as part of an object's metadata, with the operator's own labels over it."""
+    given = job.spec.common_metadata or CommonMetadataSpec()
+    annotations = {"annotations": dict(given.annotations)} if given.annotations else {}
+    return {"labels": {**given.labels, **own_labels}, **annotations}

@@ -9,7 +9,7 @@ from typing import Any
 from gvm_api import names, yaml_format
 from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob, PodSpec
 from gvm_operator.children import containers, network
-from gvm_operator.children.labels import ATTEMPT_LABEL, labels, metadata
+from gvm_operator.children.labels import ATTEMPT_LABEL, INSTANCE_LABEL, labels, metadata
 from gvm_operator.children.pods import pod_template
 from gvm_operator.children.site import JOB_FILE_NAME, PORT, RENDEZVOUS_PORT, WEIGHTS_PORT, Site
 
@@ -34,12 +34,11 @@ def children(
         attempt: number of the learner's gang, from 0.
         neighbours: who may connect to the pods. If None, no NetworkPolicies are created.
     """
-    claim = [] if job.spec.storage.existing_claim or job.spec.storage.volume else [_claim(job)]
     policies = network.policies(job, neighbours) if neighbours is not None else []
     return [
         _config(job),
         _secret(job, token),
-        *claim,
+        *_claims(job),
         *policies,
         _service(job, names.ALLOCATOR, {"http": PORT}, headless=False),
         # Headless, because the learner needs the address of every server to send it weights.
@@ -93,8 +92,11 @@ def _secret(job: GVMTrainingJob, token: str) -> Manifest:
     }
 
 
-def _claim(job: GVMTrainingJob) -> Manifest:
+def _claims(job: GVMTrainingJob) -> list[Manifest]:
+    """The claim for the run directory, unless the job brings its own volume."""
     storage = job.spec.storage
+    if storage.existing_claim or storage.volume:
+        return []
     spec: Manifest = {
         "accessModes": list(storage.access_modes),
         "resources": {"requests": {"storage": storage.size}},
@@ -104,8 +106,8 @@ def _claim(job: GVMTrainingJob) -> Manifest:
     own = metadata(job, names.run_claim(job.metadata.name), "storage")
     if storage.claim_retention_policy == "Retain":
         # Argo CD deletes objects without an owner that carry an application's name here and are not in its sources.
-        del own["labels"]["app.kubernetes.io/instance"]
-    return {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": own, "spec": spec}
+        del own["labels"][INSTANCE_LABEL]
+    return [{"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": own, "spec": spec}]
 
 
 def _disruption_budgets(job: GVMTrainingJob) -> list[Manifest]:
@@ -138,6 +140,8 @@ def _service(job: GVMTrainingJob, role: str, ports: dict[str, int], *, headless:
     }
     if headless:
         spec["clusterIP"] = "None"
+        # Their pods are called by address. A mesh that took this for HTTP would not know the Host, and answer 503.
+        spec["ports"] = [{**port, "appProtocol": "tcp"} for port in spec["ports"]]
         # The members of a gang must find each other before they are ready.
         spec["publishNotReadyAddresses"] = role == names.LEARNER
     return {

@@ -1,25 +1,27 @@
 """The pod template of a role: restricted security context, volumes and placement, merged with the user's."""
 
+from pathlib import Path
 from typing import Any
 
-from gvm_api import names
+from gvm_api import env, names
+from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob, PodSpec
-from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL, labels
+from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL, common, labels
 from gvm_operator.children.merge import merge
-from gvm_operator.children.site import JOB_DIR, RUN_DIR, Site
+from gvm_operator.children.site import CODE_DIR, JOB_DIR, RUN_DIR, Site
 
 Manifest = dict[str, Any]
 
 USER_ID = 1000
 """User ID in the images."""
+_USER = dict.fromkeys(("runAsUser", "runAsGroup", "fsGroup"), USER_ID)
 _POD_SECURITY = {
     "runAsNonRoot": True,
-    "runAsUser": USER_ID,
-    "runAsGroup": USER_ID,
-    "fsGroup": USER_ID,
     "fsGroupChangePolicy": "OnRootMismatch",  # changing the owner of all checkpoints takes minutes
     "seccompProfile": {"type": "RuntimeDefault"},
 }
+_KEEP_NODE = {"karpenter.sh/do-not-disrupt": "true", "cluster-autoscaler.kubernetes.io/safe-to-evict": "false"}
+"""Autoscalers must not move a learner to save a node, because it would lose what it trained since its checkpoint."""
 _REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 _CONTAINER_SECURITY = {
     "allowPrivilegeEscalation": False,
@@ -33,6 +35,8 @@ def pod_template(
 ) -> Manifest:
     """The pods of a role. `gang` is the name of the learner's Job, whose pods find each other by host name."""
     volumes, mounts = _volumes(job, role)
+    if role == names.LEARNER and site.has_pods:
+        container = {**container, "env": [*_folders(job, site), *container["env"]]}
     spec: Manifest = {
         "containers": [
             {
@@ -49,16 +53,33 @@ def pod_template(
         "shareProcessNamespace": True,
         # Variables that Kubernetes derives from Service names would collide with vLLM's, e.g. VLLM_PORT.
         "enableServiceLinks": False,
-        "securityContext": {**_POD_SECURITY, **pods.security_context},
+        "securityContext": {**_POD_SECURITY, **(_USER if site.sets_user_id else {}), **pods.security_context},
         "volumes": [*volumes, *(dict(v) for v in pods.volumes)],
         **_placement(pods, site),
         **(_gang(job, gang) if gang else {}),
     }
-    template: Manifest = merge({"metadata": {"labels": {}}, "spec": spec}, pods.pod_template)
+    # Without the annotation, kubectl logs and kubectl cp would go to a sidecar that was injected in front.
+    annotations = {"kubectl.kubernetes.io/default-container": container["name"], **(_KEEP_NODE if gang else {})}
+    own = merge({"annotations": annotations}, common(job, {}))
+    template: Manifest = merge({"metadata": own, "spec": spec}, pods.pod_template)
     # Last, because Services and NetworkPolicies find the pods by them.
     template["metadata"]["labels"] = {**template["metadata"]["labels"], **labels(job, role)}
     _add_run_volume(job, role, template["spec"])
     return template
+
+
+def _folders(job: GVMTrainingJob, site: Site) -> list[Manifest]:
+    """Variables that tell a learner's pod where it keeps its log, and where the user's files are."""
+    folders = {env.LOG_DIR: str(RunDirectory(Path(site.run_dir)).logs)}
+    folders |= {env.CODE_DIR: CODE_DIR} if _code_volume(job) else {}
+    return [{"name": name, "value": value} for name, value in folders.items()]
+
+
+def _code_volume(job: GVMTrainingJob) -> Manifest:
+    """Empty if the job has no code, or has it in its image."""
+    if (code := job.spec.code) is None:
+        return {}
+    return {"configMap": {"name": code.config_map}} if code.config_map else dict(code.volume)
 
 
 def _add_run_volume(job: GVMTrainingJob, role: str, spec: Manifest) -> None:
@@ -141,6 +162,9 @@ def _volumes(job: GVMTrainingJob, role: str) -> tuple[list[Manifest], list[Manif
     if role == names.LEARNER:
         volumes.append({"name": "job", "configMap": {"name": names.config(job.metadata.name)}})
         mounts.append({"name": "job", "mountPath": JOB_DIR, "readOnly": True})
+        if source := _code_volume(job):
+            volumes.append({"name": "gvm-code", **source})
+            mounts.append({"name": "gvm-code", "mountPath": CODE_DIR, "readOnly": True})
     if size := _shared_memory(job, role):
         volumes.append({"name": "shm", "emptyDir": {"medium": "Memory", "sizeLimit": size}})
         mounts.append({"name": "shm", "mountPath": "/dev/shm"})

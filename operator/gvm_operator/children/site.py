@@ -1,6 +1,6 @@
 """Addresses, paths and images that differ between a cluster and a single machine."""
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from gvm_api import names
 from gvm_api.spec import GVMTrainingJob
@@ -10,6 +10,7 @@ WEIGHTS_PORT = 8001
 RENDEZVOUS_PORT = 29500
 RUN_DIR = "/gvm/run"
 JOB_DIR = "/gvm/job"
+CODE_DIR = "/gvm/code"
 JOB_FILE_NAME = "job.yaml"
 
 
@@ -20,10 +21,18 @@ class Images:
     rollout: str = "gvm-rollout:0.3.0"
     allocator: str = "gvm-allocator:0.3.0"
     learner: str = "gvm-trainer:0.3.0"
+    rollout_cuda: str = "gvm-cuda:0.3.0"
+    learner_cuda: str = "gvm-cuda:0.3.0"
     pull_policy: str = ""
     """imagePullPolicy for jobs that do not set it. Empty: Kubernetes' default."""
     pull_secrets: tuple[str, ...] = ()
     """Names of Secrets for private registries, in the job's namespace."""
+
+    def for_job(self, job: GVMTrainingJob) -> "Images":
+        """These images, with CUDA for the roles that request GPUs."""
+        rollout = self.rollout_cuda if job.spec.rollout.resources.num_gpus else self.rollout
+        learner = self.learner_cuda if job.spec.learner.resources.num_gpus else self.learner
+        return replace(self, rollout=rollout, learner=learner)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -46,9 +55,13 @@ class Site:
     termination_log: str = "/dev/termination-log"
     """File to which a container writes its final message, by default that of Kubernetes."""
     images: Images = field(default_factory=Images)
+    has_pods: bool = False
+    """False on a single machine, which has the user's files and the logs where they are."""
+    sets_user_id: bool = True
+    """False if the cluster assigns user and group IDs, as OpenShift does."""
 
 
-def cluster_site(job: GVMTrainingJob, images: Images, *, attempt: int = 0) -> Site:
+def cluster_site(job: GVMTrainingJob, images: Images, *, attempt: int = 0, sets_user_id: bool = True) -> Site:
     """Service names as addresses, and paths as mounted into the pods. `attempt` is the number of the learner's Job."""
     name, namespace = job.metadata.name, job.metadata.namespace
     # Host name of an Indexed Job's first pod.
@@ -62,5 +75,7 @@ def cluster_site(job: GVMTrainingJob, images: Images, *, attempt: int = 0) -> Si
         rendezvous_port=RENDEZVOUS_PORT,
         run_dir=f"{RUN_DIR}/{name}",  # several jobs may use the same claim
         job_file=f"{JOB_DIR}/{JOB_FILE_NAME}",
-        images=images,
+        images=images.for_job(job),
+        has_pods=True,
+        sets_user_id=sets_user_id,
     )

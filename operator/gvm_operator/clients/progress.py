@@ -5,10 +5,12 @@ import asyncio
 import httpx
 from pydantic import ValidationError
 
+from gvm_api.load import one_line
 from gvm_api.wire import Progress
 
 _TIMEOUT_SECONDS = 3.0
 _AT_ONCE = 32
+_REJECTED = "HTTP 401, because the operator's token key has changed; suspend and resume the job"
 
 
 class ProgressReader:
@@ -23,8 +25,8 @@ class ProgressReader:
         self._places = asyncio.Semaphore(_AT_ONCE)
         self._http = httpx.AsyncClient(timeout=_TIMEOUT_SECONDS, trust_env=False)
 
-    async def read(self, namespace: str, name: str, token: str) -> Progress | None:
-        """A job's progress, or None if it cannot be read."""
+    async def read(self, namespace: str, name: str, token: str) -> Progress | str:
+        """A job's progress, or why it cannot be read."""
         url = self._url_pattern.format(namespace=namespace, name=name)
         async with self._places:
             try:
@@ -33,10 +35,15 @@ class ProgressReader:
                 )
                 if response.status_code == httpx.codes.NOT_FOUND and b"is not registered" in response.content:
                     return Progress(phase="Starting")  # the allocator's answer before the first report
-                response.raise_for_status()
+                if response.status_code == httpx.codes.UNAUTHORIZED:
+                    return _REJECTED
+                if not response.is_success:
+                    return f"HTTP {response.status_code}"
                 return Progress.model_validate_json(response.content)
-            except (httpx.HTTPError, ValidationError):
-                return None
+            except httpx.HTTPError as error:
+                return one_line(f"{type(error).__name__}: {error}", 200).removesuffix(":")
+            except ValidationError:
+                return "its answer is not a report that this operator knows"
 
     async def close(self) -> None:
         """Close all connections."""

@@ -1,15 +1,17 @@
 """Decides whether a job's spec is valid, and which spec to use.
 
-A job keeps the spec with which it was started, except for fields that may change.
+A job keeps the spec with which it was started, except for what `gvm_api.changes` allows.
 
 Pure. The CRD checks most of this on admission, but the cluster may be too old for its rules, or the job may be older
 than the rules.
 """
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import lru_cache
+from typing import Any
 
-from gvm_api import limits, names, recorded
+from gvm_api import changes, limits, names, recorded
 from gvm_api.load import InvalidJobError, job_warnings, one_line, parse_job, validate_job
 from gvm_api.spec import OPERATOR, GVMTrainingJob
 from gvm_operator.children.site import JOB_FILE_NAME
@@ -60,15 +62,12 @@ def accept(observed: Observed) -> Acceptance:
     if started is None:
         return _accepted(wanted, manifest)
     wanted = recorded.resuming(wanted, started)
-    effective = _with_mutable_fields(started, wanted)
-    changed = _differences(effective, wanted)
-    if changed:
-        message = (
-            f"{changed[0]}: cannot be changed after the job has started; change it back, or create a job with another "
-            "name"
-        )
-        return Acceptance(job=effective, reason=IMMUTABLE_FIELD, message=message)
-    return _accepted(effective, manifest)
+    effective = _with_fields(started, wanted, changes.ANY_TIME)
+    if changed := _differences(_with_fields(effective, wanted, changes.WHILE_SUSPENDED), wanted):
+        return Acceptance(job=effective, reason=IMMUTABLE_FIELD, message=f"{changed[0]}: {changes.NEVER}")
+    if (changed := _differences(effective, wanted)) and not wanted.spec.suspend and observed.makers:
+        return Acceptance(job=effective, reason=IMMUTABLE_FIELD, message=f"{changed[0]}: {changes.SUSPEND_FIRST}")
+    return _accepted(_with_fields(effective, wanted, changes.WHILE_SUSPENDED), manifest)
 
 
 def _is_suspended(spec: Manifest) -> bool:
@@ -108,20 +107,24 @@ def _parsed(text: str) -> GVMTrainingJob | None:
         return None  # from a version with other fields, or edited; the object itself is used
 
 
-def _with_mutable_fields(started: GVMTrainingJob, wanted: GVMTrainingJob) -> GVMTrainingJob:
-    rollout = started.spec.rollout.model_copy(update={"replicas": wanted.spec.rollout.replicas})
-    changes = {"rollout": rollout, "run_policy": wanted.spec.run_policy, "suspend": wanted.spec.suspend}
-    spec = started.spec.model_copy(update=changes)
-    return wanted.model_copy(update={"spec": spec})
+def _with_fields(job: GVMTrainingJob, wanted: GVMTrainingJob, paths: Sequence[str]) -> GVMTrainingJob:
+    """`wanted`, whose spec is that of `job` except at these paths."""
+    sections: dict[str, Any] = {}
+    for section, _, name in (path.partition(".") for path in paths):
+        new = getattr(wanted.spec, section)
+        if not name:
+            sections[section] = new
+        elif getattr(old := sections.get(section, getattr(job.spec, section)), name) != getattr(new, name):
+            sections[section] = old.model_copy(update={name: getattr(new, name)})
+    return wanted.model_copy(update={"spec": job.spec.model_copy(update=sections)})
 
 
 def _differences(one: GVMTrainingJob, other: GVMTrainingJob) -> list[str]:
     """Paths of the fields that differ."""
     before, now = one.spec.model_dump(mode="json"), other.spec.model_dump(mode="json")
-    return [
-        f"spec.{section}.{field}" if isinstance(now[section], dict) else f"spec.{section}"
-        for section in now
-        if before[section] != now[section]
-        for field in (now[section] if isinstance(now[section], dict) else [""])
-        if not field or before[section].get(field) != now[section][field]
-    ]
+    found = []
+    for section in (section for section in now if before[section] != now[section]):
+        old, new = before[section], now[section]
+        has_fields = isinstance(old, dict) and isinstance(new, dict)
+        found += [f"{section}.{name}" for name in new if old.get(name) != new[name]] if has_fields else [section]
+    return [f"spec.{path}" for path in found]

@@ -13,10 +13,14 @@ CREATED = "Created"
 ROLLOUT_READY = "RolloutReady"
 ALLOCATOR_READY = "AllocatorReady"
 LEARNER_RUNNING = "LearnerRunning"
+LEARNER_WARNING = "LearnerWarning"
 REWARD_JUDGING = "RewardJudging"
+ENVIRONMENT_WORKING = "EnvironmentWorking"
+MIRRORED = "Mirrored"
 SUSPENDED = "Suspended"
 COMPLETE = "Complete"
 FAILED = "Failed"
+READY, RECONCILING, STALLED = HEALTH = ("Ready", "Reconciling", "Stalled")
 
 _IMAGE_REASONS = ("ImagePullBackOff",)
 

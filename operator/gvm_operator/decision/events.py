@@ -14,6 +14,8 @@ from gvm_operator.decision.observed import Manifest, stamp
 COMPONENT = "gvm-operator"
 _ON_THE_WAY = ("Starting", "Stopping", "Suspending", "Suspended", "Finished", "Resumed")
 """Reasons for a False condition that are normal stages."""
+_WORRYING = ("Silent", "ProgressUnknown", conditions.LEARNER_WARNING)
+"""Reasons for a True condition that need attention."""
 _MAX_MESSAGE = 1024  # the API server's limit
 
 
@@ -30,9 +32,10 @@ def transitions(before: JobStatus, after: JobStatus) -> Iterator[Event]:
     """One event for each change between two statuses."""
     if before.start_time is None and after.start_time is not None:
         yield Event(type="Normal", reason="Started", message="creating servers, allocator and learner")
-    for condition in after.conditions:
+    for condition in (each for each in after.conditions if each.type not in conditions.HEALTH):
         old = conditions.find(before.conditions, condition.type)
-        if old is None or (old.status, old.reason) != (condition.status, condition.reason):
+        is_new_warning = condition.type == conditions.LEARNER_WARNING and old and old.message != condition.message
+        if old is None or is_new_warning or (old.status, old.reason) != (condition.status, condition.reason):
             yield from _of_condition(condition)
         if _has_warnings(condition) and (old is None or old.message != condition.message):
             yield Event(type="Warning", reason="SpecWarning", message=condition.message)
@@ -51,7 +54,7 @@ def _has_warnings(condition: Condition) -> bool:
 def _of_condition(condition: Condition) -> Iterator[Event]:
     kind, message = condition.type, condition.message
     if condition.status == "True":
-        if kind == conditions.FAILED:
+        if kind == conditions.FAILED or condition.reason in _WORRYING:
             yield Event(type="Warning", reason=condition.reason, message=message)
         else:
             yield Event(type="Normal", reason=kind, message=VALID if _has_warnings(condition) else message or kind)

@@ -107,17 +107,32 @@ def _after_failure(observed: Observed, job: GVMTrainingJob, attempt: int, condit
     for prefix in (env.INVALID_INPUT, env.STORAGE_UNUSABLE):  # a restart cannot help
         if (told := termination_message(observed.learners_of(attempt), prefix)) is not None:
             return Gang(state="failed", attempt=attempt, reason=prefix.partition(":")[0], message=told)
-    failed = [pod for pod in observed.learners_of(attempt) if phase_of(pod) == "Failed"]
-    never_ran = bool(failed) and all(map(was_rejected, failed))
-    is_limited = why.reason not in (REMOVED, _DELETED) and not never_ran
-    if is_limited and attempt >= job.spec.run_policy.backoff_limit:
-        last = f"{why.message} (restarts: {attempt}, runPolicy.backoffLimit)"
+    num_failures = attempt - disruptions(observed, attempt)
+    if not _is_disrupted(observed, attempt, condition) and num_failures >= job.spec.run_policy.backoff_limit:
+        last = f"{why.message} (restarts: {num_failures}, runPolicy.backoffLimit)"
         return Gang(state="failed", attempt=attempt, reason="BackoffLimitExceeded", message=last)
     failed_at = time_of(condition.get("lastTransitionTime")) or observed.now
-    retry_at = failed_at + backoff(attempt)
+    # A node that rejects pods would otherwise get a new Job every few seconds, for ever.
+    retry_at = failed_at + backoff(attempt if _never_ran(observed, attempt) else num_failures)
     if observed.now < retry_at or left:
         return Gang(state="wait", attempt=attempt, reason=why.reason, message=message, retry_at=retry_at)
     return Gang(state="run", attempt=attempt + 1, reason=why.reason, message=message)
+
+
+def disruptions(observed: Observed, attempt: int) -> int:
+    """How many of the attempts before this one ended through no fault of the learner."""
+    status, jobs = observed.status, observed.learner_jobs
+    ends = {each: condition_of(jobs[each], "Failed") for each in range(status.restarts, attempt) if each in jobs}
+    return status.disruptions + sum(_is_disrupted(observed, each, end) for each, end in ends.items() if end)
+
+
+def _is_disrupted(observed: Observed, attempt: int, condition: Manifest) -> bool:
+    return _cause(observed, attempt, condition).reason in (REMOVED, _DELETED) or _never_ran(observed, attempt)
+
+
+def _never_ran(observed: Observed, attempt: int) -> bool:
+    failed = [pod for pod in observed.learners_of(attempt) if phase_of(pod) == "Failed"]
+    return bool(failed) and all(map(was_rejected, failed))
 
 
 def _cause(observed: Observed, attempt: int, condition: Manifest) -> Trouble:

@@ -1,6 +1,5 @@
 """The job's status: phases, conditions, counts and the learner's figures, from what is observed. Pure."""
 
-import math
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import Any
@@ -8,17 +7,16 @@ from typing import Any
 from gvm_api import names
 from gvm_api.load import one_line
 from gvm_api.spec import GVMTrainingJob
-from gvm_api.status import TERMINAL, JobProgress, JobStatus, Phase, RoleStatus
-from gvm_api.summary import UNCHANGED, percent
-from gvm_api.summary import counted as amount
+from gvm_api.status import TERMINAL, JobStatus, Phase, RoleStatus
 from gvm_api.wire import Progress
 from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL
 from gvm_operator.children.pods import is_for_one_node
-from gvm_operator.decision import conditions
+from gvm_operator.decision import conditions, reports
 from gvm_operator.decision.acceptance import Acceptance
 from gvm_operator.decision.actions import Refusal
 from gvm_operator.decision.conditions import Verdict
-from gvm_operator.decision.gang import Gang
+from gvm_operator.decision.gang import Gang, disruptions
+from gvm_operator.decision.health import with_health
 from gvm_operator.decision.observed import (
     Manifest,
     Observed,
@@ -34,22 +32,10 @@ from gvm_operator.decision.observed import (
     runs,
     stamp,
 )
-from gvm_operator.decision.reasons import RESTARTS, removal, stopping, trouble, uncreated
+from gvm_operator.decision.reasons import RESTARTS, failure, removal, stopping, trouble, uncreated
 
-_REWARD = conditions.REWARD_JUDGING
-_MANY_UNJUDGED = 0.05
-"""Share of samples that could not be judged above which the job needs attention, as in the alert. A few are normal."""
 _FINISHED = "Finished"
 """Reason why a learner is not running: its processes have ended successfully, and its last report is being read."""
-_FIGURES = (
-    "iteration",
-    "step",
-    "accuracy",
-    "accept_rate",
-    "samples_per_second",
-    "realised_variance_reduction",
-    "variance_reduction",
-)
 
 
 def refused(observed: Observed, acceptance: Acceptance) -> JobStatus:
@@ -80,7 +66,7 @@ def live(observed: Observed, acceptance: Acceptance, learner: Gang) -> JobStatus
         _learner(observed, learner, roles),
         *_created(observed),
         *_resumed(status),
-        *_reward(observed.report_of(learner.attempt), status),
+        *reports.verdicts(status, observed.report_of(learner.attempt)),
     ]
     is_running = verdicts[3].status or verdicts[3].reason == _FINISHED
     placed = any(is_placed(pod) for role in names.ROLES for pod in observed.pods_of(role) if is_active(pod))
@@ -91,8 +77,8 @@ def live(observed: Observed, acceptance: Acceptance, learner: Gang) -> JobStatus
         verdicts,
         phase=phase,
         start_time=status.start_time or stamp(observed.now),
-        restarts=learner.attempt,
-        progress=_progress(status, observed.report_of(learner.attempt), job.spec.algorithm.max_iterations),
+        **_restarts(observed, learner.attempt),
+        progress=reports.figures(status, observed.report_of(learner.attempt), job.spec.algorithm.max_iterations),
         checkpoints=checkpoint_folder(job.metadata.name, job.spec.storage.model_dump(mode="json")),
         selector=f"{JOB_LABEL}={job.metadata.name},{ROLE_LABEL}={names.ROLLOUT}",
         **_counts(observed, roles),
@@ -117,7 +103,7 @@ def suspended(observed: Observed, acceptance: Acceptance, *, waiting: str = "") 
     ]
     phase: Phase = observed.status.phase if left else "Suspended"
     counts = _counts(observed, _none_desired(observed))
-    return _with(observed, verdicts, phase=phase, restarts=_attempt(observed), message=message, **counts)
+    return _with(observed, verdicts, phase=phase, message=message, **_restarts(observed, _attempt(observed)), **counts)
 
 
 def ended(observed: Observed, reason: str, message: str) -> JobStatus:
@@ -126,26 +112,25 @@ def ended(observed: Observed, reason: str, message: str) -> JobStatus:
     end = Verdict(
         type=conditions.COMPLETE if is_complete else conditions.FAILED, status=True, reason=reason, message=message
     )
+    status, said = observed.status, observed.report_of(attempt)
+    last = reports.verdicts(status, said) if is_complete else []
+    if is_complete and conditions.find(status.conditions, conditions.MIRRORED):  # it only succeeds after that
+        last.append(reports.part(conditions.MIRRORED, ""))
     return _with(
         observed,
-        [*_not_running("Finished"), end],
+        [*_not_running("Finished"), *last, end],
         phase="Succeeded" if is_complete else "Failed",
         start_time=observed.status.start_time or stamp(observed.now),
         completion_time=stamp(observed.now),
-        restarts=attempt,
         message=message,
-        progress=_progress(observed.status, observed.report_of(attempt)),
+        progress=(reports.final_figures if is_complete else reports.figures)(status, said),
+        **_restarts(observed, attempt),
     )
 
 
 def result(observed: Observed) -> str:
     """The result of a finished run in one line."""
-    report = observed.report_of(_attempt(observed))
-    said = _progress(observed.status, report)
-    if report is not None and report.phase == "Succeeded" and said.iteration and not said.step:
-        return report.message if report.message.startswith(UNCHANGED) else UNCHANGED
-    accuracy = "" if said.accuracy is None else f", accuracy {said.accuracy:.3f}"
-    return f"{amount(said.iteration, 'iteration')}{accuracy}"
+    return reports.result(observed.status, observed.report_of(_attempt(observed)))
 
 
 def counted(observed: Observed, *, keeps_servers: bool = False) -> JobStatus:
@@ -170,7 +155,7 @@ def with_refusals(observed: Observed, status: JobStatus, refusals: Sequence[Refu
     kept = [stood if stood and each.type == conditions.CREATED else each for each in status.conditions]
     generation = observed.job["metadata"].get("generation")
     updated = conditions.updated(kept, [verdict], now=observed.now, generation=generation)
-    return status.model_copy(update={"conditions": updated, "message": verdict.message})
+    return with_health(observed, status.model_copy(update={"conditions": updated, "message": verdict.message}))
 
 
 def _with(observed: Observed, verdicts: Sequence[Verdict], **changes: Any) -> JobStatus:
@@ -200,7 +185,7 @@ def _servers(
     if follows_learner and not any(map(is_placed, [*pods, *observed.pods_of(names.LEARNER)])):
         message = "waiting for the learner's node, because the volume can only be mounted on one"
         return Verdict(type=condition, status=False, reason="Starting", message=message)
-    if found := trouble(pods) or uncreated(observed.of_role("Deployment", role)):
+    if found := trouble(pods, observed.now) or uncreated(observed.of_role("Deployment", role)):
         return Verdict(type=condition, status=False, reason=found.reason, message=found.message, is_trouble=True)
     return Verdict(type=condition, status=False, reason="Starting", message=message)
 
@@ -223,7 +208,7 @@ def _unreachable(observed: Observed, learner: Gang) -> Verdict | None:
     """What the learner is waiting for, if it reports this and Kubernetes shows no problem with the servers' pods."""
     progress = observed.report_of(learner.attempt)
     pods = _unready(observed, names.ROLLOUT)
-    if progress is None or progress.waiting is None or learner.state != "run" or trouble(pods):
+    if progress is None or progress.waiting is None or learner.state != "run" or trouble(pods, observed.now):
         return None
     waiting = progress.waiting
     # Without the duration, which would change the message, and write the status, every time.
@@ -255,23 +240,29 @@ def _learner(observed: Observed, learner: Gang, roles: dict[str, RoleStatus]) ->
         message = f"has not reported since {since}; if it hangs, delete its Job, and it restarts from its checkpoint"
         return verdict(True, "Silent", message, is_trouble=True)
     if may_run and progress is not None and progress.phase == "Running" and num_running == counts.desired:
-        return verdict(True, "Running", _doing(progress))  # even if a container that the user added has ended
+        return _running(progress, observed.unheard)  # even if a container that the user added has ended
     if found := removal(observed.learners_of(learner.attempt)):  # its Job is about to fail
         return verdict(False, found.reason, f"{found.message}; {RESTARTS}", is_trouble=True)
-    if found := trouble(pods):
+    if found := trouble(pods, observed.now):
         return verdict(False, found.reason, found.message, is_trouble=True)
+    current = observed.learner_jobs.get(learner.attempt)
+    if current is not None and current["spec"].get("suspend"):
+        message = f"somebody else, such as Kueue or a webhook, has suspended Job {current['metadata']['name']}"
+        return verdict(False, "JobSuspended", message, is_trouble=True)
     if observed.uncreated:
         return verdict(False, "FailedCreate", observed.uncreated, is_trouble=True)
     # Kubernetes sets the Job's condition seconds later, or not while another container runs.
     if any(phase_of(pod) == "Succeeded" or end_of(pod, names.LEARNER) for pod in pods):
         return verdict(False, _FINISHED, "reading the final results")
+    cause = failure(observed.learners_of(learner.attempt - 1))
+    again = f"; the attempt before ended with {cause.message}" if cause else ""
     if counts.ready < counts.desired:
-        return verdict(False, "Starting", f"{counts.summary} learner pods are running")
+        return verdict(False, "Starting", f"{counts.summary} learner pods are running{again}")
     if may_run and (progress is None or progress.phase in ("Running", "Succeeded")):
-        return verdict(True, "Running", _doing(progress))
+        return _running(progress, observed.unheard)
     connecting = "is loading the model or connecting to the servers"
     doing = connecting if servers_ready else "is waiting for servers and allocator"
-    return verdict(False, "Starting", (progress and progress.message) or f"the learner {doing}")
+    return verdict(False, "Starting", ((progress and progress.message) or f"the learner {doing}") + again)
 
 
 def _attempt(observed: Observed) -> int:
@@ -279,24 +270,17 @@ def _attempt(observed: Observed) -> int:
     return max([observed.status.restarts, *observed.learner_jobs])
 
 
-def _doing(progress: Progress | None) -> str:
-    if progress is None:
-        return "the learner is running, but its progress cannot be read from the allocator"
-    return f"iteration {progress.iteration} of {progress.max_iterations}"
+def _restarts(observed: Observed, attempt: int) -> dict[str, Any]:
+    return {"restarts": attempt, "disruptions": disruptions(observed, attempt)}
 
 
-def _reward(progress: Progress | None, status: JobStatus) -> list[Verdict]:
-    """Whether the reward can judge samples. There is no such condition until a sample could not be judged."""
-    fraction = progress and progress.unjudged_fraction
-    if progress is None or fraction is None or not (fraction or conditions.find(status.conditions, _REWARD)):
-        return []
-    if not fraction:
-        return [Verdict(type=_REWARD, status=True, reason="Judging", message="all samples were judged")]
-    message = f"{percent(fraction)} of the samples of iteration {progress.iteration} could not be judged"
-    message += f": {progress.unjudged_message}" if progress.unjudged_message else ""
-    if fraction < _MANY_UNJUDGED:
-        return [Verdict(type=_REWARD, status=True, reason="Judging", message=message)]
-    return [Verdict(type=_REWARD, status=False, reason="NoVerdicts", message=message, is_trouble=True)]
+def _running(progress: Progress | None, unheard: str) -> Verdict:
+    kind, unknown = conditions.LEARNER_RUNNING, "the learner is running, but its progress cannot be read"
+    if unheard:
+        message = f"{unknown} from the allocator: {unheard}"
+        return Verdict(type=kind, status=True, reason="ProgressUnknown", message=message, is_trouble=True)
+    doing = f"iteration {progress.iteration} of {progress.max_iterations}" if progress else ""
+    return Verdict(type=kind, status=True, reason="Running", message=doing or f"{unknown} from the allocator")
 
 
 def _created(observed: Observed) -> list[Verdict]:
@@ -343,12 +327,3 @@ def _counts(observed: Observed, roles: dict[str, RoleStatus]) -> dict[str, Any]:
 def _count(role: str, pods: Sequence[Manifest], desired: int) -> RoleStatus:
     failed = sum(phase_of(pod) == "Failed" for pod in pods)
     return RoleStatus.of(role, desired=desired, ready=sum(map(is_ready, pods)), failed=failed)
-
-
-def _progress(status: JobStatus, said: Progress | None, max_iterations: int | None = None) -> JobProgress:
-    """The learner's metrics. A restarted learner has none at first, so the previous ones are kept until it does."""
-    figures: dict[str, Any] = {} if max_iterations is None else {"max_iterations": max_iterations}
-    if said is not None and said.phase != "Starting":
-        found = said.model_dump(include=set(_FIGURES), by_alias=False)
-        figures |= {name: value for name, value in found.items() if value is not None and math.isfinite(value)}
-    return status.progress.updated(**figures)

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from pydantic import ValidationError
 
-from gvm_api import names
+from gvm_api import env, names
 from gvm_api.status import JobStatus
 from gvm_api.wire import Progress
 from gvm_operator.children.labels import ATTEMPT_LABEL, ROLE_LABEL, UID_LABEL
@@ -39,6 +39,8 @@ class Observed:
     progress: Progress | None = None
     """The latest report of a learner, or None if the allocator could not be asked. `report_of` checks that it is
     current."""
+    unheard: str = ""
+    """Why the allocator cannot be asked any more, so that `progress` may be old."""
     uncreated: str = ""
     """Why Kubernetes cannot create the learner's pods. Of a Job, only its Events say so."""
     shared: Mapping[Reference, Manifest] = field(default_factory=dict)
@@ -60,6 +62,11 @@ class Observed:
     def learner_jobs(self) -> dict[int, Manifest]:
         """The learner's Jobs by the number of their attempt."""
         return {attempt_of(job): job for job in self.of_kind("Job")}
+
+    @property
+    def makers(self) -> list[Manifest]:
+        """The children that create pods: Deployments, and Jobs that have not ended."""
+        return self.of_kind("Deployment") + [job for job in self.of_kind("Job") if not is_finished(job)]
 
     @property
     def unfilled_job(self) -> Manifest | None:
@@ -88,10 +95,24 @@ class Observed:
         return [pod for pod in self.own_pods if role_of(pod) == names.LEARNER and attempt_of(pod) == attempt]
 
     def report_of(self, attempt: int) -> Progress | None:
-        """The latest report of this attempt's learner. None if the report came from another one."""
+        """The latest report of this attempt's learner, which may be its final message. Others' reports are empty."""
+        for pod in self.learners_of(attempt):
+            if (last := _last_report(pod)) is not None:
+                return last
         uids = [pod["metadata"]["uid"] for pod in self.pods_of(names.LEARNER, attempt=attempt)]
         is_current = self.progress is None or self.progress.is_of(*uids)
         return self.progress if is_current else Progress(phase="Starting")
+
+
+def _last_report(pod: Manifest) -> Progress | None:
+    end = end_of(pod, names.LEARNER) or {}
+    message = str(end.get("message") or "")
+    if end.get("exitCode") or not message.startswith(env.SUCCEEDED):
+        return None
+    try:
+        return Progress.model_validate_json(message.removeprefix(env.SUCCEEDED), extra="ignore")
+    except ValidationError:  # the kubelet has cut it off
+        return None
 
 
 def read_status(job: Manifest) -> JobStatus:

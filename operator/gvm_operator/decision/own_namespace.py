@@ -36,7 +36,7 @@ def objection(job: GVMTrainingJob, credentials: Credentials) -> str | None:
         return f"{danger}; create the job in another namespace"
     if names.token_secret(job.metadata.name) == credentials.token_key_secret:
         return f"metadata.name: {danger} under this name; choose another"
-    spec = job.spec.model_dump(mode="json", include={*names.ROLES, "storage"})
+    spec = job.spec.model_dump(mode="json", include={*names.ROLES, "storage", "code"})
     for path, value in _values(spec, ("spec",)):
         if _reaches(path, value, credentials):
             field = ".".join(path).replace(".[", "[")

@@ -67,6 +67,14 @@ def problem(observed: Observed, *, serves_queues: bool) -> Acceptance | None:
     return Acceptance(job=None, reason=INVALID_QUEUE, message=message)
 
 
+def unqueued(observed: Observed) -> Acceptance | None:
+    """Why a job may not run where every job needs a queue. One that has run since before that rule may go on."""
+    if queue_of(observed.job) or (_runs_unqueued(observed) and not _workload(observed)):
+        return None
+    message = f"label {QUEUE_LABEL}: is missing, but this operator only runs jobs that Kueue admits; name a LocalQueue"
+    return Acceptance(job=None, reason=INVALID_QUEUE, message=message)
+
+
 def _runs_unqueued(observed: Observed) -> bool:
     """Whether the job has servers that were created without an admission."""
     makers = [each for each in observed.of_kind("Deployment") if "deletionTimestamp" not in each["metadata"]]

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Any
 
 from gvm_api.last_error import last_error
@@ -18,6 +18,7 @@ _ABOUT_PREEMPTION = re.compile(r"\. (no new claims to deallocate|preemption: |no
 _PASSING = ("ContainerCreating", "PodInitializing")
 _SAME = {"ErrImagePull": "ImagePullBackOff"}  # the kubelet alternates between the two
 _LAST_ERROR_LIMIT = 800
+_BINDING = timedelta(seconds=30)
 RESTARTS = "the learner restarts from the last checkpoint"
 REMOVED = "DisruptionTarget"
 """Reason of a learner of which Kubernetes removed a pod from its node."""
@@ -32,10 +33,20 @@ class Trouble:
     message: str
 
 
-def trouble(pods: Sequence[Manifest]) -> Trouble | None:
-    """The first problem among pods that should be running. The order is that of their names, so it is stable."""
-    ordered = sorted(pods, key=lambda pod: str(pod["metadata"]["name"]))
+def trouble(pods: Sequence[Manifest], now: datetime | None = None) -> Trouble | None:
+    """The first problem among pods that should be running. The order is that of their names, so it is stable.
+
+    With `now`, a new claim has a while to be bound.
+    """
+    due = [pod for pod in pods if now is None or (claim_due(pod) or now) <= now]
+    ordered = sorted(due, key=lambda pod: str(pod["metadata"]["name"]))
     return next((found for pod in ordered if (found := _of_pod(pod)) is not None), None)
+
+
+def claim_due(pod: Manifest) -> datetime | None:
+    """If a pod waits for a claim to be bound: when that stops being normal."""
+    found, born = _unscheduled(pod), time_of(pod["metadata"].get("creationTimestamp"))
+    return born + _BINDING if born and found and "unbound immediate PersistentVolumeClaims" in found.message else None
 
 
 def uncreated(deployments: Sequence[Manifest]) -> Trouble | None:
@@ -118,6 +129,8 @@ def _of_pod(pod: Manifest) -> Trouble | None:
                 return found
         elif (end := state.get("terminated")) and end.get("exitCode"):
             return _terminated(pod, end)
+        elif container.get("started") is False and (last := _last_failure(container)):  # it is loading again
+            return Trouble(reason="Restarting", message=f"pod {name}: starts again after {_end(last)}")
     if phase_of(pod) == "Failed":
         return Trouble(reason=status.get("reason") or "Failed", message=_line(name, status.get("message") or "failed"))
     if is_out_of_reach(pod):
@@ -125,6 +138,11 @@ def _of_pod(pod: Manifest) -> Trouble | None:
             reason="NodeNotReady", message=_line(name, f"node {pod['spec'].get('nodeName')} does not respond")
         )
     return _unscheduled(pod) if is_active(pod) else None
+
+
+def _last_failure(container: Manifest) -> Manifest | None:
+    last: Manifest = (container.get("lastState") or {}).get("terminated") or {}
+    return last if last.get("exitCode") and "running" in (container.get("state") or {}) else None
 
 
 def _waiting(name: str, container: Manifest, waiting: Manifest) -> Trouble | None:

@@ -15,7 +15,7 @@ from gvm_api import names
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import TERMINAL, JobStatus
 from gvm_operator.children import manifests
-from gvm_operator.children.labels import ATTEMPT_LABEL, UID_LABEL
+from gvm_operator.children.labels import ATTEMPT_LABEL, INSTANCE_LABEL, UID_LABEL
 from gvm_operator.children.network import Neighbours
 from gvm_operator.children.pods import is_for_one_node
 from gvm_operator.children.site import JOB_FILE_NAME, Images, cluster_site
@@ -24,8 +24,10 @@ from gvm_operator.decision import conditions, job_status, queueing
 from gvm_operator.decision.acceptance import OPERATOR_NAMESPACE, Acceptance, accept, job_in
 from gvm_operator.decision.actions import Action, Create, Delete, DeleteJob, Patch
 from gvm_operator.decision.gang import Gang, gang, stop
+from gvm_operator.decision.health import with_health
 from gvm_operator.decision.observed import Manifest, Observed, is_active, is_finished, role_of, time_of
 from gvm_operator.decision.own_namespace import Credentials, objection
+from gvm_operator.decision.reasons import claim_due
 
 _FINAL_PROGRESS = timedelta(seconds=30)
 """How long a finished run waits for the learner's last report."""
@@ -47,6 +49,10 @@ class Operator:
     credentials: Credentials = field(default_factory=Credentials)
     serves_queues: bool = False
     """Whether jobs that name a queue wait until Kueue admits them."""
+    requires_queue: bool = False
+    """Whether jobs that name none are refused."""
+    sets_user_id: bool = True
+    """See `Site.sets_user_id`."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -66,7 +72,29 @@ def desired(observed: Observed, *, operator: Operator, token: str) -> Decision:
         operator: images, network and queues.
         token: bearer token between the job's pods.
     """
-    acceptance, metadata = accept(observed), observed.job["metadata"]
+    acceptance = accept(observed)
+    decision = _decide(observed, acceptance, operator, token)
+    retention = _retention(observed, acceptance.job) if acceptance.job is not None else []
+    return replace(decision, actions=(*retention, *decision.actions), status=with_health(observed, decision.status))
+
+
+def _retention(observed: Observed, job: GVMTrainingJob) -> list[Action]:
+    """Make the claim's owner follow claimRetentionPolicy, in any phase.
+
+    A claim without an owner never gets one: it may be from an earlier job, or the user has taken it away.
+    """
+    claim = observed.child("PersistentVolumeClaim", names.run_claim(job.metadata.name))
+    owners = (claim["metadata"].get("ownerReferences") or ()) if claim else ()
+    if not owners or job.spec.storage.claim_retention_policy != "Retain":
+        return []
+    others = [owner for owner in owners if owner["uid"] != observed.job["metadata"]["uid"]]
+    change = {"metadata": {"ownerReferences": others or None, "labels": {INSTANCE_LABEL: None}}}
+    patch = Patch(kind="PersistentVolumeClaim", name=names.run_claim(job.metadata.name), change=change)
+    return [patch] if len(others) < len(owners) else []
+
+
+def _decide(observed: Observed, acceptance: Acceptance, operator: Operator, token: str) -> Decision:
+    metadata = observed.job["metadata"]
     if "deletionTimestamp" in metadata:
         # Garbage collection deletes the children, but waits for finalizers, e.g. of a backup, for as long as they take.
         if observed.status.phase in TERMINAL or "orphan" in metadata.get("finalizers", ()):
@@ -79,6 +107,8 @@ def desired(observed: Observed, *, operator: Operator, token: str) -> Decision:
             return _refuse(observed, acceptance)
         if message := objection(acceptance.job, operator.credentials):
             return _refuse(observed, Acceptance(job=None, reason=OPERATOR_NAMESPACE, message=message))
+    if operator.requires_queue and (unqueued := queueing.unqueued(observed)) is not None:
+        return _refuse(observed, unqueued)
     problem = queueing.problem(observed, serves_queues=operator.serves_queues)
     if problem is not None:
         # A running job continues, because stopping it would lose more than its place in a queue.
@@ -95,8 +125,7 @@ def desired(observed: Observed, *, operator: Operator, token: str) -> Decision:
 
 def _is_started(observed: Observed) -> bool:
     """Whether the job has pods, or anything that creates them."""
-    makers = observed.of_kind("Deployment") + _unfinished_jobs(observed)
-    return bool(makers) or any(is_active(pod) for pod in observed.own_pods)
+    return bool(observed.makers) or any(is_active(pod) for pod in observed.own_pods)
 
 
 def _refuse(observed: Observed, acceptance: Acceptance) -> Decision:
@@ -129,7 +158,7 @@ def _live(
         return _end(observed, job, *overdue)
     if job.spec.suspend:
         return _suspend(observed, acceptance, then=_deletions(observed.of_kind(KUEUE_WORKLOAD)))
-    site = cluster_site(job, operator.images, attempt=learner.attempt)
+    site = cluster_site(job, operator.images, attempt=learner.attempt, sets_user_id=operator.sets_user_id)
     wanted: Sequence[Manifest] = manifests.children(
         job, site, token=token, attempt=learner.attempt, neighbours=operator.neighbours
     )
@@ -142,9 +171,13 @@ def _live(
     missing = _missing(observed, job, learner, wanted)
     return Decision(
         actions=(*missing, *queueing.report_running(observed, job)),
-        status=running,
+        status=running.model_copy(update=_for_readers(job, operator.images)),
         requeue_at=_next_deadline(observed, job, running, learner),
     )
+
+
+def _for_readers(job: GVMTrainingJob, images: Images) -> dict[str, object]:
+    return {"allocator_image": job.spec.allocator.image or images.allocator, "pull_secrets": images.pull_secrets}
 
 
 def _missing(observed: Observed, job: GVMTrainingJob, learner: Gang, wanted: Sequence[Manifest]) -> list[Action]:
@@ -266,6 +299,8 @@ def _after_the_end(observed: Observed, job: GVMTrainingJob | None) -> Decision:
     time_to_live = policy.ttl_seconds_after_finished
     expires_at = ended + timedelta(seconds=time_to_live) if time_to_live is not None else None
     if expires_at is not None and expires_at <= observed.now:
+        if _retention(observed, job):  # first, or the claim would go too
+            return Decision(status=observed.status, requeue_at=observed.now + _SETTLE)
         return Decision(actions=(DeleteJob(uid=observed.job["metadata"]["uid"]),), status=observed.status)
     actions = _cleanup(observed, job)
     is_settling = bool(actions) or any(is_active(pod) for pod in observed.pods)
@@ -364,7 +399,8 @@ def _next_deadline(observed: Observed, job: GVMTrainingJob, status: JobStatus, l
     soon = observed.now + _SETTLE
     retry = max(learner.retry_at, soon) if learner.state == "wait" and learner.retry_at else None
     stopping = soon if learner.state == "wait" and learner.retry_at is None else None
-    return _earliest(*(at for at, _, _ in _deadlines(observed, job, status, learner)), retry, stopping)
+    claims = [at for pod in observed.own_pods if (at := claim_due(pod)) is not None and at > observed.now]
+    return _earliest(*(at for at, _, _ in _deadlines(observed, job, status, learner)), retry, stopping, *claims)
 
 
 def _earliest(*moments: datetime | None) -> datetime | None:

@@ -18,7 +18,7 @@ _ObjectKey = tuple[str, str]
 
 _SPEC_KEPT = {
     "Deployment": ("replicas",),
-    "Job": ("completions",),
+    "Job": ("completions", "suspend", "activeDeadlineSeconds"),
     "Pod": ("nodeName",),
     "Workload": ("priorityClassRef", "priority"),
 }

@@ -83,6 +83,8 @@ class Controller:
         self._queue: WorkQueue[JobKey] = WorkQueue()
         self._progress: dict[JobKey, tuple[str, Progress | None]] = {}
         """The latest report of each learner, with the UID of its job, because a new job may have the same name."""
+        self._unheard: dict[JobKey, tuple[int, str]] = {}
+        """How many times in a row progress could not be read, and why."""
         self._shared: dict[Reference, Manifest | None] = {}
         """Cluster-wide objects as of the last complete listing. None if an object does not exist."""
         self._failures: dict[JobKey, int] = {}
@@ -90,6 +92,8 @@ class Controller:
         self._unread: frozenset[str] = frozenset()
         self._tasks: list[asyncio.Task[None]] = []
         self._resynced_at = time.monotonic()
+        self.has_listed = False
+        """Whether there has been a complete listing."""
 
     async def start(self) -> None:
         """Start all tasks. No job is reconciled before the first complete listing."""
@@ -170,12 +174,15 @@ class Controller:
                 "watchNamespaces",
                 ", ".join(sorted(unread)),
             )
+            if self.has_listed:  # kopf would end when it renews that namespace's watches, minutes from now
+                _restart(f"namespace {', '.join(sorted(unread - self._unread))}", "cannot be read")
         if readable := self._unread - unread:
             _restart(f"namespace {', '.join(sorted(readable))}", "can be read")
         self._unread = unread
         self._resynced_at = time.monotonic()
         self._metrics.resynced(time.time())
         if not first.is_set():
+            self.has_listed = True
             first.set()
             for key in self._cache.jobs():
                 self._queue.add(key)
@@ -190,10 +197,21 @@ class Controller:
         job = self._cache.job(key)
         if job is None:
             return
-        known = self._said(key, job)
-        self._progress[key] = job["metadata"]["uid"], found or known
-        if found is not None and found != known:
+        known, cause = self._said(key, job), self._why_unheard(key)
+        if isinstance(found, Progress):
+            self._unheard.pop(key, None)
+        else:
+            self._unheard[key] = self._unheard.get(key, (0, ""))[0] + 1, found
+        self._progress[key] = job["metadata"]["uid"], found if isinstance(found, Progress) else known
+        if (now := self._why_unheard(key)) and now != cause:
+            logger.warning("%s/%s: progress cannot be read from the allocator: %s", *key, now)
+        if now != cause or self._said(key, job) != known:
             self._wake(key)
+
+    def _why_unheard(self, key: JobKey) -> str:
+        """Empty after a single failure, which a busy allocator may cause."""
+        num_failures, cause = self._unheard.get(key, (0, ""))
+        return cause if num_failures > 1 else ""
 
     def _said(self, key: JobKey, job: Manifest) -> Progress | None:
         """The latest report of this job's learner."""
@@ -221,6 +239,7 @@ class Controller:
             children=tuple(child for child in children if child["kind"] != "Pod"),
             pods=tuple(child for child in children if child["kind"] == "Pod"),
             progress=self._said(key, job),
+            unheard=self._why_unheard(key),
         )
 
     async def _observe(self, key: JobKey) -> Observed | None:
@@ -314,18 +333,21 @@ class Controller:
             carry_out, self._cluster, observed, decision, saw, unknown_kinds=self._unknown_kinds - {KUEUE_WORKLOAD}
         )
         self._metrics.job(key, observed.job, outcome.status)
+        if decision.requeue_at is not None:
+            wait = decision.requeue_at - datetime.now(UTC)
+            self._queue.add_after(key, max(0.1, wait / timedelta(seconds=1)))
+        if outcome.error is not None:
+            raise outcome.error
         if outcome.is_refused:
             self._retry(key)
         else:
             self._failures.pop(key, None)
-        if decision.requeue_at is not None:
-            wait = decision.requeue_at - datetime.now(UTC)
-            self._queue.add_after(key, max(0.1, wait / timedelta(seconds=1)))
 
     def _forget(self, key: JobKey) -> None:
         self._queue.forget(key)
         self._metrics.forget(key)
         self._progress.pop(key, None)
+        self._unheard.pop(key, None)
         self._failures.pop(key, None)
 
 
@@ -336,5 +358,5 @@ def _has_allocator(observed: Observed) -> bool:
 
 def _restart(what: str, event: str) -> None:
     """End this process, which Kubernetes starts again: what is watched is only looked up at the start."""
-    logger.warning("%s %s now; restarting to watch it", what, event)
+    logger.warning("%s %s now; restarting to change the watches", what, event)
     signal.raise_signal(signal.SIGTERM)

@@ -20,6 +20,8 @@ class Done:
     seen: list[Manifest] = field(default_factory=list)
     """The objects as returned by the API server."""
     refusals: list[Refusal] = field(default_factory=list)
+    error: ClusterError | None = None
+    """The last failure that was not the request's fault, e.g. of a webhook that is down."""
 
 
 class Executor:
@@ -37,9 +39,6 @@ class Executor:
         Args:
             actions: what to do.
             unknown_kinds: kinds that this API server does not serve; a job goes without them.
-
-        Raises:
-            ClusterError: the API server does not answer, or fails.
         """
         done, lacks_something = Done(), False
         for action in actions:
@@ -50,10 +49,12 @@ class Executor:
                 if (seen := self._perform(action)) is not None:
                     done.seen.append(seen)
             except ClusterError as error:
-                if not 400 <= error.code < 500 or error.code == 429:
-                    raise
-                lacks_something |= bool(made) and made not in WORKLOADS
+                lacks_something |= (bool(made) and made not in WORKLOADS) or _is_job_file(action)
                 done.refusals.append(Refusal(action=action, message=f"{describe(action)}: {error}"))
+                if not 400 <= error.code < 500 or error.code == 429:
+                    done.error = error
+                if error.code in (0, 429):  # the other actions would only add to its load, and each wait as long
+                    break
         return done
 
     def _perform(self, action: Action) -> Manifest | None:
@@ -108,6 +109,10 @@ class Executor:
         raise ClusterError(409, "NotOurs", message) from error
 
 
+def _is_job_file(action: Action) -> bool:
+    return isinstance(action, Patch) and action.kind == "ConfigMap"
+
+
 def status_patch(status: JobStatus) -> Manifest:
     """The status as a merge patch. Fields that are None or empty are removed, and lists are replaced as a whole.
 
@@ -120,5 +125,9 @@ def _patch(value: Any) -> Any:
     if isinstance(value, dict):
         return {key: _patch(each) for key, each in value.items()}
     if isinstance(value, list):
-        return [{key: said for key, said in each.items() if said not in (None, "")} for each in value]
+        return [_without_empty(each) if isinstance(each, dict) else each for each in value]
     return None if value == "" else value
+
+
+def _without_empty(entry: Manifest) -> Manifest:
+    return {key: said for key, said in entry.items() if said not in (None, "")}

@@ -27,8 +27,13 @@ _CHILDREN = (
 _WORKLOADS = ("kueue.x-k8s.io/v1beta2", "workloads", "Workload")
 
 
-def registry(controller: Controller, *, serves_queues: bool = False) -> kopf.OperatorRegistry:
-    """Handlers that update a controller, including those for Kueue's objects if it `serves_queues`."""
+def registry(
+    controller: Controller, *, serves_queues: bool = False, on_stop: Callable[[], None] = lambda: None
+) -> kopf.OperatorRegistry:
+    """Handlers that update a controller, including those for Kueue's objects if it `serves_queues`.
+
+    `on_stop` is called when kopf ends, for whatever reason.
+    """
     handlers = kopf.OperatorRegistry()
 
     @kopf.on.login(registry=handlers, errors=kopf.ErrorsMode.PERMANENT)
@@ -41,10 +46,13 @@ def registry(controller: Controller, *, serves_queues: bool = False) -> kopf.Ope
 
     @kopf.on.cleanup(registry=handlers)
     async def stop(**_: Any) -> None:
+        on_stop()
         await controller.stop()
 
     @kopf.on.probe(registry=handlers, id="seconds_since_resync", errors=kopf.ErrorsMode.PERMANENT)
     async def seconds_since_resync(**_: Any) -> float:
+        if not controller.has_listed:
+            raise RuntimeError("the jobs have not been listed yet")
         if controller.is_stale:
             raise RuntimeError(f"no complete listing for {controller.seconds_since_resync:.0f} s")
         return controller.seconds_since_resync

@@ -25,6 +25,8 @@ class Outcome:
     status: JobStatus
     is_refused: bool = False
     """Whether the API server rejected one of the actions."""
+    error: ClusterError | None = None
+    """See `Done.error`."""
 
 
 def carry_out(
@@ -40,7 +42,7 @@ def carry_out(
         unknown_kinds: kinds that this API server does not serve; a job goes without them.
 
     Raises:
-        ClusterError: the API server does not answer or fails, or (409) the job has changed since.
+        ClusterError: the status cannot be written, e.g. (409) because the job has changed since.
     """
     if decision.status.phase in TERMINAL:  # first, so that the end is recorded even if cleaning up fails
         _write_status(cluster, observed, decision.status, saw)
@@ -52,7 +54,7 @@ def carry_out(
     status = job_status.with_refusals(observed, decision.status, done.refusals)
     if status.phase not in TERMINAL:
         _write_status(cluster, observed, status, saw)
-    return Outcome(status=status, is_refused=bool(done.refusals))
+    return Outcome(status=status, is_refused=bool(done.refusals), error=done.error)
 
 
 def _write_status(cluster: Cluster, observed: Observed, status: JobStatus, saw: Saw) -> None:

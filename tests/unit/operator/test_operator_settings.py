@@ -33,6 +33,10 @@ GIVEN: dict[str, tuple[str, Any]] = {
     "ROLLOUT_IMAGE": ("r:1", "r:1"),
     "ALLOCATOR_IMAGE": ("a:1", "a:1"),
     "LEARNER_IMAGE": ("l:1", "l:1"),
+    "ROLLOUT_CUDA_IMAGE": ("r:2", "r:2"),
+    "LEARNER_CUDA_IMAGE": ("l:2", "l:2"),
+    "SET_USER_ID": ("false", False),
+    "REQUIRE_QUEUE": ("true", True),
     "IMAGE_PULL_POLICY": ("IfNotPresent", "IfNotPresent"),
     "IMAGE_PULL_SECRETS": ("one,two", ("one", "two")),
     "TOKEN_KEY_FILE": ("/run/key", Path("/run/key")),
@@ -72,7 +76,13 @@ def test_an_empty_variable_counts_as_none(name: str) -> None:
 def test_what_jobs_pods_get_is_put_together() -> None:
     settings = read_settings({f"GVM_OPERATOR_{name}": text for name, (text, _) in GIVEN.items()})
     assert settings.images == Images(
-        rollout="r:1", allocator="a:1", learner="l:1", pull_policy="IfNotPresent", pull_secrets=("one", "two")
+        rollout="r:1",
+        allocator="a:1",
+        learner="l:1",
+        rollout_cuda="r:2",
+        learner_cuda="l:2",
+        pull_policy="IfNotPresent",
+        pull_secrets=("one", "two"),
     )
     assert settings.neighbours is None
     with_policies = settings.model_copy(update={"network_policies": True})

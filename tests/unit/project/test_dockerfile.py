@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any, cast
 
 import pytest
+import yaml
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
@@ -148,6 +149,7 @@ def test_every_base_is_a_build_argument_or_an_earlier_stage() -> None:
         "allocator": "python",
         "trainer": "${TRAINER_BASE}",
         "rollout": "${ROLLOUT_BASE}",
+        "cuda": "${CUDA_BASE}",
         "quickstart": "rollout",
     }
 
@@ -158,13 +160,13 @@ def test_trainer_and_rollout_share_the_layers_up_to_torch() -> None:
     assert rollout[: torch + 1] == trainer[: torch + 1]
 
 
-@pytest.mark.parametrize("image", IMAGES)
+@pytest.mark.parametrize("image", [*IMAGES, "cuda"])
 def test_an_image_runs_as_a_numbered_user_who_is_not_root(image: str) -> None:
     users = [line for line in stages()[image][1] if line.startswith("USER")]
     assert users[-1] == "USER 1000:1000"
 
 
-@pytest.mark.parametrize("image", IMAGES)
+@pytest.mark.parametrize("image", [*IMAGES, "cuda"])
 def test_the_code_is_installed_after_the_requirements(image: str) -> None:
     _, instructions = stages()[image]
     installs = [what for line in instructions for what in re.findall(r"pip install [^&]*?(\S+)(?: &&|$)", line)]
@@ -173,3 +175,24 @@ def test_the_code_is_installed_after_the_requirements(image: str) -> None:
 
 def test_the_images_label_is_the_packages_version() -> None:
     assert f"ARG VERSION={project()['version']}\n" in (ROOT / "Dockerfile").read_text()
+
+
+def test_the_image_for_gpus_has_one_nccl_infiniband_and_a_base_of_the_pinned_cuda() -> None:
+    pinned, text = pins("cuda"), "\n".join(stages()["cuda"][1])
+    assert {"vllm", "deepspeed", "obstore", "wandb"} <= pinned.keys()
+    assert [name for name in pinned if name.startswith("nvidia-nccl")] == ["nvidia-nccl-cu13"]
+    assert all(words in text for words in ("libibverbs1", "ibverbs-providers", "pip check"))
+    major, minor, *_ = pinned["nvidia-cuda-runtime"].split(".")
+    assert f"ARG CUDA_BASE=nvidia/cuda:{major}.{minor}." in (ROOT / "Dockerfile").read_text()
+
+
+def test_the_learner_s_image_has_the_trackers() -> None:
+    assert any("-r requirements/tracking.txt" in line for line in stages()["trainer"][1])
+
+
+def test_a_release_builds_every_image_that_the_chart_names() -> None:
+    workflow = yaml.safe_load((ROOT / ".github/workflows/release.yml").read_text())
+    images = yaml.safe_load((ROOT / "charts/gvm-operator/values.yaml").read_text())["images"]
+    named = {name: image["repository"] for name, image in images.items() if isinstance(image, dict)}
+    assert {name: f"gvm-{name}" for name in workflow["jobs"]["images"]["strategy"]["matrix"]["target"]} == named
+    assert named.keys() <= stages().keys()

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 import yaml
-from rendered_chart import CHART, KEY, ROOT, objects, refusal, the
+from rendered_chart import CHART, KEY, ROOT, objects, of_kind, pod, refusal, settings, the
 
 
 @pytest.mark.parametrize(
@@ -88,3 +88,29 @@ def test_the_page_about_values_lists_each_with_default_and_description() -> None
 
 def test_a_parent_chart_s_global_values_are_admitted() -> None:
     assert the("Deployment", objects({"global": {"registry": "x"}}))["metadata"]["name"] == "gvm-operator"
+
+
+@pytest.mark.parametrize(
+    ("images", "learner"),
+    [
+        ({"registry": "r"}, "r/gvm-cuda"),
+        ({"trainer": {"tag": "mine"}}, "gvm-trainer"),
+        ({"trainer": {"repository": "mine"}}, "mine"),
+        ({"trainer": {"tag": "mine"}, "cuda": {"tag": "mine"}}, "gvm-cuda"),
+        ({name: {"digest": "sha256:" + "0" * 64} for name in ("trainer", "cuda")}, "gvm-cuda@sha256"),
+    ],
+)
+def test_roles_with_gpus_get_the_cuda_image_unless_only_their_own_was_chosen(images, learner: str) -> None:
+    assert settings({"images": images}).images.learner_cuda.partition(":")[0] == learner
+
+
+def test_on_openshift_no_pod_names_a_user() -> None:
+    values = {"settings": {"setUserId": False}}
+    assert pod(objects(values))["securityContext"].keys() == {"runAsNonRoot", "seccompProfile"}
+    assert not settings(values).set_user_id
+
+
+def test_a_queue_can_only_be_required_with_kueue_which_may_then_read_jobs() -> None:
+    assert "set settings.kueue too" in refusal({"settings": {"requireQueue": True}})
+    bindings = of_kind("ClusterRoleBinding", objects({"settings": {"requireQueue": True, "kueue": True}}))
+    assert [each["subjects"][0]["name"] for each in bindings] == ["gvm-operator", "kueue-controller-manager"]

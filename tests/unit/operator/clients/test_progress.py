@@ -66,7 +66,7 @@ def allocator(serve: Callable[[Allocator], Allocator]) -> Allocator:
     return serve(Allocator())
 
 
-def read(allocator: Allocator) -> Progress | None:
+def read(allocator: Allocator) -> Progress | str:
     return run(allocator, lambda reader: reader.read("ml", "a", "t0k3n"))
 
 
@@ -91,7 +91,7 @@ def test_progress_is_asked_for_with_the_job_s_token_and_given_as_it_is(allocator
 @pytest.mark.parametrize("code", [301, 401, 500, 503])
 def test_an_allocator_that_refuses_is_an_unknown(allocator: Allocator, code: int) -> None:
     allocator.code, allocator.content = code, b'{"phase": "Running"}'
-    assert read(allocator) is None
+    assert read(allocator).startswith(f"HTTP {code}")
 
 
 def test_a_learner_that_has_not_said_a_word_yet_is_starting(allocator: Allocator) -> None:
@@ -102,7 +102,7 @@ def test_a_learner_that_has_not_said_a_word_yet_is_starting(allocator: Allocator
 
 def test_a_404_of_somebody_else_is_an_unknown(allocator: Allocator) -> None:
     allocator.code, allocator.content = 404, b"<html>no such page</html>"
-    assert read(allocator) is None
+    assert read(allocator) == "HTTP 404"
 
 
 @pytest.mark.parametrize(
@@ -111,7 +111,7 @@ def test_a_404_of_somebody_else_is_an_unknown(allocator: Allocator) -> None:
 )
 def test_an_answer_that_is_no_progress_is_an_unknown(allocator: Allocator, content: bytes) -> None:
     allocator.content = content
-    assert read(allocator) is None
+    assert read(allocator).startswith("its answer is not a report")
 
 
 def test_a_figure_that_is_not_finite_arrives_as_what_it_is(allocator: Allocator) -> None:
@@ -125,7 +125,7 @@ def test_a_figure_that_is_not_finite_arrives_as_what_it_is(allocator: Allocator)
 def test_nobody_listening_is_an_unknown() -> None:
     gone = Allocator()
     gone.server_close()
-    assert read(gone) is None
+    assert read(gone).startswith("ConnectError: ")
 
 
 def test_an_allocator_that_takes_too_long_is_an_unknown_after_three_seconds(
@@ -134,7 +134,7 @@ def test_an_allocator_that_takes_too_long_is_an_unknown_after_three_seconds(
     """On a clock that stands still unless the test moves it."""
     allocator.content, now = b'{"phase": "Running"}', [0.0]
 
-    async def scene(reader: ProgressReader) -> Progress | None:
+    async def scene(reader: ProgressReader) -> Progress | str:
         monkeypatch.setattr(asyncio.get_running_loop(), "time", lambda: now[0])
         reading = asyncio.create_task(reader.read("ml", "a", "t0k3n"))
         assert await asyncio.to_thread(allocator.was_asked.wait, 60)
@@ -147,13 +147,13 @@ def test_an_allocator_that_takes_too_long_is_an_unknown_after_three_seconds(
         return await reading
 
     allocator.may_answer.clear()
-    assert run(allocator, scene) is None
+    assert run(allocator, scene) == "ReadTimeout"
 
 
 def test_many_allocators_are_asked_at_once_but_no_more_than_32(allocator: Allocator) -> None:
     allocator.content, allocator.seconds = b'{"phase": "Running"}', 0.1
 
-    async def all_of_them(reader: ProgressReader) -> list[Progress | None]:
+    async def all_of_them(reader: ProgressReader) -> list[Progress | str]:
         return await asyncio.gather(*(reader.read("ml", f"job-{n}", "t") for n in range(80)))
 
     assert run(allocator, all_of_them) == [Progress(phase="Running")] * 80

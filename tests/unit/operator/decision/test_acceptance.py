@@ -21,7 +21,11 @@ def judged(job: dict[str, Any], started: dict[str, Any] | None = None, text: str
         text = manifests.job_file(validate_job(started))
     data = {"data": {"job.yaml": text}} if text is not None else {}
     config = {"kind": "ConfigMap", "metadata": {"name": "a-job"}, **data}
-    children = (config,) if started is not None or text is not None else ()
+    children = (
+        (config, {"kind": "Deployment", "metadata": {"name": "a-rollout"}})
+        if started is not None or text is not None
+        else ()
+    )
     return accept(Observed(job=job, children=children, now=datetime(2026, 3, 2, tzinfo=UTC)))
 
 
@@ -100,7 +104,7 @@ def test_who_runs_a_job_cannot_change(make_job) -> None:
         ("model", {"path": "other"}, "spec.model.path"),
         ("algorithm", {"seed": 5}, "spec.algorithm.seed"),
         ("evaluation", {"everyIterations": 7}, "spec.evaluation.everyIterations"),
-        ("rollout", {"env": [{"name": "A", "value": "1"}]}, "spec.rollout.env"),
+        ("rollout", {"maxResponseTokens": 7}, "spec.rollout.maxResponseTokens"),
         ("storage", {"size": "1Gi"}, "spec.storage.size"),
     ],
 )

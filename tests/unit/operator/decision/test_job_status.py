@@ -149,7 +149,7 @@ def test_a_job_made_anew_on_the_volume_of_one_that_succeeded_is_not_done_by_its_
     done = said_by("uid-of-the-old-job").model_copy(update={"phase": "Succeeded", "iteration": 20})
     status = live(make_job, *team, progress=done)
     assert (status.phase, status.progress.iteration) == ("Starting", 0)
-    assert job_status.result(seen(make_job(), status, pods=team, progress=done)) == "0 iterations"
+    assert "figures are unknown" in job_status.result(seen(make_job(), status, pods=team, progress=done))
 
 
 def said_by(uid: str) -> Progress:
@@ -463,10 +463,11 @@ def test_the_end_has_a_time_a_condition_and_the_last_figures(make_job, team) -> 
 
 def test_what_came_of_a_run_is_told_in_a_line(make_job) -> None:
     last = Progress(phase="Succeeded", iteration=20, step=80, accuracy=0.9)
-    before = JobStatus(progress=JobProgress(iteration=19, accuracy=0.25))
+    before = JobStatus(progress=JobProgress(iteration=19, max_iterations=20, accuracy=0.25))
     assert job_status.result(seen(make_job(), before, progress=last)) == "20 iterations, accuracy 0.900"
-    assert job_status.result(seen(make_job(), before)) == "19 iterations, accuracy 0.250"
-    assert job_status.result(seen(make_job(), JobStatus(progress=JobProgress(iteration=7)))) == "7 iterations"
+    assert "figures are unknown" in job_status.result(seen(make_job(), before))
+    at_the_end = JobStatus(progress=JobProgress(iteration=7, max_iterations=7))
+    assert job_status.result(seen(make_job(), at_the_end)) == "7 iterations"
 
 
 @pytest.mark.parametrize("message", ["", f"{UNCHANGED}: no response was accepted"])

@@ -131,7 +131,7 @@ def test_an_admitted_job_runs_where_kueue_wants_it(cluster, operator, kueue, que
     operator.refresh().look()
     assert cluster.names("Deployment", "Job") == ["a-allocator", "a-learner-0", "a-rollout"]
     learner = cluster.get("Job", "default", "a-learner-0")["spec"]["template"]
-    assert learner["metadata"]["annotations"] == {"pool": "new"}
+    assert learner["metadata"]["annotations"]["pool"] == "new"
     assert learner["spec"]["nodeSelector"] == {"rack": "7", "gpu": "h100", "pool": "new"}
     assert [each["key"] for each in learner["spec"]["tolerations"]] == ["spot", "gpu"]
     server = cluster.get("Deployment", "default", "a-rollout")["spec"]["template"]["spec"]
@@ -293,6 +293,19 @@ def test_a_priority_class_that_is_not_there_is_named(cluster, queue) -> None:
     queue({PRIORITY: "urgent"})
     assert cluster.condition("Accepted")["reason"] == "InvalidQueue"
     assert "there is no WorkloadPriorityClass 'urgent'" in cluster.status()["message"]
+
+
+def test_where_a_queue_is_required_a_job_stops_before_it_gives_up_its_quota(cluster, make_operator, kueue, queue):
+    operator = make_operator(cluster, serves_queues=True, requires_queue=True)
+    queue()
+    kueue.admit()
+    run(cluster, operator)
+    cluster.patch("GVMTrainingJob", "default", "a", {"metadata": {"labels": {QUEUE: None}}})
+    for _ in range(4):
+        operator.refresh().look()
+        assert cluster.names("Workload") or not cluster.active_pods()
+        cluster.step()
+    assert (cluster.names("Workload"), cluster.condition("Accepted")["reason"]) == ([], "InvalidQueue")
 
 
 def test_without_kueue_a_job_with_its_label_does_not_start(cluster, make_operator, make_job) -> None:

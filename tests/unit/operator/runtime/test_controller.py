@@ -45,9 +45,9 @@ class FakeReader:
         self.asked: list[tuple[str, str, str]] = []
         self.is_closed = False
 
-    async def read(self, namespace: str, name: str, token: str) -> Progress | None:
+    async def read(self, namespace: str, name: str, token: str) -> Progress | str:
         self.asked.append((namespace, name, token))
-        return self.says
+        return self.says or "HTTP 401"
 
     async def close(self) -> None:
         self.is_closed = True
@@ -501,16 +501,17 @@ def test_a_definition_that_is_applied_later_restarts_the_operator(cluster, monke
     play(Scene(cluster), story)
 
 
-def test_a_namespace_that_becomes_readable_restarts_the_operator(cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("unread", [{"research"}, set()], ids=["becomes readable", "is deleted"])
+def test_a_namespace_that_comes_or_goes_restarts_the_operator(cluster, monkeypatch, unread: set[str]) -> None:
     raised: list[int] = []
     monkeypatch.setattr(signal, "raise_signal", raised.append)
-    unread, plain = {"research"}, cluster.list
+    plain = cluster.list
     monkeypatch.setattr(cluster, "list", lambda kind: replace(plain(kind), unread=frozenset(unread)))
 
     async def story(scene: Scene) -> None:
         await scene.quiet()
         assert raised == []
-        unread.clear()
+        unread.symmetric_difference_update({"research"})
         await scene.until(lambda: raised == [signal.SIGTERM])
 
     play(Scene(cluster), story)

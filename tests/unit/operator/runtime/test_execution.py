@@ -157,13 +157,13 @@ def test_what_the_server_refuses_is_told_and_does_not_hold_up_what_follows(
     assert cluster.names("Service") == ["a-rollout"]
 
 
-@pytest.mark.parametrize("code", [0, 429, 500, 503])
-def test_a_server_that_fails_or_has_no_time_breaks_off_the_look(cluster, job, code: int) -> None:
+@pytest.mark.parametrize(("code", "services"), [(0, []), (429, []), (500, ["a-rollout"]), (503, ["a-rollout"])])
+def test_a_failure_is_reported_and_only_a_server_without_time_breaks_off_the_look(cluster, job, code, services) -> None:
     cluster.fault = failing(code, "Broken", "create", "Deployment")
     actions = [Create(manifest=service(kind=kind)) for kind in ("ConfigMap", "Deployment", "Service")]
-    with pytest.raises(ClusterError):
-        perform(cluster, job, *actions)
-    assert (cluster.names("ConfigMap"), cluster.names("Service")) == (["a-rollout"], [])
+    done = perform(cluster, job, *actions)
+    assert (done.error.code, len(done.refusals)) == (code, 1)
+    assert (cluster.names("ConfigMap"), cluster.names("Service")) == (["a-rollout"], services)
 
 
 def test_a_status_removes_what_is_none_or_empty_and_replaces_conditions_as_a_whole() -> None:

@@ -44,7 +44,8 @@ def split(kind: str) -> tuple[str, str]:
 class FakeController:
     """Notes what it is told."""
 
-    def __init__(self, *, seconds_since_resync: float = 1.5, is_stale: bool = False) -> None:
+    def __init__(self, *, seconds_since_resync: float = 1.5, is_stale: bool = False, has_listed: bool = True) -> None:
+        self.has_listed = has_listed
         self.said: list[str] = []
         self.seconds_since_resync, self.is_stale = seconds_since_resync, is_stale
 
@@ -235,8 +236,8 @@ def test_only_children_of_jobs_in_the_namespaces_that_are_named_are_asked_for(ku
         assert query.get("labelSelector") == (None if path.endswith("gvmtrainingjobs") else LABEL), path
 
 
-@pytest.mark.parametrize(("is_stale", "code"), [(False, 200), (True, 500)])
-def test_an_operator_that_lists_nothing_any_more_is_not_healthy(kubeconfig: Path, is_stale: bool, code: int) -> None:
+@pytest.mark.parametrize(("state", "code"), [({}, 200), ({"is_stale": True}, 500), ({"has_listed": False}, 500)])
+def test_an_operator_that_lists_nothing_is_not_healthy(kubeconfig: Path, state: dict[str, bool], code: int) -> None:
     with socket.socket() as free:
         free.bind(("127.0.0.1", 0))
         url = f"http://127.0.0.1:{free.getsockname()[1]}/healthz"
@@ -251,7 +252,7 @@ def test_an_operator_that_lists_nothing_any_more_is_not_healthy(kubeconfig: Path
                 except aiohttp.ClientConnectorError:
                     await asyncio.sleep(0.05)
 
-    controller = FakeController(seconds_since_resync=1.5, is_stale=is_stale)
+    controller = FakeController(seconds_since_resync=1.5, **state)
     run(kubeconfig, FakeApi({}), controller, story, clusterwide=True, liveness_endpoint=url)
     assert found[0] == code
     if code == 200:

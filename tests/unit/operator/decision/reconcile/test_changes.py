@@ -6,6 +6,7 @@ import pytest
 from job_lives import DONE, fail_gang, start, told
 
 from gvm_api import yaml_format
+from gvm_api.changes import NEVER, SUSPEND_FIRST
 from gvm_operator.decision.actions import Patch
 
 
@@ -53,7 +54,7 @@ def test_a_change_of_what_is_fixed_is_named_and_the_job_runs_on_as_it_was_starte
     assert operator.refresh().look().actions == ()
     accepted = cluster.condition("Accepted")
     assert (accepted["status"], accepted["reason"], accepted["observedGeneration"]) == ("False", "ImmutableField", 2)
-    assert accepted["message"].startswith(f"{path}: cannot be changed after the job has started")
+    assert accepted["message"].startswith(f"{path}: {SUSPEND_FIRST if section == 'learner' else NEVER}")
     assert cluster.status()["message"] == accepted["message"]
     assert cluster.status()["phase"] == "Running"
     fail_gang(cluster, operator)

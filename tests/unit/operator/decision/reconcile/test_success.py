@@ -81,7 +81,7 @@ def test_the_end_waits_for_the_learner_s_last_word_but_half_a_minute_at_most(clu
     assert operator.refresh().look().status.phase == "Running"
     cluster.wait(2)
     operator.refresh().look()
-    assert (cluster.status()["phase"], cluster.status()["progress"]["accuracy"]) == ("Succeeded", 0.5)
+    assert (cluster.status()["phase"], cluster.status()["progress"].get("accuracy")) == ("Succeeded", None)
 
 
 def test_a_run_whose_learner_is_done_is_running_until_it_has_succeeded(cluster, operator, make_job) -> None:

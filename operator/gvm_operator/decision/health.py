@@ -1,0 +1,41 @@
+"""Ready, Reconciling and Stalled: the status in the terms by which Helm, Flux and others judge any resource. Pure.
+
+They follow kstatus, https://github.com/kubernetes-sigs/cli-utils/tree/master/pkg/kstatus.
+"""
+
+from gvm_api.status import TERMINAL, JobStatus
+from gvm_operator.decision import conditions
+from gvm_operator.decision.conditions import Verdict
+from gvm_operator.decision.observed import Observed
+
+
+def with_health(observed: Observed, status: JobStatus) -> JobStatus:
+    """The status with the three conditions that follow from the rest of it."""
+    holds, reason, message = _health(status)
+    # kstatus waits as long as Ready is False, and a job that is suspended as the user asked will not get further.
+    kinds = conditions.HEALTH if holds else (conditions.RECONCILING, conditions.STALLED)
+    verdicts = [
+        Verdict(type=kind, status=kind == holds, reason=reason, message=message if kind == holds else "")
+        for kind in kinds
+    ]
+    before = [each for each in observed.status.conditions if each.type in kinds]
+    health = conditions.updated(before, verdicts, now=observed.now, generation=status.observed_generation)
+    others = [each for each in status.conditions if each.type not in conditions.HEALTH]
+    return status.model_copy(update={"conditions": (*others, *sorted(health, key=lambda each: each.type))})
+
+
+def _health(status: JobStatus) -> tuple[str, str, str]:
+    """The one of the three that is true, if any, with its reason and message."""
+    accepted = conditions.find(status.conditions, conditions.ACCEPTED)
+    suspended = conditions.find(status.conditions, conditions.SUSPENDED)
+    if status.phase == "Failed":
+        failed = conditions.find(status.conditions, conditions.FAILED)
+        return conditions.STALLED, failed.reason if failed else "Failed", status.message
+    if status.phase not in TERMINAL and accepted is not None and accepted.status == "False":
+        return conditions.STALLED, accepted.reason, accepted.message
+    if status.phase not in TERMINAL and suspended is not None and suspended.reason != "Resumed":
+        is_at_rest = suspended.reason == "Suspended"
+        return "" if is_at_rest else conditions.RECONCILING, suspended.reason, suspended.message
+    if status.phase in ("Running", "Succeeded"):
+        return conditions.READY, status.phase, "the job trains" if status.phase == "Running" else status.message
+    return conditions.RECONCILING, status.phase, status.message

@@ -1,0 +1,103 @@
+"""What the learner reports, as figures and conditions of the status. Pure."""
+
+import math
+from typing import Any
+
+from gvm_api.load import one_line
+from gvm_api.status import JobProgress, JobStatus
+from gvm_api.summary import UNCHANGED, counted, percent
+from gvm_api.wire import Progress
+from gvm_operator.decision import conditions
+from gvm_operator.decision.conditions import Verdict
+
+_MANY_UNJUDGED = 0.05
+"""Share of samples that could not be judged above which the job needs attention, as in the alert. A few are normal."""
+_LONGEST = 1000
+_FIGURES = (
+    "iteration",
+    "step",
+    "accuracy",
+    "accept_rate",
+    "samples_per_second",
+    "realised_variance_reduction",
+    "variance_reduction",
+)
+_PARTS = {
+    conditions.REWARD_JUDGING: ("RewardFailing", "Judging", "all samples were judged"),
+    conditions.ENVIRONMENT_WORKING: ("EnvironmentFailing", "Working", "tools and agents work"),
+    conditions.MIRRORED: ("UploadFailed", "Uploaded", "the last upload succeeded"),
+}
+"""The reason if a part has trouble, and the reason and message if it has none."""
+
+
+def figures(status: JobStatus, said: Progress | None, max_iterations: int | None = None) -> JobProgress:
+    """The learner's metrics. A restarted learner has none at first, so the previous ones are kept until it does."""
+    new: dict[str, Any] = {} if max_iterations is None else {"max_iterations": max_iterations}
+    if said is not None and said.phase != "Starting":
+        found = said.model_dump(include=set(_FIGURES), by_alias=False)
+        new |= {name: value for name, value in found.items() if value is not None and math.isfinite(value)}
+    return status.progress.updated(**new)
+
+
+def final_figures(status: JobStatus, said: Progress | None) -> JobProgress:
+    """The figures of a run that has succeeded. None but the last known counts if its last report was not read."""
+    known = figures(status, said)
+    if _is_final(known, said):
+        return known
+    counts = known.model_dump(include={"iteration", "max_iterations", "step"})
+    return JobProgress(**counts, summary=f"?/{known.max_iterations}")
+
+
+def result(status: JobStatus, said: Progress | None) -> str:
+    """The result of a run that has succeeded, in one line."""
+    known = figures(status, said)
+    if not _is_final(known, said):
+        return "the learner has finished, but its final figures are unknown; metrics.jsonl on the volume has them"
+    if said is not None and said.phase == "Succeeded" and known.iteration and not known.step:
+        return said.message if said.message.startswith(UNCHANGED) else UNCHANGED
+    accuracy = "" if known.accuracy is None else f", accuracy {known.accuracy:.3f}"
+    return f"{counted(known.iteration, 'iteration')}{accuracy}"
+
+
+def _is_final(known: JobProgress, said: Progress | None) -> bool:
+    return (said is not None and said.phase == "Succeeded") or 0 < known.max_iterations <= known.iteration
+
+
+def verdicts(status: JobStatus, said: Progress | None) -> list[Verdict]:
+    """The conditions of reward, environment and mirror, and the last warning. Each exists once it is reported."""
+    if said is None:
+        return []
+    found = {kind: part(kind, message) for kind, message in said.troubles.items() if kind in _PARTS}
+    unjudged = _unjudged(status, said)
+    if unjudged is not None and (unjudged.is_trouble or not said.troubles.get(unjudged.type)):
+        found[unjudged.type] = unjudged
+    return [*found.values(), *_warning(said)]
+
+
+def part(kind: str, trouble: str) -> Verdict:
+    """The condition of a part of the learner, which works if `trouble` is empty."""
+    bad, good, message = _PARTS[kind]
+    if trouble:
+        return Verdict(type=kind, status=False, reason=bad, message=one_line(trouble, _LONGEST), is_trouble=True)
+    return Verdict(type=kind, status=True, reason=good, message=message)
+
+
+def _unjudged(status: JobStatus, said: Progress) -> Verdict | None:
+    kind, fraction = conditions.REWARD_JUDGING, said.unjudged_fraction
+    if fraction is None or not (fraction or conditions.find(status.conditions, kind)):
+        return None
+    if not fraction:
+        return part(kind, "")
+    message = f"{percent(fraction)} of the samples of iteration {said.iteration} could not be judged"
+    message += f": {one_line(said.unjudged_message, _LONGEST)}" if said.unjudged_message else ""
+    if fraction < _MANY_UNJUDGED:
+        return Verdict(type=kind, status=True, reason="Judging", message=message)
+    return Verdict(type=kind, status=False, reason="NoVerdicts", message=message, is_trouble=True)
+
+
+def _warning(said: Progress) -> list[Verdict]:
+    """While the learner starts, its message is that of LearnerRunning."""
+    if said.phase == "Starting" or said.message in ("", *said.troubles.values()):
+        return []
+    message = one_line(said.message, _LONGEST)
+    return [Verdict(type=conditions.LEARNER_WARNING, status=True, reason=conditions.LEARNER_WARNING, message=message)]
