@@ -21,7 +21,7 @@ from gvm_trainer.estimator.replay import ReplayBuffer
 from gvm_trainer.mirror.bucket import connect
 from gvm_trainer.mirror.restoring import restore
 from gvm_trainer.mirror.uploading import Uploader
-from gvm_trainer.prompts.order import PromptOrder
+from gvm_trainer.prompts.mixture import prompt_order
 from gvm_trainer.prompts.prompt_set import PromptSet
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.run_directory import Records
@@ -143,9 +143,7 @@ class Checkpointer:
         await self.allocator.register(spec.allocation, spec.algorithm.family)
         self.records.resume(after_iteration=-1)
         self.records.remove_samples(after_iteration=0)
-        num_prompts = len(self.training.prompts)
-        order = PromptOrder(num_prompts=num_prompts, seed=spec.algorithm.seed, shuffle=spec.dataset.shuffle)
-        return RunState(order=order, started=self.started)
+        return RunState(order=prompt_order(spec, self.training.sizes), started=self.started)
 
     async def _resume(self, found: Path) -> RunState:
         saved = await self._load(found)
@@ -158,7 +156,7 @@ class Checkpointer:
         started = self.started - max(saved.elapsed_seconds, self.records.elapsed_seconds())
         self._rewind_records(saved)
         return RunState(
-            order=PromptOrder.from_state(saved.prompt_order),  # type: ignore[arg-type]  # JSON of an OrderState
+            order=prompt_order(self.spec, self.training.sizes, saved.prompt_order),
             iteration=saved.iteration,
             ahead=saved.ahead,
             samples_total=saved.samples_total,
@@ -175,7 +173,7 @@ class Checkpointer:
         is_shorter = saved.prompt_order["num_prompts"] > len(self.training.prompts)
         if is_shorter or not self.training.continues(saved.data_checksum, is_earlier_release=saved.format < 2):
             raise InvalidInputError(
-                f"spec.dataset.path: the prompts of {self.spec.dataset.path!r} are not those with which this run "
+                f"spec.dataset.path: the prompts of {self.spec.dataset.paths!r} are not those with which this run "
                 "started; restore them, or start a new run with --new, or as a job with another name"
             )
         self.reporter.stage("resuming")

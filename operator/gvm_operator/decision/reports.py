@@ -3,6 +3,7 @@
 import math
 from typing import Any
 
+from gvm_api.early_stop import STOPPED
 from gvm_api.load import one_line
 from gvm_api.status import JobProgress, JobStatus
 from gvm_api.summary import UNCHANGED, counted, percent
@@ -55,6 +56,8 @@ def result(status: JobStatus, said: Progress | None) -> str:
         return "the learner has finished, but its final figures are unknown; metrics.jsonl on the volume has them"
     if said is not None and said.phase == "Succeeded" and known.iteration and not known.step:
         return said.message if said.message.startswith(UNCHANGED) else UNCHANGED
+    if said is not None and said.message.startswith(STOPPED):
+        return said.message
     accuracy = "" if known.accuracy is None else f", accuracy {known.accuracy:.3f}"
     return f"{counted(known.iteration, 'iteration')}{accuracy}"
 
@@ -97,7 +100,7 @@ def _unjudged(status: JobStatus, said: Progress) -> Verdict | None:
 
 def _warning(said: Progress) -> list[Verdict]:
     """While the learner starts, its message is that of LearnerRunning."""
-    if said.phase == "Starting" or said.message in ("", *said.troubles.values()):
+    if said.phase == "Starting" or said.message in ("", *said.troubles.values()) or said.message.startswith(STOPPED):
         return []
     message = one_line(said.message, _LONGEST)
     return [Verdict(type=conditions.LEARNER_WARNING, status=True, reason=conditions.LEARNER_WARNING, message=message)]

@@ -24,7 +24,7 @@ from gvm_trainer.checksums import damage, write_sums
 from gvm_trainer.storage import folder_bytes, writing
 from gvm_trainer.termination import InvalidInputError
 
-FORMAT = 2
+FORMAT = 3
 """Version of a checkpoint's files, kept in loop.json. Raise it with every change to them, and let the functions that
 load them accept the older ones too."""
 
