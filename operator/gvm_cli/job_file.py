@@ -55,8 +55,10 @@ def render(
         rollout=rollout_image or settings.rollout_image,
         allocator=allocator_image or settings.allocator_image,
         learner=learner_image or settings.learner_image,
+        rollout_cuda=rollout_image or settings.images.rollout_cuda,
+        learner_cuda=learner_image or settings.images.learner_cuda,
     )
-    site = cluster_site(job, images)
+    site = cluster_site(job, images, sets_user_id=settings.set_user_id)
     children = manifests.children(job, site, token="<generated>", neighbours=settings.neighbours)
     if queue := queue_of({"metadata": job.metadata.model_dump()}):
         children.insert(0, workload(job, children, queue=queue))

@@ -29,6 +29,7 @@ data:
         promptField: prompt
         answerField: answer
         idField: id
+        sources: []
         promptTemplate: '{prompt}'
         useChatTemplate: true
         maxPromptTokens: 32
@@ -193,7 +194,9 @@ data:
           answerField: answer
           idField: id
           name: heldout
+          rewards: []
           samples: 2
+          passAt: []
           temperature: 1.0
           topP: 1.0
       storage:
@@ -482,7 +485,7 @@ spec:
     spec:
       containers:
       - name: allocator
-        image: gvm-allocator:0.3.0
+        image: gvm-allocator:0.4.0
         command:
         - python
         - -m
@@ -596,7 +599,7 @@ spec:
     spec:
       containers:
       - name: vllm
-        image: gvm-rollout:0.3.0
+        image: gvm-rollout:0.4.0
         command:
         - python
         - -m
@@ -750,7 +753,7 @@ spec:
     spec:
       containers:
       - name: learner
-        image: gvm-trainer:0.3.0
+        image: gvm-trainer:0.4.0
         command:
         - python
         - -m

@@ -1,6 +1,6 @@
 ---
 # NOTES.txt
-The GVM operator 0.3.0 is installed and runs the GVMTrainingJobs of red, blue.
+The GVM operator 0.4.0 is installed and runs the GVMTrainingJobs of red, blue.
 
 1. Wait until it is ready:
 
@@ -28,8 +28,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: gvm-operator-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: gvm-operator-0.4.0
     team: research
 spec:
   # Two operators at a time would work on the same jobs.
@@ -48,9 +48,9 @@ spec:
         app.kubernetes.io/instance: gvm-operator
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: gvm-operator
-        app.kubernetes.io/version: 0.3.0
+        app.kubernetes.io/version: 0.4.0
         example/pod: two
-        helm.sh/chart: gvm-operator-0.3.0
+        helm.sh/chart: gvm-operator-0.4.0
         team: research
       annotations:
         checksum/token-key: e5a546c3ce0e740cff61b77c5554fd31da35db2b5e4c9c8e665e94769ce5125c
@@ -86,9 +86,13 @@ spec:
         - name: GVM_OPERATOR_ROLLOUT_IMAGE
           value: registry.example/team/vllm-gvm:1.2
         - name: GVM_OPERATOR_ALLOCATOR_IMAGE
-          value: registry.example/team/gvm-allocator:0.3.0
+          value: registry.example/team/gvm-allocator:0.4.0
         - name: GVM_OPERATOR_LEARNER_IMAGE
-          value: registry.example/team/gvm-trainer:0.3.0
+          value: registry.example/team/gvm-trainer:0.4.0
+        - name: GVM_OPERATOR_ROLLOUT_CUDA_IMAGE
+          value: registry.example/team/vllm-gvm:1.2
+        - name: GVM_OPERATOR_LEARNER_CUDA_IMAGE
+          value: registry.example/team/gvm-cuda:0.4.0
         - name: GVM_OPERATOR_IMAGE_PULL_SECRETS
           value: "registry,mirror"
         - name: GVM_OPERATOR_IMAGE_PULL_POLICY
@@ -113,9 +117,13 @@ spec:
           value: "false"
         - name: GVM_OPERATOR_PROGRESS_SECONDS
           value: "2.5"
+        - name: GVM_OPERATOR_REQUIRE_QUEUE
+          value: "false"
         - name: GVM_OPERATOR_RESYNC_SECONDS
           value: "30"
         - name: GVM_OPERATOR_SERVE_OWN_NAMESPACE
+          value: "true"
+        - name: GVM_OPERATOR_SET_USER_ID
           value: "true"
         - name: GVM_OPERATOR_WORKERS
           value: "16"
@@ -200,8 +208,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: gvm-operator-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: gvm-operator-0.4.0
     team: research
 spec:
   podSelector:
@@ -254,8 +262,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: gvm-operator-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: gvm-operator-0.4.0
     release: prom
     team: research
 spec:
@@ -282,8 +290,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: gvm-operator-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: gvm-operator-0.4.0
     release: prom
     team: research
 spec:
@@ -328,8 +336,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: gvm-operator-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: gvm-operator-0.4.0
     release: prom
     team: research
 spec:
@@ -577,8 +585,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: gvm-operator-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: gvm-operator-0.4.0
     team: research
 rules:
 - apiGroups: [gvm.rlhflow.dev]
@@ -591,10 +599,10 @@ rules:
   resources: [gvmtrainingjobs/finalizers]
   verbs: [update]
 - apiGroups: [""]
-  resources: [configmaps]
+  resources: [configmaps, persistentvolumeclaims]
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [""]
-  resources: [services, persistentvolumeclaims]
+  resources: [services]
   verbs: [get, list, watch, create, delete]
 - apiGroups: [""]
   resources: [secrets]
@@ -634,8 +642,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: gvm-operator-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: gvm-operator-0.4.0
     team: research
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -656,8 +664,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: gvm-operator-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: gvm-operator-0.4.0
     team: research
 rules:
 - apiGroups: [gvm.rlhflow.dev]
@@ -670,10 +678,10 @@ rules:
   resources: [gvmtrainingjobs/finalizers]
   verbs: [update]
 - apiGroups: [""]
-  resources: [configmaps]
+  resources: [configmaps, persistentvolumeclaims]
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [""]
-  resources: [services, persistentvolumeclaims]
+  resources: [services]
   verbs: [get, list, watch, create, delete]
 - apiGroups: [""]
   resources: [secrets]
@@ -713,8 +721,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: gvm-operator-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: gvm-operator-0.4.0
     team: research
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -735,8 +743,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: gvm-operator-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: gvm-operator-0.4.0
     team: research
 rules:
 - apiGroups: [kueue.x-k8s.io]
@@ -752,8 +760,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: gvm-operator-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: gvm-operator-0.4.0
     team: research
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -763,6 +771,45 @@ subjects:
 - kind: ServiceAccount
   name: trainer
   namespace: gvm-system
+---
+# Kueue reads the owner of every Job and pod, and refuses them if it may not.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: gvm-system:gvm:kueue
+  labels:
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: gvm-operator
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: gvm-operator
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: gvm-operator-0.4.0
+    team: research
+rules:
+- apiGroups: [gvm.rlhflow.dev]
+  resources: [gvmtrainingjobs]
+  verbs: [get, list, watch]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: gvm-system:gvm:kueue
+  labels:
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: gvm-operator
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: gvm-operator
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: gvm-operator-0.4.0
+    team: research
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: gvm-system:gvm:kueue
+subjects:
+- kind: ServiceAccount
+  name: kueue-controller-manager
+  namespace: kueue-system
 ---
 # secret.yaml
 apiVersion: v1
@@ -775,8 +822,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: gvm-operator-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: gvm-operator-0.4.0
     team: research
   annotations:
     # Another key would give running jobs' pods tokens that no longer fit.
@@ -796,8 +843,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: gvm-operator-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: gvm-operator-0.4.0
     team: research
   annotations:
     example/service: three
@@ -823,8 +870,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: gvm-operator-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: gvm-operator-0.4.0
     team: research
   annotations:
     example/role: gvm

@@ -1,6 +1,6 @@
 ---
 # NOTES.txt
-The GVM operator 0.3.0 is installed and runs the GVMTrainingJobs of red, blue.
+The GVM operator 0.4.0 is installed and runs the GVMTrainingJobs of red, blue.
 
 1. Wait until it is ready:
 
@@ -17,7 +17,7 @@ The GVM operator 0.3.0 is installed and runs the GVMTrainingJobs of red, blue.
      kubectl describe gvmjob -n NAMESPACE NAME
      kubectl logs -n gvm-system deployment/gvm-operator
 
-images.registry is empty, so the nodes must be able to pull gvm-operator:0.3.0 and the other images by these names.
+images.registry is empty, so the nodes must be able to pull gvm-operator:0.4.0 and the other images by these names.
 
 Prometheus cannot scrape the jobs' pods. Set settings.monitoringNamespace to its namespace.
 ---
@@ -31,8 +31,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: gvm-operator-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: gvm-operator-0.4.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -50,8 +50,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: gvm-operator-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: gvm-operator-0.4.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -72,8 +72,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: gvm-operator-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: gvm-operator-0.4.0
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
 - apiGroups: [gvm.rlhflow.dev]
@@ -97,8 +97,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: gvm-operator-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: gvm-operator-0.4.0
 spec:
   # Two operators at a time would work on the same jobs.
   replicas: 1
@@ -116,8 +116,8 @@ spec:
         app.kubernetes.io/instance: gvm-operator
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: gvm-operator
-        app.kubernetes.io/version: 0.3.0
-        helm.sh/chart: gvm-operator-0.3.0
+        app.kubernetes.io/version: 0.4.0
+        helm.sh/chart: gvm-operator-0.4.0
       annotations:
         checksum/token-key: e5a546c3ce0e740cff61b77c5554fd31da35db2b5e4c9c8e665e94769ce5125c
         kubectl.kubernetes.io/default-container: operator
@@ -135,7 +135,7 @@ spec:
           type: RuntimeDefault
       containers:
       - name: operator
-        image: gvm-operator:0.3.0
+        image: gvm-operator:0.4.0
         env:
         - name: GVM_OPERATOR_NAMESPACE
           valueFrom:
@@ -144,11 +144,15 @@ spec:
         - name: GVM_OPERATOR_WATCH_NAMESPACES
           value: "red,blue"
         - name: GVM_OPERATOR_ROLLOUT_IMAGE
-          value: gvm-rollout:0.3.0
+          value: gvm-rollout:0.4.0
         - name: GVM_OPERATOR_ALLOCATOR_IMAGE
-          value: gvm-allocator:0.3.0
+          value: gvm-allocator:0.4.0
         - name: GVM_OPERATOR_LEARNER_IMAGE
-          value: gvm-trainer:0.3.0
+          value: gvm-trainer:0.4.0
+        - name: GVM_OPERATOR_ROLLOUT_CUDA_IMAGE
+          value: gvm-cuda:0.4.0
+        - name: GVM_OPERATOR_LEARNER_CUDA_IMAGE
+          value: gvm-cuda:0.4.0
         - name: GVM_OPERATOR_IMAGE_PULL_SECRETS
           value: ""
         - name: GVM_OPERATOR_IMAGE_PULL_POLICY
@@ -173,10 +177,14 @@ spec:
           value: "true"
         - name: GVM_OPERATOR_PROGRESS_SECONDS
           value: "10"
+        - name: GVM_OPERATOR_REQUIRE_QUEUE
+          value: "false"
         - name: GVM_OPERATOR_RESYNC_SECONDS
           value: "60"
         - name: GVM_OPERATOR_SERVE_OWN_NAMESPACE
           value: "false"
+        - name: GVM_OPERATOR_SET_USER_ID
+          value: "true"
         - name: GVM_OPERATOR_WORKERS
           value: "8"
         ports:
@@ -245,8 +253,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: gvm-operator-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: gvm-operator-0.4.0
 spec:
   selector:
     matchLabels:
@@ -270,8 +278,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: gvm-operator-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: gvm-operator-0.4.0
 spec:
   namespaceSelector:
     matchNames:
@@ -314,8 +322,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: gvm-operator-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: gvm-operator-0.4.0
 rules:
 - apiGroups: [gvm.rlhflow.dev]
   resources: [gvmtrainingjobs]
@@ -327,10 +335,10 @@ rules:
   resources: [gvmtrainingjobs/finalizers]
   verbs: [update]
 - apiGroups: [""]
-  resources: [configmaps]
+  resources: [configmaps, persistentvolumeclaims]
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [""]
-  resources: [services, persistentvolumeclaims]
+  resources: [services]
   verbs: [get, list, watch, create, delete]
 - apiGroups: [""]
   resources: [secrets]
@@ -364,8 +372,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: gvm-operator-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: gvm-operator-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -385,8 +393,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: gvm-operator-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: gvm-operator-0.4.0
 rules:
 - apiGroups: [gvm.rlhflow.dev]
   resources: [gvmtrainingjobs]
@@ -398,10 +406,10 @@ rules:
   resources: [gvmtrainingjobs/finalizers]
   verbs: [update]
 - apiGroups: [""]
-  resources: [configmaps]
+  resources: [configmaps, persistentvolumeclaims]
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [""]
-  resources: [services, persistentvolumeclaims]
+  resources: [services]
   verbs: [get, list, watch, create, delete]
 - apiGroups: [""]
   resources: [secrets]
@@ -435,8 +443,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: gvm-operator-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: gvm-operator-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -457,8 +465,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: gvm-operator-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: gvm-operator-0.4.0
   annotations:
     # Another key would give running jobs' pods tokens that no longer fit.
     helm.sh/resource-policy: keep
@@ -477,8 +485,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: gvm-operator-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: gvm-operator-0.4.0
 spec:
   selector:
     app.kubernetes.io/name: gvm-operator
@@ -501,5 +509,5 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: gvm-operator-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: gvm-operator-0.4.0

@@ -29,6 +29,7 @@ data:
         split: train
         promptField: prompt
         answerField: answer
+        sources: []
         promptTemplate: |
           {prompt}
           Reason step by step, and put the final answer within \boxed{}.
@@ -262,7 +263,9 @@ data:
           promptField: prompt
           answerField: answer
           name: math500
+          rewards: []
           samples: 1
+          passAt: []
           temperature: 0.0
           topP: 1.0
           maxResponseTokens: 4096
@@ -544,7 +547,7 @@ spec:
     spec:
       containers:
       - name: allocator
-        image: gvm-allocator:0.3.0
+        image: gvm-allocator:0.4.0
         command:
         - python
         - -m
@@ -845,7 +848,7 @@ spec:
     spec:
       containers:
       - name: learner
-        image: gvm-cuda:0.3.0
+        image: gvm-cuda:0.4.0
         command:
         - python
         - -m

@@ -17,15 +17,18 @@ def test_the_operator_is_given_every_setting_and_no_other() -> None:
 def test_by_default_the_chart_s_settings_are_the_operator_s_own() -> None:
     given = {
         "watch_namespaces": ("research",),
-        "rollout_image": "gvm-rollout:0.3.0",
-        "allocator_image": "gvm-allocator:0.3.0",
-        "learner_image": "gvm-trainer:0.3.0",
+        "rollout_image": "gvm-rollout:0.4.0",
+        "allocator_image": "gvm-allocator:0.4.0",
+        "learner_image": "gvm-trainer:0.4.0",
+        "rollout_cuda_image": "gvm-cuda:0.4.0",
+        "learner_cuda_image": "gvm-cuda:0.4.0",
     }
     assert settings({}) == Settings().model_copy(update=given)
 
 
 def test_every_setting_can_be_changed_by_a_value() -> None:
-    values = {**EVERYTHING, "settings": {**EVERYTHING["settings"], "allocatorUrl": "http://{name}.{namespace}:1"}}
+    more = {"allocatorUrl": "http://{name}.{namespace}:1", "requireQueue": True, "setUserId": False}
+    values = {**EVERYTHING, "settings": {**EVERYTHING["settings"], **more}}
     changed, default = settings(values), settings({})
     unchanged = {name for name in Settings.model_fields if getattr(changed, name) == getattr(default, name)}
     assert unchanged == {"namespace", "token_key_file", "service_account", "token_key_secret"}
@@ -88,5 +91,5 @@ def test_images_take_registry_tag_and_digest() -> None:
     assert each["image"] == "registry.example/team/gvm-operator@sha256:" + "0" * 64
     assert each["imagePullPolicy"] == "Always"
     assert variables["GVM_OPERATOR_ROLLOUT_IMAGE"] == "registry.example/team/vllm-gvm:1.2"
-    assert variables["GVM_OPERATOR_LEARNER_IMAGE"] == "registry.example/team/gvm-trainer:0.3.0"
+    assert variables["GVM_OPERATOR_LEARNER_IMAGE"] == "registry.example/team/gvm-trainer:0.4.0"
     assert variables["GVM_OPERATOR_IMAGE_PULL_POLICY"] == "IfNotPresent"

@@ -83,7 +83,7 @@ def test_the_rights_are_the_contract_s_cluster_wide() -> None:
 
 
 def test_with_kueue_the_operator_may_queue_jobs_and_see_where_they_are_admitted() -> None:
-    found = objects({"settings": {"kueue": True}, "rbac": {"aggregate": False}})
+    found = objects({"settings": {"kueue": True}, "kueue": {"serviceAccount": ""}, "rbac": {"aggregate": False}})
     assert rights(the("Role", found)) == {
         **RIGHTS,
         ("kueue.x-k8s.io", "workloads"): "get list watch create patch delete",

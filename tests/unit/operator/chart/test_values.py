@@ -106,7 +106,7 @@ def test_roles_with_gpus_get_the_cuda_image_unless_only_their_own_was_chosen(ima
 
 def test_on_openshift_no_pod_names_a_user() -> None:
     values = {"settings": {"setUserId": False}}
-    assert pod(objects(values))["securityContext"].keys() == {"runAsNonRoot", "seccompProfile"}
+    assert pod(objects(values))["spec"]["securityContext"].keys() == {"runAsNonRoot", "seccompProfile"}
     assert not settings(values).set_user_id
 
 
