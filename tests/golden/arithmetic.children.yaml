@@ -22,14 +22,12 @@ data:
         dtype: float32
         trustRemoteCode: false
         chatTemplateKwargs: {}
-        chatTemplateArgs: {}
       dataset:
         path: examples/arithmetic/train.jsonl
         split: train
         promptField: prompt
         answerField: answer
         idField: id
-        sources: []
         promptTemplate: '{prompt}'
         useChatTemplate: true
         maxPromptTokens: 32
@@ -37,29 +35,21 @@ data:
       reward:
         type: exact
         pattern: '#(\d+)$'
-        arguments: {}
-        headers: {}
-        retries: 3
-        parts: []
         skipSpecialTokens: true
-        requireFinished: false
         acceptThreshold: 1.0
         timeoutSeconds: 5.0
         workers: 2
         workerMemoryGib: 4.0
       algorithm:
         name: raftpp
-        baseline: group
         maxIterations: 20
         promptsPerIteration: 1024
         updatesPerIteration: 4
         weights: prompt_mean
         maskTruncated: false
-        loss: clip
         clipLow: 0.2
         clipHigh: 0.2
         dualClip: 3.0
-        cispoCap: 5.0
         klCoefficient: 0.0
         replay:
           maxAge: 32
@@ -71,7 +61,6 @@ data:
         policy: gvm
         schedule: sequential
         samplesPerPrompt: 0.125
-        cost: generated
         groupSize: 8
         exploration: 0.1
         pilotSamples: 4
@@ -96,11 +85,8 @@ data:
       rollout:
         imagePullSecrets: []
         resources:
-          requests:
-            cpu: 500m
-            memory: 2Gi
-          limits:
-            memory: 4Gi
+          requests: {}
+          limits: {}
           claims: []
         env:
         - name: OMP_NUM_THREADS
@@ -118,8 +104,6 @@ data:
         maxResponseTokens: 80
         temperature: 1.0
         topP: 1.0
-        stop: []
-        stopTokenIds: []
         concurrency: 256
         requestTimeoutSeconds: 600.0
         requestRetries: 3
@@ -128,11 +112,8 @@ data:
       learner:
         imagePullSecrets: []
         resources:
-          requests:
-            cpu: 500m
-            memory: 2Gi
-          limits:
-            memory: 3Gi
+          requests: {}
+          limits: {}
           claims: []
         env: []
         envFrom: []
@@ -153,7 +134,6 @@ data:
         adamBetas:
         - 0.9
         - 0.999
-        adamEpsilon: 1.0e-08
         maxGradNorm: 1.0
         microBatchTokens: 8192
         gradientCheckpointing: false
@@ -165,11 +145,8 @@ data:
       allocator:
         imagePullSecrets: []
         resources:
-          requests:
-            cpu: 100m
-            memory: 256Mi
-          limits:
-            memory: 1Gi
+          requests: {}
+          limits: {}
           claims: []
         env: []
         envFrom: []
@@ -194,9 +171,7 @@ data:
           answerField: answer
           idField: id
           name: heldout
-          rewards: []
           samples: 2
-          passAt: []
           temperature: 1.0
           topP: 1.0
       storage:
@@ -415,7 +390,6 @@ spec:
   - name: http
     port: 8000
     targetPort: 8000
-    appProtocol: tcp
   clusterIP: None
   publishNotReadyAddresses: false
 ---
@@ -441,11 +415,9 @@ spec:
   - name: rendezvous
     port: 29500
     targetPort: 29500
-    appProtocol: tcp
   - name: weights
     port: 8001
     targetPort: 8001
-    appProtocol: tcp
   clusterIP: None
   publishNotReadyAddresses: true
 ---
@@ -474,8 +446,6 @@ spec:
       gvm.rlhflow.dev/job: arithmetic
   template:
     metadata:
-      annotations:
-        kubectl.kubernetes.io/default-container: allocator
       labels:
         app.kubernetes.io/name: gvm
         app.kubernetes.io/instance: arithmetic
@@ -485,7 +455,7 @@ spec:
     spec:
       containers:
       - name: allocator
-        image: gvm-allocator:0.4.0
+        image: gvm-allocator:0.3.0
         command:
         - python
         - -m
@@ -504,12 +474,6 @@ spec:
             secretKeyRef:
               name: arithmetic-allocator-token
               key: token
-        resources:
-          requests:
-            cpu: 100m
-            memory: 256Mi
-          limits:
-            memory: 1Gi
         ports:
         - name: http
           containerPort: 8000
@@ -550,12 +514,12 @@ spec:
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile:
-          type: RuntimeDefault
         runAsUser: 1000
         runAsGroup: 1000
         fsGroup: 1000
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile:
+          type: RuntimeDefault
       volumes:
       - name: run
         persistentVolumeClaim:
@@ -588,8 +552,6 @@ spec:
       gvm.rlhflow.dev/job: arithmetic
   template:
     metadata:
-      annotations:
-        kubectl.kubernetes.io/default-container: vllm
       labels:
         app.kubernetes.io/name: gvm
         app.kubernetes.io/instance: arithmetic
@@ -599,7 +561,7 @@ spec:
     spec:
       containers:
       - name: vllm
-        image: gvm-rollout:0.4.0
+        image: gvm-rollout:0.3.0
         command:
         - python
         - -m
@@ -660,12 +622,6 @@ spec:
           value: '1'
         - name: OMP_NUM_THREADS
           value: '1'
-        resources:
-          requests:
-            cpu: 500m
-            memory: 2Gi
-          limits:
-            memory: 4Gi
         ports:
         - name: http
           containerPort: 8000
@@ -706,12 +662,12 @@ spec:
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile:
-          type: RuntimeDefault
         runAsUser: 1000
         runAsGroup: 1000
         fsGroup: 1000
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile:
+          type: RuntimeDefault
       volumes:
       - name: tmp
         emptyDir: {}
@@ -739,10 +695,6 @@ spec:
   backoffLimit: 0
   template:
     metadata:
-      annotations:
-        kubectl.kubernetes.io/default-container: learner
-        karpenter.sh/do-not-disrupt: 'true'
-        cluster-autoscaler.kubernetes.io/safe-to-evict: 'false'
       labels:
         app.kubernetes.io/name: gvm
         app.kubernetes.io/instance: arithmetic
@@ -753,14 +705,12 @@ spec:
     spec:
       containers:
       - name: learner
-        image: gvm-trainer:0.4.0
+        image: gvm-trainer:0.3.0
         command:
         - python
         - -m
         - gvm_trainer.launch
         env:
-        - name: GVM_LOG_DIR
-          value: /gvm/run/arithmetic/logs
         - name: GVM_JOB_FILE
           value: /gvm/job/job.yaml
         - name: GVM_RUN_DIR
@@ -792,12 +742,6 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: metadata.uid
-        resources:
-          requests:
-            cpu: 500m
-            memory: 2Gi
-          limits:
-            memory: 3Gi
         ports:
         - name: http
           containerPort: 8000
@@ -823,12 +767,12 @@ spec:
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile:
-          type: RuntimeDefault
         runAsUser: 1000
         runAsGroup: 1000
         fsGroup: 1000
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile:
+          type: RuntimeDefault
       volumes:
       - name: run
         persistentVolumeClaim:

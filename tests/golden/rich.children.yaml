@@ -23,13 +23,11 @@ data:
         dtype: auto
         trustRemoteCode: true
         chatTemplateKwargs: {}
-        chatTemplateArgs: {}
       dataset:
         path: RLHFlow/numia_prompt
         split: train
         promptField: prompt
         answerField: answer
-        sources: []
         promptTemplate: |
           {prompt}
           Reason step by step, and put the final answer within \boxed{}.
@@ -38,29 +36,21 @@ data:
         shuffle: true
       reward:
         type: math
-        arguments: {}
-        headers: {}
-        retries: 3
-        parts: []
         skipSpecialTokens: true
-        requireFinished: false
         acceptThreshold: 1.0
         timeoutSeconds: 5.0
         workers: 2
         workerMemoryGib: 4.0
       algorithm:
         name: grpo
-        baseline: group
         maxIterations: 200
         promptsPerIteration: 1024
         updatesPerIteration: 4
         weights: prompt_mean
         maskTruncated: false
-        loss: clip
         clipLow: 0.2
         clipHigh: 0.2
         dualClip: 3.0
-        cispoCap: 5.0
         klCoefficient: 0.0
         replay:
           maxAge: 32
@@ -72,7 +62,6 @@ data:
         policy: gvm_paper
         schedule: two_stage
         samplesPerPrompt: 8.0
-        cost: generated
         groupSize: 8
         exploration: 0.1
         pilotSamples: 4
@@ -169,8 +158,6 @@ data:
         maxResponseTokens: 3072
         temperature: 1.0
         topP: 1.0
-        stop: []
-        stopTokenIds: []
         concurrency: 256
         requestTimeoutSeconds: 600.0
         requestRetries: 3
@@ -224,7 +211,6 @@ data:
         adamBetas:
         - 0.9
         - 0.999
-        adamEpsilon: 1.0e-08
         maxGradNorm: 1.0
         microBatchTokens: 16384
         gradientCheckpointing: false
@@ -263,9 +249,7 @@ data:
           promptField: prompt
           answerField: answer
           name: math500
-          rewards: []
           samples: 1
-          passAt: []
           temperature: 0.0
           topP: 1.0
           maxResponseTokens: 4096
@@ -477,7 +461,6 @@ spec:
   - name: http
     port: 8000
     targetPort: 8000
-    appProtocol: tcp
   clusterIP: None
   publishNotReadyAddresses: false
 ---
@@ -503,11 +486,9 @@ spec:
   - name: rendezvous
     port: 29500
     targetPort: 29500
-    appProtocol: tcp
   - name: weights
     port: 8001
     targetPort: 8001
-    appProtocol: tcp
   clusterIP: None
   publishNotReadyAddresses: true
 ---
@@ -536,8 +517,6 @@ spec:
       gvm.rlhflow.dev/job: math-7b
   template:
     metadata:
-      annotations:
-        kubectl.kubernetes.io/default-container: allocator
       labels:
         app.kubernetes.io/name: gvm
         app.kubernetes.io/instance: math-7b
@@ -547,7 +526,7 @@ spec:
     spec:
       containers:
       - name: allocator
-        image: gvm-allocator:0.4.0
+        image: gvm-allocator:0.3.0
         command:
         - python
         - -m
@@ -610,12 +589,12 @@ spec:
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile:
-          type: RuntimeDefault
         runAsUser: 1000
         runAsGroup: 1000
         fsGroup: 1000
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile:
+          type: RuntimeDefault
       volumes:
       - name: run
         persistentVolumeClaim:
@@ -648,15 +627,14 @@ spec:
       gvm.rlhflow.dev/job: math-7b
   template:
     metadata:
-      annotations:
-        kubectl.kubernetes.io/default-container: vllm
-        prometheus.io/scrape: 'true'
       labels:
         app.kubernetes.io/name: gvm
         app.kubernetes.io/instance: math-7b
         app.kubernetes.io/component: rollout
         app.kubernetes.io/managed-by: gvm-operator
         gvm.rlhflow.dev/job: math-7b
+      annotations:
+        prometheus.io/scrape: 'true'
     spec:
       containers:
       - name: vllm
@@ -777,12 +755,12 @@ spec:
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile:
-          type: RuntimeDefault
         runAsUser: 1000
         runAsGroup: 1000
         fsGroup: 1000
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile:
+          type: RuntimeDefault
       volumes:
       - name: run
         persistentVolumeClaim:
@@ -834,10 +812,6 @@ spec:
   backoffLimit: 0
   template:
     metadata:
-      annotations:
-        kubectl.kubernetes.io/default-container: learner
-        karpenter.sh/do-not-disrupt: 'true'
-        cluster-autoscaler.kubernetes.io/safe-to-evict: 'false'
       labels:
         app.kubernetes.io/name: gvm
         app.kubernetes.io/instance: math-7b
@@ -848,14 +822,12 @@ spec:
     spec:
       containers:
       - name: learner
-        image: gvm-cuda:0.4.0
+        image: gvm-trainer:0.3.0
         command:
         - python
         - -m
         - gvm_trainer.launch
         env:
-        - name: GVM_LOG_DIR
-          value: /gvm/run/math-7b/logs
         - name: GVM_JOB_FILE
           value: /gvm/job/job.yaml
         - name: GVM_RUN_DIR
@@ -918,12 +890,12 @@ spec:
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile:
-          type: RuntimeDefault
         runAsUser: 1000
         runAsGroup: 1000
         fsGroup: 1000
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile:
+          type: RuntimeDefault
       volumes:
       - name: run
         persistentVolumeClaim:

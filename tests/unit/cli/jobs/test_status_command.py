@@ -224,7 +224,8 @@ def test_json_is_one_line_that_holds_what_the_table_and_the_detail_show(api: Api
     assert one["events"] == []
     assert one["next"] == [
         "LearnerRunning: it used more memory than spec.learner.resources.limits.memory: raise that limit, "
-        "or lower learner.microBatchTokens"
+        "or lower learner.microBatchTokens; "
+        "suspend the job for such a change, and resume it"
     ]
 
 
