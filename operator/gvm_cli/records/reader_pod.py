@@ -33,7 +33,7 @@ def images_of(resource: Mapping[str, Any]) -> Images | None:
     """The allocator's image, if the caller's environment or the job's resource names it."""
     status = resource.get("status") or {}
     image = os.environ.get(IMAGE) or status.get("allocatorImage") or resource["spec"].get("allocator", {}).get("image")
-    return Images(allocator=image, pull_secrets=tuple(status.get("imagePullSecrets") or ())) if image else None
+    return Images(allocator=image, pull_secrets=tuple(status.get("pullSecrets") or ())) if image else None
 
 
 def images_in(learners: Sequence[Manifest]) -> Images | None:

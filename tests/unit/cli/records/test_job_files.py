@@ -62,7 +62,7 @@ class Cluster:
         job = new_job("sums", **spec or {})
         job["metadata"] |= {"namespace": "research", "uid": "u-1"}
         usual = {"phase": "Failed", "message": "out of disk", "startTime": "2026-01-01T00:00:00Z"}
-        job["status"] = usual | {"allocatorImage": "team/allocator:1", "imagePullSecrets": ["pull"]} | (status or {})
+        job["status"] = usual | {"allocatorImage": "team/allocator:1", "pullSecrets": ["pull"]} | (status or {})
         (self.folder / "state.json").write_text(json.dumps({"job": job, "allocator": False} | state))
 
     def calls(self, verb):
