@@ -25,14 +25,18 @@ spec:
     samplesPerPrompt: 0.125                # on average: 128 samples per iteration
     maxSamples: 8                           # per prompt and iteration
   rollout:
+    resources: {requests: {cpu: 500m, memory: 2Gi}, limits: {memory: 4Gi}}
     replicas: 1
     env:
     - {name: OMP_NUM_THREADS, value: "1"}   # more threads do not help such a small model
     maxResponseTokens: 45                   # five steps such as 23+35=58, and the end
   learner:
+    resources: {requests: {cpu: 500m, memory: 2Gi}, limits: {memory: 3Gi}}
     learningRate: 2.0e-4
     zeroStage: 2
     microBatchTokens: 8192
+  allocator:
+    resources: {requests: {cpu: 100m, memory: 256Mi}, limits: {memory: 1Gi}}
   evaluation:
     everyIterations: 4
     datasets:

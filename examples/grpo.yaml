@@ -32,6 +32,7 @@ spec:
     replicas: 2
     maxResponseTokens: 3072
     resources:
+      requests: {cpu: 4, memory: 32Gi}
       limits: {nvidia.com/gpu: 1}
   learner:
     processesPerNode: 2

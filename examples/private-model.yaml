@@ -27,10 +27,11 @@ spec:
     samplesPerPrompt: 0.5                   # on average
   rollout:
     replicas: 2
-    image: registry.example.com/gvm-rollout:0.3.0
+    image: registry.example.com/gvm-cuda:0.4.0
     imagePullSecrets:
     - name: images
     resources:
+      requests: {cpu: 4, memory: 32Gi}
       limits: {nvidia.com/gpu: 1}
     env:
     - {name: HF_HUB_OFFLINE, value: "1"}    # servers need nothing from the hub
@@ -40,10 +41,11 @@ spec:
     volumeMounts: &at-models
     - {name: models, mountPath: /models, readOnly: true}
   learner:
-    image: registry.example.com/gvm-trainer:0.3.0
+    image: registry.example.com/gvm-cuda:0.4.0
     imagePullSecrets:
     - name: images
     resources:
+      requests: {cpu: 4, memory: 32Gi}
       limits: {nvidia.com/gpu: 1}
     gradientCheckpointing: true
     env:

@@ -24,13 +24,17 @@ spec:
     policy: gvm
     samplesPerPrompt: 0.125                 # on average: 128 samples per iteration
   rollout:
+    resources: {requests: {cpu: 500m, memory: 2Gi}, limits: {memory: 4Gi}}
     replicas: 1
     env:
     - {name: OMP_NUM_THREADS, value: "1"}   # more threads do not help such a small model
     maxResponseTokens: 12
   learner:
+    resources: {requests: {cpu: 500m, memory: 2Gi}, limits: {memory: 3Gi}}
     learningRate: 1.0e-4
     microBatchTokens: 8192
+  allocator:
+    resources: {requests: {cpu: 100m, memory: 256Mi}, limits: {memory: 1Gi}}
   evaluation:
     everyIterations: 8
     datasets:

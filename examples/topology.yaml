@@ -25,6 +25,7 @@ spec:
   rollout:
     replicas: 8
     resources:
+      requests: {cpu: 8, memory: 64Gi}
       limits: {nvidia.com/gpu: 2}
   learner:
     replicas: 4
@@ -33,6 +34,7 @@ spec:
     gradientCheckpointing: true
     microBatchTokens: 98304                 # large, because the nodes exchange the whole model for each
     resources:
+      requests: {cpu: 32, memory: 256Gi}
       limits: {nvidia.com/gpu: 8}
     affinity:
       podAffinity:

@@ -75,6 +75,8 @@ def schema() -> Schema:
         "required": ["spec"],
         "properties": {"spec": structural(JobSpec.model_json_schema()), "status": without_defaults(status)},
     }
+    # Helm and Flux take a resource without a status for ready, but wait for one whose generation was not observed.
+    at(job, "status")["default"] = {"observedGeneration": -1}
     _admit_earlier_releases(job)
     for path, found in rules().items():
         at(job, path)["x-kubernetes-validations"] = [rule._asdict() for rule in found]
