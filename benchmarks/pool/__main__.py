@@ -17,6 +17,8 @@ from benchmarks.pool.recorded import PooledPrompt, read_pool
 from benchmarks.pool.tables import PRICES, RECORD, levers_table
 
 from gvm_api.cost import GPU_LIKE
+from gvm_trainer.trials.forecast import forecast
+from gvm_trainer.trials.pool import Pool
 
 
 def analysed(pool: Sequence[PooledPrompt]) -> dict[str, Any]:
@@ -33,8 +35,22 @@ def analysed(pool: Sequence[PooledPrompt]) -> dict[str, Any]:
         "norm_ratio": squares[~accepted].mean() / squares[accepted].mean(),
         "alike": designs.alike,
         "explained_by_predictor": 1 - errors[0] / errors[1],
+        "forecast": _forecast(pool, designs),
         "gains": {name: levers.gains(prices) for name, prices in PRICES.items()},
     }
+
+
+def _forecast(pool: Sequence[PooledPrompt], designs: Designs) -> dict[str, Any] | None:
+    """What `gvm probe` makes of the same samples."""
+    probed = Pool(
+        accepted=designs.accepted > 0,
+        response_tokens=designs.lengths,
+        prompt_tokens=designs.prompt_tokens[:, 0],
+        sketches=designs.scores,
+        features=np.stack([prompt.features for prompt in pool]),
+    )
+    found = forecast(probed, GPU_LIKE, family="raft")
+    return found and found.model_dump()
 
 
 def main() -> None:

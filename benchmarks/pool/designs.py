@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 import numpy as np
 from benchmarks.pool.recorded import PooledPrompt
+from scipy import stats  # type: ignore[import-untyped]  # has no type hints
 
 from gvm_api.cost import Prices
 
@@ -61,6 +62,17 @@ class Designs:
         gradients = self.accepted[..., None] * self.scores
         own, shared = _squared(gradients), _between_responses(gradients)
         return self._design(shared + (own - shared) / width, trained=self.accepted, width=width)
+
+    def averaged(self, width: int, rates: np.ndarray) -> Design:
+        """The mean score of the accepted ones among `width` responses, as in RAFT++, for prompts with these true rates.
+
+        That is another gradient. As in `chosen`, its signal is taken to be q for a prompt with an accepted response.
+        """
+        numbers = np.arange(1, width + 1)[:, None]
+        chances = stats.binom.pmf(numbers, width, rates)
+        noise = (chances * (self.alike + (1 - self.alike) / numbers)).sum(axis=0).mean() / rates.mean()
+        signal = (chances.sum(axis=0) * (1 - rates)).mean() / (rates * (1 - rates)).mean()
+        return Design(noise * self.raft().noise, self.raft(width).cost, np.full(len(rates), signal))
 
     def groups(self, width: int, mixed: np.ndarray) -> Design:
         """The leave-one-out estimate, which GRPO scales. Only the share `mixed` [m] of the groups is trained on."""

@@ -2,7 +2,9 @@
 
 A *ceiling* knows what a run cannot, such as the true acceptance rates. A *realised* gain knows only what was predicted
 from other prompts. Where a lever has a strength, such as how many prompts to skip, both take the best of a few on the
-pool itself, which flatters them a little.
+pool itself, which flatters them a little. The ceiling with G even knows the norms of the responses that it is scored on.
+Hidden states are paid for where they are read; baselines and early stopping predict from the prompt's length instead.
+Intervals keep all fits fixed, so they are somewhat too narrow.
 """
 
 from collections.abc import Iterable, Sequence
@@ -54,8 +56,8 @@ class Levers:
         own = np.ma.array(self._head_norms, mask=~accepted).mean(axis=1).filled(np.nan)
         self._own_norms = np.where(np.isnan(own), np.nanmean(own), own)
         self._predicted_norms = predictions.predicted_norms(features, own)
-        self._prefix_values = predictions.values(pool, self.rates, of_tokens=False)
-        self._token_values = predictions.values(pool, self.rates, of_tokens=True)
+        self._prefix_values = predictions.values(pool, self._free_rates, of_tokens=False)
+        self._token_values = predictions.values(pool, self._free_rates, of_tokens=True)
 
     def gains(self, prices: Prices) -> dict[str, Lever]:
         """All levers by name."""
@@ -63,7 +65,11 @@ class Levers:
         squares = (designs.scores**2).mean(axis=2)
         groups = {width: designs.groups(width, predictions.mixed_share(self._accepted, width)) for width in (4, 8)}
         levers: dict[str, tuple[Design | None, Design | None]] = {
-            **{f"RAFT, width {width}": (None, designs.raft(width)) for width in (2, 4, 8)},
+            **{f"sum of the accepted, width {width}": (None, designs.raft(width)) for width in (4, 8)},
+            **{
+                f"RAFT++, width {width}": (None, _mean(designs.averaged(width, p) for p in self._truths))
+                for width in (2, 4, 8)
+            },
             **{f"groups, width {width}": (None, design) for width, design in groups.items()},
             "prompts by p": self._choice(designs, one, one, is_weighted=True),
             "prompts by p and G": self._choice(designs, self._own_norms, self._predicted_norms, is_weighted=True),
@@ -72,10 +78,10 @@ class Levers:
                 None,
                 self._choice(designs, one, one, is_weighted=False, reads=False)[1],
             ),
-            "baseline p": (_mean(map(designs.with_baseline, self._truths)), designs.with_baseline(self.rates)),
+            "baseline p": (_mean(map(designs.with_baseline, self._truths)), designs.with_baseline(self._free_rates)),
             "baseline weighted": (
                 _mean(designs.with_baseline(self._weighted(squares, rates)) for rates in self._truths),
-                designs.with_baseline(self._weighted(self._head_norms, self.rates)),
+                designs.with_baseline(self._weighted(self._head_norms, self._free_rates)),
             ),
             "the same, thinned": (None, self._thinned(designs)),
             "baseline of the prefix": (None, self._control_variate(designs, self._prefix_values)),
@@ -125,13 +131,13 @@ class Levers:
             rewards=designs.accepted.ravel(),
             is_accepted=accepted.ravel(),
             shares=np.ones(accepted.size),
-            accept_rates=self.rates.repeat(accepted.shape[1]),
+            accept_rates=self._free_rates.repeat(accepted.shape[1]),
             scales=np.ones(accepted.size),
             lengths=np.stack(np.broadcast_arrays(designs.prompt_tokens, designs.lengths), axis=2).reshape(-1, 2),
             squares=self._head_norms.reshape(-1, 1),
         )
-        kept, shrunk = fit_thinning(seen, designs.prices).at(self.rates)
-        baseline = shrunk * self._weighted(self._head_norms, self.rates)
+        kept, shrunk = fit_thinning(seen, designs.prices).at(self._free_rates)
+        baseline = shrunk * self._weighted(self._head_norms, self._free_rates)
         return designs.with_baseline(baseline, kept=np.where(accepted, 1.0, kept[:, None]))
 
     def _control_variate(self, designs: Designs, values: Sequence[Sequence[np.ndarray]]) -> Design:

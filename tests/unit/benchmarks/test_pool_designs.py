@@ -46,6 +46,15 @@ def test_groups_of_any_width_follow_from_four_responses(width):
     assert enumerated().groups(width, np.ones(81)).noise.mean() == pytest.approx((estimates**2).mean())
 
 
+@pytest.mark.parametrize("width", [1, 2, 8])
+def test_the_mean_of_the_accepted_has_the_noise_and_the_signal_of_all_outcomes(width):
+    r, z = ACCEPTED[outcomes(width)], SCORES[outcomes(width)]
+    estimates = (r * z).sum(axis=1) / r.sum(axis=1).clip(min=1)
+    design = enumerated().averaged(width, np.full(81, 2 / 3))
+    assert design.noise.mean() == pytest.approx((estimates**2).mean())
+    assert design.signal.mean() == pytest.approx(estimates.mean() / (ACCEPTED * SCORES).mean())
+
+
 def test_skipping_prompts_or_responses_at_random_gains_nothing():
     designs, half = enumerated(), np.full(81, 0.5)
     plain = designs.raft().efficiency()
