@@ -307,6 +307,10 @@ spec:
                       required:
                       - name
                       - path
+                      x-kubernetes-validations:
+                      - rule: '!has(self.promptTemplate) || self.promptTemplate.matches(''[{][^{}]+[}]'')'
+                        message: promptTemplate contains no column; write {prompt}
+                          where the question should go
                     x-kubernetes-list-type: atomic
                   systemPrompt:
                     type: string
@@ -351,6 +355,13 @@ spec:
                 - rule: '!has(self.systemPrompt) || !self.systemPrompt.matches(''[\\x00-\\x08\\x0b\\x0c\\x0e-\\x1f]'')'
                   message: systemPrompt contains a control character; use single quotes
                     for text with \
+                - rule: self.path != '' || size(self.sources) > 0
+                  message: path is missing; add it, or sources
+                - rule: self.path == '' || size(self.sources) == 0
+                  message: path is not used next to sources; remove it
+                - rule: self.sources.all(a, self.sources.exists_one(b, a.name == b.name))
+                  message: sources use a name twice; give each source a different
+                    name
               reward:
                 type: object
                 description: How responses are judged.
@@ -582,9 +593,9 @@ spec:
                   requireFinished:
                     type: boolean
                     description: Reject a response that was cut off at the token limit,
-                      with the reward 0, in training and in evaluations. Set it if
-                      the reward takes the last number, which an unfinished response
-                      gets right by luck.
+                      in training and in evaluations. It gets the reward 0, or its
+                      own if that is negative. Set it if the reward takes the last
+                      number, which may be right by luck.
                     default: false
                   acceptThreshold:
                     type: number
@@ -2615,9 +2626,9 @@ spec:
                           maxLength: 40
                         rewards:
                           type: array
-                          description: 'Names of the `reward.parts` that judge this
-                            set. The first decides acceptance. Unset: those of its
-                            source, or all parts.'
+                          description: 'Names of the `reward.parts` for this set,
+                            as in a source. Only the first is asked, because it decides
+                            acceptance. Unset: that of its source, or reward.acceptBy.'
                           maxItems: 16
                           items:
                             type: string
@@ -2673,6 +2684,8 @@ spec:
                           && self.temperature > 0.0)'
                         message: 'samples at temperature 0 would all be the same;
                           set a temperature above 0, or samples: 1'
+                      - rule: self.passAt.all(k, k <= self.samples)
+                        message: passAt is more than samples; raise samples
                     x-kubernetes-list-type: map
                     x-kubernetes-list-map-keys:
                     - name
@@ -2693,6 +2706,13 @@ spec:
                         description: Stop after this many evaluations in a row without
                           a new best accuracy.
                         minimum: 1
+                    x-kubernetes-validations:
+                    - rule: has(self.atAccuracy) || has(self.patience)
+                      message: atAccuracy and patience are both missing; add one of
+                        them
+                x-kubernetes-validations:
+                - rule: '!has(self.stop) || size(self.datasets) > 0'
+                  message: stop needs an accuracy; add a set to datasets
               storage:
                 type: object
                 description: Where checkpoints, samples and metrics are kept.
@@ -2746,7 +2766,8 @@ spec:
                     type: string
                     description: 'What happens to the created claim when the job is
                       deleted. Delete: it is deleted, with all checkpoints. Retain:
-                      it stays until you delete it.'
+                      it stays until you delete it. Can be set to Retain at any time,
+                      also after the job has ended.'
                     enum:
                     - Delete
                     - Retain
@@ -2827,9 +2848,9 @@ spec:
                 properties:
                   backoffLimit:
                     type: integer
-                    description: How many times the learner may be restarted before
-                      a failure ends the job. Pods that are deleted, or that Kubernetes
-                      removes, e.g. from a drained node, do not end it.
+                    description: How many times the learner may be restarted after
+                      failures of its own. Pods that are deleted, or that Kubernetes
+                      removes, e.g. from a drained node, do not count.
                     minimum: 0
                     maximum: 1000
                     default: 3
@@ -2903,6 +2924,21 @@ spec:
             - model
             - dataset
             x-kubernetes-validations:
+            - rule: self.dataset.sources.all(s, s.rewards.all(name, self.reward.parts.exists(part,
+                part.name == name)))
+              message: dataset.sources have rewards that are not in reward.parts;
+                write names of parts
+            - rule: self.evaluation.datasets.all(s, s.rewards.all(name, self.reward.parts.exists(part,
+                part.name == name)))
+              message: evaluation.datasets have rewards that are not in reward.parts;
+                write names of parts
+            - rule: self.evaluation.datasets.all(d, !has(d.source) || self.dataset.sources.exists(s,
+                s.name == d.source))
+              message: evaluation.datasets have a source that is not in dataset.sources;
+                write the name of one
+            - rule: '!has(self.evaluation.stop) || self.storage.keepBest'
+              message: 'evaluation.stop names the best checkpoint, which is not kept;
+                set storage.keepBest: true'
             - rule: '!has(self.storage.mirror) || !self.learner.env.exists(e, e.name
                 in [''AWS_SECRET_ACCESS_KEY'', ''AWS_SESSION_TOKEN'', ''AWS_TOKEN'',
                 ''AWS_CONTAINER_AUTHORIZATION_TOKEN'', ''GOOGLE_SERVICE_ACCOUNT_KEY'',
@@ -3101,7 +3137,9 @@ spec:
                     type:
                       type: string
                       description: Accepted, Created, RolloutReady, AllocatorReady,
-                        LearnerRunning, RewardJudging, Suspended, Complete or Failed.
+                        LearnerRunning, LearnerWarning, RewardJudging, EnvironmentWorking,
+                        Mirrored, Suspended, Complete or Failed. Ready, Reconciling
+                        and Stalled summarise them.
                     status:
                       type: string
                       description: Whether the condition holds.
@@ -3134,6 +3172,7 @@ spec:
               observedGeneration:
                 type: integer
                 description: metadata.generation of the job that this status describes.
+                  -1 until an operator has seen the job.
               progress:
                 type: object
                 description: Training progress.
@@ -3219,6 +3258,20 @@ spec:
               restarts:
                 type: integer
                 description: How often the learner has been restarted.
+              disruptions:
+                type: integer
+                description: Restarts that do not count towards backoffLimit, because
+                  a pod was deleted or removed from its node.
+              allocatorImage:
+                type: string
+                description: The allocator's image, with which `gvm report` reads
+                  the volume after the job has ended.
+              pullSecrets:
+                type: array
+                description: The operator's Secrets for pulling that image.
+                items:
+                  type: string
+                x-kubernetes-list-type: atomic
               checkpoints:
                 type: string
                 description: 'Where to find the checkpoints: the volume and the directory
@@ -3310,6 +3363,8 @@ spec:
                   summary:
                     type: string
                     description: ready/desired, for kubectl's table.
+            default:
+              observedGeneration: -1
         x-kubernetes-validations:
         - rule: size(self.metadata.name) <= 36 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
           message: metadata.name is not valid; use at most 36 lower-case letters,
