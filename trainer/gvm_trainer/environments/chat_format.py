@@ -128,9 +128,11 @@ class ChatFormat:
                 return _checked(parsed, ending)
         return {"role": "assistant", "content": text.removesuffix(ending)}
 
-    def decode(self, token_ids: Sequence[int]) -> str:
-        """The text of tokens, including the special ones."""
-        return str(self._tokenizer.decode(list(token_ids), clean_up_tokenization_spaces=False))
+    def decode(self, token_ids: Sequence[int], *, is_plain: bool = False) -> str:
+        """The text of tokens. Plain text leaves out the special ones."""
+        return str(
+            self._tokenizer.decode(list(token_ids), skip_special_tokens=is_plain, clean_up_tokenization_spaces=False)
+        )
 
     def is_special(self, token_id: int) -> bool:
         """Whether a token is a special one, such as those that end a turn."""

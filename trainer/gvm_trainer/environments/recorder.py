@@ -78,7 +78,7 @@ class Recorder:
 
     @property
     def transcript(self) -> str:
-        """The text of all turns, and of what lies between them."""
+        """The text of all turns, and of what lies between them, without special tokens."""
         return "".join(self._said)
 
     def may_go_on(self) -> bool:
@@ -127,13 +127,13 @@ class Recorder:
         if self._parts:
             self.messages += new
             self._num_tool_tokens += len(context.token_ids) if part.messages else 0
-            self._said.append(context.text if part.messages else "\n")
+            self._said.append(self._chat.decode(context.token_ids, is_plain=True) if part.messages else "\n")
         if not part.messages:
             self._parts.append(part)
         part.append(context.token_ids, completion)
         part.messages = [*(messages[:-1] if messages[-1]["role"] == "assistant" else messages), message]
         self.messages.append(message)
-        self._said.append(self._chat.decode(completion.token_ids.tolist()))
+        self._said.append(self._chat.decode(completion.token_ids.tolist(), is_plain=True))
         self._room, self._last = room - len(completion.token_ids), (context, completion)
         self.num_turns += 1
         return Turn(message, completion.finish_reason != "stop", len(read), len(completion.token_ids))

@@ -157,7 +157,9 @@ def test_a_conversation_that_begins_with_the_prompt_is_an_ordinary_response() ->
     episode.turn(GO, episode.turn(GO, tools=()), {"role": "user", "content": "More."}, tools=())
     rollout = episode.rollout()
     assert rollout.starts == ()
-    assert episode.tokenizer.decode(rollout.token_ids) == episode.recorder.transcript
+    between = f"{END}\n<|im_start|>user\nMore.{END}\n<|im_start|>assistant\n"
+    assert episode.tokenizer.decode(rollout.token_ids) == f"One.{between}Two.{END}"
+    assert episode.recorder.transcript == "One.\nuser\nMore.\nassistant\nTwo."
 
 
 def test_a_rewritten_history_begins_a_new_part_and_an_earlier_one_can_go_on() -> None:
