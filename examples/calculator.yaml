@@ -30,14 +30,18 @@ spec:
     samplesPerPrompt: 0.25
     maxSamples: 8
   rollout:
+    resources: {requests: {cpu: 500m, memory: 2Gi}, limits: {memory: 4Gi}}
     replicas: 1
     env:
     - {name: OMP_NUM_THREADS, value: "1"}  # more threads do not help such a small model
     maxResponseTokens: 112                 # of a whole episode, with the calculator's results
   learner:
+    resources: {requests: {cpu: 500m, memory: 2Gi}, limits: {memory: 3Gi}}
     learningRate: 2.0e-4
     zeroStage: 2
     microBatchTokens: 8192
+  allocator:
+    resources: {requests: {cpu: 100m, memory: 256Mi}, limits: {memory: 1Gi}}
   evaluation:
     everyIterations: 5
     datasets:

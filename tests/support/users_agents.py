@@ -46,6 +46,11 @@ class Agent:
     async def together(self, messages: list[Any]) -> float:
         return len(await asyncio.gather(*(self.ask(messages) for _ in range(3))))
 
+    async def lose_patience(self, messages: list[Any]) -> float:
+        """Sends what the client sends when it repeats a request that took too long."""
+        first, again = [await self.ask(messages, extra_headers={"x-stainless-retry-count": count}) for count in "01"]
+        return float(first == again)
+
     async def insist(self, messages: list[Any]) -> None:
         while True:
             messages += [(await self.ask(messages)).message, {"role": "user", "content": "Again."}]

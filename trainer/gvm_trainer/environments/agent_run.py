@@ -31,7 +31,7 @@ class AgentRun:
 
     async def play(self, worker: Worker, recorder: Recorder) -> tuple[float | None, dict[str, Any]]:
         """See `Entrance.play`."""
-        data = {"messages": list(recorder.prompt.messages), **recorder.prompt.row}
+        data = {**recorder.prompt.row, "messages": list(recorder.prompt.messages)}
         with self.endpoint.episode() as (key, requests):
             call = worker.call("run", data, self.endpoint.url, key, recorder.seed, seconds=math.inf)
             run = asyncio.create_task(call)

@@ -110,10 +110,10 @@ class ChatFormat:
         if not whole.startswith(before):
             return None
         text = whole[len(before) :]
-        if last_token not in self._special:  # the turn was cut, and the template has to end it
-            text = self._end_of_turn + text
-        elif not before.endswith(self._special[last_token]):  # some models stop on the next message's first token
-            text = text.removeprefix(self._special[last_token])
+        last = self._special.get(last_token)
+        if not (last and before.endswith(last)):
+            # Some models stop on the next message's first token. Otherwise the turn was cut, and has to be ended.
+            text = text.removeprefix(last) if last and text.startswith(last) else self._end_of_turn + text
         # Behind a special token, because some tokenizers put a space before the start of a text.
         anchor = next(iter(self._special.values()), "")
         return Rendered(text.replace(_BREAK, ""), self._encode(anchor + text)[bool(anchor) :])
@@ -133,10 +133,6 @@ class ChatFormat:
         return str(
             self._tokenizer.decode(list(token_ids), skip_special_tokens=is_plain, clean_up_tokenization_spaces=False)
         )
-
-    def is_special(self, token_id: int) -> bool:
-        """Whether a token is a special one, such as those that end a turn."""
-        return token_id in self._special
 
     def shortened(self, message: Message) -> Message:
         """The message itself, unless it is a tool's result with more than `maxToolResultTokens`."""

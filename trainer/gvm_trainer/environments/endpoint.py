@@ -48,7 +48,7 @@ class _Message(BaseModel):
 
     def for_templates(self, names: dict[str, str]) -> Message:
         """The message as chat templates take it. `names` has the tool's name for the ID of each call."""
-        content = "".join(part.text for part in self.content) if isinstance(self.content, list) else self.content
+        content = "\n".join(part.text for part in self.content) if isinstance(self.content, list) else self.content
         message: Message = {"role": "system" if self.role == "developer" else self.role, "content": content or ""}
         if self.reasoning_content:
             message["reasoning_content"] = self.reasoning_content
@@ -114,7 +114,8 @@ class Endpoint:
 
     def __init__(self, url: str) -> None:
         self.url = url
-        self._episodes: dict[str, asyncio.Queue[Asked]] = {}
+        self._episodes: dict[str, tuple[asyncio.Queue[Asked], dict[int, Asked]]] = {}
+        """By key: the waiting requests, and those that get a turn by the hash of their body."""
 
     @classmethod
     @asynccontextmanager
@@ -143,7 +144,7 @@ class Endpoint:
     def episode(self) -> Iterator[tuple[str, asyncio.Queue[Asked]]]:
         """A key that is valid in this block, and the requests that come with it."""
         key = f"episode-{secrets.token_hex(16)}"
-        requests = self._episodes[key] = asyncio.Queue(_MOST_WAITING)
+        requests, _ = self._episodes[key] = asyncio.Queue(_MOST_WAITING), {}
         try:
             yield key, requests
         finally:
@@ -160,20 +161,29 @@ class Endpoint:
                     return _error(413, Refusal(f"the request has more than {_MOST_BYTES // 2**20} MiB"))
         except ClientDisconnect:  # its process was killed
             return _error(400, Refusal("the request is incomplete"))
-        requests = self._episodes.get(request.headers.get("authorization", "").removeprefix("Bearer "))
-        if requests is None:
+        episode = self._episodes.get(request.headers.get("authorization", "").removeprefix("Bearer "))
+        if episode is None:
             return _error(401, Refusal("no running episode has this key; use the api_key of run()", "invalid_api_key"))
+        (requests, latest), name = episode, hash(bytes(body))
+        # A client that gave up waiting for a long turn gets that turn, so that none is trained on that nobody saw.
+        is_repeated = request.headers.get("x-stainless-retry-count", "0") != "0" and name in latest
         try:
-            asked = Asked(ChatRequest.model_validate_json(body), asyncio.get_running_loop().create_future())
-            requests.put_nowait(asked)
+            if not is_repeated:
+                asked = Asked(ChatRequest.model_validate_json(body), asyncio.get_running_loop().create_future())
+                requests.put_nowait(asked)
+                latest[name] = asked
         except ValidationError as error:
             fault = error.errors(include_url=False)[-1]
             place = ".".join(map(str, fault["loc"])) or "the body"
             return _error(400, Refusal(f"{place}: {fault['msg']}, not {str(fault['input'])[:80]!r}"))
         except asyncio.QueueFull:
             return _error(429, Refusal(f"{_MOST_WAITING} requests of this episode are waiting", "rate_limit_exceeded"))
+        asked = latest[name]
         answer = await asyncio.shield(asked.answer)
-        return _error(400, answer) if isinstance(answer, Refusal) else _answer(asked.request, answer)
+        if isinstance(answer, Refusal):
+            latest.pop(name, None)
+            return _error(400, answer)
+        return _answer(asked.request, answer)
 
 
 class _Server(uvicorn.Server):

@@ -199,7 +199,7 @@ def _accepted(function: Callable[..., Any], keywords: dict[str, Any]) -> dict[st
 def _as_text(value: Any) -> str | None:
     """Text, or the text of a list of parts such as {"type": "text", "text": "…"}. Otherwise None."""
     if isinstance(value, list) and value and all(isinstance(p, dict) and p.get("type") == "text" for p in value):
-        return "".join(str(part.get("text", "")) for part in value)
+        return "\n".join(str(part.get("text", "")) for part in value)
     return value if isinstance(value, str) else None
 
 

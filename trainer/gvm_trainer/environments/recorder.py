@@ -65,7 +65,8 @@ class Recorder:
         self._max_turns, self._max_prompt_tokens = spec.environment.max_turns, spec.dataset.max_prompt_tokens
         self._parts: list[_Part] = []
         self._room = generate.max_tokens
-        self._last: tuple[Rendered, Completion] | None = None
+        self._last: tuple[Rendered, Completion, bool] | None = None
+        """What the last turn followed, that turn, and whether its last token is part of its text."""
         self._said: list[str] = []
         self._num_calls = self._num_tool_tokens = 0
         self.messages: list[Message] = []
@@ -122,6 +123,7 @@ class Recorder:
         read = (*part.token_ids, *context.token_ids)
         drawn = await self._generate(read, _turn_seed(self.seed, self.num_turns), min(room, max_tokens or room))
         completion = self._until(stop, drawn)
+        ends_in_text = completion is not drawn or drawn.finish_reason != "stop"
         message = self._message(completion, context, tools if reads_calls else (), stop)
 
         if self._parts:
@@ -134,7 +136,7 @@ class Recorder:
         part.messages = [*(messages[:-1] if messages[-1]["role"] == "assistant" else messages), message]
         self.messages.append(message)
         self._said.append(self._chat.decode(completion.token_ids.tolist(), is_plain=True))
-        self._room, self._last = room - len(completion.token_ids), (context, completion)
+        self._room, self._last = room - len(completion.token_ids), (context, completion, ends_in_text)
         self.num_turns += 1
         return Turn(message, completion.finish_reason != "stop", len(read), len(completion.token_ids))
 
@@ -147,11 +149,10 @@ class Recorder:
         starts = np.cumsum([0, *(len(part.token_ids) for part in self._parts)])[:-1] - skipped
         said, is_cut_off, version = "", True, 0
         if self._last is not None:
-            context, last = self._last
+            context, last, ends_in_text = self._last
             is_cut_off, version = last.finish_reason != "stop", last.policy_version
             before = replace(self.prompt, text=context.text, token_ids=tuple(context.token_ids))
-            ids = last.token_ids.tolist()
-            said = text.decode(before, ids, is_cut_off=is_cut_off or not self._chat.is_special(ids[-1]))
+            said = text.decode(before, last.token_ids.tolist(), is_cut_off=ends_in_text)
         return Rollout(
             prompt_id=self.prompt.id,
             token_ids=np.array(token_ids[skipped:], np.int32),

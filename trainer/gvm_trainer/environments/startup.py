@@ -76,4 +76,4 @@ async def _print_import_error(spec: JobSpec) -> None:
 
 
 if __name__ == "__main__":
-    asyncio.run(_print_import_error(JobSpec.model_validate_json(sys.argv[1])))
+    asyncio.run(_print_import_error(JobSpec.model_validate_json(sys.stdin.read())))

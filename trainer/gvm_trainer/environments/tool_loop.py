@@ -9,6 +9,7 @@ from gvm_trainer.environments.chat_format import Message, Tools
 from gvm_trainer.environments.episodes import named
 from gvm_trainer.environments.hosted import ROUTE_COLUMN
 from gvm_trainer.environments.recorder import Recorder
+from gvm_trainer.prompts.prefill import without_prefill
 from gvm_trainer.workers.text import CallError
 from gvm_trainer.workers.worker import Worker
 
@@ -37,12 +38,12 @@ class ToolLoop:
         row = dict(recorder.prompt.row)
         route = None if None in self._tools else self._route(row.pop(ROUTE_COLUMN, None))
         observation = await step("reset", "reset", route, row, recorder.seed)
-        *before, last = recorder.prompt.messages
-        messages: list[Message] = [*before, last | {"content": last["content"] + observation}]
+        (*before, last), prefill = without_prefill(list(recorder.prompt.messages))
+        messages: list[Message] = [*before, last | {"content": last["content"] + observation}, *prefill]
         while turn := await recorder.turn(messages, self._tools[route]):
             if not (turn.message.get("tool_calls") and recorder.may_go_on()):
                 break
-            messages.append(turn.message)
+            messages = [*without_prefill(messages)[0], turn.message]  # a parsed turn includes its prefill
             for call in turn.message["tool_calls"]:
                 name = call["function"]["name"]
                 result, fault = await step(name, "call", name, call["function"]["arguments"])

@@ -4,6 +4,7 @@ import asyncio
 import os
 from collections.abc import Iterator
 from contextlib import AsyncExitStack, contextmanager
+from dataclasses import replace
 from typing import Any
 
 import psutil
@@ -153,7 +154,6 @@ def test_a_tool_that_fails_costs_only_its_own_episode(tools: Player) -> None:
         "__import__('ctypes').PyDLL(None).sleep(600)": ("timeout", "took longer than 3 s"),  # blocks all threads
         "os._exit(3)": ("error", "crashed its worker with exit code 3"),
         "os.kill(os.getpid(), 9)": ("error", "crashed its worker with exit code -9"),
-        "(b'x' * 2**28, time.sleep(600))": ("error", "used more than the 0.25 GiB of environment.workerMemoryGib"),
     }
     found = tools.together(
         *(tools.episode(call("python", code=code)) for code in faults), *(tools.episode(*COUNTING) for _ in range(12))
@@ -218,7 +218,8 @@ def test_a_failure_of_the_servers_is_not_blamed_on_the_environment(
 
 
 @pytest.mark.parametrize(
-    ("does", "reward", "num_parts"), [("summarise", 1, 2), ("together", 3, 3), ("use_variables", 1, 1)]
+    ("does", "reward", "num_parts"),
+    [("summarise", 1, 2), ("together", 3, 3), ("use_variables", 1, 1), ("lose_patience", 1, 1)],
 )
 def test_an_episode_is_one_sample_whatever_the_agent_asks(
     agent: Player, does: str, reward: int, num_parts: int
@@ -274,16 +275,35 @@ def test_a_key_ends_with_its_episode(agent: Player) -> None:
     assert "AuthenticationError" in agent.play(does="use_an_old_key").message
 
 
-def test_a_dictionary_of_classes_is_chosen_from_by_a_column() -> None:
-    with player(**{"class": "users_tools:BOTH"}) as both:
-        assert both.play(*COUNTING, environment="counter").outcome == "accepted"
-        both.play(environment="riddle")
-        assert "Go. What has keys?" in both.policy.read()
-        assert "step" not in both.policy.read()
-        assert (
-            "has no entry 'maze'; column environment must have one of counter, riddle"
-            in both.play(environment="maze").message
-        )
+@pytest.fixture(scope="module")
+def both() -> Iterator[Player]:
+    with player(stepTimeoutSeconds=60, **{"class": "users_tools:BOTH"}) as found:
+        yield found
+
+
+def test_a_tool_that_takes_too_much_memory_is_killed(both: Player) -> None:
+    rollout = both.play(call("python", code="b'x' * 2**28, time.sleep(600)"), environment="counter")
+    assert rollout.message.endswith("BOTH.python used more than the 0.25 GiB of environment.workerMemoryGib")
+
+
+def test_a_prefill_stays_the_beginning_of_the_first_turn(both: Player) -> None:
+    prompt = prompt_of(both.tokenizer, environment="counter", on_reset="' Count.'")
+    prompt = replace(prompt, messages=[*prompt.messages, {"role": "assistant", "content": "Well. "}])
+    policy = Scripted(both.tokenizer, COUNTING)
+    rollout = both.runner.run(both.environment.rollout(prompt, policy, seed=0))
+    assert policy.read(0).endswith("Go. Count.<|im_end|>\n<|im_start|>assistant\nWell. ")
+    assert (rollout.outcome, rollout.starts) == ("accepted", (0,))
+
+
+def test_a_dictionary_of_classes_is_chosen_from_by_a_column(both: Player) -> None:
+    assert both.play(*COUNTING, environment="counter").outcome == "accepted"
+    both.play(environment="riddle")
+    assert "Go. What has keys?" in both.policy.read()
+    assert "step" not in both.policy.read()
+    assert (
+        "has no entry 'maze'; column environment must have one of counter, riddle"
+        in both.play(environment="maze").message
+    )
 
 
 @pytest.mark.parametrize(

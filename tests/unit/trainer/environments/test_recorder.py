@@ -189,6 +189,13 @@ def test_a_turn_that_the_agent_cut_is_ended_by_the_template_and_calls_nothing() 
     assert episode.rollout().finish_reason == "stop"
 
 
+def test_a_turn_that_stopped_on_another_special_token_is_ended_by_the_template() -> None:
+    episode = Episode("One.", tokenizer=tokenizer_with(special=("<|im_start|>", END, "<|endoftext|>")))
+    episode.turn(GO, episode.turn(GO, tools=()), GO, tools=())
+    assert f"One.<|endoftext|>{END}\n<|im_start|>user" in episode.policy.read()
+    assert episode.rollout().text == "One."
+
+
 def test_a_turn_ends_with_the_token_that_completes_a_stop_text() -> None:
     episode = Episode("Act.\nSeen: lies")
     assert episode.turn(GO, tools=(), stop=["lies", "\nSeen:"])["content"] == "Act."
