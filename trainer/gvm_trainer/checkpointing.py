@@ -40,7 +40,15 @@ async def prepare(job: GVMTrainingJob, run_dir: Path, checkpoints: Checkpoints) 
     """
     with as_invalid_input():
         bucket = job.spec.storage.mirror and connect(job.spec.storage.mirror)
-    damaged = checkpoints.set_damaged_aside()
+    try:
+        damaged = checkpoints.set_damaged_aside()
+    except InvalidInputError:
+        if bucket is None:
+            raise
+        warning = await restore(bucket, job, run_dir, checkpoints)
+        if checkpoints.latest() is None:
+            raise
+        return "; ".join(filter(None, ["all checkpoints were damaged, so the run continues from the mirror", warning]))
     if bucket is None or checkpoints.latest() is not None:
         return damaged
     return await restore(bucket, job, run_dir, checkpoints)

@@ -14,6 +14,7 @@ from gvm_api import yaml_format
 from gvm_api.load import InvalidJobError, validate_job
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec.mirror import MirrorSpec
+from gvm_trainer.checkpointing import prepare
 from gvm_trainer.mirror import uploading
 from gvm_trainer.mirror.bucket import MirrorError, check_credentials, connect, part_bytes
 from gvm_trainer.termination import InvalidInputError
@@ -106,20 +107,48 @@ def test_a_run_does_not_start_over_because_all_checkpoints_are_damaged(run_in, s
         run_in("b").restore()
 
 
-def test_another_job_s_run_is_neither_resumed_nor_taken_over(run_in):
-    first = finished(run_in("a"), 1)
-    with pytest.raises(InvalidInputError, match=r"holds a run whose spec\.algorithm\.seed is 0, not 7; change"):
-        run_in("b", {"spec/algorithm/seed": 7}).restore()
-    finished(first, 2)
+@pytest.mark.parametrize(
+    ("field", "value"), [("algorithm.seed", 7), ("learner.learningRate", 0.5), ("reward.acceptThreshold", 0.25)]
+)
+def test_the_run_of_another_job_in_a_sweep_is_not_resumed(run_in, field, value):
+    finished(run_in("a"), 1)
+    with pytest.raises(InvalidInputError, match=rf"holds a run whose spec\.{field} is .*, not {value}; change"):
+        run_in("b", {f"spec/{field.replace('.', '/')}": value}).restore()
 
 
 def test_a_run_that_continues_elsewhere_is_not_overwritten_by_its_predecessor(run_in, store):
     first = finished(run_in("a"), 1)
-    run_in("b").restore()
+    run_in("mistaken").restore()  # and then fails to load the checkpoint
+    finished(first, 2)
+    second = run_in("b")
+    second.restore()
+    second.finish()
     with pytest.raises(MirrorError, match="another run has begun or continued in file://"):
-        finished(first, 2)
-    assert "iteration-000002" not in checkpoint_names(store)
+        finished(first, 3)
+    assert "iteration-000003" not in checkpoint_names(store)
     assert first.uploader.state().message == first.troubles[-1] != ""
+    (store / ".owner").unlink()
+    first.finish()
+    assert "iteration-000003" in checkpoint_names(store)
+
+
+def test_a_store_that_cannot_keep_up_gets_the_newest_and_the_best(run_in, store):
+    run = run_in("a")
+    for iteration in (1, 2, 3):
+        run.train(iteration, best=1)
+    run.uploader.wake()
+    asyncio.run(run.uploader._pass())
+    assert checkpoint_names(store) == ["iteration-000001", "iteration-000003"]
+    shutil.rmtree(store / "checkpoints/iteration-000001")
+    assert run_in("b").restore().startswith("the best checkpoint, iteration-000001, had not been uploaded")
+
+
+def test_checkpoints_that_are_damaged_on_the_volume_come_from_the_mirror(run_in):
+    run = finished(run_in("a"), 1)
+    weights = run.path / "checkpoints/iteration-000001/state/weights"
+    weights.write_bytes(b"rot")
+    assert asyncio.run(prepare(run.job, run.path, run.checkpoints)).endswith("continues from the mirror")
+    assert weights.read_bytes() == b"weights"
 
 
 def test_a_checkpoint_is_not_deleted_while_it_is_uploaded(run_in):

@@ -70,7 +70,7 @@ class Checkpoints:
         self._run = RunDirectory(run_dir)
         self.root = self._run.checkpoints
         self.keep_last, self.keep_best = keep_last, keep_best
-        self._best: int | None = None
+        self.best: int | None = None
         self._held: set[int] = set()
         self._pruning = threading.Lock()
 
@@ -174,12 +174,8 @@ class Checkpoints:
         return list(self._run.find_checkpoints())
 
     def prune(self, best: int | None) -> None:
-        """Delete all but the newest checkpoints and that of the best iteration, as the job says."""
-        self._best = best
-        self.prune_again()
-
-    def prune_again(self) -> None:
-        """Delete those that were held when `prune` was called."""
+        """Delete all but the newest checkpoints, that of the best iteration as the job says, and held ones."""
+        self.best = best
         with self._pruning:
             found = self._iterations()
             for iteration in set(found) - self.kept(found) - self._held:
@@ -187,7 +183,7 @@ class Checkpoints:
 
     def kept(self, iterations: Sequence[int]) -> set[int]:
         """Those of ascending iterations whose checkpoints the job wants to keep."""
-        return {*iterations[-self.keep_last :], *(each for each in iterations if self.keep_best and each == self._best)}
+        return {*iterations[-self.keep_last :], *(each for each in iterations if self.keep_best and each == self.best)}
 
     @asynccontextmanager
     async def held(self, iteration: int) -> AsyncIterator[bool]:

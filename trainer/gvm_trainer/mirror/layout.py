@@ -7,7 +7,7 @@ from pathlib import Path
 from gvm_trainer.checksums import SUMS
 
 OWNER = ".owner"
-"""A file with a random ID, in the run directory and in the mirror. Only the run whose ID is in the mirror writes it."""
+"""A file with a random ID. Only a run whose directory has the same ID as the mirror may write to it."""
 
 _RECORD = re.compile(
     r"job\.yaml|metrics\.jsonl|latest_samples\.json|[^./][^/]*-id|(plans|samples|tensorboard)(/[^./][^/]*)+"

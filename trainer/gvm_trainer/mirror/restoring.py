@@ -2,10 +2,12 @@
 
 import asyncio
 import logging
-import secrets
 from collections.abc import Mapping
 from pathlib import Path
 
+from pydantic.alias_generators import to_camel
+
+from gvm_api import changes
 from gvm_api.load import InvalidJobError, one_line, parse_job
 from gvm_api.recorded import resuming
 from gvm_api.run_directory import RunDirectory
@@ -15,16 +17,25 @@ from gvm_trainer.checkpoints.store import publish, unfinished
 from gvm_trainer.checksums import damage
 from gvm_trainer.mirror import layout
 from gvm_trainer.mirror.bucket import Bucket, MirrorError
-from gvm_trainer.storage import replace_text, writing
+from gvm_trainer.storage import writing
 from gvm_trainer.termination import InvalidInputError
 
 logger = logging.getLogger(__name__)
 
 _OWN_URL = "give each run its own url"
+_PROBE = ".probe"
+_MAY_DIFFER = (
+    *changes.ANY_TIME,
+    *changes.WHILE_SUSPENDED,
+    *("allocator", "evaluation", "managed_by", "storage", "weight_sync"),
+    *("algorithm.max_iterations", "learner.report_to", "rollout.colocate", "rollout.request_retries"),
+    *("dataset.path", "dataset.sources", "reward.workers", "reward.worker_memory_gib"),
+)
+"""What does not make a job another one, besides time limits and concurrency. Prompts are compared by their content."""
 
 
 async def restore(bucket: Bucket, job: GVMTrainingJob, run_dir: Path, checkpoints: Checkpoints) -> str:
-    """Take the mirror over, and copy its records, its newest intact checkpoint and the best one, if it has any.
+    """Copy the mirror's records, its newest intact checkpoint and the best one, if it has any.
 
     Returns:
         What the user should know, or an empty string.
@@ -36,11 +47,11 @@ async def restore(bucket: Bucket, job: GVMTrainingJob, run_dir: Path, checkpoint
     """
     try:
         sizes = await bucket.sizes()
-        if layout.complete_checkpoints(sizes):
-            await _check_same_job(bucket, job, sizes)
-        owner = secrets.token_hex(16)
-        replace_text(run_dir / layout.OWNER, owner)
-        await bucket.write(layout.OWNER, owner.encode())
+        await bucket.write(_PROBE, b"")  # keys that only read should not cost a whole run
+        await bucket.delete([_PROBE])
+        if not layout.complete_checkpoints(sizes):
+            return ""
+        await _check_same_job(bucket, job, sizes)
         return await _copy(bucket, RunDirectory(run_dir), checkpoints, sizes)
     except MirrorError as error:
         if error.is_lasting:
@@ -49,7 +60,6 @@ async def restore(bucket: Bucket, job: GVMTrainingJob, run_dir: Path, checkpoint
 
 
 async def _check_same_job(bucket: Bucket, job: GVMTrainingJob, sizes: Mapping[str, int]) -> None:
-    """The prompts are compared when the checkpoint is loaded."""
     if "job.yaml" not in sizes:
         return
     text = (await bucket.read("job.yaml")).decode(errors="replace")
@@ -58,26 +68,31 @@ async def _check_same_job(bucket: Bucket, job: GVMTrainingJob, sizes: Mapping[st
     except InvalidJobError as error:
         raise InvalidInputError(f"spec.storage.mirror.url: {error.problems[0]}; repair it, or {_OWN_URL}") from error
     before, now = _identity(started), _identity(resuming(job, started))
-    for field in (field for field in now if before[field] != now[field]):
+    for field in (field for field in before | now if before.get(field) != now.get(field)):
         raise InvalidInputError(
-            f"spec.storage.mirror.url: {bucket.url} holds a run whose {field} is {one_line(repr(before[field]), 100)}, "
-            f"not {one_line(repr(now[field]), 100)}; change that back to continue the run, or {_OWN_URL}"
+            f"spec.storage.mirror.url: {bucket.url} holds a run whose {field} is {_shown(before, field)}, "
+            f"not {_shown(now, field)}; change that back to continue the run, or {_OWN_URL}"
         )
+
+
+def _shown(values: Mapping[str, object], field: str) -> str:
+    return "unset" if values.get(field) is None else one_line(repr(values[field]), 100)
 
 
 def _identity(job: GVMTrainingJob) -> dict[str, object]:
     """What a checkpoint belongs to. The job's name and its pods may differ, e.g. in another cluster."""
-    sections = job.spec.model_dump(mode="json", include={"model", "algorithm", "allocation"})
-    del sections["algorithm"]["maxIterations"]
-    return {f"spec.{section}.{name}": value for section, fields in sections.items() for name, value in fields.items()}
+    found: dict[str, object] = {}
+    for section, fields in job.spec.model_dump(mode="json", by_alias=False).items():
+        for name, value in (fields or {}).items() if section not in _MAY_DIFFER else ():
+            if f"{section}.{name}" not in _MAY_DIFFER and not name.endswith(("_seconds", "concurrency")):
+                found[f"spec.{to_camel(section)}.{to_camel(name)}"] = value
+    return found
 
 
 async def _copy(bucket: Bucket, run: RunDirectory, checkpoints: Checkpoints, sizes: Mapping[str, int]) -> str:
     complete, faults = layout.complete_checkpoints(sizes), []
-    if not complete:
-        return ""
     # First, because a run directory with a checkpoint is not restored again. The job is recorded as it is now.
-    for key in filter(layout.is_record, sizes.keys() - {run.job.name}):
+    for key in (key for key in sizes if key == layout.OWNER or (layout.is_record(key) and key != run.job.name)):
         with writing(run.path / key):
             await bucket.download(key, sizes[key], run.path / key)
     for iteration in reversed(complete):
@@ -85,8 +100,9 @@ async def _copy(bucket: Bucket, run: RunDirectory, checkpoints: Checkpoints, siz
             faults.append(fault)
             continue
         best = checkpoints.load(run.checkpoint(iteration)).best_iteration
-        if checkpoints.keep_best and best is not None and best != iteration and best in complete:
-            faults.append(await _copy_checkpoint(bucket, run, sizes, best))
+        if checkpoints.keep_best and best is not None and best != iteration:
+            missing = f"the best checkpoint, {run.checkpoint(best).name}, had not been uploaded"
+            faults.append(await _copy_checkpoint(bucket, run, sizes, best) if best in complete else missing)
         logger.info("restored %s from %s", run.checkpoint(iteration).name, bucket.url)
         told = "; ".join(filter(None, faults))
         return told and f"{told}; the run continues from {run.checkpoint(iteration).name}"

@@ -112,34 +112,36 @@ class Uploader:
         if not found:
             await self._send_records()
         for iteration in reversed(found):
+            is_needed = is_last or iteration in (max(found), self._checkpoints.best)
+            if self._due.is_set() and not is_needed:
+                continue  # a newer one goes first
             async with self._checkpoints.held(iteration) as is_there:
                 if is_there:
                     await self._send_records()  # first, so that each checkpoint in the mirror has its records
                     await self._send_folder(found[iteration])
                     await self._prune(max(found))
-            if self._due.is_set() and not is_last:
-                return  # a newer one goes first
         if is_last:
             await self._send_folder(self._run.final_model)
-            await asyncio.to_thread(self._checkpoints.prune_again)
+            await asyncio.to_thread(self._checkpoints.prune, self._checkpoints.best)
             await self._prune(max(found, default=0))
 
     async def _look(self) -> None:
         """List the mirror, and make sure that it is this run's."""
-        file = self._run.path / layout.OWNER
-        if not file.exists():  # the run began without a mirror
-            replace_text(file, secrets.token_hex(16))
-        ours, sizes = file.read_bytes(), await self._bucket.sizes()
-        if layout.OWNER not in sizes or await self._bucket.read(layout.OWNER) != ours:
-            if layout.complete_checkpoints(sizes):
-                raise MirrorError(
-                    f"another run has begun or continued in {self._bucket.url}, so this one uploads nothing; give "
-                    "each run its own url"
-                )
-            await self._bucket.write(layout.OWNER, ours)
-        elif not self._has_begun:  # an iteration's files are written once, and an earlier learner has sent most
+        file, sizes = self._run.path / layout.OWNER, await self._bucket.sizes()
+        theirs = (await self._bucket.read(layout.OWNER)).decode(errors="replace") if layout.OWNER in sizes else ""
+        is_ours = file.exists() and theirs in file.read_text(errors="replace").split()
+        if theirs and not is_ours and layout.complete_checkpoints(sizes):
+            raise MirrorError(
+                f"another run has begun or continued in {self._bucket.url}, so this one uploads nothing; give each "
+                f"run its own url, or delete {layout.OWNER} there to let this one replace the other"
+            )
+        if is_ours and not self._has_begun:  # an iteration's files are written once, and most have been sent
             files = await asyncio.to_thread(_versions, layout.records, self._run.path)
             self._sent = {key: seen for key, seen in files.items() if "/" in key and sizes.get(key) == seen[0]}
+        if not (is_ours and self._has_begun):  # a new ID ends the uploads of the run that this one was restored from
+            new = secrets.token_hex(16)
+            replace_text(file, f"{new}\n{theirs}")  # both, because the next line may fail
+            await self._bucket.write(layout.OWNER, new.encode())
         self._has_begun, self._sizes = True, sizes
 
     async def _send_records(self) -> None:
