@@ -231,7 +231,7 @@ class StopSpec(SpecPart):
     @rule
     def _has_a_reason(self) -> None:
         if self.at_accuracy is None and self.patience is None:
-            raise ValueError("atAccuracy and patience are both missing; add one of them")
+            raise ValueError("has neither atAccuracy nor patience; add one of them")
 
 
 class EvaluationSpec(SpecPart):

@@ -8,7 +8,7 @@ from pydantic import Field
 from gvm_api.base import SpecPart, rule
 from gvm_api.spec.values import Name, Positive, Template, refuse_escapes
 
-URL = r"https?://[^\s/@?#]+([/?]\S*)?"
+URL = r"https?://([^\s/@?#:\[\]]+|\[[0-9a-fA-F:]+\])(:[0-9]{1,5})?([/?]\S*)?"
 HEADER_NAME = r"[A-Za-z0-9_-]+"
 HEADER_VALUE = r"[ -~]*\$\{[A-Za-z_][A-Za-z0-9_]*\}[ -~]*"
 LONGEST_PAUSE_SECONDS = 30.0
@@ -93,7 +93,9 @@ class Judge(SpecPart):
     def _check_service(self) -> None:
         """The messages leave out the values, which may be keys."""
         if self.url is not None and not re.fullmatch(URL, self.url):
-            raise ValueError("url is not an address without a password; write http://HOST:PORT/PATH, and use headers")
+            raise ValueError(
+                "url is not an address, or has a password; write http://HOST:PORT/PATH, with keys in headers"
+            )
         for name, value in self.headers.items():
             if not re.fullmatch(HEADER_NAME, name) or not re.fullmatch(HEADER_VALUE, value):
                 raise ValueError(
