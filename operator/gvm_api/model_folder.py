@@ -1,5 +1,6 @@
 """Tells a model's directory from a hub ID, and checks what can be checked without loading the model."""
 
+import json
 import os
 import re
 from collections.abc import Mapping
@@ -8,6 +9,21 @@ from typing import Any
 
 from gvm_api.spec import JobSpec
 
+ADAPTER_CONFIG = "adapter_config.json"
+MERGE_BY_HAND = (
+    "merge it with AutoPeftModelForCausalLM.from_pretrained(PATH).merge_and_unload().save_pretrained(FOLDER), copy the "
+    "tokenizer's files to FOLDER, and give that"
+)
+
+_LORA_VARIANTS = (
+    "use_dora",
+    "use_qalora",
+    "rank_pattern",
+    "alpha_pattern",
+    "layer_replication",
+    "alora_invocation_tokens",
+)
+"""Options of PEFT with which an adapter is more than the same multiple of B A in each layer."""
 _SHARD = re.compile(r'"([^"/]+\.safetensors)"')
 _FORCES_LENGTH = "VLLM_ALLOW_LONG_MAX_MODEL_LEN"
 _POSITIONS = ("max_position_embeddings", "n_positions")
@@ -18,14 +34,8 @@ def check_folder(path: str) -> None:
     """Check that a path that can only be a directory exists. `org/name` or a plain name may be a hub ID.
 
     Raises:
-        ValueError: there is no such directory, or it contains only an adapter. The message says what to do.
+        ValueError: there is no such directory. The message says what to do.
     """
-    if (Path(path) / "adapter_config.json").is_file() and not (Path(path) / "config.json").is_file():
-        raise ValueError(
-            f"spec.model.path: {path!r} is an adapter without its model; merge them with "
-            "AutoPeftModelForCausalLM.from_pretrained(PATH).merge_and_unload().save_pretrained(FOLDER), copy the "
-            "tokenizer's files to FOLDER, and give that"
-        )
     if is_hub_id(path) or Path(path).is_dir():
         return
     what = "is not a directory" if Path(path).exists() else "does not exist"
@@ -40,8 +50,64 @@ def is_hub_id(path: str) -> bool:
     return _HUB_ID.fullmatch(path) is not None and not Path(path).is_dir()
 
 
+def is_adapter(folder: str) -> bool:
+    """Whether a directory contains an adapter, and not a model."""
+    return Path(folder, ADAPTER_CONFIG).is_file() and not Path(folder, "config.json").is_file()
+
+
+def has_tokenizer(folder: str) -> bool:
+    """Whether a directory contains a tokenizer's files."""
+    return any(word in file.name for file in Path(folder).iterdir() for word in ("token", "vocab", "spiece", "tekken"))
+
+
+def base_of(folder: str) -> tuple[str, str | None] | None:
+    """Directory or hub ID, and revision, of the model that the adapter in a directory belongs to. None for a model.
+
+    Raises:
+        ValueError: the adapter cannot be used, or its model does not exist.
+    """
+    if not is_adapter(folder):
+        return None
+    config = read_adapter_config(folder)
+    base = config["base_model_name_or_path"]
+    if not (is_hub_id(base) or Path(base, "config.json").is_file()):
+        raise ValueError(
+            f"spec.model.path: {folder!r} is an adapter for {base!r}, where there is no model; set "
+            f"base_model_name_or_path in its {ADAPTER_CONFIG} to the model's directory or hub ID"
+        )
+    return base, config.get("revision")
+
+
+def read_adapter_config(folder: str) -> dict[str, Any]:
+    """PEFT's configuration of the adapter in a directory.
+
+    Raises:
+        ValueError: it is not a plain low-rank adapter for a known model.
+    """
+    file = Path(folder, ADAPTER_CONFIG)
+    try:
+        config = json.loads(file.read_text(encoding="utf-8-sig"))
+    except (OSError, ValueError) as error:
+        raise ValueError(f"spec.model.path: {file} cannot be read ({error}); save the adapter again") from error
+    base = config.get("base_model_name_or_path") if isinstance(config, dict) else None
+    if not (base and isinstance(base, str)):
+        raise ValueError(
+            f"spec.model.path: {folder!r} is an adapter without its model; set base_model_name_or_path in its "
+            f"{ADAPTER_CONFIG} to the model's directory or hub ID"
+        )
+    is_lora = config.get("peft_type") == "LORA" and all(
+        isinstance(config.get(n), int | float) for n in ("r", "lora_alpha")
+    )
+    if variant := next((name for name in _LORA_VARIANTS if config.get(name)), "" if is_lora else "peft_type"):
+        raise ValueError(
+            f"spec.model.path: the adapter in {folder!r} has {variant}: {config.get(variant)}, but only plain LoRA is "
+            f"supported; {MERGE_BY_HAND}"
+        )
+    return dict(config)
+
+
 def check_model_files(folder: str) -> None:
-    """Check that a model's directory has weights, all of their shards, and a tokenizer.
+    """Check that a model's directory has weights, all of their shards, and a tokenizer. An adapter needs no tokenizer.
 
     Raises:
         ValueError: one of them is missing, or is only the pointer that git writes without git-lfs.
@@ -51,7 +117,7 @@ def check_model_files(folder: str) -> None:
     fix = "give the folder to which save_pretrained wrote both the model and its tokenizer"
     if not weights:
         raise ValueError(f"spec.model.path: {folder!r} has no weights (*.safetensors or *.bin); {fix}")
-    if not any(word in name for name in files for word in ("token", "vocab", "spiece", "tekken")):
+    if not (has_tokenizer(folder) or is_adapter(folder)):
         raise ValueError(f"spec.model.path: {folder!r} has no tokenizer (such as tokenizer.json); {fix}")
     if index := files.get("model.safetensors.index.json"):
         missing = sorted(set(_SHARD.findall(index.read_text(errors="replace"))) - files.keys())

@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Any
 
 from gvm_api.limits import parse_json
-from gvm_api.model_folder import check_folder, is_hub_id
+from gvm_api.model_folder import base_of, check_folder, is_hub_id
 from gvm_api.spec import ModelSpec
 
 _FILE = "config.json"
@@ -18,6 +18,7 @@ def read_configuration(model: ModelSpec) -> dict[str, Any]:
     Raises:
         ValueError: it is not available; the message names the alternative.
     """
+    model = without_adapter(model)
     check_folder(model.path)
     return _read(_fetched(model) if is_hub_id(model.path) else Path(model.path) / _FILE)
 
@@ -28,6 +29,7 @@ def configuration_here(model: ModelSpec) -> dict[str, Any] | None:
     Raises:
         ValueError: the file cannot be read.
     """
+    model = without_adapter(model)
     if not is_hub_id(model.path):
         return read_configuration(model)
     try:
@@ -36,6 +38,12 @@ def configuration_here(model: ModelSpec) -> dict[str, Any] | None:
         return None
     cached = try_to_load_from_cache(model.path, _FILE, revision=model.revision)
     return _read(Path(cached)) if isinstance(cached, str) else None
+
+
+def without_adapter(model: ModelSpec) -> ModelSpec:
+    """The model that the adapter in the folder `model.path` belongs to, or the same model if there is none."""
+    base = base_of(model.path)
+    return model if base is None else model.model_copy(update={"path": base[0], "revision": base[1]})
 
 
 def _read(file: Path) -> dict[str, Any]:

@@ -1,6 +1,7 @@
 """Starts this node's torchrun processes: `python -m gvm_trainer.launch`.
 
-The node's rank is JOB_COMPLETION_INDEX, as set by an Indexed Job, or 0.
+Before that it checks the GPUs and downloads the model. The node's rank is JOB_COMPLETION_INDEX, as set by an Indexed
+Job, or 0.
 """
 
 import os
@@ -8,18 +9,21 @@ import signal
 import sys
 from pathlib import Path
 
-from gvm_api import env
+from gvm_api import env, gpus
 from gvm_api.load import load_job
+from gvm_api.model_source import hand_on, locate
 from gvm_api.parent_end import signal_at_parent_end
 from gvm_api.spec import LearnerSpec
+from gvm_trainer.model_record import recorded_commits
 from gvm_trainer.pod_files import keep_output
+from gvm_trainer.termination import as_invalid_input, termination_message
 
 _TORCHRUN_PID = "GVM_TORCHRUN_PID"
 """Environment variable by which a rank recognises its parent."""
 
 
-def torchrun_command(learner: LearnerSpec, *, node_rank: int, host: str, port: int) -> list[str]:
-    """torchrun's arguments for one node."""
+def torchrun_command(learner: LearnerSpec, *, node_rank: int, host: str, port: int, seconds: int) -> list[str]:
+    """torchrun's arguments for one node, which waits `seconds` for the others."""
     return [
         sys.executable,
         "-m",
@@ -29,6 +33,7 @@ def torchrun_command(learner: LearnerSpec, *, node_rank: int, host: str, port: i
         f"--nproc-per-node={learner.processes_per_node}",
         f"--master-addr={host}",
         f"--master-port={port}",
+        f"--rdzv-conf=timeout={seconds}",
         "--max-restarts=0",  # after a failure, the caller restarts all processes from the checkpoint
         "-m",
         "gvm_trainer",
@@ -50,6 +55,10 @@ def main() -> None:
     keep_output()
     settings = env.learner_env()
     job = load_job(settings.job_file, is_recorded=True, skips_unknown=True)
+    with termination_message():
+        check_gpus()
+        with as_invalid_input():  # once for all ranks of this node
+            hand_on(locate(job.spec.model, commits=recorded_commits(settings.run_dir)))
     os.environ.setdefault("OMP_NUM_THREADS", str(_threads(job.spec.learner)))
     os.environ.setdefault("OMP_WAIT_POLICY", "PASSIVE")  # idle threads would spin, and take cores from the servers
     command = torchrun_command(
@@ -57,9 +66,33 @@ def main() -> None:
         node_rank=int(os.environ.get("JOB_COMPLETION_INDEX") or 0),
         host=env.require(env.RENDEZVOUS_HOST),
         port=int(env.require(env.RENDEZVOUS_PORT)),
+        seconds=job.spec.run_policy.startup_deadline_seconds,
     )
     os.environ[_TORCHRUN_PID] = str(os.getpid())
     os.execv(command[0], command)
+
+
+def check_gpus() -> None:
+    """Check that torch can use the GPUs that this learner was given. Otherwise it would train on the CPU.
+
+    Raises:
+        RuntimeError: it cannot. Another node's driver may work, so this is no invalid input.
+    """
+    if not gpus.are_given():
+        return
+    import torch
+
+    if torch.cuda.is_available():
+        return
+    try:
+        torch.cuda.init()  # type: ignore[no-untyped-call]
+        reason = "it finds none"
+    except (RuntimeError, AssertionError) as error:
+        reason = " ".join(str(error).split())
+    raise RuntimeError(
+        f"spec.learner.resources gives this learner GPUs, but torch {torch.__version__} in {gpus.software()} cannot use "
+        f"them: {reason}; check the node's driver, and that spec.learner.image is built for CUDA"
+    )
 
 
 def _threads(learner: LearnerSpec) -> int:

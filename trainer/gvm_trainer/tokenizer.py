@@ -1,10 +1,13 @@
 """The model's tokenizer: loaded as its files define it, and which token ends an answer."""
 
+from pathlib import Path
+
 from jinja2 import TemplateError
 from tokenizers import Tokenizer
 from transformers import AutoTokenizer, PreTrainedTokenizerBase, PreTrainedTokenizerFast
-from transformers.utils.hub import cached_file
 
+from gvm_api.model_folder import has_tokenizer
+from gvm_api.model_source import locate
 from gvm_api.spec import DatasetSpec, ModelSpec
 
 _PROBE = "Ann has 12 books,\nand buys 5 more."
@@ -17,15 +20,16 @@ def load_tokenizer(model: ModelSpec) -> PreTrainedTokenizerBase:
     `tokenizer.json` decides how text is divided. Some models also name a class that divides it differently, and
     transformers 5 then follows the class: with LlamaTokenizerFast, DeepSeek's models would read all words as one.
     """
-    source = {"revision": model.revision, "trust_remote_code": model.trust_remote_code}
-    tokenizer: PreTrainedTokenizerBase = AutoTokenizer.from_pretrained(model.path, **source)
-    file = cached_file(
-        model.path, "tokenizer.json", revision=model.revision, _raise_exceptions_for_missing_entries=False
+    is_here = Path(model.path).is_dir() and has_tokenizer(model.path)  # so that checking a job needs no hub
+    folder = model.path if is_here else locate(model, with_weights=False).tokenizer
+    tokenizer: PreTrainedTokenizerBase = AutoTokenizer.from_pretrained(
+        folder, trust_remote_code=model.trust_remote_code
     )
-    if file is not None and getattr(tokenizer, "backend_tokenizer", None) is not None:
-        meant = Tokenizer.from_file(file).encode(_PROBE, add_special_tokens=False).ids
+    file = Path(folder, "tokenizer.json")
+    if file.is_file() and getattr(tokenizer, "backend_tokenizer", None) is not None:
+        meant = Tokenizer.from_file(str(file)).encode(_PROBE, add_special_tokens=False).ids
         if tokenizer(_PROBE, add_special_tokens=False).input_ids != meant:
-            tokenizer = PreTrainedTokenizerFast.from_pretrained(model.path, revision=model.revision or "main")
+            tokenizer = PreTrainedTokenizerFast.from_pretrained(folder)
     tokenizer.chat_template = model.chat_template or tokenizer.chat_template
     return tokenizer
 

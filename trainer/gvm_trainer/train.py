@@ -3,19 +3,19 @@
 import asyncio
 import gc
 import logging
-import os
-
-import torch
 
 from gvm_api import env
-from gvm_api.spec import JobSpec, LearnerSpec
+from gvm_api.model_source import locate
+from gvm_api.spec import JobSpec
 from gvm_api.user_code import with_code
 from gvm_trainer.colocation import put_to_sleep
 from gvm_trainer.engine.collective import open_collective
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.model_check import check_model
+from gvm_trainer.hardware import survey
 from gvm_trainer.leader import lead
+from gvm_trainer.mirror.bucket import connect
 from gvm_trainer.prompts.prompt_set import check_tokens, load_prompts
 from gvm_trainer.records import prometheus
 from gvm_trainer.records.prometheus import LearnerMetrics
@@ -40,13 +40,16 @@ def _run() -> None:
     job = job_to_run(settings.job_file, settings.run_dir)
     with as_invalid_input():
         job = with_code(job)
-        check_model(job.spec)
-    check_gpus(job.spec.learner)
+        if job.spec.storage.mirror:  # takes its credentials away before a model's own code runs
+            connect(job.spec.storage.mirror)
+        check_model(job.spec, folder=locate(job.spec.model).weights)
     gang = Gang(collective_timeout_seconds=job.spec.learner.collective_timeout_seconds)
     measures = LearnerMetrics(job) if gang.is_leader else None
     stop_serving = _serve(measures, settings) if measures else None
     if job.spec.rollout.colocate:
         _clear_gpus(gang, job.spec, settings)
+    if job.spec.learner.replicas > 1:
+        _log_bandwidth(gang)
     with as_invalid_input():
         tokenizer = load_tokenizer(job.spec.model)
         training, held_out = load_prompts(job.spec, tokenizer) if gang.is_leader else (None, {})
@@ -68,23 +71,11 @@ def _run() -> None:
         stop_serving()
 
 
-def check_gpus(learner: LearnerSpec) -> None:
-    """Check that torch can use the GPUs that Kubernetes gave this pod. Otherwise it would train on the CPU.
-
-    Raises:
-        RuntimeError: it cannot. Another node's driver may work, so this is no invalid input.
-    """
-    if "JOB_COMPLETION_INDEX" not in os.environ or not learner.resources.num_gpus or torch.cuda.is_available():
-        return
-    try:
-        torch.cuda.init()  # type: ignore[no-untyped-call]
-        reason = "it finds none"
-    except (RuntimeError, AssertionError) as error:
-        reason = " ".join(str(error).split())
-    raise RuntimeError(
-        "spec.learner.resources gives this pod GPUs, but torch cannot use them: "
-        f"{reason}; check the node's driver, and that the learner's image is built for it"
-    )
+def _log_bandwidth(gang: Gang) -> None:
+    """NCCL falls back from InfiniBand to sockets without a warning."""
+    slowest = min(rank.bytes_per_second for rank in survey(gang.device, gang.control))
+    if gang.is_leader:
+        logger.info("an all-reduce between the learner's nodes reaches %.3g Gbit/s", slowest * 8 / 1e9)
 
 
 def _clear_gpus(gang: Gang, spec: JobSpec, settings: env.LearnerEnv) -> None:

@@ -127,7 +127,9 @@ class _StagedEngine(WeightTransferEngine[Any, StagedUpdateInfo]):  # type: ignor
         load_format = "hf" if config.load_format in ("auto", "mistral") else config.load_format
         loader = get_model_loader(replace(config, load_format=load_format, use_tqdm_on_load=False))
         base = loader.get_all_weights(self.model_config, self.model)
-        return merged(base, fetched, dtype=self.model_config.dtype, device=self.device)
+        names = getattr(self.model, "hf_to_vllm_mapper", None)
+        renamed = str if names is None else names.get_rename_mapper().map_name
+        return merged(base, fetched, dtype=self.model_config.dtype, device=self.device, renamed=renamed)
 
     def finish_weight_update(self) -> None:
         """Delete files that were fetched but not loaded. The load stage itself finalises the model."""

@@ -4,7 +4,7 @@ The learner sends LAYER.lora_B and LAYER.lora_A. Their product is added to LAYER
 as without an adapter.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from zlib import crc32
 
 import torch
@@ -20,7 +20,12 @@ def is_adapter(names: Iterable[str]) -> bool:
 
 
 def merged(
-    base: Iterable[Named], adapter: Iterable[Named], *, dtype: torch.dtype, device: torch.device
+    base: Iterable[Named],
+    adapter: Iterable[Named],
+    *,
+    dtype: torch.dtype,
+    device: torch.device,
+    renamed: Callable[[str], str | None] = str,
 ) -> Iterator[Named]:
     """The base weights, with the adapter added.
 
@@ -29,16 +34,18 @@ def merged(
         adapter: all matrices of the adapter, by name.
         dtype: number format of the policy, on the learner and on this server.
         device: device on which to multiply the matrices.
+        renamed: the server's name for a weight. Gemma 3's files and the learner have different ones.
 
     Raises:
         ValueError: a matrix does not match any weight.
     """
     left = dict(adapter)
+    layers = {renamed(name.replace(_A, ".weight")): name.removesuffix(_A) for name in left if name.endswith(_A)}
     for name, weight in base:
-        layer = name.removesuffix(".weight")
+        layer = layers.get(renamed(name), "")
         if layer + _A in left:
             A, B = (left.pop(layer + suffix).to(device).float() for suffix in (_A, _B))
-            weight = rounded(weight.to(device, dtype).float() + B @ A, dtype, seed=crc32(name.encode()))
+            weight = rounded(weight.to(device, dtype).float() + B @ A, dtype, seed=crc32(f"{layer}.weight".encode()))
         yield name, weight
     if left:
         raise ValueError(f"the model has no weight for {min(left)}; the server must use the learner's model")

@@ -3,6 +3,8 @@
 Registers the weight-transfer engines by name, so that servers that use neither do not load them.
 """
 
+from gvm_vllm.without_torchvision import use_pillow
+
 
 def register() -> None:
     """Register `gvm_http` and `gvm_filesystem`. On CPUs, keep linear layers out of oneDNN's packed format.
@@ -13,6 +15,7 @@ def register() -> None:
     from vllm.distributed.weight_transfer.factory import WeightTransferEngineFactory
     from vllm.platforms import current_platform
 
+    use_pillow()
     if current_platform.is_cpu():
         # On CPUs vLLM repacks each linear weight for oneDNN when loading. After a reload in place, the packed copy
         # refers to a tensor that no longer exists, and the server answers with garbage without any error.

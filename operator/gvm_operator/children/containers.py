@@ -7,7 +7,7 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
-from gvm_api import env, names
+from gvm_api import env, gpus, names
 from gvm_api.spec import GVMTrainingJob, LoraSpec, PodSpec
 from gvm_api.spec.model import SERVED_RANKS
 from gvm_operator.children.site import PORT, Site
@@ -41,6 +41,8 @@ def rollout(job: GVMTrainingJob, site: Site) -> dict[str, Any]:
         "seed": spec.algorithm.seed,
         "weight-transfer-config": json.dumps({"backend": _transfer_backend(spec.weight_sync.backend)}),
         "tensor-parallel-size": spec.rollout.tensor_parallel_size,
+        "language-model-only": True,  # of a model that also reads images; others ignore it
+        "scheduling-policy": "priority",  # later rounds go first
         "uvicorn-log-level": "warning",
         "enforce-eager": True if not on_gpu else None,
         "enable-sleep-mode": spec.rollout.colocate or None,
@@ -60,7 +62,7 @@ def rollout(job: GVMTrainingJob, site: Site) -> dict[str, Any]:
     variables = {"VLLM_SERVER_DEV_MODE": "1", "VLLM_NO_USAGE_STATS": "1", **_LISTEN}
     if not on_gpu:
         variables |= _CPU_SERVER
-    command = ["python", "-m", "vllm.entrypoints.openai.api_server", *_flags(args)]
+    command = ["python", "-c", _SERVE, *_flags(args)]
     # Not in `args`: vLLM accepts the flag several times, and a value from the user must not replace ours.
     ours = (*MIDDLEWARE, ADAPTER_MIDDLEWARE) if spec.serves_adapter else MIDDLEWARE
     command += [part for middleware in ours for part in ("--middleware", middleware)]
@@ -94,6 +96,11 @@ def learner(job: GVMTrainingJob, site: Site) -> dict[str, Any]:
     return _container("learner", site.images.learner, site, job.spec.learner, command, own)
 
 
+# A job may name a rollout image of an earlier release, which only has vLLM's own entry point.
+_SERVE = (
+    "import importlib.util as u, runpy; runpy.run_module('gvm_vllm.serve' if u.find_spec('gvm_vllm.serve') else "
+    "'vllm.entrypoints.openai.api_server', run_name='__main__', alter_sys=True)"
+)
 # All interfaces, because other pods connect from other machines. The local runner restricts it to the loopback.
 _LISTEN = {env.HOST: "0.0.0.0", env.PORT: str(PORT)}
 # The pod's UID, because an attempt has several pods if somebody deletes one, and their reports must not be mixed up.
@@ -141,6 +148,8 @@ def _container(
     name: str, image: str, site: Site, role: PodSpec, command: list[str], own: list[EnvEntry]
 ) -> dict[str, Any]:
     given = {entry["name"] for entry in role.env}
+    if role.resources.num_gpus:
+        own = [*own, *_values({gpus.IMAGE: role.image or image})]
     container: dict[str, Any] = {
         "name": name,
         "image": role.image or image,

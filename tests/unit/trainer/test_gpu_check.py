@@ -3,10 +3,8 @@
 import pytest
 import torch
 
-from gvm_api.spec import LearnerSpec
-from gvm_trainer.train import check_gpus
-
-ONE_GPU = LearnerSpec.model_validate({"resources": {"limits": {"nvidia.com/gpu": 1}}})
+from gvm_api import env, gpus
+from gvm_trainer.launch import check_gpus
 
 
 @pytest.fixture(autouse=True)
@@ -16,15 +14,22 @@ def without_driver(monkeypatch: pytest.MonkeyPatch) -> None:
 
     monkeypatch.setattr(torch.cuda, "is_available", lambda: False)
     monkeypatch.setattr(torch.cuda, "init", init)
+    monkeypatch.setenv(gpus.IMAGE, "example.org/learner:1")
+    monkeypatch.delenv("CUDA_VISIBLE_DEVICES", raising=False)
 
 
-def test_gpus_that_torch_cannot_use_end_the_learner_with_torch_s_reason(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("JOB_COMPLETION_INDEX", "0")
-    with pytest.raises(RuntimeError, match=r"GPUs, but torch cannot use them: the driver is too old; check the node"):
-        check_gpus(ONE_GPU)
-    check_gpus(LearnerSpec())
+def test_gpus_that_torch_cannot_use_end_the_learner_with_its_image_and_torch_s_reason(monkeypatch) -> None:
+    monkeypatch.setenv(env.HOST, "0.0.0.0")
+    says = r"in the image example\.org/learner:1 cannot use them: the driver is too old; check the node"
+    with pytest.raises(RuntimeError, match=says):
+        check_gpus()
+    monkeypatch.delenv(gpus.IMAGE)
+    check_gpus()
 
 
-def test_on_a_laptop_the_same_job_trains_on_the_cpu(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.delenv("JOB_COMPLETION_INDEX", raising=False)
-    check_gpus(ONE_GPU)
+def test_on_a_laptop_the_same_job_trains_on_the_cpu_unless_it_has_gpus(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv(env.HOST, "127.0.0.1")
+    check_gpus()
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "0")
+    with pytest.raises(RuntimeError, match=r"in the environment \S+ cannot use them"):
+        check_gpus()

@@ -31,7 +31,7 @@ print(json.dumps({"arguments": sys.argv[1:], "threads": os.environ["OMP_NUM_THRE
 
 def test_the_command_of_one_node_among_several() -> None:
     learner = LearnerSpec(replicas=4, processes_per_node=8)
-    assert torchrun_command(learner, node_rank=2, host="job-1-learner-0", port=29500) == [
+    assert torchrun_command(learner, node_rank=2, host="job-1-learner-0", port=29500, seconds=3600) == [
         sys.executable,
         "-m",
         "torch.distributed.run",
@@ -40,6 +40,7 @@ def test_the_command_of_one_node_among_several() -> None:
         "--nproc-per-node=8",
         "--master-addr=job-1-learner-0",
         "--master-port=29500",
+        "--rdzv-conf=timeout=3600",
         "--max-restarts=0",
         "-m",
         "gvm_trainer",
@@ -53,6 +54,7 @@ def launch(tmp_path: Path, **environment: str) -> tuple[int, dict[str, Any]]:
     for package in (stand_in.parent, stand_in):
         (package / "__init__.py").touch()
     (stand_in / "run.py").write_text(STAND_IN)
+    (tmp_path / "policy").mkdir()
     (tmp_path / "job.yaml").write_text(JOB)
     inherited = {k: v for k, v in os.environ.items() if k not in ("OMP_NUM_THREADS", "JOB_COMPLETION_INDEX")}
     settings = {
@@ -92,6 +94,7 @@ def test_the_launcher_becomes_torchrun_with_the_jobs_shape(tmp_path: Path) -> No
         "--nproc-per-node=2",
         "--master-addr=job-1-learner-0",
         "--master-port=29400",
+        "--rdzv-conf=timeout=1800",
         "--max-restarts=0",
         "-m",
         "gvm_trainer",

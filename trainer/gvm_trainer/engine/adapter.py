@@ -22,7 +22,9 @@ from torch import Tensor, nn
 from transformers import PreTrainedModel
 from transformers.pytorch_utils import Conv1D
 
+from gvm_api.model_source import locate
 from gvm_api.spec import LoraSpec, ModelSpec
+from gvm_trainer.engine.language_part import is_other_part
 
 _NAME = "default"
 """Name of the only adapter, as used by PEFT."""
@@ -48,6 +50,7 @@ def add_adapter(model: PreTrainedModel, spec: LoraSpec) -> None:
     """
     head = model.get_output_embeddings()  # type: ignore[no-untyped-call]  # transformers
     layers = [name for name, each in model.named_modules() if isinstance(each, nn.Linear | Conv1D) and each is not head]
+    layers = [name for name in layers if not is_other_part(model, name)]
     adapted: set[str] = set()
     for name in spec.target_modules:
         found = {layer for layer in layers if f".{layer}".endswith(f".{name}")}
@@ -121,12 +124,19 @@ def without_adapter(policy: nn.Module) -> Callable[..., Any]:
 def write_adapter(model: PreTrainedModel, directory: Path, spec: ModelSpec) -> None:
     """Write only the adapter, in PEFT's format. Its parameters must be gathered."""
     config = cast(LoraConfig, model.peft_config[_NAME])
-    config.base_model_name_or_path, config.revision = spec.path, spec.revision
+    source = locate(spec, with_weights=False)
+    config.base_model_name_or_path, config.revision = source.base, source.base_revision
     config.save_pretrained(str(directory))
     state = get_peft_model_state_dict(model, adapter_name=_NAME, save_embedding_layers=False)
     # PEFT expects the names that its own wrapper would give.
     tensors = {f"base_model.model.{name}": tensor.cpu().contiguous() for name, tensor in state.items()}
     save_file(tensors, directory / "adapter_model.safetensors", metadata={"format": "pt"})
+
+
+@torch.no_grad()
+def merged_weight(name: str, weight: Tensor, left: Tensor, right: Tensor) -> Tensor:
+    """A weight plus the product of two matrices, in the weight's type."""
+    return rounded(weight.float() + left.float() @ right.float(), weight.dtype, seed=crc32(name.encode()))
 
 
 def rounded(values: Tensor, dtype: torch.dtype, *, seed: int) -> Tensor:
@@ -164,9 +174,8 @@ def _transposed(weight: Weight) -> Weight:
     return weight._replace(read=lambda: weight.read().T.contiguous())
 
 
-@torch.no_grad()
 def _merged(name: str, weight: Tensor, left: Callable[[], Tensor], right: Callable[[], Tensor]) -> Tensor:
-    return rounded(weight.float() + left().float() @ right().float(), weight.dtype, seed=crc32(name.encode()))
+    return merged_weight(name, weight, left(), right())
 
 
 def _scaled(B: Tensor, scale: float) -> Tensor:

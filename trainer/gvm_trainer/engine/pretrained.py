@@ -3,11 +3,23 @@
 from pathlib import Path
 
 import torch
-from transformers import GenerationConfig, PreTrainedModel
+from transformers import AutoConfig, GenerationConfig, PreTrainedModel
 from transformers.modeling_rope_utils import ROPE_INIT_FUNCTIONS
 from transformers.utils import GENERATION_CONFIG_NAME
 
+from gvm_api.spec import ModelSpec
 from gvm_trainer.engine.gang import Tensors
+from gvm_trainer.engine.language_part import auto_class, copy_processors, freeze_other_parts
+
+
+def load_pretrained(spec: ModelSpec, folder: str, *, dtype: torch.dtype) -> PreTrainedModel:
+    """The model in a folder, of which only the language part needs gradients."""
+    config = AutoConfig.from_pretrained(folder, trust_remote_code=spec.trust_remote_code)
+    model: PreTrainedModel = auto_class(config).from_pretrained(
+        folder, trust_remote_code=spec.trust_remote_code, dtype=dtype
+    )
+    freeze_other_parts(model)
+    return model
 
 
 @torch.no_grad()
@@ -61,3 +73,4 @@ def save_pretrained(model: PreTrainedModel, directory: Path, state: Tensors) -> 
     finally:
         model.generation_config = generation
     generation.to_json_file(directory / GENERATION_CONFIG_NAME)
+    copy_processors(model, directory)

@@ -64,12 +64,25 @@ def test_causal_language_models_will_do(tmp_path: Path, model_type: str, archite
     check_model(spec(model(tmp_path / "m", **config, max_position_embeddings=4096)))
 
 
-def test_of_models_that_read_images_the_language_model_has_to_be_saved_alone(tmp_path: Path) -> None:
+def test_qwen3_5_is_accepted_as_published_but_on_cpus_only_in_bfloat16(tmp_path: Path) -> None:
+    job = spec(model(tmp_path / "m", model_type="qwen3_5", architectures=["Qwen3_5ForConditionalGeneration"]))
+    with pytest.raises(ValueError, match=r"^spec\.model\.dtype: is auto, but on CPUs .* set dtype: bfloat16"):
+        check_model(job)
+    check_model(job.model_copy(update={"model": job.model.model_copy(update={"dtype": "bfloat16"})}))
+
+
+def test_a_quantised_model_is_refused_with_the_name_of_its_original(tmp_path: Path) -> None:
+    quantised = model(tmp_path / "Qwen3-8B-FP8", model_type="qwen3", quantization_config={"quant_method": "fp8"})
+    with pytest.raises(ValueError, match=r"is quantised \(fp8\), .* in bfloat16, probably \S*/Qwen3-8B$"):
+        check_model(spec(quantised))
+
+
+def test_of_other_models_that_read_images_the_language_model_has_to_be_saved_alone(tmp_path: Path) -> None:
     """The servers would wait for the weights of the other part."""
-    both = model(tmp_path / "both", model_type="qwen3_5", architectures=["Qwen3_5ForConditionalGeneration"])
+    both = model(tmp_path / "both", model_type="llama4", architectures=["Llama4ForConditionalGeneration"])
     with pytest.raises(ValueError, match=r"^spec\.model\.path: .*both' also reads images .* save that alone"):
         check_model(spec(both))
-    check_model(spec(model(tmp_path / "text", model_type="qwen3_5_text", architectures=["Qwen3_5ForCausalLM"])))
+    check_model(spec(model(tmp_path / "text", model_type="llama4_text", architectures=["Llama4ForCausalLM"])))
 
 
 def test_weights_that_vllm_cannot_load_are_refused_except_as_an_adapter(tmp_path: Path) -> None:

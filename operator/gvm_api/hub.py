@@ -1,0 +1,114 @@
+"""Downloads a model from the Hugging Face hub: completely, or with an error.
+
+transformers takes a file that it could not fetch for one that does not exist. A busy hub would then give it a tokenizer
+without a chat template, or with another EOS. So everything is loaded from the folder that `download` returns.
+"""
+
+import errno
+import logging
+import random
+import time
+from collections.abc import Sequence
+from fnmatch import fnmatch
+from pathlib import Path
+
+from gvm_api.model_folder import ADAPTER_CONFIG, check_model_files
+
+logger = logging.getLogger(__name__)
+
+PAUSES = (2.0, 5.0, 15.0, 30.0)
+"""Mean seconds between attempts, each of which includes the hub client's own retries."""
+
+_SETTINGS = ("*.json", "*.jinja", "*.txt", "*.model", "*.model.v*", "*.tiktoken", "*.py")
+_WEIGHTS = ("model*.safetensors", "*.safetensors", "pytorch_model*.bin", "adapter_model.bin")
+"""The first of these that a repository has. Many contain the same weights in several formats."""
+_REFUSED = (400, 401, 403, 404)
+
+
+class HubError(ConnectionError):
+    """The hub did not deliver a model. It may do so later."""
+
+
+def download(repository: str, revision: str | None, *, with_weights: bool = True) -> Path:
+    """The folder of a model or adapter in the hub's cache. Its name is the commit.
+
+    If the hub cannot be reached, a model that is complete in the cache is used.
+
+    Raises:
+        ValueError: there is no such model or revision, or access is denied.
+        HubError: all attempts failed.
+    """
+    pauses = iter(PAUSES)
+    while True:
+        try:
+            return _download(repository, revision, with_weights=with_weights)
+        except Exception as error:  # the client also raises the errors of its HTTP library and of Xet
+            cause = " ".join(f"{type(error).__name__}: {error}".split())[:300]
+            if _is_refusal(error):
+                raise ValueError(
+                    f"spec.model.path: cannot read a model from {repository!r}{f' at {revision}' if revision else ''}; "
+                    "give a directory that exists where the job runs, or a hub ID such as org/name, and HF_TOKEN if "
+                    f"the model is private or gated ({cause})"
+                ) from error
+            if (pause := next(pauses, None)) is None:
+                raise HubError(
+                    f"downloading {repository} from the hub failed {len(PAUSES) + 1} times; last error: {cause}"
+                ) from error
+            logger.warning("downloading %s failed, and is tried again: %s", repository, cause)
+            time.sleep(pause * random.uniform(0.5, 1.5))  # all pods of a job start at the same time
+
+
+def _download(repository: str, revision: str | None, *, with_weights: bool) -> Path:
+    from huggingface_hub import model_info, snapshot_download
+
+    try:
+        info = model_info(repository, revision=revision, timeout=30)
+    except Exception:
+        if (cached := _cached(repository, revision)) is None:
+            raise
+        return cached
+    settings, weights = _needed([each.rfilename for each in info.siblings or ()])
+    # Weights come last, so that a folder that has them is complete.
+    for names in (settings, settings + weights) if with_weights else (settings,):
+        try:
+            folder = Path(snapshot_download(repository, revision=revision, allow_patterns=names))
+        except OSError as error:
+            if not _is_read_only(error) or (cached := _cached(repository, revision)) is None:
+                raise
+            return cached
+        if missing := [name for name in names if not (folder / name).is_file()]:
+            raise HubError(f"{missing[0]} did not arrive")
+    return folder
+
+
+def _needed(files: Sequence[str]) -> tuple[list[str], list[str]]:
+    """The small files of a repository, and its weights in one format."""
+    own = [name for name in files if "/" not in name or name.startswith("additional_chat_templates/")]
+    formats = ([name for name in own if fnmatch(name, pattern)] for pattern in _WEIGHTS)
+    return [name for name in own if any(fnmatch(name, each) for each in _SETTINGS)], next(filter(None, formats), [])
+
+
+def _cached(repository: str, revision: str | None) -> Path | None:
+    """The model's folder in the cache, if it is complete."""
+    from huggingface_hub import try_to_load_from_cache
+
+    for name in ("config.json", ADAPTER_CONFIG):
+        if isinstance(found := try_to_load_from_cache(repository, name, revision=revision), str):
+            try:
+                check_model_files(str(Path(found).parent))
+            except ValueError:
+                return None
+            return Path(found).parent
+    return None
+
+
+def _is_read_only(error: OSError) -> bool:
+    return error.errno in (errno.EROFS, errno.EACCES)
+
+
+def _is_refusal(error: Exception) -> bool:
+    """Whether asking again would not help."""
+    from huggingface_hub.errors import HFValidationError, OfflineModeIsEnabled
+
+    status = getattr(getattr(error, "response", None), "status_code", None)
+    return status in _REFUSED or isinstance(error, OfflineModeIsEnabled | HFValidationError)

@@ -1,0 +1,75 @@
+"""Finds the local folders behind `model.path`, which is a directory or a hub ID, of a model or of an adapter."""
+
+import json
+import os
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass
+
+from gvm_api import hub
+from gvm_api.model_folder import base_of, check_folder, has_tokenizer, is_hub_id
+from gvm_api.spec import ModelSpec
+
+_LOCATED = "GVM_LOCATED_MODEL"
+"""Environment variable by which the processes of a node learn what their launcher has downloaded."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ModelSource:
+    """Where the files of a job's model are on this machine."""
+
+    path: str
+    """The job's `model.path`."""
+    base: str
+    """Directory or hub ID of the model itself: `path`, or what the adapter there names."""
+    base_revision: str | None
+    weights: str
+    """Folder with the model's configuration and weights."""
+    tokenizer: str
+    adapter: str | None
+    """Folder with the adapter to start from."""
+    commits: Mapping[str, str]
+    """By hub ID."""
+
+
+def locate(model: ModelSpec, *, with_weights: bool = True, commits: Mapping[str, str] | None = None) -> ModelSource:
+    """Find the model's files, and download those that are on the hub.
+
+    Args:
+        model: the job's model.
+        with_weights: false downloads only configuration and tokenizer.
+        commits: commits to use in place of revisions, by hub ID.
+
+    Raises:
+        ValueError: there is no such model.
+        HubError: the hub does not deliver it.
+    """
+    if (located := json.loads(os.environ.get(_LOCATED, "{}"))).get("path") == model.path:
+        return ModelSource(**located)
+    used: dict[str, str] = {}
+
+    def folder_of(path: str, revision: str | None) -> str:
+        check_folder(path)
+        if not is_hub_id(path):
+            return path
+        folder = hub.download(path, (commits or {}).get(path, revision), with_weights=with_weights)
+        used[path] = folder.name
+        return str(folder)
+
+    own = folder_of(model.path, model.revision)
+    base = base_of(own)
+    weights = own if base is None else folder_of(*base)
+    name, revision = base or (model.path, model.revision)
+    return ModelSource(
+        path=model.path,
+        base=name,
+        base_revision=revision,
+        weights=weights,
+        tokenizer=own if has_tokenizer(own) else weights,
+        adapter=None if base is None else own,
+        commits=used,
+    )
+
+
+def hand_on(source: ModelSource) -> None:
+    """Make `locate` return this in child processes, without asking the hub."""
+    os.environ[_LOCATED] = json.dumps(asdict(source))

@@ -1,0 +1,73 @@
+"""A model hub on the loopback that refuses or cuts off the files that a test names."""
+
+import hashlib
+import json
+import threading
+from collections import Counter
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from urllib.parse import urlparse
+
+CUT = "cut"
+
+
+class FlakyHub:
+    """Serves folders as the commits of org/model. The last one is the default branch."""
+
+    def __init__(self) -> None:
+        self.commits: dict[str, Path] = {}
+        self.faults: dict[str, int | str] = {}
+        """An HTTP status or CUT, by file name. "api" stands for all listings."""
+        self.downloads: Counter[str] = Counter()
+        self._server = ThreadingHTTPServer(("127.0.0.1", 0), _Handler)
+        self._server.hub = self
+        self.url = f"http://127.0.0.1:{self._server.server_port}"
+        threading.Thread(target=self._server.serve_forever, args=(0.01,), daemon=True).start()
+
+    def publish(self, folder: Path) -> str:
+        commit = f"{len(self.commits) + 1:040x}"
+        self.commits[commit] = folder
+        return commit
+
+    def close(self) -> None:
+        self._server.shutdown()
+        self._server.server_close()
+
+
+class _Handler(BaseHTTPRequestHandler):
+    def do_GET(self) -> None:
+        hub, path = self.server.hub, urlparse(self.path).path
+        commit = next((each for each in hub.commits if each in path), list(hub.commits)[-1])
+        files = {file.name: file.read_bytes() for file in hub.commits[commit].iterdir()}
+        name = "api" if path.startswith("/api/") else path.rpartition("/")[2]
+        fault, headers = hub.faults.get(name), {"X-Repo-Commit": commit}
+        if "/org/model" not in path:
+            self._answer(404, b"", {"X-Error-Code": "RepoNotFound"})
+        elif isinstance(fault, int):
+            self._answer(fault, b"", {})
+        elif "/tree/" in path:
+            entries = [{"type": "file", "path": n, "size": len(b), "oid": _hash(b)} for n, b in files.items()]
+            self._answer(200, json.dumps(entries).encode(), headers)
+        elif name == "api":
+            info = {"id": "org/model", "sha": commit, "siblings": [{"rfilename": each} for each in files]}
+            self._answer(200, json.dumps(info).encode(), headers)
+        else:
+            hub.downloads[name] += self.command == "GET"
+            self._answer(200, files[name], headers | {"ETag": f'"{_hash(files[name])}"'}, is_cut=fault == CUT)
+
+    do_HEAD = do_GET  # noqa: N815 (named by http.server)
+
+    def _answer(self, status: int, body: bytes, headers: dict[str, str], *, is_cut: bool = False) -> None:
+        self.send_response(status)
+        for name, value in {"Content-Length": str(len(body)), **headers}.items():
+            self.send_header(name, value)
+        self.end_headers()
+        if self.command == "GET" and not is_cut:
+            self.wfile.write(body)
+
+    def log_message(self, *_: object) -> None:
+        pass
+
+
+def _hash(content: bytes) -> str:
+    return hashlib.sha1(content).hexdigest()

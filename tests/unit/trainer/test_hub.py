@@ -1,0 +1,126 @@
+"""A hub that fails never changes the tokenizer and never ends a job for good, and a resumed run keeps its commit."""
+
+import json
+import os
+import shutil
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from flaky_hub import CUT, FlakyHub
+from huggingface_hub import constants, hf_api
+
+from gvm_api.hub import PAUSES, HubError
+from gvm_api.model_source import hand_on, locate
+from gvm_api.spec import ModelSpec
+from gvm_trainer.model_record import ModelRecord, recorded_commits
+from gvm_trainer.termination import InvalidInputError, as_invalid_input
+from gvm_trainer.tokenizer import load_tokenizer
+
+POLICY = Path(__file__).parents[3] / "examples/arithmetic/policy"
+MODEL = ModelSpec(path="org/model")
+
+
+@pytest.fixture
+def hub(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[FlakyHub]:
+    hub = FlakyHub()
+    hub.publish(POLICY)
+    monkeypatch.setattr(os, "environ", {**os.environ, "NO_PROXY": "127.0.0.1", "no_proxy": "127.0.0.1"})
+    monkeypatch.setattr(hf_api.api, "endpoint", hub.url)
+    monkeypatch.setattr(constants, "ENDPOINT", hub.url)
+    monkeypatch.setattr(constants, "HUGGINGFACE_CO_URL_TEMPLATE", hub.url + "/{repo_id}/resolve/{revision}/{filename}")
+    monkeypatch.setattr(constants, "HF_HUB_CACHE", str(tmp_path / "cache"))
+    monkeypatch.setattr(constants, "HF_HUB_OFFLINE", False)
+    monkeypatch.setattr(constants, "HF_HUB_DISABLE_IMPLICIT_TOKEN", True)
+    monkeypatch.setattr(time, "sleep", lambda _: None)
+    yield hub
+    hub.close()
+
+
+@pytest.mark.parametrize(
+    ("name", "fault"),
+    [
+        ("chat_template.jinja", 429),
+        ("tokenizer_config.json", 429),
+        ("model.safetensors", 503),
+        ("model.safetensors", CUT),
+        ("api", 503),
+    ],
+)
+def test_a_failing_hub_restarts_the_learner_which_then_has_the_right_tokenizer(hub: FlakyHub, name, fault) -> None:
+    hub.faults[name] = fault
+    with pytest.raises(HubError, match=f"org/model from the hub failed {len(PAUSES) + 1} times"), as_invalid_input():
+        locate(MODEL)
+
+    hub.faults.clear()
+    loaded, meant = load_tokenizer(MODEL), load_tokenizer(ModelSpec(path=str(POLICY)))
+
+    assert (loaded.chat_template, loaded.eos_token) == (meant.chat_template, meant.eos_token)
+
+
+def test_a_partial_download_is_not_used_while_the_hub_is_down(hub: FlakyHub) -> None:
+    for name in ("chat_template.jinja", "api"):
+        hub.faults[name] = 429
+        with pytest.raises(HubError):
+            load_tokenizer(MODEL)
+
+
+def test_a_fault_that_passes_costs_no_restart(hub: FlakyHub, monkeypatch: pytest.MonkeyPatch) -> None:
+    hub.faults["api"] = 429
+    monkeypatch.setattr(time, "sleep", lambda _: hub.faults.clear())
+
+    assert (Path(locate(MODEL).weights) / "model.safetensors").is_file()
+
+
+def test_a_complete_download_needs_no_hub(hub: FlakyHub) -> None:
+    first = locate(MODEL)
+    hub.faults["api"] = 503
+
+    assert locate(MODEL) == first
+
+
+def test_ranks_use_what_their_launcher_downloaded(hub: FlakyHub, tmp_path: Path) -> None:
+    hand_on(first := locate(MODEL))
+    hub.publish(shutil.copytree(POLICY, tmp_path / "newer"))
+
+    assert locate(MODEL) == first
+    assert set(hub.downloads.values()) == {1}
+
+
+def test_weights_are_downloaded_in_one_format(hub: FlakyHub, tmp_path: Path) -> None:
+    hub.publish(folder := shutil.copytree(POLICY, tmp_path / "many"))
+    for name in ("pytorch_model.bin", "consolidated.safetensors", "model.gguf"):
+        (folder / name).write_text(name)
+
+    locate(MODEL)
+
+    assert hub.downloads.keys() == {file.name for file in POLICY.iterdir()}
+
+
+@pytest.mark.usefixtures("hub")
+def test_a_model_that_does_not_exist_is_invalid_input() -> None:
+    with pytest.raises(InvalidInputError, match="cannot read a model from 'org/other'"), as_invalid_input():
+        locate(ModelSpec(path="org/other"))
+
+
+def test_a_resumed_run_keeps_its_commit_and_refuses_another_template(hub: FlakyHub, tmp_path: Path) -> None:
+    (checkpoint := tmp_path / "run/checkpoints/iteration-000001").mkdir(parents=True)
+    ModelRecord.of(MODEL, load_tokenizer(MODEL)).save(checkpoint)
+    hub.publish(newer := shutil.copytree(POLICY, tmp_path / "newer"))
+    (newer / "chat_template.jinja").write_text("{{ messages[-1]['content'] }}?")
+
+    with pytest.raises(InvalidInputError, match=f"not that of org/model at {1:040x}"):
+        ModelRecord.of(MODEL, load_tokenizer(MODEL)).load(checkpoint)
+    hand_on(locate(MODEL, commits=recorded_commits(tmp_path / "run")))
+    ModelRecord.of(MODEL, load_tokenizer(MODEL)).load(checkpoint)
+
+
+def test_an_adapter_brings_its_model_from_the_hub(hub: FlakyHub, tmp_path: Path) -> None:
+    config = {"peft_type": "LORA", "r": 4, "lora_alpha": 8, "base_model_name_or_path": "org/model"}
+    (tmp_path / "adapter_config.json").write_text(json.dumps(config))
+
+    source = locate(ModelSpec(path=str(tmp_path)))
+
+    assert (source.adapter, source.base, source.tokenizer) == (str(tmp_path), "org/model", source.weights)
+    assert source.commits == {"org/model": next(iter(hub.commits))}

@@ -1,0 +1,43 @@
+"""Models that also read images, such as Qwen3.5 and Gemma 3. Only their language part is trained.
+
+The learner holds the whole model, so that weights and adapters keep the names that the servers know, and a trained
+model has the layout of the published one.
+"""
+
+import shutil
+from pathlib import Path
+
+from transformers import AutoModelForCausalLM, AutoModelForImageTextToText, PretrainedConfig, PreTrainedModel
+
+WHOLE = ("qwen3_5", "qwen3_5_moe")
+"""Types of which AutoModelForCausalLM would load the language part alone, under other names."""
+
+_LANGUAGE = "language_model"
+_PROCESSORS = ("preprocessor_config.json", "processor_config.json", "video_preprocessor_config.json")
+
+
+def auto_class(config: PretrainedConfig) -> type[AutoModelForCausalLM | AutoModelForImageTextToText]:
+    """The class that loads all parts of a model."""
+    is_whole = config.model_type in WHOLE and not "".join(config.architectures or ()).endswith("ForCausalLM")
+    return AutoModelForImageTextToText if is_whole else AutoModelForCausalLM
+
+
+def is_other_part(model: PreTrainedModel, name: str) -> bool:
+    """Whether a module or parameter belongs to a part that never sees text, such as a vision encoder."""
+    inner = f"{model.base_model_prefix}."
+    has_parts = hasattr(model.base_model, _LANGUAGE)
+    return has_parts and name.startswith(inner) and not name.startswith(f"{inner}{_LANGUAGE}.")
+
+
+def freeze_other_parts(model: PreTrainedModel) -> None:
+    """They get no gradients, but would have optimiser states and weight decay."""
+    for name, parameter in model.named_parameters():
+        if is_other_part(model, name):
+            parameter.requires_grad_(False)
+
+
+def copy_processors(model: PreTrainedModel, directory: Path) -> None:
+    """Copy the settings for images from the model's folder. vLLM does not start without them."""
+    for name in _PROCESSORS:
+        if (file := Path(model.name_or_path, name)).is_file():
+            shutil.copyfile(file, directory / name)
