@@ -54,6 +54,8 @@ class Servers(httpx.AsyncBaseTransport):
 
     def __init__(self, **handlers: Handler) -> None:
         self.handlers = handlers
+        self.info: dict[str, Any] | None = None
+        self.queries: list[dict[str, str]] = []
         self.bodies: defaultdict[str, list[dict[str, Any]]] = defaultdict(list)
         self.in_flight: Counter[str] = Counter()
         self.most_in_flight: Counter[str] = Counter()
@@ -62,7 +64,10 @@ class Servers(httpx.AsyncBaseTransport):
         host = request.url.host
         if request.url.path == "/health":
             return await self.handlers[host]({}) if host in self.handlers else httpx.Response(200)
+        if request.url.path == "/gvm/v1/info":
+            return httpx.Response(200, json=self.info) if self.info else httpx.Response(404)
         body = json.loads(request.content)
+        self.queries.append(dict(request.url.params))
         assert request.url.path == ("/gvm/v1/samples" if "rows" in body else "/inference/v1/generate")
         self.bodies[host].append(body)
         self.in_flight[host] += num_samples(body)

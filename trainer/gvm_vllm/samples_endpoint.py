@@ -12,20 +12,23 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 from uuid import uuid4
 
-from starlette.responses import PlainTextResponse
+from starlette.responses import JSONResponse, PlainTextResponse
 from vllm.exceptions import VLLMClientError
 from vllm.lora.request import LoRARequest
 from vllm.sampling_params import RequestOutputKind, SamplingParams
 
+from gvm_vllm.engine_facts import describe, num_processed
 from gvm_vllm.samples_wire import (
     MAX_BODY_BYTES,
     BadCallError,
     Call,
     EndLine,
     ErrorLine,
+    Options,
     SampleLine,
     pack_logprobs,
     read_call,
+    read_options,
     write_line,
 )
 from gvm_vllm.served_adapter import policy_adapter
@@ -36,21 +39,30 @@ if TYPE_CHECKING:
     from vllm.outputs import CompletionOutput
 
 PATH = "/gvm/v1/samples"
+INFO_PATH = "/gvm/v1/info"
+_ALIVE = b"\n"
 
 
 class SamplesEndpoint:
-    """Answers `PATH`, and passes all other requests to the server's own routes."""
+    """Answers `PATH` and `INFO_PATH`, and passes all other requests to the server's own routes."""
 
     def __init__(self, app: "ASGIApp") -> None:
         self._app = app
 
     async def __call__(self, scope: "Scope", receive: "Receive", send: "Send") -> None:
         """Serve one request (ASGI)."""
-        if (scope["type"], scope.get("method"), scope.get("path")) != ("http", "POST", PATH):
+        route = (scope.get("method"), scope.get("path"))
+        if route == ("POST", PATH):
+            await self._sample(scope, receive, send)
+        elif route == ("GET", INFO_PATH):
+            await JSONResponse(describe(scope["app"].state.engine_client.vllm_config))(scope, receive, send)
+        else:
             await self._app(scope, receive, send)
-            return
+
+    async def _sample(self, scope: "Scope", receive: "Receive", send: "Send") -> None:
         engine: EngineClient = scope["app"].state.engine_client
         try:
+            options = read_options(scope["query_string"])
             call = read_call(await _read_body(receive), engine.model_config)
             params = [_sampling_params(call, row) for row in range(len(call.rows))]
         except (BadCallError, VLLMClientError) as error:
@@ -59,17 +71,22 @@ class SamplesEndpoint:
             return
         except ConnectionResetError:
             return
-        await _Answer(engine, call, params, policy_adapter(scope["app"].state)).stream(receive, send)
+        await _Answer(engine, call, options, params, policy_adapter(scope["app"].state)).stream(receive, send)
 
 
 class _Answer:
     """A call in progress: one task per row, whose lines go into one queue."""
 
     def __init__(
-        self, engine: "EngineClient", call: Call, params: list[SamplingParams], adapter: LoRARequest | None
+        self,
+        engine: "EngineClient",
+        call: Call,
+        options: Options,
+        params: list[SamplingParams],
+        adapter: LoRARequest | None,
     ) -> None:
         self._engine = engine
-        self._call = call
+        self._call, self._options = call, options
         self._params = params
         self._adapter = adapter
         self._name = f"gvm-{uuid4().hex[:16]}"
@@ -79,6 +96,8 @@ class _Answer:
     async def stream(self, receive: "Receive", send: "Send") -> None:
         tasks = [asyncio.create_task(self._draw(row)) for row in range(len(self._call.rows))]
         tasks.append(asyncio.create_task(self._watch(receive)))
+        if self._options.heartbeat is not None:
+            tasks.append(asyncio.create_task(self._beat(self._options.heartbeat)))
         try:
             headers = [(b"content-type", b"application/x-ndjson")]
             await send({"type": "http.response.start", "status": 200, "headers": headers})
@@ -87,7 +106,7 @@ class _Answer:
                 lines = await self._next_lines()
                 if lines is None:
                     return
-                num_left -= len(lines)
+                num_left -= len(lines) - lines.count(_ALIVE)
                 await send({"type": "http.response.body", "body": b"".join(lines), "more_body": True})
             await send({"type": "http.response.body", "body": write_line(EndLine(len(self._call.rows)))})
         finally:
@@ -109,12 +128,22 @@ class _Answer:
             pass
         self._lines.put_nowait(None)
 
+    async def _beat(self, seconds: float) -> None:
+        """Tell the client that the engine is working, because its rows may wait long behind those of other calls."""
+        before = None
+        while True:
+            await asyncio.sleep(seconds)
+            if (now := num_processed()) != before and self._lines.empty():
+                self._lines.put_nowait(_ALIVE)
+            before = now
+
     async def _draw(self, row: int) -> None:
         prompt, _ = self._call.rows[row]
         inputs = {"type": "token", "prompt_token_ids": self._call.prompts[prompt]}
         try:
             name = f"{self._name}-{row}"
-            async for output in self._engine.generate(inputs, self._params[row], name, lora_request=self._adapter):
+            how = {"lora_request": self._adapter, "priority": -1 if row < self._options.urgent else 0}
+            async for output in self._engine.generate(inputs, self._params[row], name, **how):
                 line = _line(row, output.outputs[0])
         except Exception as error:  # noqa: BLE001  # the client must learn of every failure
             line = ErrorLine(row, f"{type(error).__name__}: {error}")

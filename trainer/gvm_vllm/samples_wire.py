@@ -8,6 +8,7 @@ finish, and a last line with their number.
 
 from collections.abc import Sequence
 from typing import Annotated, Protocol
+from urllib.parse import parse_qsl
 
 import msgspec
 import numpy as np
@@ -42,6 +43,15 @@ class Call(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     def limit(self, row: int) -> int:
         """The longest response of a row."""
         return min(self.max_tokens, self.row_max_tokens[row]) if self.row_max_tokens else self.max_tokens
+
+
+class Options(msgspec.Struct, frozen=True):
+    """The query of a call, which does not change its samples."""
+
+    heartbeat: Annotated[float, msgspec.Meta(gt=0)] | None = None
+    """Seconds between empty lines, which are sent as long as the engine makes progress."""
+    urgent: _Natural = 0
+    """Number of rows at the beginning that go before other waiting rows."""
 
 
 class SampleLine(msgspec.Struct, frozen=True):
@@ -105,6 +115,18 @@ def read_call(body: bytes, limits: ModelLimits) -> Call:
         if index >= len(call.prompts):
             raise BadCallError(f"rows[{row}][0] is {index}; there are {len(call.prompts)} prompts")
     return call
+
+
+def read_options(query: bytes) -> Options:
+    """Parse the query of a call.
+
+    Raises:
+        BadCallError: it is invalid.
+    """
+    try:
+        return msgspec.convert(dict(parse_qsl(query.decode("latin-1"))), Options, strict=False)
+    except msgspec.ValidationError as error:
+        raise BadCallError(str(error)) from error
 
 
 def pack_logprobs(logprobs: Sequence[float]) -> bytes:

@@ -20,6 +20,7 @@ from starlette.routing import Route
 from gvm_trainer.rollouts import samples_api
 from gvm_trainer.rollouts.messages import Completion, NotDrawn, SampleRequest, SamplingParams
 from gvm_trainer.rollouts.servers import RolloutError
+from gvm_vllm import samples_endpoint
 from gvm_vllm.samples_endpoint import PATH, SamplesEndpoint
 
 URL = "http://server"
@@ -258,11 +259,13 @@ def test_other_requests_pass_through() -> None:
     assert asyncio.run(call()) == [(200, "mine"), (404, "Not Found")]
 
 
-async def run_app(engine: FakeEngine, receive: Callable[[], Any], sent: list[dict[str, Any]]) -> None:
+async def run_app(
+    engine: FakeEngine, receive: Callable[[], Any], sent: list[dict[str, Any]], query: bytes = b""
+) -> None:
     async def send(message: Any) -> None:
         sent.append(message)
 
-    scope = {"type": "http", "method": "POST", "path": PATH, "headers": [], "query_string": b""}
+    scope = {"type": "http", "method": "POST", "path": PATH, "headers": [], "query_string": query}
     await app_of(engine)(scope, receive, send)
 
 
@@ -272,3 +275,32 @@ def test_a_row_has_the_smaller_of_its_own_limit_and_that_of_the_call() -> None:
     ask(engine, *(SampleRequest(token_ids=(5,), seed=800, max_tokens=limit) for limit in (3, None, 20)))
 
     assert [params.max_tokens for _, params, _ in engine.asked] == [3, 8, 8]
+
+
+@pytest.mark.parametrize(("progress", "num_beats"), [([1, 2, 3, 4], 4), ([7, 7, 7, 7], 1)], ids=["busy", "stuck"])
+def test_a_call_that_waits_hears_from_the_server_as_long_as_its_engine_works(monkeypatch, progress, num_beats) -> None:
+    async def call() -> list[dict[str, Any]]:
+        sent: list[dict[str, Any]] = []
+        messages = [{"type": "http.request", "body": json.dumps(GOOD | {"rows": [[0, 999]]}).encode()}]
+        counts, is_over = [*progress], asyncio.Event()
+
+        def num_processed() -> int:
+            if not counts:
+                is_over.set()
+            return counts.pop(0) if counts else progress[-1]
+
+        async def receive() -> dict[str, Any]:
+            if messages:
+                return messages.pop()
+            await is_over.wait()
+            return {"type": "http.disconnect"}
+
+        monkeypatch.setattr(samples_endpoint, "num_processed", num_processed)
+        async with asyncio.timeout(5):
+            await run_app(FakeEngine(), receive, sent, b"heartbeat=0.005")
+        return sent
+
+    _, *beats = asyncio.run(call())
+
+    assert [beat["body"] for beat in beats] == [b"\n"] * num_beats
+    assert samples_api.AnswerReader([request(999, 5)], max_tokens=8).feed(b"\n" * num_beats) == []

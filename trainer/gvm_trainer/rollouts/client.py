@@ -11,7 +11,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, 
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, aclosing, asynccontextmanager, suppress
 from dataclasses import replace
 from functools import partial
-from typing import Self
+from typing import Protocol, Self
 
 import httpx
 
@@ -19,6 +19,7 @@ from gvm_api.wire import Waiting
 from gvm_trainer.causes import with_causes
 from gvm_trainer.readiness import wait_for
 from gvm_trainer.rollouts import generate_api, samples_api
+from gvm_trainer.rollouts.cache_room import CacheRoom
 from gvm_trainer.rollouts.messages import Completion, NotDrawn, SampleRequest, SamplingParams, Stop, UnusableAnswerError
 from gvm_trainer.rollouts.servers import (
     LOOKUP_SECONDS,
@@ -37,11 +38,19 @@ __all__ = ["RolloutClient", "RolloutError", "SampleRequest", "SampleStream", "Sa
 
 logger = logging.getLogger(__name__)
 
-Endpoint = Callable[[str, Sequence[SampleRequest]], AsyncGenerator[Completion | NotDrawn, None]]
-"""One call to the server at a URL."""
 
 KEEPALIVE_SECONDS = 2.0
 """Shorter than the 5 s after which vLLM closes an idle connection, so that no request uses a closing one."""
+
+
+class Endpoint(Protocol):
+    """One call to the server at a URL. The first `num_urgent` requests go before others that wait there."""
+
+    def __call__(
+        self, url: str, requests: Sequence[SampleRequest], *, num_urgent: int
+    ) -> AsyncGenerator[Completion | NotDrawn, None]:
+        """Yield an answer to each request."""
+        ...
 
 
 class RolloutClient:
@@ -54,7 +63,7 @@ class RolloutClient:
         max_tokens: longest response of a training sample.
         temperature: temperature of training samples.
         top_p: nucleus sampling of training samples.
-        concurrency: number of samples that one server draws at the same time.
+        concurrency: most samples that one server draws at the same time. It gets fewer if its cache is too small.
         timeout_seconds: time limit for one call, and for waiting until any server is available.
         retries: how often a request is repeated after a server accepted it and then failed.
         stop_token_ids: tokens that end a response, besides the model's own EOS.
@@ -96,7 +105,8 @@ class RolloutClient:
         self._fleet = Fleet(
             concurrency=concurrency, cool_down_seconds=cool_down_seconds, outage_seconds=timeout_seconds
         )
-        self._http = httpx.AsyncClient(
+        self._cache_room = CacheRoom(most=concurrency)
+        self.http = httpx.AsyncClient(
             timeout=http_timeout(timeout_seconds),
             limits=httpx.Limits(max_connections=None, keepalive_expiry=KEEPALIVE_SECONDS),
             transport=transport,
@@ -137,7 +147,7 @@ class RolloutClient:
     async def __aexit__(self, *exc_info: object) -> None:
         """Close all connections."""
         await self._stack.aclose()
-        await self._http.aclose()
+        await self.http.aclose()
 
     async def prepare(self) -> None:
         """Wait until the servers can be used."""
@@ -161,23 +171,32 @@ class RolloutClient:
             return f"rollout server {self._names}: {self._names.trouble}"
         try:
             for url in self._fleet.urls:
-                (await self._http.get(f"{url}/health", timeout=5.0)).raise_for_status()
+                (await self.http.get(f"{url}/health", timeout=5.0)).raise_for_status()
+                info = await self.http.get(url + samples_api.INFO_PATH, timeout=5.0)
+                if info.is_success:  # servers of earlier releases do not have it
+                    self._cache_room.cache_tokens = info.json()["cache_tokens"]
         except httpx.HTTPError as error:
             return f"rollout server {url}: {error!r}"
         return ""
 
-    def stream(self, params: SamplingParams | None = None) -> AbstractAsyncContextManager[SampleStream]:
-        """A stream of samples. `params` defaults to those of training. `SampleStream.draw` describes the errors."""
+    def stream(
+        self, params: SamplingParams | None = None, *, url: str | None = None
+    ) -> AbstractAsyncContextManager[SampleStream]:
+        """A stream of samples, from any server or the one at `url`. `params` defaults to those of training.
+
+        `SampleStream.draw` and `prompt_logprobs` describe the errors.
+        """
         params = params or self.training
         silence = samples_api.silence_limit(params.max_tokens, floor_seconds=self._timeout_seconds)
         return self._stream(
             partial(
                 samples_api.stream,
-                self._http,
+                self.http,
                 params=params,
                 stop=self._stop,
                 silence_seconds=silence,
-            )
+            ),
+            url,
         )
 
     async def prompt_logprobs(self, token_ids: Sequence[int], *, url: str | None = None) -> Logprobs:
@@ -187,7 +206,7 @@ class RolloutClient:
             ServerGoneError: the server at `url` is unknown, or disappeared before it answered.
             RolloutError: see `SampleStream.draw`.
         """
-        score = partial(generate_api.score, self._http, model=self._model, timeout_seconds=self._timeout_seconds)
+        score = partial(generate_api.score, self.http, model=self._model, timeout_seconds=self._timeout_seconds)
         async with self._stream(score, url) as stream:
             return (await stream.draw(SampleRequest(token_ids=tuple(token_ids), seed=0))).logprobs
 
@@ -212,6 +231,12 @@ class RolloutClient:
                 self._streams.discard(stream)
                 self._num_retries += stream.num_retries
 
+    def while_listed(self, url: str) -> AbstractAsyncContextManager[None]:
+        """See `Address.while_listed`."""
+        if (server := self._fleet.worst(url)) is None:
+            raise ServerGoneError(f"rollout server {url}: DNS no longer lists its address")
+        return server.address.while_listed()
+
     def version_fault(self, answer: Completion | NotDrawn) -> str:
         """Why an answer does not have the expected policy version. Empty if it has, or failed for another reason."""
         if isinstance(answer, NotDrawn):
@@ -224,6 +249,11 @@ class RolloutClient:
         """Record a valid answer from a server."""
         self._fleet.succeeded(server)
         self._wait_is_over()
+
+    def sampled(self, completion: Completion) -> None:
+        """Adapt the number of samples at each server to the lengths of responses."""
+        self._cache_room.add(num_prompt=len(completion.request.token_ids), num_response=len(completion.token_ids))
+        self._fleet.concurrency = self._cache_room.num_samples
 
     def failed(self, server: Server, cause: str) -> None:
         """Record a server's failure, and avoid it for a while."""
@@ -357,7 +387,8 @@ class _Call:
         while left:
             fault = ""
             requests = [row.request for row in left.values()]
-            async with aclosing(self._endpoint(server.url, requests)) as answers:
+            num_urgent = sum(row.is_urgent for row in left.values())
+            async with aclosing(self._endpoint(server.url, requests, num_urgent=num_urgent)) as answers:
                 async for answer in answers:
                     if fault := client.version_fault(answer):
                         break  # the other samples come from the same weights
@@ -367,6 +398,8 @@ class _Call:
                         cause = answer.cause
                         continue
                     client.answered(server)
+                    if not self._has_no_other:  # otherwise it is a probe
+                        client.sampled(answer)
                     yield row, replace(answer, server=server.url)
             if fault and is_restored:
                 raise UnusableAnswerError(f"{fault}, although it has just been updated")

@@ -17,7 +17,13 @@ PATH = "/inference/v1/generate"
 
 
 async def score(
-    http: httpx.AsyncClient, url: str, requests: Sequence[SampleRequest], *, model: str, timeout_seconds: float
+    http: httpx.AsyncClient,
+    url: str,
+    requests: Sequence[SampleRequest],
+    *,
+    model: str,
+    timeout_seconds: float,
+    **_: object,
 ) -> AsyncGenerator[Completion | NotDrawn, None]:
     """Score the tokens of each request. Its answer holds them from the second one on, with their log-probabilities.
 

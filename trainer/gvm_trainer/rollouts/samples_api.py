@@ -27,9 +27,13 @@ from gvm_trainer.rollouts.messages import (
 from gvm_trainer.samples import Logprobs
 
 PATH = "/gvm/v1/samples"
+INFO_PATH = "/gvm/v1/info"
 
 SECONDS_PER_TOKEN = 0.1
 """A server that needs longer than this for one step of a batch is considered stuck."""
+
+HEARTBEAT_SECONDS = 10.0
+"""Time after which a server that is working says so, although no sample of the call has finished."""
 
 _BYTES_PER_TOKEN = 32
 """Upper bound for a token's ID and log-probability in the response."""
@@ -49,6 +53,7 @@ async def stream(
     params: SamplingParams,
     *,
     stop: Stop = _NO_STOP,
+    num_urgent: int = 0,
     silence_seconds: float,
 ) -> AsyncGenerator[Completion | NotDrawn, None]:
     """Draw `requests` from the server `url`, and yield each sample as it finishes, in any order.
@@ -61,7 +66,9 @@ async def stream(
         requests: the samples. They may belong to any prompts, and do not affect each other.
         params: the distribution to sample from, and the longest response.
         stop: what ends a response.
-        silence_seconds: how long the server may send nothing, see `silence_limit`.
+        num_urgent: the number of samples at the beginning that go before others that wait in the server.
+        silence_seconds: how long the server may send nothing, see `silence_limit`. While it works on anybody's samples,
+            it sends empty lines.
 
     Raises:
         RolloutError: the server rejects the call, as every server would.
@@ -70,7 +77,9 @@ async def stream(
     """
     reader = AnswerReader(requests, max_tokens=params.max_tokens)
     timeout = httpx.Timeout(silence_seconds, connect=http.timeout.connect, pool=http.timeout.pool)
-    call = http.stream("POST", url + PATH, json=call_body(requests, params, stop), timeout=timeout)
+    # Not in the body, where servers of earlier releases would refuse them.
+    options = {"heartbeat": min(HEARTBEAT_SECONDS, silence_seconds / 4), "urgent": num_urgent}
+    call = http.stream("POST", url + PATH, params=options, json=call_body(requests, params, stop), timeout=timeout)
     async with call as response:
         await raise_for_status(url, response)
         async for chunk in response.aiter_bytes():
@@ -116,7 +125,7 @@ class AnswerReader:
         *lines, self._rest = (self._rest + chunk).split(b"\n")
         if len(self._rest) > self._longest_line:
             raise UnusableAnswerError(f"sent a line of more than {self._longest_line} bytes")
-        return [answer for line in lines if (answer := self._read(line)) is not None]
+        return [answer for line in lines if line and (answer := self._read(line)) is not None]
 
     def close(self) -> None:
         """Check that the answer was complete.

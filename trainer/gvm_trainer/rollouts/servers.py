@@ -198,7 +198,7 @@ class Fleet:
         outage_seconds: float,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        self._concurrency = concurrency
+        self.concurrency = concurrency
         self._cool_down_seconds = cool_down_seconds
         self._outage_seconds = outage_seconds
         self._clock = clock
@@ -233,7 +233,7 @@ class Fleet:
         if url is not None and url not in self._servers:
             raise ServerGoneError(f"rollout server {url}: DNS no longer lists its address")
         now = self._clock()
-        fewest = min(fewest, self._concurrency)
+        fewest = min(fewest, self.concurrency)
         rooms = [(self._num_places(server, fewest), server) for server in self._of(url) if server.retry_at <= now]
         if url is None and self.is_healthy(preferred):
             own = [(places, server) for places, server in rooms if server.url == preferred and places >= fewest]
@@ -249,8 +249,8 @@ class Fleet:
 
     def _num_places(self, server: Server, fewest: int) -> int:
         if server.num_samples == 0:
-            return self._concurrency if server.num_failures == 0 else fewest
-        return self._concurrency - server.num_samples if server.num_failures == 0 else 0
+            return self.concurrency if server.num_failures == 0 else fewest
+        return self.concurrency - server.num_samples if server.num_failures == 0 else 0
 
     def release(self, server: Server, num_samples: int) -> None:
         """Return the places, whatever the result of the request."""

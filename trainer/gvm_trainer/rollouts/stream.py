@@ -7,6 +7,7 @@ samples.
 
 import asyncio
 import heapq
+import math
 from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
 from dataclasses import dataclass, field
 from functools import partial
@@ -35,6 +36,11 @@ class Row:
     """The smallest is sent first. It stays the same if the sample is requested again."""
     num_failures: int = field(default=0)
     """Number of calls that accepted the sample but did not draw it."""
+
+    @property
+    def is_urgent(self) -> bool:
+        """Whether it goes before all samples of finite urgency, also in the server."""
+        return self.turn[0] == -math.inf
 
     def __lt__(self, other: Self) -> bool:
         """Whether this sample is sent before the other."""
