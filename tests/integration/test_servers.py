@@ -46,8 +46,10 @@ from gvm_trainer.weight_sync import (
     WeightSyncError,
     parity,
 )
+from gvm_trainer.weight_sync.arrival import Arrival, Fingerprinted
 from gvm_trainer.weight_sync.control import ServerControl
 from gvm_trainer.weight_sync.shards import Shard
+from gvm_vllm import engine_facts
 
 pytestmark = pytest.mark.servers
 
@@ -101,7 +103,7 @@ def start_server(policy: Path, port: int, backend: str, log: Path, *options: str
         "HF_HUB_OFFLINE": "1",
         "OMP_NUM_THREADS": "1",
     }
-    command = [sys.executable, "-m", "vllm.entrypoints.openai.api_server", "--model", str(policy)]
+    command = [sys.executable, "-m", "gvm_vllm.serve", "--model", str(policy)]
     command += ["--served-model-name", "policy", "--host", "127.0.0.1", "--port", str(port), "--dtype", "float32"]
     command += ["--enforce-eager", "--enable-scale-out", "--max-model-len", "256", "--max-num-seqs", "64"]
     command += ["--weight-transfer-config", json.dumps({"backend": backend}), *options]
@@ -604,3 +606,56 @@ def test_a_server_that_is_stopped_exits_although_a_request_waits_for_its_engine(
     with httpx.stream("POST", lora_server.url + samples_api.PATH, json=body, timeout=60):
         lora_server.process.terminate()
         lora_server.process.wait(timeout=60)
+
+
+def test_a_server_tells_that_it_is_working_and_how_large_its_cache_is(servers: Servers) -> None:
+    body = samples_api.call_body(sample_requests(64), SamplingParams(max_tokens=48))
+
+    answer = httpx.post(servers.http + samples_api.PATH, params={"heartbeat": 0.001}, json=body, timeout=60)
+    counted = httpx.get(servers.http + "/metrics").text
+
+    assert answer.text.startswith("\n")
+    assert all(f"\n{name}_total{{" in counted for name in engine_facts._PROGRESS)
+    assert httpx.get(servers.http + samples_api.INFO_PATH).json()["cache_tokens"] > 256
+
+
+def test_a_response_ends_with_the_token_that_completes_a_stop_string(servers: Servers) -> None:
+    async def run(**settings: Any) -> list[Completion]:
+        async with open_client([servers.http], **settings) as client:
+            return await collect(client, sample_requests(8))
+
+    whole = asyncio.run(run())
+    texts = [decoder(servers.path)._tokenizer.decode(each.token_ids[:6]) for each in whole]
+    at, text = next((at, text) for at, text in enumerate(texts) if len(text) == 6 and text.index(text[4:]) == 4)
+
+    stopped = asyncio.run(run(stop_strings=[text[4:]]))[at]
+
+    assert (stopped.token_ids.tolist(), stopped.finish_reason) == (whole[at].token_ids[:6].tolist(), "stop")
+    assert stopped.logprobs == pytest.approx(whole[at].logprobs[:6], abs=1e-5)
+
+
+@pytest.mark.parametrize(
+    ("missed", "says"),
+    [("", "left 34 of 34 weights"), ("layers.2.mlp.down", r"left 1 of 34 .* first model\.layers\.2\.mlp\.down_proj")],
+    ids=["everything", "one layer"],
+)
+def test_a_sync_that_misses_weights_is_found_although_parity_holds(
+    servers: Servers, tmp_path: Path, missed, says
+) -> None:
+    old, new = (dict(load_policy(servers.path, noise=noise).state_dict()) for noise in (0.0, 1e-6))
+    sync = open_sync("filesystem", servers, tmp_path / "weights")
+
+    async def run() -> None:
+        async with open_client([servers.filesystem]) as client:
+            arrival = Arrival(client, 30)
+            assert await arrival.is_possible()
+            await arrival.zero(PROMPT.token_ids)
+            await sync.push(Fingerprinted(ListedWeights(old.items()), arrival.fingerprints), 1)
+            await arrival.check(PROMPT.token_ids, version=1)
+            await Fingerprinted(ListedWeights(new.items()), arrival.fingerprints).read(list)
+            await sync.push(ListedWeights((name, (old if missed in name else new)[name]) for name in new), 2)
+            await arrival.check(PROMPT.token_ids, version=2)
+
+    with pytest.raises(WeightSyncError, match=f"the sync to version 2 {says}"):
+        asyncio.run(run())
+    assert compare(servers, servers.filesystem, load_policy(servers.path, noise=1e-6)).mean_abs < 1e-3

@@ -16,12 +16,13 @@ class FakeServer:
         self.version = "default"
         self.is_open = False
         self.health = 200
+        self.nccl_version = 22907
         self.fail: Callable[[str], tuple[int, str] | None] = dict[str, tuple[int, str]]().get
         owner = self
 
         class Handler(BaseHTTPRequestHandler):
             def do_GET(self) -> None:
-                body = {"weight_version": owner.version, "world_size": 2}
+                body = {"weight_version": owner.version, "world_size": 2, "nccl_version": owner.nccl_version}
                 self._answer(owner.health if self.path == "/health" else 200, json.dumps(body))
 
             def do_POST(self) -> None:

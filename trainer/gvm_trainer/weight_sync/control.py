@@ -120,6 +120,25 @@ class ServerControl:
         """The number of workers with weights (tensor × pipeline × data parallel)."""
         return int((await self._call("GET", "get_world_size")).json()["world_size"])
 
+    async def nccl_version(self) -> int | None:
+        """The version of the server's NCCL, such as 22907. None for a server of an earlier release."""
+        response = await self._call("GET", "gvm/v1/info", ok=(httpx.codes.NOT_FOUND,))
+        return response.json().get("nccl_version") if response.is_success else None
+
+    async def can_check_weights(self) -> bool:
+        """Whether the server has the route of the next two methods, which only takes POST."""
+        absent = httpx.codes.NOT_FOUND
+        response = await self._call("GET", "weight_checker", ok=(absent, httpx.codes.METHOD_NOT_ALLOWED))
+        return response.status_code != absent
+
+    async def checksums(self) -> dict[str, str]:
+        """SHA-256 of each worker's weights, by WORKER:NAME."""
+        return dict((await self._call("POST", "weight_checker", json={"action": "checksum"})).json()["checksums"])
+
+    async def zero_weights(self) -> None:
+        """Set all weights to zero."""
+        await self._post("weight_checker", json={"action": "reset"})
+
     async def _post(
         self,
         step: str,

@@ -16,6 +16,7 @@ import torch
 from torch import Tensor
 
 from gvm_trainer.rollouts.servers import resolve_servers
+from gvm_trainer.termination import InvalidInputError
 from gvm_trainer.weight_sync.contract import SyncResult, Weights, WeightShape, WeightSyncError
 from gvm_trainer.weight_sync.control import ServerControl, open_http
 from gvm_trainer.weight_sync.nccl_library import Communicator, NcclError, NcclLibrary
@@ -37,6 +38,10 @@ class Group(Protocol):
 
 class Endpoint(Protocol):
     """Creates groups in which this process has rank 0."""
+
+    def version(self) -> int:
+        """The version of NCCL: 22907 for 2.29.7."""
+        ...
 
     def unique_id(self) -> bytes:
         """An ID for a new group."""
@@ -108,6 +113,7 @@ class NcclWeightSync:
 
     async def _new_group(self, controls: Sequence[ServerControl]) -> Group:
         self.close()
+        await self._check_versions(controls)
         # An earlier learner may have left them in its group, and NCCL can refuse to join a second one.
         await _all(control.leave_group() for control in controls)
         sizes = await _all(control.world_size() for control in controls)
@@ -125,6 +131,17 @@ class NcclWeightSync:
         self._members = [control.url for control in controls]
         return joining.result()
 
+    async def _check_versions(self, controls: Sequence[ServerControl]) -> None:
+        """NCCL refuses a group of different versions, with an error that names neither."""
+        own = self._endpoint.version()
+        for control, theirs in zip(controls, await _all(each.nccl_version() for each in controls), strict=True):
+            if theirs is not None and theirs != own:
+                raise InvalidInputError(
+                    f"spec.weightSync.backend: nccl needs the same NCCL on both sides, but the learner has "
+                    f"{_dotted(own)} and rollout server {control.url} has {_dotted(theirs)}; use images with the same "
+                    "nvidia-nccl package, or set backend: http"
+                )
+
     async def _broadcast(self, group: Group, controls: Sequence[ServerControl], weights: Weights) -> int:
         info = update_info(weights.declared())
         receiving = [asyncio.create_task(control.update(info)) for control in controls]
@@ -138,6 +155,10 @@ class NcclWeightSync:
                 await run_in_daemon(group.abort, "leaving the NCCL group", self._timeout_seconds)
             raise
         return sending.result()
+
+
+def _dotted(version: int) -> str:
+    return f"{version // 10000}.{version // 100 % 100}.{version % 100}"
 
 
 def init_info(unique_id: bytes, *, rank_offset: int, num_ranks: int) -> dict[str, Any]:
@@ -191,6 +212,10 @@ class CudaEndpoint:
             self._library = NcclLibrary()
         except NcclError as error:
             raise WeightSyncError(f"weightSync.backend nccl: {error}; set backend: http") from error
+
+    def version(self) -> int:
+        """See `Endpoint.version`."""
+        return self._library.version()
 
     def unique_id(self) -> bytes:
         """See `Endpoint.unique_id`."""

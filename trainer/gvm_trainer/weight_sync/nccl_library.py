@@ -39,6 +39,7 @@ class NcclLibrary:
         except OSError as error:
             raise NcclError(f"{path} cannot be loaded: {error}") from error
         pointer, number, size = ctypes.c_void_p, ctypes.c_int, ctypes.c_size_t
+        self._declare("ncclGetVersion", ctypes.POINTER(number))
         self._declare("ncclGetUniqueId", ctypes.POINTER(_UniqueId))
         self._declare("ncclCommInitRank", ctypes.POINTER(pointer), number, _UniqueId, number)
         self._declare("ncclAllReduce", pointer, pointer, size, number, number, pointer, pointer)
@@ -59,6 +60,12 @@ class NcclLibrary:
         """
         if result := getattr(self._library, name)(*args):
             raise NcclError(f"{name}: {self._library.ncclGetErrorString(result).decode()}")
+
+    def version(self) -> int:
+        """The library's version: 22907 for 2.29.7."""
+        found = ctypes.c_int()
+        self.call("ncclGetVersion", ctypes.byref(found))
+        return found.value
 
     def unique_id(self) -> bytes:
         """An ID for a new group. Its creator must be a member."""

@@ -1,14 +1,20 @@
 """Checks that servers and learner have the same model, by comparing their log-probabilities for the same tokens."""
 
 import asyncio
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, replace
+from typing import TypeVar
 
 from gvm_api.spec import JobSpec
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.rollouts.client import RolloutClient
+from gvm_trainer.rollouts.messages import Completion, SampleRequest
 from gvm_trainer.rollouts.servers import ServerGoneError
-from gvm_trainer.samples import Group, Logprobs
+from gvm_trainer.samples import Group, Logprobs, TokenSequence
+
+T = TypeVar("T")
+Score = Callable[[Sequence[TokenSequence]], Awaitable[list[Logprobs]]]
+"""The learner's log-probabilities of responses, at the temperature of training."""
 
 PROBE_TOKENS = 1024
 """Longest sequence that is compared. Some of vLLM's model runners compute the logits of all scored tokens at once, in
@@ -61,14 +67,46 @@ async def parity(
             raise ValueError(f"learner_logprobs: {len(logprobs)} for {len(tokens)} tokens; one less is needed")
     if not any(map(len, learner_logprobs)):
         raise ValueError("sequences: no token to compare")
-    differences: dict[str, list[float]] = {}
-    while left := [url for url in await client.find_servers() if url not in differences]:
-        compared = [_differences(client, url, sequences, learner_logprobs) for url in left]
-        for url, found in zip(left, await asyncio.gather(*compared, return_exceptions=True), strict=True):
+    return _result(await _on_every_server(client, lambda url: _differences(client, url, sequences, learner_logprobs)))
+
+
+async def decoding_parity(
+    client: RolloutClient, prompts: Sequence[Sequence[int]], score: Score, *, num_tokens: int
+) -> ParityResult:
+    """Let every server draw `num_tokens` after each prompt, as for training, and compare their log-probabilities.
+
+    Scoring given tokens only runs prefill at temperature 1, whereas samples come from other kernels and CUDA graphs.
+    """
+    requests = [SampleRequest(token_ids=tuple(p), seed=at) for at, p in enumerate(prompts)]
+    params = replace(client.training, max_tokens=min(num_tokens, client.training.max_tokens))
+
+    async def draw(url: str) -> list[Completion]:
+        async with client.stream(params, url=url) as stream:
+            return await asyncio.gather(*map(stream.draw, requests))
+
+    drawn = await _on_every_server(client, draw)
+    samples = [(url, each) for url, own in drawn.items() for each in own]
+    expected = await score(
+        [TokenSequence(prompt_token_ids=c.request.token_ids, response_token_ids=c.token_ids) for _, c in samples]
+    )
+    differences: dict[str, list[float]] = {url: [] for url in drawn}
+    for (url, completion), logprobs in zip(samples, expected, strict=True):
+        differences[url] += map(_difference, completion.logprobs.tolist(), logprobs.tolist())
+    return _result(differences)
+
+
+async def _on_every_server(client: RolloutClient, ask: Callable[[str], Awaitable[T]]) -> dict[str, T]:
+    answers: dict[str, T] = {}
+    while left := [url for url in await client.find_servers() if url not in answers]:
+        for url, found in zip(left, await asyncio.gather(*map(ask, left), return_exceptions=True), strict=True):
             if not isinstance(found, BaseException):
-                differences[url] = found
+                answers[url] = found
             elif not isinstance(found, ServerGoneError):
                 raise found
+    return answers
+
+
+def _result(differences: dict[str, list[float]]) -> ParityResult:
     means = {url: sum(own) / len(own) for url, own in differences.items()}
     worst_url = max(means, key=lambda url: means[url])
     return ParityResult(

@@ -1,7 +1,8 @@
 """Sends the trained model to the servers after an update, and checks that both compute the same probabilities."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from functools import partial
 
 import numpy as np
 
@@ -10,12 +11,19 @@ from gvm_api.spec import JobSpec
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.samples import TokenSequence
+from gvm_trainer.samples import Logprobs, TokenSequence
 from gvm_trainer.weight_sync import WeightSync, WeightSyncError, parity
+from gvm_trainer.weight_sync.arrival import Arrival, Fingerprinted
+from gvm_trainer.weight_sync.contract import Weights
 from gvm_trainer.weight_sync.live_weights import LiveWeights
+from gvm_trainer.weight_sync.parity import ParityResult, decoding_parity
+
+_SMALL_BYTES = 2**27
+"""Up to this size, weights are checked at every sync. Servers hash about a gigabyte per second."""
+_DECODED_PROMPT_TOKENS = 32
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@dataclass(kw_only=True, slots=True)
 class PolicySync:
     """Sends the learner's weights and compares the results."""
 
@@ -24,6 +32,12 @@ class PolicySync:
     client: RolloutClient
     collective: Collective
     metrics: LearnerMetrics
+    _arrival: Arrival = field(init=False)
+    _can_check: bool = field(default=False, init=False)
+    _num_pushes: int = field(default=0, init=False)
+
+    def __post_init__(self) -> None:
+        self._arrival = Arrival(self.client, self.spec.weight_sync.timeout_seconds)
 
     @property
     def tolerance(self) -> float:
@@ -38,7 +52,7 @@ class PolicySync:
 
     async def send_ahead(self, *, version: int) -> None:
         """Start to push `version` while the servers are still sampling; see `WeightSync.send_ahead`."""
-        await self.sync.send_ahead(LiveWeights(self.collective, self.client.prepare), version=version)
+        await self.sync.send_ahead(self._weights(), version=version)
 
     async def push(self, probes: Sequence[Sequence[int]], *, version: int) -> Synced:
         """Load `version` of the policy into all servers, and return the cost.
@@ -56,21 +70,62 @@ class PolicySync:
         sequences = [
             TokenSequence(prompt_token_ids=tuple(p[:1]), response_token_ids=np.array(p[1:], np.int32)) for p in probes
         ]
-        scores, _ = await self.collective.call(self.collective.engine.score, sequences, None, False)
-        pushed = await self.sync.push(LiveWeights(self.collective, self.client.prepare), version=version)
+        prompts = [p[: min(len(p) - 1, _DECODED_PROMPT_TOKENS)] for p in probes]
+        self._num_pushes += 1
+        if self._num_pushes == 1:
+            self._can_check = await self._arrival.is_possible()
+            if self._can_check and self._replaces_weights:
+                await self._arrival.zero(prompts[0])
+        scores = await self._score(sequences, 1.0)  # vLLM scores given tokens at temperature 1
+        pushed = await self.sync.push(self._weights(), version=version)
         self.client.expected_version = version
         self.metrics.synced(seconds=pushed.seconds, num_bytes=pushed.num_bytes)
-        found = await parity(self.client, probes, [s.logprobs for s in scores])
+        # The next sync replaces all weights, so only a fault that lasts can do much harm.
+        is_due = self._num_pushes.bit_count() == 1
+        if self._can_check and self._shows_changes and (is_due or pushed.num_bytes <= _SMALL_BYTES):
+            await self._arrival.check(prompts[0], version=version)
+        found = await parity(self.client, probes, scores)
         self.metrics.compared(mean_abs=found.mean_abs, max_abs=found.max_abs)
-        if found.mean_abs > self.tolerance:
-            raise WeightSyncError(
-                f"after the sync to version {version}, the log-probabilities of servers and learner differ by "
-                f"{found.mean_abs:.2g} nats per token (worst: {found.worst_url}), more than weightSync.parityTolerance "
-                f"{self.tolerance:g}: the servers do not sample from the model that is being trained"
-            )
+        self._require_parity(found, "log-probabilities", version)
+        if self._can_check and is_due:
+            self._require_parity(await self._decoded(prompts), "log-probabilities for sampled tokens", version)
         return Synced(
             sync_seconds=pushed.seconds,
             sync_bytes=pushed.num_bytes,
             parity_mean_abs=found.mean_abs,
             parity_max_abs=found.max_abs,
         )
+
+    @property
+    def _replaces_weights(self) -> bool:
+        """Whether a sync replaces all of a server's weights, and they can be zero. Quantised ones have scales."""
+        return not self.spec.serves_adapter and "quantization" not in self.spec.rollout.engine_args
+
+    @property
+    def _shows_changes(self) -> bool:
+        """Whether what has changed since the last check is sure to survive the servers' rounding."""
+        on_same_devices = (self.collective.gang.device.type == "cuda") == (self.spec.rollout.resources.num_gpus > 0)
+        is_exact = self.spec.model.lora is None and (self.spec.model.dtype != "auto" or on_same_devices)
+        return self._replaces_weights and (is_exact or self._num_pushes == 1)
+
+    def _weights(self) -> Weights:
+        return Fingerprinted(LiveWeights(self.collective, self.client.prepare), self._arrival.fingerprints)
+
+    async def _score(self, sequences: Sequence[TokenSequence], temperature: float) -> list[Logprobs]:
+        scores, _ = await self.collective.call(self.collective.engine.score, sequences, None, False, temperature)
+        return [each.logprobs for each in scores]
+
+    async def _decoded(self, prompts: Sequence[Sequence[int]]) -> ParityResult:
+        score = partial(self._score, temperature=self.spec.rollout.temperature)
+        found = await decoding_parity(self.client, prompts, score, num_tokens=8)
+        if found.mean_abs <= self.tolerance:
+            return found
+        return await decoding_parity(self.client, [*prompts] * 8, score, num_tokens=16)  # one token may be an outlier
+
+    def _require_parity(self, found: ParityResult, what: str, version: int) -> None:
+        if found.mean_abs > self.tolerance:
+            raise WeightSyncError(
+                f"after the sync to version {version}, the {what} of servers and learner differ by "
+                f"{found.mean_abs:.2g} nats per token (worst: {found.worst_url}), more than weightSync.parityTolerance "
+                f"{self.tolerance:g}: the servers do not sample from the model that is being trained"
+            )

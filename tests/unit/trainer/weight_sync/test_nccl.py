@@ -23,6 +23,7 @@ from needed import HAS_COMPILER, NO_COMPILER
 from torch import Tensor
 from weight_server import FakeServer
 
+from gvm_trainer.termination import InvalidInputError
 from gvm_trainer.weight_sync import NcclWeightSync, WeightSyncError
 from gvm_trainer.weight_sync.nccl import CudaEndpoint, run_in_daemon
 from gvm_trainer.weight_sync.nccl_library import Communicator, NcclError, NcclLibrary
@@ -46,6 +47,9 @@ class Nccl:
         self._sent = {server.url: queue.Queue[Tensor]() for server in servers}
         for server in servers:
             server.fail = partial(self.step, server)
+
+    def version(self) -> int:
+        return 22907
 
     def unique_id(self) -> bytes:
         self._ids.append(bytes([len(self._ids)]) * 128)
@@ -88,6 +92,13 @@ def open_sync(nccl: Nccl, *servers: FakeServer) -> NcclWeightSync:
 
 def push(sync: NcclWeightSync, version: int) -> Any:
     return asyncio.run(sync.push(ListedWeights(WEIGHTS), version))
+
+
+def test_different_versions_of_nccl_are_named_before_a_group_is_built(pair: tuple[FakeServer, FakeServer]) -> None:
+    nccl, pair[1].nccl_version = Nccl(*pair), 23007
+    with pytest.raises(InvalidInputError, match=rf"learner has 2\.29\.7 and rollout server {pair[1].url} has 2\.30\.7"):
+        push(open_sync(nccl, *pair), 3)
+    assert (nccl.sizes, pair[1].calls[-1]) == ([], "resume")
 
 
 def test_every_server_receives_every_weight_under_the_new_version(pair: tuple[FakeServer, FakeServer]) -> None:
@@ -211,6 +222,7 @@ static void tell(const char* name, long a, long b, long c, long d, long e, long 
   sprintf(calls + strlen(calls), "[\"%s\", %ld, %ld, %ld, %ld, %ld, %ld]\n", name, a, b, c, d, e, f);
 }
 const char* ncclGetErrorString(ncclResult_t result) { return result == 3 ? "internal error" : "other"; }
+ncclResult_t ncclGetVersion(int* version) { *version = 22907; return 0; }
 ncclResult_t ncclGetUniqueId(ncclUniqueId* id) { for (int i = 0; i < 128; i++) id->internal[i] = i; return 0; }
 ncclResult_t ncclCommInitRank(ncclComm_t* comm, int nranks, ncclUniqueId id, int rank) {
   *comm = (ncclComm_t)(1L << 40);
@@ -244,7 +256,7 @@ def library(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def test_the_c_functions_get_what_their_header_asks_for(library: Path) -> None:
     nccl = NcclLibrary(str(library))
     unique_id = nccl.unique_id()
-    assert unique_id == bytes(range(128))
+    assert (unique_id, nccl.version()) == (bytes(range(128)), 22907)
     group = Communicator.join(nccl, unique_id, num_ranks=5)
     group.greet(torch.zeros(1), stream=2**40 + 1)
     group.broadcast(torch.ones(3, 2, dtype=torch.bfloat16), stream=7)

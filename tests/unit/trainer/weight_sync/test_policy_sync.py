@@ -3,10 +3,12 @@
 import asyncio
 import functools
 from collections.abc import Callable, Sequence
+from contextlib import nullcontext
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
 
+import httpx
 import pytest
 import torch
 from cluster_in_memory import new_job
@@ -50,9 +52,13 @@ class Servers:
 
     def __init__(self, difference: float) -> None:
         self.difference, self.expected_version = difference, None
+        self.http = httpx.AsyncClient(transport=httpx.MockTransport(lambda _: httpx.Response(404)))
 
     async def find_servers(self) -> list[str]:
         return ["http://r:1"]
+
+    def while_listed(self, url: str) -> Any:
+        return nullcontext()
 
     async def prepare(self) -> None:
         """They are always ready."""
