@@ -1,0 +1,153 @@
+"""Takes the engine through its methods: pretended_gpu_program.py cuda|cpu FOLDER CASE…, with torchrun's variables.
+
+It reads the models in FOLDER, and writes what each case gave to FOLDER/cuda.pt or FOLDER/cpu.pt.
+"""
+
+import sys
+
+import pretend_cuda
+
+if sys.argv[1] == "cuda":
+    pretend_cuda.install()
+
+import gc
+import random
+from pathlib import Path
+from unittest import mock
+
+import numpy as np
+import torch
+import torch.distributed as dist
+from listed_weights import ListedWeights
+
+from gvm_api.spec import JobSpec
+from gvm_trainer.engine.engine import Engine
+from gvm_trainer.engine.gang import Gang
+from gvm_trainer.engine.sketches import HeadSketch
+from gvm_trainer.samples import NUM_TOKEN_FEATURES, TokenBaseline, TrainingSample
+from gvm_trainer.weight_sync.arrival import Fingerprinted
+from gvm_trainer.weight_sync.shards import Staging, write_shards
+
+ZERO_3 = {"stage3_param_persistence_threshold": 100, "stage3_max_reuse_distance": 0, "stage3_prefetch_bucket_size": 300}
+"""Limits with which so small a model is fetched and released like a large one."""
+STAGE_3, LORA = {"zeroStage": 3}, {"lora": {"rank": 4}}
+GSPO = {"loss": "gspo", "oldLogprobs": "learner", "maskMismatchAbove": 1.0}
+CASES = {
+    "zero2": ("qwen2", {"algorithm": {"baseline": "token"}, "rollout": {"temperature": 0.7}}),
+    "zero3": ("qwen3", {"learner": STAGE_3, "algorithm": {"loss": "cispo", "baseline": "weighted"}}),
+    "zero3-tied": ("qwen2", {"learner": STAGE_3, "algorithm": {"baseline": "token"}}),
+    "lora2": ("qwen3", {"model": LORA}),
+    "lora3": ("qwen3", {"model": LORA, "learner": STAGE_3, "algorithm": GSPO}),
+    "offload2": ("qwen2", {"learner": {"offload": "optimizer"}}),
+    "offload3": ("qwen3", {"learner": STAGE_3 | {"offload": "all"}}),
+    "experts3": ("qwen3_moe", {"learner": STAGE_3}),
+    "qwen3_5": ("qwen3_5", {"learner": STAGE_3}),
+    "gemma3-merged": ("adapter", {"learner": STAGE_3}),
+    "gemma3-adapter": ("adapter", {"model": LORA}),
+}
+"""The model's folder, and changes to the job."""
+
+
+def spec(folder: Path, name: str) -> JobSpec:
+    model, changes = CASES[name]
+    deepspeed = {"zero_optimization": ZERO_3 | {"reduce_bucket_size": 100_000}}
+    sections = {
+        "model": {"path": str(folder / model), "dtype": "bfloat16"},
+        "dataset": {"path": "unused", "maxPromptTokens": 8},
+        "algorithm": {"name": "grpo", "promptsPerIteration": 8, "klCoefficient": 0.1},
+        "allocation": {"gradNorm": {"parameters": "adapter" if "model" in changes else "embeddings"}},
+        "rollout": {"maxResponseTokens": 32},
+        "learner": {
+            "microBatchTokens": 48,
+            "learningRate": 1e-3,
+            "gradientCheckpointing": True,
+            "deepspeed": deepspeed,
+        },
+    }
+    return JobSpec.model_validate({key: values | changes.get(key, {}) for key, values in sections.items()})
+
+
+def samples(job: JobSpec) -> list[TrainingSample]:
+    """Every third one has tokens without a loss, as the results of tools are."""
+    draw = random.Random(0)
+    baseline = TokenBaseline(-0.5, 2.0, 0.1, (0.1,) * NUM_TOKEN_FEATURES) if job.algorithm.baseline == "token" else None
+    return [
+        TrainingSample(
+            key=(str(number), "main", 0),
+            prompt_token_ids=tuple(draw.choices(range(3, 300), k=5)),
+            response_token_ids=np.array(draw.choices(range(3, 300), k=length), np.int32),
+            loss_mask=np.arange(length) % 4 != 1 if number % 3 == 2 else None,
+            old_logprobs=np.full(length, -5.7, np.float32),
+            rollout_logprobs=np.full(length, -5.7, np.float32),
+            advantages=np.full(length, 1.0 if number % 4 else -1.0),
+            weight=0.01,
+            token_baseline=baseline,
+        )
+        for number, length in enumerate((7, 19, 12, 3, 16))
+    ]
+
+
+def case(folder: Path, name: str, gang: Gang) -> dict:
+    """Figures that do not depend on the device, and what happened on it."""
+    job, out, held = spec(folder, name), folder / sys.argv[1] / name, pretend_cuda.gpu_bytes()
+    engine, batch = Engine(job, gang), samples(job)
+    found = {"device": gang.device.type, "logprobs": [each.logprobs for each in engine.score(batch, None, False)[0]]}
+    found["features"] = engine.prompt_features([each.prompt_token_ids for each in batch])
+    found["norms"] = engine.score(batch, np.ones((len(batch), 2)), True)[1]
+    updates = [engine.update(batch), engine.update(batch[:1])]  # in the second, a rank has no sample
+    found["weights"] = sync(engine, out / "shards")
+    if job.learner.zero_stage == 2 and job.learner.offload == "none":  # as with rollout.colocate
+        found["bytes"] = [pretend_cuda.gpu_bytes() - held]
+        engine.leave_gpu()
+        gc.collect()
+        found["bytes"].append(pretend_cuda.gpu_bytes() - held)
+        engine.take_gpu()
+    engine.save_state(str(out))
+    engine.save_model(str(out / "model"))
+    updates.append(engine.update(batch))
+    engine.load_state(str(out))
+    updates.append(engine.update(batch))
+    found["grad_norms"] = [update.grad_norm for update in updates]
+    found["collectives"] = [None] * gang.size
+    dist.all_gather_object(found["collectives"], pretend_cuda.COLLECTIVES, group=gang.control)
+    found["flash_attention"] = pretend_cuda.COUNTS["flash attention, backward"]
+    pretend_cuda.COLLECTIVES.clear()
+    pretend_cuda.COUNTS.clear()
+    return found
+
+
+def sync(engine: Engine, folder: Path) -> list[str]:
+    """The names of the weights that the servers would get."""
+    if not engine.gang.is_leader:
+        engine.follow_weights(True)
+        return []
+    noted = Fingerprinted(ListedWeights([]), {})
+    write_shards(folder, noted._noted(engine.each_weight(True)), staging=Staging(1 << 20))
+    return list(noted.fingerprints)
+
+
+def planted_fault(folder: Path, gang: Gang) -> str:
+    """The error if a module is left on the CPU."""
+    job = spec(folder, "zero2")
+    with mock.patch.object(HeadSketch, "to", lambda self, _: self):
+        engine = Engine(job, gang)
+    try:
+        engine.update(samples(job))
+    except RuntimeError as error:
+        return str(error)
+    return "no error"
+
+
+def main(device: str, folder: Path, names: list[str]) -> None:
+    gc.freeze()  # DeepSpeed collects garbage often, and would look at all modules each time
+    gang, results = Gang(collective_timeout_seconds=600.0), {}
+    for name in names:
+        results[name] = planted_fault(folder, gang) if name == "fault" else case(folder, name, gang)
+        gc.collect()  # one engine at a time: sharded loading is a switch of the whole process
+    if gang.is_leader:
+        torch.save(results, folder / f"{device}.pt")
+    gang.close()
+
+
+if __name__ == "__main__":
+    main(sys.argv[1], Path(sys.argv[2]), sys.argv[3:])

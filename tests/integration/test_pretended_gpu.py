@@ -1,0 +1,116 @@
+"""The learner's CUDA code on a pretended GPU, see `pretend_cuda`: DeepSpeed's CUDA accelerator, NCCL, flash attention.
+
+Two cases on one rank are quick. The slow test takes all of them on two ranks, and compares with one rank on the CPU.
+"""
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import numpy as np
+import pytest
+import torch
+from current_models import write_adapter, write_model
+from transformers import AutoConfig, AutoModelForCausalLM
+
+from gvm_cli.run.ports import free_ports
+
+PROGRAM = Path(__file__).with_name("pretended_gpu_program.py")
+SMALL = {
+    "vocab_size": 300,
+    "hidden_size": 32,
+    "intermediate_size": 64,
+    "num_hidden_layers": 2,
+    "num_attention_heads": 4,
+    "num_key_value_heads": 2,
+    "head_dim": 8,
+    "initializer_range": 0.1,
+}
+MODELS = {
+    "qwen2": {"tie_word_embeddings": True},
+    "qwen3": {},
+    "qwen3_moe": {"num_experts": 4, "num_experts_per_tok": 2, "moe_intermediate_size": 16},
+}
+QUICK = ["zero2", "lora3"]
+ALL = [
+    *QUICK,
+    "zero3",
+    "zero3-tied",
+    "lora2",
+    "offload2",
+    "offload3",
+    "experts3",
+    "qwen3_5",
+    "gemma3-merged",
+    "gemma3-adapter",
+]
+
+
+def write_models(folder: Path) -> Path:
+    for kind, own in MODELS.items():
+        torch.manual_seed(0)
+        config = AutoConfig.for_model(kind, **SMALL, **own)
+        AutoModelForCausalLM.from_config(config, dtype=torch.bfloat16).save_pretrained(folder / kind)
+    return folder
+
+
+def run(device: str, folder: Path, names: list[str], *, num_ranks: int = 1) -> dict:
+    support = str(PROGRAM.parents[1] / "support")
+    variables = {"OMP_NUM_THREADS": "1", "PYTHONPATH": os.pathsep.join([support, os.environ.get("PYTHONPATH", "")])}
+    variables |= {"RANK": "0", "LOCAL_RANK": "0", "WORLD_SIZE": "1", "CUDA_VISIBLE_DEVICES": ""}
+    variables |= {"MASTER_ADDR": "127.0.0.1", "MASTER_PORT": str(free_ports(1)[0])}
+    torchrun = ["-m", "torch.distributed.run", "--standalone", f"--nproc-per-node={num_ranks}"] * (num_ranks > 1)
+    command = [sys.executable, *torchrun, str(PROGRAM), device, str(folder), *names]
+    done = subprocess.run(
+        command, env=os.environ | variables, capture_output=True, text=True, timeout=1800, check=False
+    )
+    assert done.returncode == 0, done.stderr[-6000:]
+    return torch.load(folder / f"{device}.pt", weights_only=False)
+
+
+def check(name: str, found: dict) -> None:
+    first, *others = found["collectives"]
+    assert found["device"] == "cuda"
+    assert first
+    assert all(each == first for each in others)
+    assert (found["flash_attention"] > 0) == (name != "qwen3_5")  # its linear attention needs padding
+    assert all(0 < norm < np.inf for norm in found["grad_norms"])
+    assert found["grad_norms"][-1] == found["grad_norms"][-2], "the same update, before and after loading the state"
+    if name == "zero2":  # the first engine of its process, so that no other one is freed meanwhile
+        before, after = found["bytes"]
+        assert after < 0.1 * before
+
+
+@pytest.fixture(scope="module")
+def quick(tmp_path_factory: pytest.TempPathFactory) -> dict:
+    return run("cuda", write_models(tmp_path_factory.mktemp("pretended")), [*QUICK, "fault"])
+
+
+@pytest.mark.parametrize("name", QUICK)
+def test_the_engine_runs_on_a_gpu(quick: dict, name: str) -> None:
+    check(name, quick[name])
+
+
+def test_a_module_that_is_left_on_the_cpu_is_caught(quick: dict) -> None:
+    assert "Expected all tensors to be on the same device" in quick["fault"]
+
+
+@pytest.fixture(scope="module")
+def both(tmp_path_factory: pytest.TempPathFactory) -> tuple[dict, dict]:
+    folder = write_models(tmp_path_factory.mktemp("pretended"))
+    write_model(folder / "qwen3_5", "qwen3_5")
+    write_adapter(folder / "adapter", AutoModelForCausalLM.from_pretrained(write_model(folder / "gemma3", "gemma3")))
+    return run("cuda", folder, ALL, num_ranks=2), run("cpu", folder, ALL)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ALL)
+def test_two_gpus_compute_what_one_cpu_does(both: tuple[dict, dict], name: str) -> None:
+    on_gpus, on_cpu = (each[name] for each in both)
+    check(name, on_gpus)
+    assert on_gpus["weights"] == on_cpu["weights"]
+    assert np.abs(np.concatenate(on_gpus["logprobs"]) - np.concatenate(on_cpu["logprobs"])).mean() < 0.01
+    assert np.abs(on_gpus["features"] - on_cpu["features"]).mean() < 0.02 * np.abs(on_cpu["features"]).mean()
+    for figure in ("norms", "grad_norms"):
+        assert on_gpus[figure] == pytest.approx(on_cpu[figure], rel=0.05)
