@@ -85,9 +85,7 @@ def _table(kind: str, name: str) -> str:
             rows = ["tokens, against the best width", "tokens, with the same replay", "time, against the best width"]
             columns = [rows, *(_headline(each) for each in name.split())]
             return tables.table(["saving in", *name.split()], list(zip(*columns, strict=True)))
-    raise ValueError(
-        f"a page asks for a table of kind {kind!r}, which benchmarks.convergence.page does not know"
-    )
+    raise ValueError(f"a page asks for a table of kind {kind!r}, which benchmarks.convergence.page does not know")
 
 
 def _best_width(results: Results) -> str:

@@ -16,7 +16,7 @@ from benchmarks.convergence.studies import Scores, Study, Trial
 from benchmarks.job_files import read_job
 from pydantic import TypeAdapter
 
-from gvm_api import yaml_format
+from gvm_api import names, yaml_format
 from gvm_api.load import parse_job, validate_job
 
 RECORDS = Path(__file__).parents[1] / "results"
@@ -44,6 +44,8 @@ _ROUNDED = (
     "realised_variance_uniform",
 )
 """These are kept with five significant digits."""
+_WITHOUT_EFFECT = {role: {"resources"} for role in names.ROLES}
+"""The studies run on one machine, which ignores the requests and limits of pods."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -88,12 +90,15 @@ def published_runs(name: str) -> dict[str, Record]:
 
 
 def published_run(name: str, study: Study, trial: Trial) -> Record | None:
-    """The record of a trial, if there is one whose job is the same in every field."""
+    """The record of a trial, if there is one whose job is the same in every field that has an effect."""
     record = published_runs(name).get(f"{trial.design}-{trial.seed}")
     if record is None:
         return None
     recorded = parse_job(json.dumps(record.job), source=f"{_file(name)}: {record.name}", is_recorded=True)
-    return record if recorded.spec.model_dump() == validate_job(study.manifest(trial)).spec.model_dump() else None
+    then, now = (
+        job.spec.model_dump(exclude=_WITHOUT_EFFECT) for job in (recorded, validate_job(study.manifest(trial)))
+    )
+    return record if then == now else None
 
 
 def reusable_scores(name: str, study: Study) -> Scores:

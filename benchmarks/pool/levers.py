@@ -2,7 +2,7 @@
 
 A *ceiling* knows what a run cannot, such as the true acceptance rates. A *realised* gain knows only what was predicted
 from other prompts. Where a lever has a strength, such as how many prompts to skip, both take the best of a few on the
-pool itself, which flatters them a little. The ceiling with G even knows the norms of the responses that it is scored on.
+pool itself, which flatters them a little. The ceiling with G even knows the norms of the very responses it scores.
 Hidden states are paid for where they are read; baselines and early stopping predict from the prompt's length instead.
 Intervals keep all fits fixed, so they are somewhat too narrow.
 """
