@@ -16,6 +16,7 @@ from gvm_trainer.prompt import Prompt
 from gvm_trainer.samples import EpisodeRecord, Group, PlanFigures, Rollout, SampledBatch
 
 _ARRAYS = {"token_ids": "<i4", "logprobs": "<f4", "loss_mask": "?"}
+_OF_PROMPTS = ("id", "text", "token_ids", "answer", "source")
 _PLAN = TypeAdapter(PlanFigures)
 
 
@@ -27,7 +28,7 @@ def _write(batch: SampledBatch) -> dict[str, Any]:
 
 def _write_group(group: Group) -> dict[str, Any]:
     return _entries(group) | {
-        "prompt": _entries(group.prompt.for_training()),
+        "prompt": {name: getattr(group.prompt, name) for name in _OF_PROMPTS},
         "rule": group.rule and group.rule.model_dump(),
         "rollouts": [_write_rollout(rollout) for rollout in group.rollouts],
     }
