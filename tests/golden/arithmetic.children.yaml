@@ -22,12 +22,14 @@ data:
         dtype: float32
         trustRemoteCode: false
         chatTemplateKwargs: {}
+        chatTemplateArgs: {}
       dataset:
         path: examples/arithmetic/train.jsonl
         split: train
         promptField: prompt
         answerField: answer
         idField: id
+        sources: []
         promptTemplate: '{prompt}'
         useChatTemplate: true
         maxPromptTokens: 32
@@ -35,21 +37,29 @@ data:
       reward:
         type: exact
         pattern: '#(\d+)$'
+        arguments: {}
+        headers: {}
+        retries: 3
+        parts: []
         skipSpecialTokens: true
+        requireFinished: false
         acceptThreshold: 1.0
         timeoutSeconds: 5.0
         workers: 2
         workerMemoryGib: 4.0
       algorithm:
         name: raftpp
+        baseline: group
         maxIterations: 20
         promptsPerIteration: 1024
         updatesPerIteration: 4
         weights: prompt_mean
         maskTruncated: false
+        loss: clip
         clipLow: 0.2
         clipHigh: 0.2
         dualClip: 3.0
+        cispoCap: 5.0
         klCoefficient: 0.0
         replay:
           maxAge: 32
@@ -61,6 +71,7 @@ data:
         policy: gvm
         schedule: sequential
         samplesPerPrompt: 0.125
+        cost: generated
         groupSize: 8
         exploration: 0.1
         pilotSamples: 4
@@ -85,8 +96,11 @@ data:
       rollout:
         imagePullSecrets: []
         resources:
-          requests: {}
-          limits: {}
+          requests:
+            cpu: 500m
+            memory: 2Gi
+          limits:
+            memory: 4Gi
           claims: []
         env:
         - name: OMP_NUM_THREADS
@@ -104,6 +118,8 @@ data:
         maxResponseTokens: 80
         temperature: 1.0
         topP: 1.0
+        stop: []
+        stopTokenIds: []
         concurrency: 256
         requestTimeoutSeconds: 600.0
         requestRetries: 3
@@ -112,8 +128,11 @@ data:
       learner:
         imagePullSecrets: []
         resources:
-          requests: {}
-          limits: {}
+          requests:
+            cpu: 500m
+            memory: 2Gi
+          limits:
+            memory: 3Gi
           claims: []
         env: []
         envFrom: []
@@ -134,6 +153,7 @@ data:
         adamBetas:
         - 0.9
         - 0.999
+        adamEpsilon: 1.0e-08
         maxGradNorm: 1.0
         microBatchTokens: 8192
         gradientCheckpointing: false
@@ -145,8 +165,11 @@ data:
       allocator:
         imagePullSecrets: []
         resources:
-          requests: {}
-          limits: {}
+          requests:
+            cpu: 100m
+            memory: 256Mi
+          limits:
+            memory: 1Gi
           claims: []
         env: []
         envFrom: []
@@ -171,7 +194,9 @@ data:
           answerField: answer
           idField: id
           name: heldout
+          rewards: []
           samples: 2
+          passAt: []
           temperature: 1.0
           topP: 1.0
       storage:
@@ -390,6 +415,7 @@ spec:
   - name: http
     port: 8000
     targetPort: 8000
+    appProtocol: tcp
   clusterIP: None
   publishNotReadyAddresses: false
 ---
@@ -415,9 +441,11 @@ spec:
   - name: rendezvous
     port: 29500
     targetPort: 29500
+    appProtocol: tcp
   - name: weights
     port: 8001
     targetPort: 8001
+    appProtocol: tcp
   clusterIP: None
   publishNotReadyAddresses: true
 ---
@@ -446,6 +474,8 @@ spec:
       gvm.rlhflow.dev/job: arithmetic
   template:
     metadata:
+      annotations:
+        kubectl.kubernetes.io/default-container: allocator
       labels:
         app.kubernetes.io/name: gvm
         app.kubernetes.io/instance: arithmetic
@@ -455,7 +485,7 @@ spec:
     spec:
       containers:
       - name: allocator
-        image: gvm-allocator:0.3.0
+        image: gvm-allocator:0.4.0
         command:
         - python
         - -m
@@ -474,6 +504,12 @@ spec:
             secretKeyRef:
               name: arithmetic-allocator-token
               key: token
+        resources:
+          requests:
+            cpu: 100m
+            memory: 256Mi
+          limits:
+            memory: 1Gi
         ports:
         - name: http
           containerPort: 8000
@@ -514,12 +550,12 @@ spec:
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
-        runAsUser: 1000
-        runAsGroup: 1000
-        fsGroup: 1000
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
+        runAsUser: 1000
+        runAsGroup: 1000
+        fsGroup: 1000
       volumes:
       - name: run
         persistentVolumeClaim:
@@ -552,6 +588,8 @@ spec:
       gvm.rlhflow.dev/job: arithmetic
   template:
     metadata:
+      annotations:
+        kubectl.kubernetes.io/default-container: vllm
       labels:
         app.kubernetes.io/name: gvm
         app.kubernetes.io/instance: arithmetic
@@ -561,11 +599,13 @@ spec:
     spec:
       containers:
       - name: vllm
-        image: gvm-rollout:0.3.0
+        image: gvm-rollout:0.4.0
         command:
         - python
-        - -m
-        - vllm.entrypoints.openai.api_server
+        - -c
+        - import importlib.util as u, runpy; runpy.run_module('gvm_vllm.serve' if
+          u.find_spec('gvm_vllm.serve') else 'vllm.entrypoints.openai.api_server',
+          run_name='__main__', alter_sys=True)
         - --model
         - examples/arithmetic/policy
         - --served-model-name
@@ -586,6 +626,9 @@ spec:
         - '{"backend": "gvm_http"}'
         - --tensor-parallel-size
         - '1'
+        - --language-model-only
+        - --scheduling-policy
+        - priority
         - --uvicorn-log-level
         - warning
         - --enforce-eager
@@ -622,6 +665,12 @@ spec:
           value: '1'
         - name: OMP_NUM_THREADS
           value: '1'
+        resources:
+          requests:
+            cpu: 500m
+            memory: 2Gi
+          limits:
+            memory: 4Gi
         ports:
         - name: http
           containerPort: 8000
@@ -662,12 +711,12 @@ spec:
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
-        runAsUser: 1000
-        runAsGroup: 1000
-        fsGroup: 1000
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
+        runAsUser: 1000
+        runAsGroup: 1000
+        fsGroup: 1000
       volumes:
       - name: tmp
         emptyDir: {}
@@ -695,6 +744,10 @@ spec:
   backoffLimit: 0
   template:
     metadata:
+      annotations:
+        kubectl.kubernetes.io/default-container: learner
+        karpenter.sh/do-not-disrupt: 'true'
+        cluster-autoscaler.kubernetes.io/safe-to-evict: 'false'
       labels:
         app.kubernetes.io/name: gvm
         app.kubernetes.io/instance: arithmetic
@@ -705,12 +758,14 @@ spec:
     spec:
       containers:
       - name: learner
-        image: gvm-trainer:0.3.0
+        image: gvm-trainer:0.4.0
         command:
         - python
         - -m
         - gvm_trainer.launch
         env:
+        - name: GVM_LOG_DIR
+          value: /gvm/run/arithmetic/logs
         - name: GVM_JOB_FILE
           value: /gvm/job/job.yaml
         - name: GVM_RUN_DIR
@@ -742,6 +797,12 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: metadata.uid
+        resources:
+          requests:
+            cpu: 500m
+            memory: 2Gi
+          limits:
+            memory: 3Gi
         ports:
         - name: http
           containerPort: 8000
@@ -767,12 +828,12 @@ spec:
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
-        runAsUser: 1000
-        runAsGroup: 1000
-        fsGroup: 1000
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
+        runAsUser: 1000
+        runAsGroup: 1000
+        fsGroup: 1000
       volumes:
       - name: run
         persistentVolumeClaim:

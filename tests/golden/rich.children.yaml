@@ -23,11 +23,13 @@ data:
         dtype: auto
         trustRemoteCode: true
         chatTemplateKwargs: {}
+        chatTemplateArgs: {}
       dataset:
         path: RLHFlow/numia_prompt
         split: train
         promptField: prompt
         answerField: answer
+        sources: []
         promptTemplate: |
           {prompt}
           Reason step by step, and put the final answer within \boxed{}.
@@ -36,21 +38,29 @@ data:
         shuffle: true
       reward:
         type: math
+        arguments: {}
+        headers: {}
+        retries: 3
+        parts: []
         skipSpecialTokens: true
+        requireFinished: false
         acceptThreshold: 1.0
         timeoutSeconds: 5.0
         workers: 2
         workerMemoryGib: 4.0
       algorithm:
         name: grpo
+        baseline: group
         maxIterations: 200
         promptsPerIteration: 1024
         updatesPerIteration: 4
         weights: prompt_mean
         maskTruncated: false
+        loss: clip
         clipLow: 0.2
         clipHigh: 0.2
         dualClip: 3.0
+        cispoCap: 5.0
         klCoefficient: 0.0
         replay:
           maxAge: 32
@@ -62,6 +72,7 @@ data:
         policy: gvm_paper
         schedule: two_stage
         samplesPerPrompt: 8.0
+        cost: generated
         groupSize: 8
         exploration: 0.1
         pilotSamples: 4
@@ -158,6 +169,8 @@ data:
         maxResponseTokens: 3072
         temperature: 1.0
         topP: 1.0
+        stop: []
+        stopTokenIds: []
         concurrency: 256
         requestTimeoutSeconds: 600.0
         requestRetries: 3
@@ -211,6 +224,7 @@ data:
         adamBetas:
         - 0.9
         - 0.999
+        adamEpsilon: 1.0e-08
         maxGradNorm: 1.0
         microBatchTokens: 16384
         gradientCheckpointing: false
@@ -249,7 +263,9 @@ data:
           promptField: prompt
           answerField: answer
           name: math500
+          rewards: []
           samples: 1
+          passAt: []
           temperature: 0.0
           topP: 1.0
           maxResponseTokens: 4096
@@ -461,6 +477,7 @@ spec:
   - name: http
     port: 8000
     targetPort: 8000
+    appProtocol: tcp
   clusterIP: None
   publishNotReadyAddresses: false
 ---
@@ -486,9 +503,11 @@ spec:
   - name: rendezvous
     port: 29500
     targetPort: 29500
+    appProtocol: tcp
   - name: weights
     port: 8001
     targetPort: 8001
+    appProtocol: tcp
   clusterIP: None
   publishNotReadyAddresses: true
 ---
@@ -517,6 +536,8 @@ spec:
       gvm.rlhflow.dev/job: math-7b
   template:
     metadata:
+      annotations:
+        kubectl.kubernetes.io/default-container: allocator
       labels:
         app.kubernetes.io/name: gvm
         app.kubernetes.io/instance: math-7b
@@ -526,7 +547,7 @@ spec:
     spec:
       containers:
       - name: allocator
-        image: gvm-allocator:0.3.0
+        image: gvm-allocator:0.4.0
         command:
         - python
         - -m
@@ -589,12 +610,12 @@ spec:
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
-        runAsUser: 1000
-        runAsGroup: 1000
-        fsGroup: 1000
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
+        runAsUser: 1000
+        runAsGroup: 1000
+        fsGroup: 1000
       volumes:
       - name: run
         persistentVolumeClaim:
@@ -627,22 +648,25 @@ spec:
       gvm.rlhflow.dev/job: math-7b
   template:
     metadata:
+      annotations:
+        kubectl.kubernetes.io/default-container: vllm
+        prometheus.io/scrape: 'true'
       labels:
         app.kubernetes.io/name: gvm
         app.kubernetes.io/instance: math-7b
         app.kubernetes.io/component: rollout
         app.kubernetes.io/managed-by: gvm-operator
         gvm.rlhflow.dev/job: math-7b
-      annotations:
-        prometheus.io/scrape: 'true'
     spec:
       containers:
       - name: vllm
         image: registry.example/rollout:1.2
         command:
         - python
-        - -m
-        - vllm.entrypoints.openai.api_server
+        - -c
+        - import importlib.util as u, runpy; runpy.run_module('gvm_vllm.serve' if
+          u.find_spec('gvm_vllm.serve') else 'vllm.entrypoints.openai.api_server',
+          run_name='__main__', alter_sys=True)
         - --model
         - Qwen/Qwen2.5-Math-7B
         - --served-model-name
@@ -663,6 +687,9 @@ spec:
         - '{"backend": "nccl"}'
         - --tensor-parallel-size
         - '2'
+        - --language-model-only
+        - --scheduling-policy
+        - priority
         - --uvicorn-log-level
         - warning
         - --enable-scale-out
@@ -686,6 +713,8 @@ spec:
           value: 0.0.0.0
         - name: GVM_PORT
           value: '8000'
+        - name: GVM_GPU_IMAGE
+          value: registry.example/rollout:1.2
         - name: HF_HOME
           value: /cache/hf
         - name: VLLM_NO_USAGE_STATS
@@ -755,12 +784,12 @@ spec:
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
-        runAsUser: 1000
-        runAsGroup: 1000
-        fsGroup: 1000
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
+        runAsUser: 1000
+        runAsGroup: 1000
+        fsGroup: 1000
       volumes:
       - name: run
         persistentVolumeClaim:
@@ -812,6 +841,10 @@ spec:
   backoffLimit: 0
   template:
     metadata:
+      annotations:
+        kubectl.kubernetes.io/default-container: learner
+        karpenter.sh/do-not-disrupt: 'true'
+        cluster-autoscaler.kubernetes.io/safe-to-evict: 'false'
       labels:
         app.kubernetes.io/name: gvm
         app.kubernetes.io/instance: math-7b
@@ -822,12 +855,14 @@ spec:
     spec:
       containers:
       - name: learner
-        image: gvm-trainer:0.3.0
+        image: gvm-cuda:0.4.0
         command:
         - python
         - -m
         - gvm_trainer.launch
         env:
+        - name: GVM_LOG_DIR
+          value: /gvm/run/math-7b/logs
         - name: GVM_JOB_FILE
           value: /gvm/job/job.yaml
         - name: GVM_RUN_DIR
@@ -859,6 +894,8 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: metadata.uid
+        - name: GVM_GPU_IMAGE
+          value: gvm-cuda:0.4.0
         resources:
           limits:
             nvidia.com/gpu: 8
@@ -890,12 +927,12 @@ spec:
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
-        runAsUser: 1000
-        runAsGroup: 1000
-        fsGroup: 1000
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
+        runAsUser: 1000
+        runAsGroup: 1000
+        fsGroup: 1000
       volumes:
       - name: run
         persistentVolumeClaim:

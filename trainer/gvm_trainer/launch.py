@@ -90,8 +90,8 @@ def check_gpus() -> None:
     except (RuntimeError, AssertionError) as error:
         reason = " ".join(str(error).split())
     raise RuntimeError(
-        f"spec.learner.resources gives this learner GPUs, but torch {torch.__version__} in {gpus.software()} cannot use "
-        f"them: {reason}; check the node's driver, and that spec.learner.image is built for CUDA"
+        f"spec.learner.resources gives this learner GPUs, but torch {torch.__version__} in {gpus.software()} cannot "
+        f"use them: {reason}; check the node's driver, and that spec.learner.image is built for CUDA"
     )
 
 
