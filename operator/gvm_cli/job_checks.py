@@ -84,7 +84,13 @@ def _is_plain(spec: JobSpec, configuration: Mapping[str, Any]) -> bool:
     """Whether it is a dense causal model, served as it is. Only others are worth the seconds of importing torch."""
     is_causal = str(configuration.get("architectures")).endswith(("ForCausalLM']", "LMHeadModel']"))
     has_experts = any("expert" in key for key in configuration)
-    return is_causal and not has_experts and spec.rollout.tensor_parallel_size == 1 and not spec.serves_adapter
+    is_special = "quantization_config" in configuration or "linear_num_key_heads" in configuration
+    return (
+        is_causal
+        and not (has_experts or is_special)
+        and spec.rollout.tensor_parallel_size == 1
+        and not spec.serves_adapter
+    )
 
 
 def _server_length(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:  # noqa: ARG001 (like the other checks)
