@@ -60,6 +60,7 @@ nav:
   - Forecasting the saving: probe.md
   - Python client: python-client.md
   - Installation: install.md
+  - Models: models.md
   - Chart values: chart-values.md
   - Images: images.md
   - Operations: operations.md

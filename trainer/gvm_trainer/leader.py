@@ -18,6 +18,7 @@ from gvm_trainer.environments.choice import open_environment
 from gvm_trainer.estimator.choice import estimator_of
 from gvm_trainer.evaluation import Evaluator
 from gvm_trainer.loop import TrainingLoop
+from gvm_trainer.model_record import ModelRecord
 from gvm_trainer.prompts.prompt_set import PromptSet
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.records.reporter import Reporter
@@ -166,7 +167,7 @@ async def lead(
                 allocator=allocator,
                 schedule=schedule,
                 replay=updater.replay,
-                parts=[estimator.baseline] if estimator.baseline else [],
+                parts=[ModelRecord.of(spec.model, tokenizer), *([estimator.baseline] if estimator.baseline else [])],
                 reward_checksum=reward.checksum + own_code,
                 tokenizer=tokenizer,
                 training=training,
