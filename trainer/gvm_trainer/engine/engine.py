@@ -17,9 +17,10 @@ import torch
 import torch.distributed as dist
 from deepspeed.runtime.zero.partition_parameters import ZeroParamStatus
 from torch import Tensor, nn
-from transformers import AutoModelForCausalLM, PreTrainedModel
+from transformers import PreTrainedModel
 from transformers.integrations.deepspeed import HfDeepSpeedConfig
 
+from gvm_api.model_source import locate
 from gvm_api.spec import JobSpec
 from gvm_trainer.engine.adapter import (
     adapter_parameters,
@@ -33,7 +34,13 @@ from gvm_trainer.engine.gang import Gang, Tensors
 from gvm_trainer.engine.gradients import require_closed_form, score_batch
 from gvm_trainer.engine.learning_rate import learning_rate
 from gvm_trainer.engine.policy_model import TokenLogprobs, head_chunks
-from gvm_trainer.engine.pretrained import choose_frequencies, derive_buffers, save_pretrained, switch_off_dropout
+from gvm_trainer.engine.pretrained import (
+    choose_frequencies,
+    derive_buffers,
+    load_pretrained,
+    save_pretrained,
+    switch_off_dropout,
+)
 from gvm_trainer.engine.prompt_features import pooled, projection
 from gvm_trainer.engine.random_states import seed_everything
 from gvm_trainer.engine.saved_state import load_state, save_state
@@ -41,6 +48,7 @@ from gvm_trainer.engine.scatter import Batch, Shard, scatter
 from gvm_trainer.engine.scoring_batch import ScoringBatch, collate_scoring
 from gvm_trainer.engine.signed_gradients import SignedGradientSum
 from gvm_trainer.engine.sketches import HeadSketch, SketchSum
+from gvm_trainer.engine.starting_adapter import StartingAdapter
 from gvm_trainer.estimator.choice import loss_of
 from gvm_trainer.hardware import RankFacts, survey
 from gvm_trainer.losses.batching import TokenBatch, TrainingBatch, collate, token_tensors
@@ -87,10 +95,13 @@ class Engine:
         # While this object exists, transformers shards a ZeRO-3 model while loading it, so no rank ever holds all of
         # it.
         self._sharded_loading = _sharded_loading(self.config) if spec.learner.zero_stage == 3 else None
-        policy = self._token_logprobs()
+        self.source = locate(spec.model)
+        policy = self._token_logprobs(merges_adapter=spec.model.lora is None)
         if spec.allocation.measures_grad_norms:
             require_closed_form(policy, spec.allocation.grad_norm.parameters)
-        if spec.model.lora is not None:
+        if spec.model.lora is not None and self.source.adapter is not None:
+            StartingAdapter.read(self.source.adapter, policy.model).add_to(policy.model, spec.model.lora)
+        elif spec.model.lora is not None:
             add_adapter(policy.model, spec.model.lora)
         if spec.learner.gradient_checkpointing:
             policy.model.gradient_checkpointing_enable({"use_reentrant": False})
@@ -367,28 +378,25 @@ class Engine:
             parameter.data = parameter.data.to(device)
 
     def _load(self) -> PreTrainedModel:
-        spec = self.spec.model
-        model: PreTrainedModel = AutoModelForCausalLM.from_pretrained(
-            spec.path,
-            revision=spec.revision,
-            trust_remote_code=spec.trust_remote_code,
-            dtype=torch.bfloat16 if self.is_bfloat16 else torch.float32,
-        )
+        dtype = torch.bfloat16 if self.is_bfloat16 else torch.float32
+        model = load_pretrained(self.spec.model, self.source.weights, dtype=dtype)
         if self._sharded_loading is not None:
             derive_buffers(model)
         choose_frequencies(model, longest=self.spec.longest_sequence)
         return model
 
-    def _token_logprobs(self) -> TokenLogprobs:
+    def _token_logprobs(self, *, merges_adapter: bool) -> TokenLogprobs:
         model = self._load()
+        if merges_adapter and self.source.adapter is not None:
+            StartingAdapter.read(self.source.adapter, model).merge_into(model)
         num_vocab = model.config.get_text_config().vocab_size
         chunks = head_chunks(num_tokens=self.spec.learner.micro_batch_tokens, num_vocab=num_vocab)
         return TokenLogprobs(model, head_chunks=chunks, temperature=self.spec.rollout.temperature)
 
     def _load_reference(self) -> Callable[..., TokenScores]:
-        if self.spec.model.lora is not None:
+        if self.spec.model.lora is not None and self.source.adapter is None:
             return without_adapter(self.policy)
-        model = self._token_logprobs().eval().requires_grad_(False)
+        model = self._token_logprobs(merges_adapter=True).eval().requires_grad_(False)
         if self.spec.learner.zero_stage < 3:
             return model.to(self.gang.device)
         config = {key: value for key, value in self.config.items() if key != "gradient_clipping"}

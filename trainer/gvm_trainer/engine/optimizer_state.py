@@ -16,6 +16,7 @@ from safetensors.torch import save_file
 from torch import Tensor, nn
 
 from gvm_trainer.engine.deepspeed_checkpoint import MASTER, MOMENTS, Saved, read_optimizer
+from gvm_trainer.engine.language_part import is_other_part
 from gvm_trainer.termination import InvalidInputError
 
 _FILE_BYTES = 2 * 1024**3
@@ -79,6 +80,8 @@ def _restore(engine: Any, saved: Iterator[Saved], directory: Path, *, num_steps:
     parameters = dict(_trained(engine.module))
     missing = {f"{name}/{kind}" for name in parameters for kind in (MASTER, *MOMENTS)}
     for name, kind, value in saved:
+        if is_other_part(engine.module.model, name.removeprefix("model.")):  # earlier releases saved these too
+            continue
         if name not in parameters or _shape(parameters[name]) != tuple(value.shape):
             raise InvalidInputError(
                 f"spec.model.path: the model has no parameter {name} of shape {list(value.shape)}, which {directory} "
