@@ -12,7 +12,10 @@ SERVED_RANKS = (1, 8, 16, 32, 64, 128, 256, 320, 512)
 
 
 class LoraSpec(SpecPart):
-    """A low-rank adapter (LoRA): small matrices that are trained instead of the model's linear layers."""
+    """A low-rank adapter (LoRA): small matrices that are trained instead of the model's linear layers.
+
+    If `model.path` is an adapter, its own rank, alpha and layers replace these defaults.
+    """
 
     rank: Annotated[int, Field(ge=1, le=4096)] = 16
     """Rank of the adapter's matrices. A higher rank can learn more, but needs more memory."""

@@ -104,16 +104,18 @@ def test_a_model_that_does_not_exist_is_invalid_input() -> None:
         locate(ModelSpec(path="org/other"))
 
 
-def test_a_resumed_run_keeps_its_commit_and_refuses_another_template(hub: FlakyHub, tmp_path: Path) -> None:
+def test_a_resumed_run_keeps_its_commit_and_so_its_template(hub: FlakyHub, tmp_path: Path) -> None:
     (checkpoint := tmp_path / "run/checkpoints/iteration-000001").mkdir(parents=True)
-    ModelRecord.of(MODEL, load_tokenizer(MODEL)).save(checkpoint)
+    ModelRecord.of(MODEL).save(checkpoint)
     hub.publish(newer := shutil.copytree(POLICY, tmp_path / "newer"))
     (newer / "chat_template.jinja").write_text("{{ messages[-1]['content'] }}?")
 
-    with pytest.raises(InvalidInputError, match=f"not that of org/model at {1:040x}"):
-        ModelRecord.of(MODEL, load_tokenizer(MODEL)).load(checkpoint)
+    with pytest.raises(RuntimeError, match=f"restarts with its commit {1:040x}"):
+        ModelRecord.of(MODEL).load(checkpoint)
     hand_on(locate(MODEL, commits=recorded_commits(tmp_path / "run")))
-    ModelRecord.of(MODEL, load_tokenizer(MODEL)).load(checkpoint)
+    ModelRecord.of(MODEL).load(checkpoint)
+
+    assert load_tokenizer(MODEL).chat_template == (POLICY / "chat_template.jinja").read_text()
 
 
 def test_an_adapter_brings_its_model_from_the_hub(hub: FlakyHub, tmp_path: Path) -> None:

@@ -7,6 +7,7 @@ from functools import partial
 import numpy as np
 
 from gvm_api.iteration import Synced
+from gvm_api.model_folder import is_hub_id
 from gvm_api.spec import JobSpec
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.records.prometheus import LearnerMetrics
@@ -124,8 +125,10 @@ class PolicySync:
 
     def _require_parity(self, found: ParityResult, what: str, version: int) -> None:
         if found.mean_abs > self.tolerance:
+            has_own_base = self.spec.syncs_adapter and is_hub_id(self.spec.model.path)
+            hint = "; if the model has changed on the hub, set model.revision to the learner's commit" * has_own_base
             raise WeightSyncError(
                 f"after the sync to version {version}, the {what} of servers and learner differ by "
                 f"{found.mean_abs:.2g} nats per token (worst: {found.worst_url}), more than weightSync.parityTolerance "
-                f"{self.tolerance:g}: the servers do not sample from the model that is being trained"
+                f"{self.tolerance:g}: the servers do not sample from the model that is being trained{hint}"
             )
