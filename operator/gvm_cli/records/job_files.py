@@ -30,7 +30,7 @@ from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus
 from gvm_cli.records import reader_pod, sender
 from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL
-from gvm_operator.children.site import RUN_DIR
+from gvm_operator.children.site import RUN_DIR, Images
 
 _ANSWER_SECONDS = 60.0
 """How long kubectl may be silent."""
@@ -152,13 +152,22 @@ class JobFiles:
                 f"job {self.name} does not say which image can read its volume; set {reader_pod.IMAGE} to the "
                 "allocator's image"
             )
-        pod = reader_pod.manifest(self.job, images, uid=self._resource["metadata"]["uid"])
-        name: str = pod["metadata"]["name"]
         self._stack.enter_context(_exit_on_sigterm())
-        self._stack.callback(self._delete, name)
-        self._call("create", "--filename", "-", given=json.dumps(pod))
+        try:
+            name = self._create_reader(images, sets_user_id=True)
+        except ClusterFilesError as error:
+            if "security context constraint" not in str(error):
+                raise
+            name = self._create_reader(images, sets_user_id=False)  # OpenShift assigns the user itself
         self._is_reader = True
         self._wait_until_running(name)
+        return name
+
+    def _create_reader(self, images: Images, *, sets_user_id: bool) -> str:
+        pod = reader_pod.manifest(self.job, images, uid=self._resource["metadata"]["uid"], sets_user_id=sets_user_id)
+        name: str = pod["metadata"]["name"]
+        self._stack.callback(self._delete, name)
+        self._call("create", "--filename", "-", given=json.dumps(pod))
         return name
 
     def _wait_until_running(self, name: str) -> None:

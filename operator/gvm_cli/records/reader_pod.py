@@ -46,9 +46,9 @@ def images_in(learners: Sequence[Manifest]) -> Images | None:
     return Images(allocator=container["image"], pull_policy=container["imagePullPolicy"], pull_secrets=secret_names)
 
 
-def manifest(job: GVMTrainingJob, images: Images, *, uid: str) -> Manifest:
+def manifest(job: GVMTrainingJob, images: Images, *, uid: str, sets_user_id: bool) -> Manifest:
     """A pod with a new name that mounts the job's volume read-only and waits. `uid` is that of the job."""
-    site, name = cluster_site(job, images), job.metadata.name
+    site, name = cluster_site(job, images, sets_user_id=sets_user_id), job.metadata.name
     template = pod_template(job, names.ALLOCATOR, job.spec.allocator, containers.allocator(job, site), site)
     spec = template["spec"]
     own, *sidecars = spec["containers"]

@@ -126,6 +126,14 @@ def test_a_job_that_has_ended_is_read_in_a_pod_that_the_operator_ignores_and_tha
     assert "env" not in container
 
 
+def test_a_cluster_that_assigns_users_gets_a_reader_without_one(cluster):
+    cluster.set(
+        refuses="runAsUser", refusal="pods is forbidden: unable to validate against any security context constraint"
+    )
+    assert download("job.yaml") == ["job.yaml"]
+    assert cluster.pod["spec"]["securityContext"]["runAsNonRoot"]
+
+
 def test_a_job_that_ends_while_it_is_read_is_read_again(cluster):
     cluster.set(allocator=True, ends=True)
     assert download("job.yaml") == ["job.yaml"]
