@@ -108,7 +108,7 @@ def test_an_answer_cut_off_anywhere_is_noticed_and_whole_rows_before_the_cut_are
         (b"<html>502 Bad Gateway</html>\n", "is not a sample.*502 Bad Gateway"),
         (b"[1, 2]\n", "is not a sample"),
         (b"\xff\xfe\n", "is not a sample"),
-        (b"\n", "is not a sample"),
+        (b" \n", "is not a sample"),
         (b"x" * 5000, "sent a line of more than 4352 bytes"),
         (line(1) + b'{"end": 3}\n', "ended after 3 rows with 2 of 3 samples to come"),
         (line(0) + line(1) + line(2) + b'{"end": 2}\n', "ended after 2 rows with 0 of 3"),
