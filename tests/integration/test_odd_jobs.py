@@ -1,7 +1,7 @@
 """Jobs at the edge of what makes sense run to their end, on the product's own loop, allocator and learner.
 
 One prompt only · prompts that are all alike · no sample accepted, in either schedule · every sample accepted ·
-a tokenizer without padding · control characters in ids and prompts · fitted baselines in such jobs.
+a tokenizer without padding · control characters in ids and prompts · fitted baselines, also across a resume.
 """
 
 import json
@@ -27,6 +27,7 @@ CASES: dict[str, tuple[str, dict[str, dict[str, Any]], list[tuple[str, str]]]] =
     "all-accepted": ("sequential", {"reward": {"pattern": ""}}, []),
     "one-prompt-by-token": ("sequential", {"algorithm": ONE | TOKEN}, [("a", "1+2")]),
     "all-accepted-weighted": ("sequential", {"algorithm": WEIGHTED, "reward": {"pattern": ""}}, []),
+    "whole": ("sequential", {"algorithm": TOKEN | {"replay": {"responsesPerIteration": 4}}}, []),
     "no-padding": ("sequential", {}, []),
     "control-characters": ("sequential", {}, [(f"{STRANGE}{i}", f"1+2{STRANGE}{i}") for i in range(16)]),
 }
@@ -54,12 +55,27 @@ def write_case(folder: Path, name: str) -> None:
     (folder / f"{name}.yaml").write_text(yaml.safe_dump(job))
 
 
+def write_resumed(folder: Path) -> None:
+    """The case `whole` once more, in two runs that share a directory."""
+    job = yaml.safe_load((folder / "whole.yaml").read_text())
+    (folder / "resumed-2.yaml").write_text(yaml.safe_dump(job))
+    job["spec"]["algorithm"]["maxIterations"] = 1
+    (folder / "resumed-1.yaml").write_text(yaml.safe_dump(job))
+    (folder / "resumed-1").mkdir()
+    (folder / "resumed-2").symlink_to("resumed-1")
+
+
 @pytest.fixture(scope="module")
-def runs(tmp_path_factory: pytest.TempPathFactory) -> dict[str, list[dict[str, Any]]]:
+def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return tmp_path_factory.mktemp("odd")
+
+
+@pytest.fixture(scope="module")
+def runs(folder: Path) -> dict[str, list[dict[str, Any]]]:
     """The lines of each case's metrics.jsonl."""
-    folder = tmp_path_factory.mktemp("odd")
     for name in CASES:
         write_case(folder, name)
+    write_resumed(folder)
     command = [sys.executable, str(ROOT / "tests/integration/lab_program.py"), str(folder)]
     variables = {**os.environ, "OMP_NUM_THREADS": "1", "PYTHONPATH": os.pathsep.join([str(ROOT), *sys.path])}
     done = subprocess.run(command, cwd=ROOT, env=variables, capture_output=True, text=True, timeout=600, check=True)
@@ -79,3 +95,11 @@ def test_an_odd_job_runs_to_its_end(runs: dict[str, list[dict[str, Any]]], name:
         assert [line["decisions"]["baseline"]["value"] for line in lines[1:]] == ["rate", name.rpartition("-")[2]]
     if name == "all-accepted":
         assert [line["accept_rate"] for line in lines[1:]] == [1.0, 1.0]
+
+
+def test_a_run_with_a_fitted_baseline_and_replay_resumes_to_the_bit(
+    folder: Path, runs: dict[str, list[dict[str, Any]]]
+) -> None:
+    assert runs["whole"][2]["decisions"]["baseline"]["measured"]["explained_in_fit"] > 0
+    whole, resumed = (folder / name / "checkpoints/final/model.safetensors" for name in ("whole", "resumed-2"))
+    assert whole.read_bytes() == resumed.read_bytes()
