@@ -161,7 +161,7 @@ def case(engine: Engine) -> dict[str, Any]:
 def baseline_case(policy: Path, baseline: str, stage: int, gang: Gang) -> dict[str, Any]:
     """Two updates with a fitted baseline, a mask, a temperature and a large ε. In the second, a rank has no sample."""
     plain = spec(policy, stage, 64, adamEpsilon=1e-3).model_dump(exclude_unset=True, by_alias=True)
-    plain["algorithm"] = {"name": "grpo", "baseline": baseline, "maskMismatchAbove": 1.0}
+    plain["algorithm"] = {"name": "grpo", "baseline": baseline, "maskMismatchAbove": 3.2}
     plain["allocation"] = {"measureVariance": False}
     plain["rollout"]["temperature"] = 0.7
     own = TokenBaseline(-0.5, 2.0, 0.1, tuple(np.random.default_rng(1).normal(size=10) * 0.3))

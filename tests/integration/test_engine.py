@@ -237,7 +237,8 @@ def test_fitted_baselines_and_the_mask_give_what_one_batch_in_one_process_gives(
     loss = loss_of(found["spec"].algorithm)
     loss(scores, batch)[0].backward()
     first, alone = found["updates"]
-    assert first.grad_norm == pytest.approx(nn.utils.clip_grad_norm_(model.parameters(), MAX_GRAD_NORM), rel=2e-4)
+    grad_norm = nn.utils.clip_grad_norm_(model.parameters(), MAX_GRAD_NORM).item()
+    assert first.grad_norm == pytest.approx(grad_norm, rel=2e-4)
     assert first.masked.tolist() == loss.masked(scores, batch).tolist()
     assert 0 < first.masked.sum() < 7
     measured = sketch.sketches().square().sum(dim=1) if case == "weighted" else examples(scores, batch.scored_lengths)
