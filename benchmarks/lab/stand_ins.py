@@ -17,7 +17,7 @@ import yaml
 from benchmarks.lab.run import run_around
 from benchmarks.lab.sampler import Row, Sampler
 from benchmarks.sampler_app import Response
-from transformers import AutoTokenizer, PreTrainedTokenizerBase
+from transformers import AutoConfig, AutoTokenizer, PretrainedConfig, PreTrainedTokenizerBase
 
 from gvm_api.load import load_job
 from gvm_trainer.engine.engine import Engine, UpdateStats
@@ -59,13 +59,15 @@ class Learner:
     Args:
         update: called at each update, and takes as long as one does.
         send: called when the weights are read, and takes as long as writing and downloading them does.
+        config: that of the job's model, from which the costs of tokens are estimated.
     """
 
     device = torch.device("cpu")
 
-    def __init__(self, update: Callable[[], None], send: Callable[[], None]) -> None:
+    def __init__(self, update: Callable[[], None], send: Callable[[], None], config: PretrainedConfig) -> None:
         self._update, self._send = update, send
-        self.policy, self.num_updates = 0, 0
+        self.policy = SimpleNamespace(model=SimpleNamespace(config=config))
+        self.number, self.num_updates = 0, 0
         self._is_amid_updates = False
 
     def call(self, target: object, method: str, *args: Any) -> Any:
@@ -81,8 +83,8 @@ class Learner:
         self._update()
         self._is_amid_updates = (position + 1) % UPDATES != 0
         with np.printoptions(threshold=sys.maxsize, floatmode="unique"):
-            text = f"{self.policy} {samples}".encode()
-        self.policy = int.from_bytes(hashlib.blake2b(text, digest_size=8).digest())
+            text = f"{self.number} {samples}".encode()
+        self.number = int.from_bytes(hashlib.blake2b(text, digest_size=8).digest())
         self.num_updates += 1
         return UpdateStats(
             loss=0.0,
@@ -90,7 +92,7 @@ class Learner:
             learning_rate=1e-4,
             num_samples=len(samples),
             means=dict.fromkeys(LossStats.__dataclass_fields__, 0.0),
-            sketches=np.random.default_rng(self.policy).normal(size=(len(samples), 8)),
+            sketches=np.random.default_rng(self.number).normal(size=(len(samples), 8)),
         )
 
     def score(self, sequences: Sequence[Any], *_: Any) -> tuple[list[SequenceScore], list[float]]:
@@ -101,23 +103,23 @@ class Learner:
     def prompt_features(self, prompts: Sequence[tuple[int, ...]]) -> np.ndarray:
         """See `Engine.prompt_features`."""
         assert not self._is_amid_updates, "prompt features were requested during the updates of an iteration"
-        return np.stack([np.random.default_rng((self.policy, *prompt)).normal(size=4) for prompt in prompts])
+        return np.stack([np.random.default_rng((self.number, *prompt)).normal(size=4) for prompt in prompts])
 
     def each_weight(self, trained_only: bool) -> Iterator[tuple[str, torch.Tensor]]:  # noqa: ARG002 (there is no adapter)
         """The number."""
         self._send()
-        yield "policy", torch.tensor(self.policy, dtype=torch.uint64)
+        yield "policy", torch.tensor(self.number, dtype=torch.uint64)
 
     def follow_weights(self) -> None:
         """Does nothing, because there are no other ranks."""
 
     def save_state(self, directory: str) -> None:
         """Write the state for `load_state`."""
-        Path(directory, "policy").write_text(f"{self.policy} {self.num_updates}")
+        Path(directory, "policy").write_text(f"{self.number} {self.num_updates}")
 
     def load_state(self, directory: str) -> None:
         """Restore the state written by `save_state`."""
-        self.policy, self.num_updates = map(int, Path(directory, "policy").read_text().split())
+        self.number, self.num_updates = map(int, Path(directory, "policy").read_text().split())
 
     def save_model(self, directory: str) -> None:
         """There is none."""
@@ -173,7 +175,8 @@ def run(
     load: Callable[[], None] = lambda: None,
 ) -> int:
     """Run the job, or resume it if `run_dir` contains a checkpoint. Returns the final policy."""
-    learner = Learner(update, send)
-    servers = Servers(draw, load, AutoTokenizer.from_pretrained(load_job(job_file).spec.model.path))
+    path = load_job(job_file).spec.model.path
+    learner = Learner(update, send, AutoConfig.from_pretrained(path))
+    servers = Servers(draw, load, AutoTokenizer.from_pretrained(path))
     run_around(cast(Gang, learner), cast(Engine, learner), cast(Sampler, servers), job_file, run_dir)
-    return learner.policy
+    return learner.number
