@@ -102,3 +102,4 @@ nav:
     - Allocation policies by name: adr/0010-policies-by-name.md
     - Queues and gangs: adr/0011-queues-and-gangs.md
     - Low-rank adapters: adr/0012-low-rank-adapters.md
+    - A mirror in an object store: adr/0013-mirror.md

@@ -70,9 +70,11 @@ class Designs:
         """
         numbers = np.arange(1, width + 1)[:, None]
         chances = stats.binom.pmf(numbers, width, rates)
-        noise = (chances * (self.alike + (1 - self.alike) / numbers)).sum(axis=0).mean() / rates.mean()
+        gradients = self.accepted[..., None] * self.scores
+        own, shared = _squared(gradients) / rates.mean(), _between_responses(gradients) / (rates**2).mean()
+        noise = own * (chances / numbers).sum(axis=0).mean() + shared * (chances * (1 - 1 / numbers)).sum(axis=0).mean()
         signal = (chances.sum(axis=0) * (1 - rates)).mean() / (rates * (1 - rates)).mean()
-        return Design(noise * self.raft().noise, self.raft(width).cost, np.full(len(rates), signal))
+        return Design(noise, self.raft(width).cost, np.full(len(rates), signal))
 
     def groups(self, width: int, mixed: np.ndarray) -> Design:
         """The leave-one-out estimate, which GRPO scales. Only the share `mixed` [m] of the groups is trained on."""

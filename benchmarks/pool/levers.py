@@ -65,12 +65,11 @@ class Levers:
         squares = (designs.scores**2).mean(axis=2)
         groups = {width: designs.groups(width, predictions.mixed_share(self._accepted, width)) for width in (4, 8)}
         levers: dict[str, tuple[Design | None, Design | None]] = {
-            **{f"sum of the accepted, width {width}": (None, designs.raft(width)) for width in (4, 8)},
             **{
                 f"RAFT++, width {width}": (None, _mean(designs.averaged(width, p) for p in self._truths))
-                for width in (2, 4, 8)
+                for width in (4, 8)
             },
-            **{f"groups, width {width}": (None, design) for width, design in groups.items()},
+            **{f"GRPO, width {width}": (None, design) for width, design in groups.items()},
             "prompts by p": self._choice(designs, one, one, is_weighted=True),
             "prompts by p and G": self._choice(designs, self._own_norms, self._predicted_norms, is_weighted=True),
             "prompts by p q², unweighted": self._choice(designs, one, one, is_weighted=False),

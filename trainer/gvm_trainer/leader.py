@@ -167,7 +167,7 @@ async def lead(
                 allocator=allocator,
                 schedule=schedule,
                 replay=updater.replay,
-                parts=[ModelRecord.of(spec.model, tokenizer), *([estimator.baseline] if estimator.baseline else [])],
+                parts=[ModelRecord.of(spec.model), *([estimator.baseline] if estimator.baseline else [])],
                 reward_checksum=reward.checksum + own_code,
                 tokenizer=tokenizer,
                 training=training,
