@@ -18,6 +18,7 @@ from gvm_trainer.losses.terms import TokenScores
 from gvm_trainer.samples import NUM_TOKEN_FEATURES, Group, TrainingSample
 
 FORMS = [Weighted, Token]
+FIRST = 0.25 / (0.25 + 8 * 0.75)
 
 
 def groups_of(rewards: np.ndarray, rate: float = 0.25) -> list[Group]:
@@ -33,6 +34,12 @@ def groups_of(rewards: np.ndarray, rate: float = 0.25) -> list[Group]:
 
 def samples_of(baseline: Baseline, groups: list[Group]) -> list[TrainingSample]:
     return training_samples(groups, Estimator(advantage=Alone(), baseline=baseline))
+
+
+def advantage(sample: TrainingSample) -> float:
+    """What is left of the reward at a token whose features are 0."""
+    Q = sample.token_baseline
+    return sample.advantages[0] - (Q.low + Q.span / (1 + np.exp(-Q.intercept)) if Q else 0.0)
 
 
 def measured_for(baseline: Baseline, rewards: np.ndarray, sign: float = 1.0) -> np.ndarray:
@@ -54,10 +61,13 @@ def drawn(seed: int, size: int = 100) -> np.ndarray:
 
 
 @pytest.mark.parametrize("form", FORMS)
-def test_the_first_iteration_subtracts_the_expected_rate_whatever_its_own_results(form: type[Baseline]) -> None:
+def test_the_first_iteration_subtracts_a_part_of_the_expected_rate_whatever_its_own_results(
+    form: type[Baseline],
+) -> None:
     baseline = form()
     assert baseline.decision.value == "rate"
-    assert [s.advantages[0] for s in samples_of(baseline, groups_of(np.array([1.0, 0.0, 0.0])))] == [0.75, -0.25, -0.25]
+    first = samples_of(baseline, groups_of(np.array([1.0, 0.0, 0.0])))
+    assert list(map(advantage, first)) == pytest.approx([1 - FIRST, -FIRST, -FIRST])
     assert iterate(baseline, drawn(0)) is None
     assert baseline.decision.value == form.name
 
@@ -134,7 +144,7 @@ def test_a_fit_that_fails_on_new_responses_falls_back_says_so_and_starts_again()
     assert [iterate(baseline, drawn(seed)) for seed in range(3)] == [None] * 3
     assert "algorithm.baseline token has diverged: it predicted" in iterate(baseline, drawn(3), sign=-1.0)
     assert baseline.decision.value == "rate"
-    assert samples_of(baseline, groups_of(np.ones(1)))[0].advantages[0] == 0.75
+    assert advantage(samples_of(baseline, groups_of(np.ones(1)))[0]) == pytest.approx(1 - FIRST)
     assert iterate(baseline, drawn(4), sign=-1.0) is None
     assert baseline.decision.measured["explained_in_fit"] > 0.9
 

@@ -1,7 +1,8 @@
 """The interface of a fitted baseline, and the earlier responses that it is fitted on.
 
 Any baseline that does not depend on a response itself leaves the expected gradient at ∇ E[r], however poor its fit, and
-only changes the variance. Until something is fitted it is p̂, the acceptance rate that was expected of the prompt.
+only changes the variance. Until something is fitted it is p̂/(p̂ + ρq̂), where p̂ is the acceptance rate that was expected
+of the prompt, and ρ is `FIRST_NORM_RATIO`.
 
 GRPO divides by the standard deviation of a group. Here it is √(p̂(1 − p̂)), with p̂ between 1/8 and 7/8: a group of eight
 shows no smaller spread either, and without a limit a lucky answer to a hopeless prompt would be the whole update.
@@ -93,7 +94,7 @@ class Baseline(ABC, Generic[Fit]):
     def decision(self) -> Decision:
         """The baseline that is in use, for the records."""
         if self.fit is None:
-            return Decision(value="rate", reason="the expected acceptance rate, until the baseline has been fitted")
+            return Decision(value="rate", reason="from the expected acceptance rate, until it has been fitted")
         measured = self._figures(self.fit) | {"rejected_trained": self.rejected_share()}
         return Decision(value=self.name, reason="fitted on earlier iterations", measured=measured)
 
@@ -140,8 +141,8 @@ class Baseline(ABC, Generic[Fit]):
         except DivergedError as error:
             self._forget()
             return (
-                f"algorithm.baseline {self.name} has diverged: {error}. The next iteration subtracts the expected "
-                "acceptance rate instead, which is unbiased too, and the fit starts again"
+                f"algorithm.baseline {self.name} has diverged: {error}. The next iteration's baseline follows from "
+                "the expected acceptance rate alone, which is unbiased too, and the fit starts again"
             )
         return None
 

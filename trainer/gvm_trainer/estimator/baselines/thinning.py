@@ -26,6 +26,10 @@ Floats = NDArray[np.float64]
 LEAST_KEPT = 0.02
 """Smallest κ, so that the run notices if the baseline begins to pay."""
 
+FIRST_NORM_RATIO = 8.0
+"""Squared gradient of a rejected response over that of an accepted one, until it has been measured. It is about 2.5 on
+SmolLM2 and up to 40 on the small examples. Assuming too much costs little, whereas too little can ruin an iteration."""
+
 _TRIED_PRICES = np.geomspace(0.05, 20.0, 41)
 """Values of λ, as multiples of noise per cost at κ = 1."""
 
@@ -106,7 +110,7 @@ def fit_thinning(seen: Observed, prices: Prices) -> Thinning:
 
 @lru_cache(maxsize=1024)
 def first_thinning(accept_rate: float, prices: Prices) -> Thinning:
-    """The rule before anything is measured: for rewards of 0 and 1, and equal norms and lengths."""
+    """The rule before anything is measured: for rewards of 0 and 1, and equal lengths."""
     ones = np.ones(2)
     seen = Observed(
         rewards=np.array([1.0, 0.0]),
@@ -115,6 +119,6 @@ def first_thinning(accept_rate: float, prices: Prices) -> Thinning:
         accept_rates=accept_rate * ones,
         scales=ones,
         lengths=np.ones((2, 2), np.int64),
-        squares=np.ones((2, 1)),
+        squares=np.array([[1.0], [FIRST_NORM_RATIO]]),
     )
     return fit_thinning(seen, prices)

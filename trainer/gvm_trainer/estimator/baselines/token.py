@@ -13,7 +13,7 @@ from typing import NamedTuple
 import numpy as np
 
 from gvm_trainer.estimator.baselines.base import Baseline, DivergedError, Responses, log_odds
-from gvm_trainer.estimator.baselines.thinning import Floats
+from gvm_trainer.estimator.baselines.thinning import FIRST_NORM_RATIO, Floats
 from gvm_trainer.estimator.logistic import most_likely, sigmoid
 from gvm_trainer.samples import NUM_TOKEN_FEATURES, TokenBaseline, TrainingSample
 
@@ -40,8 +40,8 @@ class TokenFit(NamedTuple):
         return self.low + self.span * sigmoid(_rows(responses) @ self.coefficients)
 
 
-_UNFITTED = TokenFit(0.0, 1.0, np.eye(2 + NUM_TOKEN_FEATURES)[1], mean=0.5)
-"""Q = p̂"""
+_UNFITTED = TokenFit(0.0, 1.0, np.array([-np.log(FIRST_NORM_RATIO), 1.0] + [0.0] * NUM_TOKEN_FEATURES), mean=0.5)
+"""Q = p̂/(p̂ + ρq̂)"""
 
 
 def fit_token(responses: Responses) -> TokenFit:

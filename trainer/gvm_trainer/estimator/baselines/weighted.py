@@ -15,7 +15,7 @@ from typing import NamedTuple
 import numpy as np
 
 from gvm_trainer.estimator.baselines.base import Baseline, Responses
-from gvm_trainer.estimator.baselines.thinning import Floats
+from gvm_trainer.estimator.baselines.thinning import FIRST_NORM_RATIO, Floats
 from gvm_trainer.samples import TrainingSample
 
 
@@ -41,6 +41,9 @@ class WeightedFit(NamedTuple):
         return share * self.accepted.reward + (1 - share) * self.rejected.reward
 
 
+_UNFITTED = WeightedFit(Moments(1.0, 1.0), Moments(FIRST_NORM_RATIO, 0.0))
+
+
 def fit_weighted(responses: Responses) -> WeightedFit:
     """The fit on responses for which `measured` [B] is ‖s‖²."""
 
@@ -63,7 +66,7 @@ class Weighted(Baseline[WeightedFit]):
         return fit_weighted(responses)
 
     def _subtracted(self, sample: TrainingSample, accept_rate: float, scale: float) -> TrainingSample:
-        baseline = accept_rate if self.fit is None else self.fit.baseline(accept_rate)
+        baseline = (self.fit or _UNFITTED).baseline(accept_rate)
         return replace(sample, advantages=sample.advantages - scale * baseline)
 
     def _terms(self, fit: WeightedFit, responses: Responses) -> tuple[Floats, None]:  # noqa: ARG002 (for all forms)
