@@ -252,15 +252,17 @@ word-problems:
     gvm: {algorithm.promptsPerIteration: 512, allocation.samplesPerPrompt: 0.25}
     uniform: {algorithm.promptsPerIteration: 128, allocation: {policy: uniform, samplesPerPrompt: 1}}
 
-# Total cost. Every design decides at GPU-like prices, and those with replay run for half as long, which costs as much.
-cost-nine: &cost
-  job: examples/nine.yaml
+# Total cost. All designs decide at GPU-like prices. With replay an iteration costs about twice as much, so those runs
+# are half as long.
+cost-arithmetic: &cost
+  job: examples/arithmetic.yaml
   lab: true
   seeds: [200, 201, 202]
   greedy: true
   settings: &priced
     algorithm.maxIterations: 12
     evaluation.everyIterations: 4
+    storage.checkpointEveryIterations: 12
     allocation.cost: total
     allocation.prices: {prefilled: 0.62, trained: 3.1}
   designs: &raftpp-by-cost
@@ -275,7 +277,56 @@ cost-nine: &cost
       algorithm.maxIterations: 6
       evaluation.everyIterations: 3
 
-cost-arithmetic: {<<: *cost, job: examples/arithmetic.yaml}
+cost-nine:
+  <<: *cost
+  job: examples/nine.yaml
+  designs:
+    <<: *raftpp-by-cost
+    gvm-weighted: {algorithm.name: grpo, algorithm.baseline: weighted}
+    gvm-token: {algorithm.name: grpo, algorithm.baseline: token}
+    grpo-4: &groups-of-4
+      algorithm.name: grpo
+      algorithm.promptsPerIteration: 32
+      allocation.policy: uniform
+      allocation.samplesPerPrompt: 4
+  comparisons: [[gvm, uniform-1], [gvm, uniform-replay], [gvm-weighted, grpo-4], [gvm-token, grpo-4]]
+
 cost-sorting: {<<: *cost, job: examples/sorting.yaml}
 cost-countdown: {<<: *cost, job: examples/countdown.yaml}
-cost-calculator: {<<: *cost, job: examples/calculator.yaml, designs: {<<: *raftpp-by-cost}}
+cost-calculator: {<<: *cost, job: examples/calculator.yaml}
+
+# A pretrained model; these need --data. The first shows whether the task can tell designs apart at all.
+pretrained-check: &pretrained
+  job: benchmarks/word-problems.yaml
+  seeds: [299]
+  greedy: true
+  settings: {<<: *priced, algorithm.maxIterations: 8, storage.checkpointEveryIterations: 1}
+  designs:
+    twice-the-samples: {algorithm.promptsPerIteration: 256}
+    uniform-1: {}
+
+pretrained:
+  <<: *pretrained
+  seeds: [300, 301, 302, 303, 304]
+  tuning: &pretrained-tuning {learning_rates: [1.0e-4, 2.0e-4, 4.0e-4], seeds: [298], iterations: 3, lab: false}
+  designs:
+    gvm: &chosen {algorithm.promptsPerIteration: 512, allocation.policy: gvm, allocation.samplesPerPrompt: 0.25}
+    uniform-1: {}
+    uniform-4: {algorithm.promptsPerIteration: 32, allocation.samplesPerPrompt: 4}
+    uniform-8: &width-8 {algorithm.promptsPerIteration: 16, allocation.samplesPerPrompt: 8}
+    uniform-replay: {algorithm.replay.responsesPerIteration: 32}
+    gvm-paper: &paper-8
+      algorithm.promptsPerIteration: 16
+      allocation: {<<: *paper, samplesPerPrompt: 8, pilotSamples: 4, gradNorm: {parameters: adapter}}
+
+pretrained-grpo:
+  <<: *pretrained
+  seeds: [300, 301, 302, 303, 304]
+  tuning: *pretrained-tuning
+  designs:
+    gvm-weighted: {<<: *chosen, algorithm.name: grpo, algorithm.baseline: weighted}
+    gvm-token: {<<: *chosen, algorithm.name: grpo, algorithm.baseline: token}
+    uniform-weighted: {algorithm.name: grpo, algorithm.baseline: weighted}
+    grpo-4: *groups-of-4
+    grpo-8: {<<: *width-8, algorithm.name: grpo}
+    gvm-paper: {<<: *paper-8, algorithm.name: grpo}
