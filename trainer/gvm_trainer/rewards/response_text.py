@@ -14,6 +14,8 @@ if TYPE_CHECKING:
 
 _LONGEST_CHARACTER = 64
 """Number of tokens without text after which no character will come of them. Emoji take up to some 30 bytes."""
+_MOST_TAGS = 2
+"""Each special token that is shown costs another pass over the text before it."""
 
 
 class ResponseText:
@@ -38,7 +40,7 @@ class ResponseText:
         """The text of a response. Unless it was cut off, its last token is the one that ended it."""
         kept = [number for number in self._written(token_ids, is_cut_off) if number not in self._removed]
         if hasattr(self._tokenizer, "backend_tokenizer"):
-            text = self._decode_stepwise(prompt, kept)
+            text = self._decode_at_once(prompt, kept) or self._decode_stepwise(prompt, kept)
         else:
             text = str(self._tokenizer.decode(kept, skip_special_tokens=False, clean_up_tokenization_spaces=False))
         return thinking.opened_by(prompt.text) + text
@@ -46,6 +48,23 @@ class ResponseText:
     def removed_tokens(self, token_ids: Sequence[int], *, is_cut_off: bool) -> frozenset[str]:
         """The special tokens inside a response that `decode` leaves out."""
         return frozenset(self._removed[n] for n in self._written(token_ids, is_cut_off) if n in self._removed)
+
+    def _decode_at_once(self, prompt: Prompt, token_ids: list[int]) -> str | None:
+        """The same as `_decode_stepwise` in a fraction of the time. None unless the response is valid UTF-8."""
+        decode = self._tokenizer.backend_tokenizer.decode
+        ends = [at for at, number in enumerate(token_ids) if number in self._shown] if self._shown else []
+        if len(ends) > _MOST_TAGS:
+            return None
+        pieces, start, context = [], 0, list(map(int, prompt.token_ids))
+        before = decode(context)
+        for end in (*ends, len(token_ids)):
+            context += token_ids[start:end]
+            text = decode(context)
+            if not text.startswith(before) or "\ufffd" in text[max(len(before) - 1, 0) :]:
+                return None
+            pieces += [text[len(before) :], *(self._shown[number] for number in token_ids[end : end + 1])]
+            start, before = end + 1, text
+        return "".join(pieces)
 
     def _decode_stepwise(self, prompt: Prompt, token_ids: list[int]) -> str:
         """Token by token, like vLLM, which shows where UTF-8 is invalid."""
