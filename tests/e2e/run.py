@@ -36,8 +36,8 @@ NAMESPACE, SYSTEM, RELEASE = "gvm-e2e", "gvm-e2e-system", "gvm"
 """Of the jobs, and of the operator."""
 TARGETS = ("operator", "allocator", "trainer", "rollout")
 ITERATIONS = 12
-CALCULATOR_AT_LEAST = 0.5
-"""Its accuracy is about 0.4 at the start."""
+CALCULATOR_AT_LEAST = 0.7
+"""Its accuracy is about 0.55 at the start."""
 LIMITS = """
 {apiVersion: v1, kind: ResourceQuota, metadata: {name: team}, spec: {hard: {requests.cpu: "4", limits.memory: 20Gi}}}
 ---
