@@ -42,8 +42,10 @@ def sample_text(row: Row) -> Text:
     shown.append(f"  reward {_shown(row.get('reward'), 'g')}\n  {'  '.join(facts)}\n")
     if scores := scores_of(row):
         shown.append(f"  {printable('  '.join(scores))}\n")
-    for label, text in texts_of(row):
-        shown.append_text(_labelled(printable(label), text))
+    texts = [(printable(label), text) for label, text in texts_of(row)]
+    width = max(_LABEL_COLUMNS, *(len(label) + 2 for label, _ in texts))
+    for label, text in texts:
+        shown.append_text(_labelled(label, text, width))
     return shown
 
 
@@ -53,11 +55,11 @@ def sample_json(row: Row) -> str:
     return _CONTROL.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
 
 
-def _labelled(label: str, value: str) -> Text:
+def _labelled(label: str, value: str, width: int) -> Text:
     """One line next to its label, or several lines below it, each marked with a bar."""
     lines = printable(value).split("\n")
     if len(lines) == 1:
-        return Text.assemble((f"  {label:<{_LABEL_COLUMNS - 1}} ", "dim"), lines[0], "\n")
+        return Text.assemble((f"  {label:<{width}}", "dim"), lines[0], "\n")
     return Text.assemble((f"  {label}\n", "dim"), *_ruled(lines))
 
 
