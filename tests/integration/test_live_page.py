@@ -596,7 +596,7 @@ def test_cost_levers_sources_and_episodes_are_shown(run: Run, open_page: Open) -
         expect(page, "#numbers", "No gradient40.0 %")
         expect(page, "#notes", "3 tool calls failed: tools:Calculator.divide raised ZeroDivisionError · the mirror has")
         expect(page, "#detail", "right1Prompt0+25=calladd(a=2, b=3)tool add<b>5</b>assistantIt is")
-        widths = page.locator("#spending-bar span").evaluate_all("spans => spans.map(span => span.offsetWidth)")
+        widths = page.evaluate("[...document.querySelectorAll('#spending-bar span')].map(span => span.offsetWidth)")
         assert [width / sum(widths) for width in widths] == pytest.approx([1 / 9, 2 / 9, 4 / 9, 2 / 9], abs=0.01)
         assert table_of(page, "source-samples")[-1] == ["4", "5.0 %", "95.0 %"]
         assert table_of(page, "pass-at")[-1] == ["4", "75.0 %"]

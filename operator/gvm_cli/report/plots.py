@@ -28,7 +28,7 @@ def accuracy_plots(run: Run) -> list[Plot]:
         (
             "accuracy_by_tokens",
             "Accuracy by generated tokens",
-            "The same by cost: all tokens generated for training.",
+            "The same by the tokens generated for training, which are only a part of the cost.",
             _accuracy(run, by_tokens=True),
         ),
     ) + series_plots(run, "convergence")

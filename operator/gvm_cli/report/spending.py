@@ -5,7 +5,7 @@ from itertools import pairwise
 from gvm_api.cost import GPU_LIKE
 from gvm_api.spending import PARTS, UNKNOWN, Spending, spending
 from gvm_api.summary import changed_decisions, decision_value, percent
-from gvm_cli.records.figures import Table, compact
+from gvm_cli.records.figures import Table
 from gvm_cli.records.run import Run
 
 _MOST_DECISIONS = 12
@@ -13,7 +13,9 @@ _MOST_DECISIONS = 12
 
 
 def headline(run: Run) -> str:
-    """The shares of the cost, and of the tokens without gradient. Empty if they are unknown."""
+    """The shares of the cost, and of the tokens without gradient. Empty if nothing was spent."""
+    if run.trained and run.lines[-1].work_total is None:
+        return f"Where the cost went is unknown, because {UNKNOWN}."
     if (spent := spending(run.lines[-1])) is None:
         return ""
     shares = [f"{percent(share)} to {PARTS[part]}" for part, share in spent.shares.items() if share]
@@ -23,19 +25,10 @@ def headline(run: Run) -> str:
 
 
 def tiles(run: Run) -> list[tuple[str, str, str]]:
-    """Name, value and remark of the cost and of the tokens without gradient."""
-    last = run.lines[-1]
-    if (spent := spending(last)) is None:
-        return [] if last.work_total else [(name, "unknown", UNKNOWN) for name in ("cost", "no gradient")]
-    unused = spent.work.no_gradient_fraction
-    return [
-        (
-            "cost",
-            compact(spent.cost.total),
-            f"in generated tokens; generation is {percent(spent.shares['generation'])}",
-        ),
-        ("no gradient", "–" if unused is None else percent(unused), "of the generated tokens"),
-    ]
+    """Name, value and remark of the tokens without gradient, if they were counted."""
+    work = run.lines[-1].work_total
+    unused = None if work is None else work.no_gradient_fraction
+    return [] if unused is None else [("no gradient", percent(unused), "of the generated tokens")]
 
 
 def cost_table(run: Run) -> Table:

@@ -33,14 +33,14 @@ def test_the_report_leads_with_the_cost_and_the_tokens_without_gradient():
     )
     page = render(RUN, defaultdict(list), [], arguments="")
     assert page.index(lead) < page.index('class="tiles"')
-    assert [tile[:2] for tile in summary.tiles(RUN)[1:3]] == [("cost", "18k"), ("no gradient", "40 %")]
+    assert summary.tiles(RUN)[1][:2] == ("no gradient", "40 %")
     assert spending.cost_table(RUN)[3][:4] == ("training on new responses", "4,000", "8,000", "44.4%")
 
 
 def test_a_run_of_an_earlier_release_has_an_unknown_cost():
     run = run_of(PLAIN)
-    assert [tile[1] for tile in spending.tiles(run)] == ["unknown", "unknown"]
-    assert (spending.headline(run), spending.cost_table(run)) == ("", [])
+    assert spending.headline(run) == "Where the cost went is unknown, because an earlier release started this run."
+    assert spending.tiles(run) == spending.cost_table(run) == []
     assert [plot for section in ("cost", "task", "convergence") for plot in plots.series_plots(run, section)] == []
 
 
