@@ -87,7 +87,7 @@ class Settings(Contract):
     """Number of jobs reconciled at the same time."""
 
     health_port: int = Field(default=8080, ge=1, le=65535)
-    """Port for GET /healthz, which fails before the first complete listing, and if the last one is too old."""
+    """Port for GET /healthz, which opens after the first complete listing, and fails if the last one is too old."""
 
     metrics_port: int = Field(default=9090, ge=1, le=65535)
     """Port for GET /metrics."""

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from gvm_cli.run.ports import free_ports
+from gvm_cli.run.ports import free_ports, is_free
 from gvm_operator.clients.cluster import ClusterError
 
 
@@ -180,3 +180,21 @@ def test_an_operator_without_a_cluster_says_what_is_missing(tmp_path: Path) -> N
     assert done.returncode == 2
     assert "set KUBECONFIG" in done.stderr
     assert "Traceback" not in done.stderr
+
+
+def test_an_operator_that_cannot_list_jobs_is_not_ready_and_ends_when_told(fork, bench, wait, tmp_path: Path) -> None:
+    nowhere = yaml.safe_load(bench.kubectl("config", "view", "--raw", "--flatten"))
+    nowhere["clusters"][0]["cluster"]["server"] = f"https://127.0.0.1:{free_ports(1)[0]}"
+    (tmp_path / "kubeconfig").write_text(yaml.safe_dump(nowhere))
+    (tmp_path / "key").write_text("a" * 32)
+    health, metrics = free_ports(2)
+    settings = {"TOKEN_KEY_FILE": tmp_path / "key", "HEALTH_PORT": health, "METRICS_PORT": metrics}
+    environment = {f"GVM_OPERATOR_{name}": str(value) for name, value in settings.items()}
+    process = fork({**os.environ, **environment, "KUBECONFIG": str(tmp_path / "kubeconfig")}, tmp_path / "log")
+    try:
+        wait(lambda: (tmp_path / "log").exists() and "resync failed" in (tmp_path / "log").read_text())
+        assert is_free(health)
+        process.terminate()
+        wait(lambda: not process.is_alive(), what="the operator ends")
+    finally:
+        process.kill()

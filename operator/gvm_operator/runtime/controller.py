@@ -92,16 +92,15 @@ class Controller:
         self._unread: frozenset[str] = frozenset()
         self._tasks: list[asyncio.Task[None]] = []
         self._resynced_at = time.monotonic()
-        self.has_listed = False
-        """Whether there has been a complete listing."""
+        self.listed = asyncio.Event()
+        """Set by the first complete listing."""
 
     async def start(self) -> None:
         """Start all tasks. No job is reconciled before the first complete listing."""
-        first = asyncio.Event()
         self._tasks = [
-            asyncio.create_task(self._for_ever("resync", lambda: self._resync(first), self._resync_seconds)),
+            asyncio.create_task(self._for_ever("resync", self._resync, self._resync_seconds)),
             asyncio.create_task(self._for_ever("progress", self._read_all_progress, self._progress_seconds)),
-            *(asyncio.create_task(self._work(first)) for _ in range(self._num_workers)),
+            *(asyncio.create_task(self._work()) for _ in range(self._num_workers)),
         ]
 
     async def stop(self) -> None:
@@ -148,7 +147,7 @@ class Controller:
                 self._metrics.failed("Bug")
             await asyncio.sleep(pause)
 
-    async def _resync(self, first: asyncio.Event) -> None:
+    async def _resync(self) -> None:
         self._shared = {}
         unread: frozenset[str] = frozenset()
         for kind in (KIND, *CHILD_KINDS, *((KUEUE_WORKLOAD,) if self._operator.serves_queues else ())):
@@ -174,16 +173,15 @@ class Controller:
                 "watchNamespaces",
                 ", ".join(sorted(unread)),
             )
-            if self.has_listed:  # kopf would end when it renews that namespace's watches, minutes from now
+            if self.listed.is_set():  # kopf would end when it renews that namespace's watches, minutes from now
                 _restart(f"namespace {', '.join(sorted(unread - self._unread))}", "cannot be read")
         if readable := self._unread - unread:
             _restart(f"namespace {', '.join(sorted(readable))}", "can be read")
         self._unread = unread
         self._resynced_at = time.monotonic()
         self._metrics.resynced(time.time())
-        if not first.is_set():
-            self.has_listed = True
-            first.set()
+        if not self.listed.is_set():
+            self.listed.set()
             for key in self._cache.jobs():
                 self._queue.add(key)
 
@@ -292,8 +290,8 @@ class Controller:
         self._shared[reference] = found
         return found
 
-    async def _work(self, first: asyncio.Event) -> None:
-        await first.wait()
+    async def _work(self) -> None:
+        await self.listed.wait()
         while True:
             key = await self._queue.get()
             self._metrics.due(len(self._queue))

@@ -43,6 +43,7 @@ def registry(
     @kopf.on.startup(registry=handlers)
     async def start(**_: Any) -> None:
         await controller.start()
+        await controller.listed.wait()  # kopf only answers probes after this, so a pod that lists nothing is not ready
 
     @kopf.on.cleanup(registry=handlers)
     async def stop(**_: Any) -> None:
@@ -51,8 +52,6 @@ def registry(
 
     @kopf.on.probe(registry=handlers, id="seconds_since_resync", errors=kopf.ErrorsMode.PERMANENT)
     async def seconds_since_resync(**_: Any) -> float:
-        if not controller.has_listed:
-            raise RuntimeError("the jobs have not been listed yet")
         if controller.is_stale:
             raise RuntimeError(f"no complete listing for {controller.seconds_since_resync:.0f} s")
         return controller.seconds_since_resync
