@@ -21,7 +21,7 @@ class ModelRecord:
     """By hub ID. Empty for a model in a directory."""
 
     @classmethod
-    def of(cls, model: ModelSpec, *_: object) -> Self:
+    def of(cls, model: ModelSpec) -> Self:
         """The record of this process's model."""
         return cls(locate(model, with_weights=False).commits)
 
