@@ -11,6 +11,7 @@ from rich.table import Table
 from rich.text import Text
 
 from gvm_allocator.live.kept_file import version_of
+from gvm_api.early_stop import STOPPED
 from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import JobSpec
@@ -109,7 +110,8 @@ class Display:
             self._print_line(lines[at], lines[max(0, at - RECENT_ITERATIONS) : at], status.progress.max_iterations)
         self._seen = len(lines)
         # The message of a run that succeeded follows the final table.
-        if status.message and status.message != self._message and status.phase != "Succeeded":
+        is_final = status.phase == "Succeeded" or status.message.startswith(STOPPED)
+        if status.message and status.message != self._message and not is_final:
             self._message = status.message
             self._print(status.message, style="yellow")
         if progress is not None:

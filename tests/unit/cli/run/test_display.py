@@ -338,3 +338,10 @@ def test_the_final_table_leads_with_where_the_cost_went() -> None:
     assert shown["no gradient"] == "40 % of the generated tokens"
     assert shown["pass@8 held-out"] == "0.750 before, 0.750 after"
     assert shown["reward parts"] == "correct 0.500, format 0.900"
+
+
+def test_that_a_run_stops_early_is_left_for_after_the_final_table(tmp_path: Path) -> None:
+    out = io.StringIO()
+    status = JobStatus(phase="Running", message="stopped early after iteration 8")
+    Display(console=Console(file=out), run_dir=tmp_path).show(status, None)
+    assert out.getvalue() == ""
