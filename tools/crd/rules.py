@@ -91,7 +91,8 @@ _IS_GVM_OF_0_1 = " && ".join(
 _SPEC = (
     *(
         Rule(
-            f"self.{sets}.all(s, s.rewards.all(name, self.reward.parts.exists(part, part.name == name)))",
+            f"self.{sets}.all(s, !has(s.rewards) "
+            "|| s.rewards.all(name, self.reward.parts.exists(part, part.name == name)))",
             f"{sets} have rewards that are not in reward.parts; write names of parts",
         )
         for sets in ("dataset.sources", "evaluation.datasets")
@@ -259,31 +260,33 @@ _STOP = (
 )
 
 # `function` is a reserved word in CEL, so Kubernetes surrounds it with underscores.
+_TYPE = "(has(self.type) ? self.type : 'math')"
+"""Entries of lists get no defaults."""
 _JUDGE = (
     Rule(
-        "self.type != 'regex' || has(self.pattern)",
+        f"{_TYPE} != 'regex' || has(self.pattern)",
         "type regex needs pattern; add pattern: '...{answer}...'",
     ),
     Rule(
-        "self.type != 'python' || has(self.__function__)",
+        f"{_TYPE} != 'python' || has(self.__function__)",
         "type python needs function; add function: package.module:function",
     ),
     Rule(
-        "self.type in ['math', 'exact', 'regex'] || !has(self.pattern)",
+        f"{_TYPE} in ['math', 'exact', 'regex'] || !has(self.pattern)",
         "pattern is not used by this type; remove it",
     ),
     _no_escapes("pattern"),
     Rule(
-        "self.type == 'python' || !has(self.__function__)",
+        f"{_TYPE} == 'python' || !has(self.__function__)",
         "function is only used by type python; remove it, or set type: python",
     ),
     Rule(
         "!has(self.__function__) || self.__function__.matches('^[\\\\p{L}\\\\p{N}_.]+:[\\\\p{L}\\\\p{N}_]+$')",
         "function is not a function's name; write package.module:function",
     ),
-    Rule("self.type != 'http' || has(self.url)", "type http needs url; add url: http://judge:8000/score"),
+    Rule(f"{_TYPE} != 'http' || has(self.url)", "type http needs url; add url: http://judge:8000/score"),
     Rule(
-        "self.type == 'http' || (!has(self.url) && (!has(self.headers) || size(self.headers) == 0))",
+        f"{_TYPE} == 'http' || (!has(self.url) && (!has(self.headers) || size(self.headers) == 0))",
         "url and headers are only used by type http; remove them, or set type: http",
     ),
     Rule(
@@ -451,7 +454,10 @@ _EVALUATION_DATASET = (
         "!has(self.samples) || self.samples == 1 || (has(self.temperature) && self.temperature > 0.0)",
         "samples at temperature 0 would all be the same; set a temperature above 0, or samples: 1",
     ),
-    Rule("self.passAt.all(k, k <= self.samples)", "passAt is more than samples; raise samples"),
+    Rule(
+        "!has(self.passAt) || self.passAt.all(k, k <= (has(self.samples) ? self.samples : 1))",
+        "passAt is more than samples; raise samples",
+    ),
 )
 
 _STORAGE = (
