@@ -22,6 +22,7 @@ spec:
     updatesPerIteration: 4
   allocation:
     policy: gvm
+    cost: total                             # count prefill and training too
     samplesPerPrompt: 0.5                   # on average
   rollout:
     replicas: 4
@@ -38,6 +39,7 @@ spec:
     processesPerNode: 8
     zeroStage: 3                            # a sixteenth of parameters, gradients and optimiser per GPU
     learningRate: 1.0e-6
+    adamEpsilon: 1.0e-15
     gradientCheckpointing: true
     microBatchTokens: 98304                 # large, because the nodes exchange the whole model for each
     sharedMemory: 64Gi

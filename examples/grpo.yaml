@@ -26,6 +26,7 @@ spec:
     klCoefficient: 0.001                    # pulls towards the initial model, which stays in memory
   allocation:
     policy: gvm
+    cost: total                             # count prefill and training too
     samplesPerPrompt: 4                     # on average; GRPO starts with four per prompt
     maxSamples: 16
   rollout:
@@ -37,6 +38,7 @@ spec:
   learner:
     processesPerNode: 2
     learningRate: 1.0e-6
+    adamEpsilon: 1.0e-15
     gradientCheckpointing: true
     resources:
       requests: {cpu: 8, memory: 64Gi}

@@ -24,6 +24,7 @@ spec:
     promptsPerIteration: 2048
   allocation:
     policy: gvm
+    cost: total                             # count prefill and training too
     samplesPerPrompt: 0.5                   # on average
   rollout:
     replicas: 2
@@ -41,6 +42,7 @@ spec:
     volumeMounts: &at-models
     - {name: models, mountPath: /models, readOnly: true}
   learner:
+    adamEpsilon: 1.0e-15
     image: registry.example.com/gvm-cuda:0.4.0
     imagePullSecrets:
     - name: images

@@ -23,6 +23,7 @@ spec:
     updatesPerIteration: 2
   allocation:
     policy: gvm
+    cost: total                             # count prefill and training too
     samplesPerPrompt: 0.5
   rollout:
     replicas: 4                             # to add servers, suspend the job, scale it and resume it
@@ -30,6 +31,7 @@ spec:
       requests: {cpu: 8, memory: 32Gi}
       limits: {nvidia.com/gpu: 1}
   learner:
+    adamEpsilon: 1.0e-15
     processesPerNode: 4
     gradientCheckpointing: true
     resources:

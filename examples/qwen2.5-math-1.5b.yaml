@@ -26,6 +26,7 @@ spec:
     klCoefficient: 0.001
   allocation:
     policy: gvm
+    cost: total                             # count prefill and training too
     samplesPerPrompt: 0.5                   # on average: 2,048 samples per iteration
   # The baseline RAFT++, the paper's two stages and the arithmetic of its code are job files in examples/paper.
   rollout:
@@ -38,6 +39,7 @@ spec:
     processesPerNode: 4                     # one per GPU
     zeroStage: 2
     learningRate: 1.0e-6
+    adamEpsilon: 1.0e-15
     gradientCheckpointing: true
     resources:
       requests: {cpu: 16, memory: 128Gi}

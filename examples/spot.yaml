@@ -20,6 +20,7 @@ spec:
     updatesPerIteration: 2
   allocation:
     policy: gvm
+    cost: total                             # count prefill and training too
     samplesPerPrompt: 0.5
   rollout:
     replicas: 4
@@ -33,6 +34,7 @@ spec:
     - {key: nvidia.com/gpu, operator: Exists, effect: NoSchedule}
     maxUnavailable: 1
   learner:
+    adamEpsilon: 1.0e-15
     processesPerNode: 2
     gradientCheckpointing: true
     resources:

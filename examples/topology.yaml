@@ -21,6 +21,7 @@ spec:
     updatesPerIteration: 4
   allocation:
     policy: gvm
+    cost: total                             # count prefill and training too
     samplesPerPrompt: 0.5
   rollout:
     replicas: 8
@@ -28,6 +29,7 @@ spec:
       requests: {cpu: 8, memory: 64Gi}
       limits: {nvidia.com/gpu: 2}
   learner:
+    adamEpsilon: 1.0e-15
     replicas: 4
     processesPerNode: 8
     zeroStage: 3
