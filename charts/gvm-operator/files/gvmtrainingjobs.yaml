@@ -547,24 +547,30 @@ spec:
                       required:
                       - name
                       x-kubernetes-validations:
-                      - rule: self.type != 'regex' || has(self.pattern)
+                      - rule: '(has(self.type) ? self.type : ''math'') != ''regex''
+                          || has(self.pattern)'
                         message: 'type regex needs pattern; add pattern: ''...{answer}...'''
-                      - rule: self.type != 'python' || has(self.__function__)
+                      - rule: '(has(self.type) ? self.type : ''math'') != ''python''
+                          || has(self.__function__)'
                         message: 'type python needs function; add function: package.module:function'
-                      - rule: self.type in ['math', 'exact', 'regex'] || !has(self.pattern)
+                      - rule: '(has(self.type) ? self.type : ''math'') in [''math'',
+                          ''exact'', ''regex''] || !has(self.pattern)'
                         message: pattern is not used by this type; remove it
                       - rule: '!has(self.pattern) || !self.pattern.matches(''[\\x00-\\x08\\x0b\\x0c\\x0e-\\x1f]'')'
                         message: pattern contains a control character; use single
                           quotes for text with \
-                      - rule: self.type == 'python' || !has(self.__function__)
+                      - rule: '(has(self.type) ? self.type : ''math'') == ''python''
+                          || !has(self.__function__)'
                         message: 'function is only used by type python; remove it,
                           or set type: python'
                       - rule: '!has(self.__function__) || self.__function__.matches(''^[\\p{L}\\p{N}_.]+:[\\p{L}\\p{N}_]+$'')'
                         message: function is not a function's name; write package.module:function
-                      - rule: self.type != 'http' || has(self.url)
+                      - rule: '(has(self.type) ? self.type : ''math'') != ''http''
+                          || has(self.url)'
                         message: 'type http needs url; add url: http://judge:8000/score'
-                      - rule: self.type == 'http' || (!has(self.url) && (!has(self.headers)
-                          || size(self.headers) == 0))
+                      - rule: '(has(self.type) ? self.type : ''math'') == ''http''
+                          || (!has(self.url) && (!has(self.headers) || size(self.headers)
+                          == 0))'
                         message: 'url and headers are only used by type http; remove
                           them, or set type: http'
                       - rule: '!has(self.url) || self.url.matches(''^https?://[^ /@?#]+([/?][^
@@ -636,24 +642,27 @@ spec:
                     minimum: 0.25
                     default: 4.0
                 x-kubernetes-validations:
-                - rule: self.type != 'regex' || has(self.pattern)
+                - rule: '(has(self.type) ? self.type : ''math'') != ''regex'' || has(self.pattern)'
                   message: 'type regex needs pattern; add pattern: ''...{answer}...'''
-                - rule: self.type != 'python' || has(self.__function__)
+                - rule: '(has(self.type) ? self.type : ''math'') != ''python'' ||
+                    has(self.__function__)'
                   message: 'type python needs function; add function: package.module:function'
-                - rule: self.type in ['math', 'exact', 'regex'] || !has(self.pattern)
+                - rule: '(has(self.type) ? self.type : ''math'') in [''math'', ''exact'',
+                    ''regex''] || !has(self.pattern)'
                   message: pattern is not used by this type; remove it
                 - rule: '!has(self.pattern) || !self.pattern.matches(''[\\x00-\\x08\\x0b\\x0c\\x0e-\\x1f]'')'
                   message: pattern contains a control character; use single quotes
                     for text with \
-                - rule: self.type == 'python' || !has(self.__function__)
+                - rule: '(has(self.type) ? self.type : ''math'') == ''python'' ||
+                    !has(self.__function__)'
                   message: 'function is only used by type python; remove it, or set
                     type: python'
                 - rule: '!has(self.__function__) || self.__function__.matches(''^[\\p{L}\\p{N}_.]+:[\\p{L}\\p{N}_]+$'')'
                   message: function is not a function's name; write package.module:function
-                - rule: self.type != 'http' || has(self.url)
+                - rule: '(has(self.type) ? self.type : ''math'') != ''http'' || has(self.url)'
                   message: 'type http needs url; add url: http://judge:8000/score'
-                - rule: self.type == 'http' || (!has(self.url) && (!has(self.headers)
-                    || size(self.headers) == 0))
+                - rule: '(has(self.type) ? self.type : ''math'') == ''http'' || (!has(self.url)
+                    && (!has(self.headers) || size(self.headers) == 0))'
                   message: 'url and headers are only used by type http; remove them,
                     or set type: http'
                 - rule: '!has(self.url) || self.url.matches(''^https?://[^ /@?#]+([/?][^
@@ -2684,7 +2693,8 @@ spec:
                           && self.temperature > 0.0)'
                         message: 'samples at temperature 0 would all be the same;
                           set a temperature above 0, or samples: 1'
-                      - rule: self.passAt.all(k, k <= self.samples)
+                      - rule: '!has(self.passAt) || self.passAt.all(k, k <= (has(self.samples)
+                          ? self.samples : 1))'
                         message: passAt is more than samples; raise samples
                     x-kubernetes-list-type: map
                     x-kubernetes-list-map-keys:
@@ -2924,12 +2934,12 @@ spec:
             - model
             - dataset
             x-kubernetes-validations:
-            - rule: self.dataset.sources.all(s, s.rewards.all(name, self.reward.parts.exists(part,
-                part.name == name)))
+            - rule: self.dataset.sources.all(s, !has(s.rewards) || s.rewards.all(name,
+                self.reward.parts.exists(part, part.name == name)))
               message: dataset.sources have rewards that are not in reward.parts;
                 write names of parts
-            - rule: self.evaluation.datasets.all(s, s.rewards.all(name, self.reward.parts.exists(part,
-                part.name == name)))
+            - rule: self.evaluation.datasets.all(s, !has(s.rewards) || s.rewards.all(name,
+                self.reward.parts.exists(part, part.name == name)))
               message: evaluation.datasets have rewards that are not in reward.parts;
                 write names of parts
             - rule: self.evaluation.datasets.all(d, !has(d.source) || self.dataset.sources.exists(s,
