@@ -37,6 +37,7 @@ spec:
     processesPerNode: 4                     # one per GPU
     zeroStage: 2
     learningRate: 1.0e-6
+    adamEpsilon: 1.0e-15                    # the authors' code has 1e-8, which would slow down the arms unequally
     weightDecay: 0.01
     gradientCheckpointing: true
     resources:
