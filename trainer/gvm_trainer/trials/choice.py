@@ -1,8 +1,10 @@
 """Chooses between training and the trial that the environment names."""
 
 import os
+from importlib import import_module
+from typing import get_args
 
-from gvm_api.trial import TRIAL
+from gvm_api.trial import TRIAL, Trial
 from gvm_trainer.loop import TrainingLoop
 from gvm_trainer.termination import InvalidInputError
 
@@ -17,13 +19,10 @@ async def train_or_try(loop: TrainingLoop) -> None:
     if not trial:
         await loop.run()
         return
-    # Imported here, because training does not need their libraries.
-    from gvm_trainer.trials.doctor import doctor
-    from gvm_trainer.trials.probe import probe
-
-    trials, run_dir = {"probe": probe, "doctor": doctor}, loop.checkpointer.run_dir
-    if trial not in trials or loop.checkpointer.checkpoints.latest() is not None:
+    if trial not in get_args(Trial) or loop.checkpointer.checkpoints.latest() is not None:
+        run_dir = loop.checkpointer.run_dir
         raise InvalidInputError(
             f"{TRIAL} is {trial!r} for {run_dir}, but only gvm probe and gvm doctor set it; unset it"
         )
-    await trials[trial](loop)
+    # Imported here, because training does not need their libraries.
+    await getattr(import_module(f"gvm_trainer.trials.{trial}"), trial)(loop)
