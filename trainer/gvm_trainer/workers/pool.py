@@ -36,6 +36,8 @@ class Pool:
         self._limits: dict[Worker, list[int]] = {}
         """For each call in a worker, how many calls it allows there."""
         self._waiting: deque[tuple[int, asyncio.Future[Worker]]] = deque()
+        self._workers: set[Worker] = set()
+        """All that have not been closed, also those that are loading or have ended."""
         self._lost: WeakSet[Worker] = WeakSet()
         self._about: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
         self._keepers = [asyncio.create_task(self._keep()) for _ in range(size)]
@@ -73,6 +75,7 @@ class Pool:
             keeper.cancel()
         self._about.cancel()
         await asyncio.gather(*self._keepers, self._about, return_exceptions=True)
+        await asyncio.gather(*(worker.close() for worker in self._workers))
 
     def _dispatch(self) -> None:
         while self._waiting and sum(map(len, self._limits.values())) < self._concurrency:
@@ -95,7 +98,7 @@ class Pool:
         while True:
             worker = None
             try:
-                worker = self._new_worker()
+                self._workers.add(worker := self._new_worker())
                 about = await worker.load(self._load, *self._arguments)
                 if not self._about.done():
                     self._about.set_result(about)
@@ -107,9 +110,9 @@ class Pool:
             except (ValueError, OSError, LostError) as error:
                 self._cannot_start(error)
                 await asyncio.sleep(_RESTART_SECONDS)
-            finally:
-                if worker is not None:
-                    await worker.close()
+            if worker is not None:
+                await worker.close()
+                self._workers.remove(worker)
 
     def _cannot_start(self, error: Exception) -> None:
         if not self._about.done():
