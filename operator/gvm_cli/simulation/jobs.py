@@ -200,7 +200,8 @@ def _in_whole_samples(manifest: Fields) -> Fields | None:
     allocation, algorithm = (manifest["spec"].get(section, {}) for section in ("allocation", "algorithm"))
     size, pilot = allocation.get("samplesPerPrompt"), allocation.get("pilotSamples", AllocationSpec().pilot_samples)
     width = algorithm.get("promptsPerIteration", AlgorithmSpec().prompts_per_iteration)
-    fewest = 1 if algorithm.get("name", AlgorithmSpec().name) in ("raft", "raftpp") else 2
+    is_raft = algorithm.get("name", AlgorithmSpec().name) in ("raft", "raftpp")
+    fewest = 1 if is_raft or algorithm.get("baseline", "group") != "group" else 2
     if allocation.get("policy") == "gvm_paper" and isinstance(pilot, int):
         fewest = max(fewest, 2 * pilot)
     if not isinstance(size, int | float) or not isinstance(width, int) or size <= 0:

@@ -103,6 +103,23 @@ def test_a_uniform_simulation_s_realised_error_is_its_closed_form_within_chance(
     assert np.array([each.error_uniform for each in found]) == pytest.approx(expected, rel=1e-9)
 
 
+@pytest.mark.parametrize("n", [1, 3])
+def test_with_a_fitted_baseline_the_errors_of_all_results_average_to_that_of_equal_sizes(n: int) -> None:
+    p, k = 0.3, np.arange(n + 1)
+    each = np.ones(n + 1)
+    batch = PromptBatch(ids=tuple(map(str, k)), rates=p * each, square=2 * each, noise=1.5 * each, tokens=each)
+    errors = squared_errors("baseline", batch, estimate("baseline", batch, np.full(n + 1, n), k, None))
+    chances = [comb(n, at) * p**at * (1 - p) ** (n - at) for at in range(n + 1)]
+    assert errors @ chances == pytest.approx(even_errors("baseline", batch, n)[0])
+
+
+@pytest.mark.parametrize(("baseline", "size"), [("group", 2), ("weighted", 1)])
+def test_uniform_sampling_gets_the_fewest_samples_per_prompt_that_the_baseline_allows(baseline: str, size: int) -> None:
+    manifest = new_job(algorithm={"name": "grpo", "baseline": baseline}, allocation={"samplesPerPrompt": 0.25})
+    (found,) = simulated_jobs(manifest, ["uniform"])
+    assert found.spec.allocation.samples_per_prompt == size
+
+
 @pytest.mark.parametrize("family", ["raft", "rloo"])
 def test_errors_given_the_verdicts_are_those_of_gradients_that_are_drawn(family: Any) -> None:
     """Vectors of 20 numbers, drawn and put together as an estimator does it: k of n accepted, p = .3."""
