@@ -9,9 +9,8 @@ import pyarrow.parquet as pq
 import pytest
 import yaml
 from benchmarks.job_files import set_fields
-from real_runs import ROOT, check_records, finish, metrics, processes_of, start
+from real_runs import ROOT, check_records, finish, kill_after, metrics, processes_of, start
 from safetensors.numpy import load_file
-from test_run import kill_after
 
 pytestmark = [pytest.mark.servers, pytest.mark.slow]
 

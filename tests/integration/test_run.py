@@ -10,9 +10,6 @@
 
 import json
 import os
-import signal
-import subprocess
-import time
 from pathlib import Path
 
 import pytest
@@ -23,6 +20,7 @@ from real_runs import (
     check_final_checkpoint,
     check_records,
     finish,
+    kill_after,
     metrics,
     processes_of,
     short_job,
@@ -30,17 +28,6 @@ from real_runs import (
 )
 
 pytestmark = pytest.mark.servers
-
-
-def kill_after(iteration: int, process: subprocess.Popen[str], run_dir: Path) -> None:
-    """Kill a run when it has a checkpoint of an iteration."""
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while not (run_dir / f"checkpoints/iteration-{iteration:06}/loop.json").exists():
-        assert process.poll() is None, process.communicate()[0]
-        assert time.monotonic() < deadline, "no checkpoint in time"
-        time.sleep(0.1)
-    os.kill(process.pid, signal.SIGKILL)
-    process.communicate()
 
 
 def test_a_killed_run_with_a_damaged_checkpoint_goes_on_from_the_one_before_and_counts_nothing_twice(

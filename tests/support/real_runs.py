@@ -2,9 +2,11 @@
 
 import json
 import os
+import signal
 import sqlite3
 import subprocess
 import sys
+import time
 from pathlib import Path
 from typing import Any
 
@@ -48,6 +50,17 @@ def finish(process: subprocess.Popen[str], run_dir: Path) -> str:
     logs = "".join(f"\n== {log.name}\n{log.read_text()[-3000:]}" for log in sorted((run_dir / "logs").glob("*.log")))
     assert process.returncode == 0, output + logs
     return output
+
+
+def kill_after(iteration: int, process: subprocess.Popen[str], run_dir: Path) -> None:
+    """Kill a run when it has a checkpoint of an iteration."""
+    deadline = time.monotonic() + TIMEOUT_SECONDS
+    while not (run_dir / f"checkpoints/iteration-{iteration:06}/loop.json").exists():
+        assert process.poll() is None, process.communicate()[0]
+        assert time.monotonic() < deadline, "no checkpoint in time"
+        time.sleep(0.1)
+    os.kill(process.pid, signal.SIGKILL)
+    process.communicate()
 
 
 def metrics(run_dir: Path) -> list[dict[str, Any]]:
