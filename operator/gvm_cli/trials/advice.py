@@ -38,6 +38,8 @@ def advise(job: GVMTrainingJob, probe: Probe) -> Advice:
     if num_prompts < wanted:
         per_prompt = round(num_samples / num_prompts, 3 if policy == "gvm" else None)
         reasons.append(f"the forecast holds for {wanted:,} prompts per iteration, which are more than there can be")
+    if policy == "uniform" and spec.replays and algorithm.replay.responses_per_iteration is None:
+        reasons.append("replay is not forecast, and uniform only has it with algorithm.replay.responsesPerIteration")
     has_baseline = algorithm.family != "raft" and not keeps_groups
     needed: dict[str, Fields] = {
         "algorithm": {"promptsPerIteration": num_prompts},

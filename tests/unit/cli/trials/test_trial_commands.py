@@ -192,3 +192,9 @@ def test_the_advice_for_every_example_needs_no_further_change(pattern):
 def test_the_advice_says_what_else_has_to_change():
     job = validate_job(job_with(GROUPS | {"spec/allocation/maxSamples": 8}))
     assert "raise maxSamples" in advise(job, probe_of(num_training_prompts=16)).reasons[-1]
+
+
+def test_the_advice_says_so_if_it_takes_replay_away():
+    alike = probe_of(ceiling=1.05, realised=0.9)
+    assert "responsesPerIteration" in advise(validate_job(job_with({})), alike).reasons[-1]
+    assert "responsesPerIteration" not in advise(validate_job(job_with(GROUPS)), alike).reasons[-1]
