@@ -36,7 +36,7 @@ def seen(run) -> Watched:
     )
 
 
-def test_the_training_dashboard_draws_all_that_was_measured_and_nothing_else(seen: Watched) -> None:
+def test_the_training_dashboard_draws_all_that_was_measured_and_nothing_else(run, seen: Watched) -> None:
     queries = list(targets(board("training")))
     # What the samples show of the variance takes compared gradients, which a short run may lack.
     wanted = [each for each in queries if not re.search(r"realised|gradient_noise", each.expr)]
@@ -45,6 +45,9 @@ def test_the_training_dashboard_draws_all_that_was_measured_and_nothing_else(see
     # This job has no reward parts, sources, tools, mirror, mask, pass@k or fitted baseline.
     absent = [each for each in wanted if re.search(OF_OTHER_JOBS, each.expr)]
     assert len(seen.without_numbers(absent)) == len(absent) == 15
+    if not metrics(run.run_dir)[1].get("decisions"):  # levers only set themselves with allocation.cost: total
+        absent += [each for each in wanted if "gvm_lever_setting" in each.expr]
+        assert len(seen.without_numbers(absent)) == 16
     (empty,) = seen.without_numbers([each for each in wanted if each not in absent])
     assert empty.startswith("KL divergence (from the reference): "), "it is not measured without a klCoefficient"
 
