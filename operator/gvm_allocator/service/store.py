@@ -26,7 +26,7 @@ from gvm_api.wire import LedgerTotals, Progress
 
 logger = logging.getLogger(__name__)
 
-FORMAT = 1
+FORMAT = 2
 """Version of the tables, kept in the file as `user_version`. Raise it with every change to them, and let
 `_update_columns` bring older files up to date."""
 
