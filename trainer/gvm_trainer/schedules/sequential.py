@@ -42,7 +42,7 @@ class Sequential(Schedule):
         """See `Schedule.plan`."""
         forecaster, self._tokens_read = self._forecaster, 0
         with self.reporter.timed("score") if forecaster else nullcontext():
-            predicted = forecaster and await forecaster.predict(prompts, self._read, iteration)
+            predicted = await forecaster.predict(prompts, self._read, iteration) if forecaster else None
         rates = () if predicted is None else tuple(predicted.tolist())
         with self.reporter.timed("plan"):
             answer = await self._rules(prompts, rates, iteration, policy_version)
