@@ -80,8 +80,8 @@ def _restore(engine: Any, saved: Iterator[Saved], directory: Path, *, num_steps:
     parameters = dict(_trained(engine.module))
     missing = {f"{name}/{kind}" for name in parameters for kind in (MASTER, *MOMENTS)}
     for name, kind, value in saved:
-        if is_other_part(engine.module.model, name.removeprefix("model.")):  # earlier releases saved these too
-            continue
+        if name not in parameters and is_other_part(engine.module.model, name.removeprefix("model.")):
+            continue  # earlier releases saved these too
         if name not in parameters or _shape(parameters[name]) != tuple(value.shape):
             raise InvalidInputError(
                 f"spec.model.path: the model has no parameter {name} of shape {list(value.shape)}, which {directory} "
