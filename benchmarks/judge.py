@@ -77,6 +77,13 @@ def iterations(job: dict[str, Any], run_dir: Path, *, is_lab: bool) -> list[Iter
     return [line for line in RunDirectory(run_dir).read_metrics().records if line.iteration > 1]
 
 
+def seconds_of(line: IterationRecord) -> float:
+    """Duration of an iteration."""
+    total = (line.seconds or {})["total"]
+    assert total is not None
+    return total
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--policy", choices=("uniform", "gvm"), default="uniform")
@@ -102,7 +109,7 @@ def main() -> None:
         }[options.kind]
         judged = iterations(job, Path(scratch, "judged"), is_lab=options.lab)
         service.shutdown()
-    fast, slow = ([line.seconds["total"] for line in lines] for lines in (without, judged))
+    fast, slow = (list(map(seconds_of, lines)) for lines in (without, judged))
     result = {
         "benchmark": "judge",
         "policy": options.policy,
