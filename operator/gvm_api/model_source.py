@@ -43,8 +43,8 @@ def locate(model: ModelSpec, *, with_weights: bool = True, commits: Mapping[str,
         ValueError: there is no such model.
         HubError: the hub does not deliver it.
     """
-    if (located := json.loads(os.environ.get(_LOCATED, "{}"))).get("path") == model.path:
-        return ModelSource(**located)
+    if (located := _handed_on(model)) is not None:
+        return located
     used: dict[str, str] = {}
 
     def folder_of(path: str, revision: str | None) -> str:
@@ -68,6 +68,18 @@ def locate(model: ModelSpec, *, with_weights: bool = True, commits: Mapping[str,
         adapter=None if base is None else own,
         commits=used,
     )
+
+
+def base_name(model: ModelSpec) -> tuple[str, str | None]:
+    """Directory or hub ID, and revision, of the model without its starting adapter. Does not ask the hub."""
+    if (located := _handed_on(model)) is not None:
+        return located.base, located.base_revision
+    return base_of(model.path) or (model.path, model.revision)
+
+
+def _handed_on(model: ModelSpec) -> ModelSource | None:
+    located = json.loads(os.environ.get(_LOCATED, "{}"))
+    return ModelSource(**located) if located.get("path") == model.path else None
 
 
 def hand_on(source: ModelSource) -> None:

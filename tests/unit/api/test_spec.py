@@ -279,7 +279,7 @@ BAD_VALUES: list[tuple[str, Any, str, tuple[str, ...]]] = [
         "spec.learner.podTemplate",
         ("spec.containers: an entry has no name", "e.g. learner"),
     ),
-    ("spec/learner/resources/limits", {"cpu": 0.5}, "spec.learner.resources.limits", ("cpu 0.5", "write e.g. 500m")),
+    ("spec/learner/resources/limits", {"cpu": 0.5}, "spec.learner.resources.limits", ("cpu 0.5", "write 500m")),
     ("spec/learner/resources/limits", {"cpu": -1}, "spec.learner.resources.limits", ("cpu -1 is not a quantity",)),
     ("spec/learner/resources/limits", {"cpu": "1" * 33}, "spec.learner.resources.limits", ("is not a quantity",)),
     (
@@ -311,7 +311,7 @@ BAD_VALUES: list[tuple[str, Any, str, tuple[str, ...]]] = [
     ("spec/evaluation/datasets", DATASET, "spec.evaluation.datasets", ("valid array",)),
     ("spec/evaluation/datasets", [{"path": "x"}], "spec.evaluation.datasets[0].name", ("is missing", "add name")),
     ("spec/learner/reportTo", ["wandb", "wandb"], "spec.learner.reportTo", ("'wandb' is given twice",)),
-    ("spec/learner/reportTo", ["mlflow"], "spec.learner.reportTo[0]", ("'mlflow'", "'tensorboard' or 'wandb'")),
+    ("spec/learner/reportTo", ["neptune"], "spec.learner.reportTo[0]", ("'neptune'", "'wandb' or 'mlflow'")),
     ("spec/evaluation/datasets", [DATASET, DATASET], "spec.evaluation.datasets.name", ("'aime' is used twice",)),
     (
         "spec/evaluation/datasets",
@@ -471,7 +471,7 @@ CROSSED = [
     (
         (("spec/algorithm/name", "grpo"), ("spec/allocation", {"policy": "uniform", "samplesPerPrompt": 1})),
         "spec.allocation.samplesPerPrompt: 1 leaves grpo nothing to compare a sample with, so nothing would be "
-        "learned; set samplesPerPrompt: 2 or more, or algorithm.name: raftpp",
+        "learned; set samplesPerPrompt: 2 or more, algorithm.baseline: token, or algorithm.name: raftpp",
     ),
     (
         (("spec/allocation", PAPER | {"parity": "reference", "pilotSamples": 0}),),

@@ -91,7 +91,7 @@ def test_the_learner_s_client_draws_and_scores_through_the_lab_s_endpoints(
                 concurrency=100,
                 timeout_seconds=60.0,
                 retries=0,
-                transport=httpx.ASGITransport(SamplerServer(sampler, worker).app),
+                transport=httpx.ASGITransport(SamplerServer(sampler, worker, tokenizer).app),
             ) as client:
                 client.expected_version = 7
                 sampler.load([(name, p.clone()) for name, p in sampler.model.named_parameters()], 7)

@@ -22,7 +22,7 @@ from torch import Tensor, nn
 from transformers import PreTrainedModel
 from transformers.pytorch_utils import Conv1D
 
-from gvm_api.model_source import locate
+from gvm_api.model_source import base_name
 from gvm_api.spec import LoraSpec, ModelSpec
 from gvm_trainer.engine.language_part import is_other_part
 
@@ -124,8 +124,7 @@ def without_adapter(policy: nn.Module) -> Callable[..., Any]:
 def write_adapter(model: PreTrainedModel, directory: Path, spec: ModelSpec) -> None:
     """Write only the adapter, in PEFT's format. Its parameters must be gathered."""
     config = cast(LoraConfig, model.peft_config[_NAME])
-    source = locate(spec, with_weights=False)
-    config.base_model_name_or_path, config.revision = source.base, source.base_revision
+    config.base_model_name_or_path, config.revision = base_name(spec)
     config.save_pretrained(str(directory))
     state = get_peft_model_state_dict(model, adapter_name=_NAME, save_embedding_layers=False)
     # PEFT expects the names that its own wrapper would give.

@@ -39,5 +39,5 @@ def freeze_other_parts(model: PreTrainedModel) -> None:
 def copy_processors(model: PreTrainedModel, directory: Path) -> None:
     """Copy the settings for images from the model's folder. vLLM does not start without them."""
     for name in _PROCESSORS:
-        if (file := Path(model.name_or_path, name)).is_file():
+        if (file := Path(str(model.name_or_path), name)).is_file():
             shutil.copyfile(file, directory / name)

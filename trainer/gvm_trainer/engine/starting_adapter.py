@@ -3,7 +3,7 @@
 import math
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Self, cast
+from typing import Self
 
 import torch
 from deepspeed import zero
@@ -82,7 +82,7 @@ class StartingAdapter:
         add_adapter(model, spec.model_copy(update=own))
         for name, pair in self.matrices.items():
             for layer, matrix in zip(adapter_layers(model.get_submodule(name)), pair, strict=True):
-                cast(Tensor, layer.weight).copy_(matrix)
+                layer.weight.copy_(matrix)
 
     def _check(self, spec: LoraSpec) -> None:
         def is_named(layer: str) -> bool:
