@@ -19,7 +19,8 @@ EXAMPLES = {
     "word-problems": "SmolLM2-135M, downloaded from the Hugging Face hub, learns word problems",
 }
 """The examples that run on one machine. pyproject.toml lists their files for the wheel."""
-_ON_A_GPU = "    resources: {limits: {nvidia.com/gpu: 1}}  # the installed vLLM only runs on GPUs\n"
+_SERVER_LIMITS = re.compile(r"(\n  rollout:\n(?:    .*\n)*?    resources: .*limits: \{)(.*)")
+_ON_A_GPU = r"\1nvidia.com/gpu: 1, \2  # the installed vLLM only runs on GPUs"
 
 
 @exit_on_problems()
@@ -61,7 +62,7 @@ def example_files(name: str, *, on_a_gpu: bool) -> dict[Path, bytes]:
     sources = [file for each in named for file in sorted((folder / each).glob("*")) or [folder / each]]
     job = job.replace(f"examples/{name}.yaml", f"{name}.yaml").replace("the repository's root", "this folder")
     if on_a_gpu:
-        job = job.replace("\n  rollout:\n", f"\n  rollout:\n{_ON_A_GPU}")
+        job = _SERVER_LIMITS.sub(_ON_A_GPU, job)
     files = {"examples" / source.relative_to(folder): source.read_bytes() for source in sources}
     return files | {Path(f"{name}.yaml"): job.encode()}
 

@@ -11,12 +11,16 @@ from typing import Any
 
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
+from gvm_api import names
 from gvm_api.iteration import IterationRecord
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_cli.records.run_directory import by_path
 
 ANNOTATION = "gvm.rlhflow.dev/baseline"
-_WITHOUT_EFFECT = ("algorithm.seed", "evaluation.everyIterations", "runPolicy.", "storage.")
+_WITHOUT_EFFECT = (
+    *("algorithm.seed", "evaluation.everyIterations", "runPolicy.", "storage."),
+    *(f"{role}.resources." for role in names.ROLES),
+)
 """Fields, or how their names start, that do not change what to expect of a run after a number of tokens."""
 
 

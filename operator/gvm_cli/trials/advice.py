@@ -45,7 +45,7 @@ def advise(job: GVMTrainingJob, probe: Probe) -> Advice:
         "algorithm": {"promptsPerIteration": num_prompts},
         "allocation": {"policy": policy, "samplesPerPrompt": per_prompt},
     }
-    for (part, name, value), is_needed in {
+    further: dict[tuple[str, str, str | float | None], bool] = {
         ("algorithm", "baseline", "weighted"): has_baseline and algorithm.needs_groups,
         ("algorithm", "weights", "prompt_mean"): (has_baseline and algorithm.weights != "prompt_mean")
         or (policy == "gvm" and algorithm.weights == "token_mean"),
@@ -55,7 +55,8 @@ def advise(job: GVMTrainingJob, probe: Probe) -> Advice:
         ("allocation", "schedule", "sequential"): spec.allocation.schedule != "sequential",
         ("allocation", "parity", "none"): spec.allocation.parity != "none",
         ("allocation", "tokensPerPrompt", None): spec.allocation.tokens_per_prompt is not None,
-    }.items():
+    }
+    for (part, name, value), is_needed in further.items():
         if is_needed:
             needed[part][name] = value
     return Advice(settings=needed, reasons=[*reasons, *_obstacles(job, needed)])

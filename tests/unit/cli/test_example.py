@@ -38,6 +38,8 @@ def test_an_example_is_the_repositorys_job_with_all_that_it_names(name: str) -> 
     needed += (job.metadata.model_extra or {}).get("annotations", {}).values()
     if spec.reward.function:
         needed.append(spec.reward.function.partition(":")[0].replace(".", "/") + ".py")
+    if spec.environment:  # a comment in the job offers the agent instead of the class
+        needed += [f"examples/{name}/{module}.py" for module in ("tools", "agent")]
     written = contents()
     assert f"examples/{name}.yaml" not in written.pop(Path(f"{name}.yaml")).decode()
     assert written == {Path(path): (ROOT / path).read_bytes() for path in needed}
@@ -47,7 +49,9 @@ def test_an_example_is_the_repositorys_job_with_all_that_it_names(name: str) -> 
 def test_beside_a_vllm_for_gpus_the_server_requests_one(name: str) -> None:
     job = Path(f"{name}.yaml")
     job.write_bytes(example_files(name, on_a_gpu=True)[job])
-    assert load_job(job).spec.rollout.resources.num_gpus == 1
+    spec, original = load_job(job).spec, load_job(ROOT / "examples" / job).spec
+    assert (spec.rollout.resources.num_gpus, spec.learner.resources.num_gpus) == (1, 0)
+    assert spec.rollout.resources.limits["memory"] == original.rollout.resources.limits["memory"]
 
 
 def test_a_second_call_only_adds_what_is_missing() -> None:

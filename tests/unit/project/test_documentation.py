@@ -43,7 +43,10 @@ def merged(below: Any, over: Any) -> Any:
 
 @pytest.mark.parametrize("job", shown_jobs())
 def test_a_job_that_a_page_shows_is_valid(job: dict[str, Any]) -> None:
-    validate_job(merged(MINIMAL, job))
+    whole = merged(MINIMAL, job)
+    if "sources" in job["spec"].get("dataset", {}):  # they take the place of the minimal job's path
+        whole["spec"]["dataset"] = job["spec"]["dataset"]
+    validate_job(whole)
 
 
 def test_the_readme_shows_a_part_of_the_arithmetic_example() -> None:

@@ -16,7 +16,7 @@ from math import comb
 
 import numpy as np
 from numpy.typing import NDArray
-from scipy.optimize import brentq
+from scipy.optimize import brentq  # type: ignore[import-untyped]  # no stubs
 
 from gvm_api.cost import Prices
 from gvm_api.spec.policies import Family
@@ -68,7 +68,8 @@ class _Single:
     @property
     def sq_norms(self) -> FloatArray:
         """[m, n] mean squares of the scores with those weights."""
-        return self.pool.sq_norms / np.where(self.pool.accepted, 1, self.kept or 1)
+        norms: FloatArray = self.pool.sq_norms / np.where(self.pool.accepted, 1, self.kept or 1)
+        return norms
 
     def measured(self) -> tuple[FloatArray, FloatArray]:
         """Noise and cost of a sample of each prompt, [m] each, as the means over its samples."""

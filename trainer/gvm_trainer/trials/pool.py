@@ -9,8 +9,8 @@ from typing import Self
 
 import numpy as np
 from numpy.typing import NDArray
-from scipy.optimize import nnls
-from scipy.special import betaincinv, comb
+from scipy.optimize import nnls  # type: ignore[import-untyped]  # no stubs
+from scipy.special import betaincinv, comb  # type: ignore[import-untyped]  # no stubs
 
 from gvm_trainer.allocation.predictor import FloatArray, Predictor
 
