@@ -40,6 +40,6 @@ spec:
   evaluation:
     everyIterations: 4
     datasets:
-    - {name: heldout, path: runs/data/eval.jsonl, idField: id, temperature: 1.0}
+    - {name: heldout, path: runs/data/eval.jsonl, idField: id, limit: 256, temperature: 1.0}
   storage:
     checkpointEveryIterations: 1

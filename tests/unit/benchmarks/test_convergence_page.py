@@ -19,6 +19,9 @@ from typer.testing import CliRunner
 from gvm_cli.main import app
 
 TEXT = SUMMARY.read_text()
+NOT_RUN = {"pretrained-check", "pretrained", "pretrained-grpo"} | {
+    f"cost-{task}" for task in ("arithmetic", "calculator", "countdown", "nine", "sorting")
+}
 
 
 @pytest.fixture(autouse=True)
@@ -50,8 +53,9 @@ def compare(arguments: list[str], folder: Path) -> str:
 
 
 def test_every_study_has_a_table_and_every_record_belongs_to_a_study() -> None:
-    studies = load_studies()
-    assert set(re.findall(r"<!-- tokens: (\S+) -->", FULL_TABLES.read_text())) == set(studies)
+    studies = {name: study for name, study in load_studies().items() if name not in NOT_RUN}
+    assert set(re.findall(r"<!-- (?:tokens|costs): (\S+) -->", FULL_TABLES.read_text())) == set(studies)
+    assert {file.stem for file in published.RECORDS.glob("*.jsonl")} & NOT_RUN == set()
     for name, study in studies.items():
         assert set(published.published_runs(name)) == {f"{each}-{n}" for each in study.designs for n in study.seeds}
 
