@@ -242,7 +242,7 @@ def _obstacle(pod: dict[str, Any]) -> tuple[str, str]:
     status = pod["status"]
     states = [state for each in status.get("containerStatuses") or () for state in each["state"].values()]
     conditions = [each for each in status.get("conditions") or () if each["status"] == "False"]
-    found = next((each for each in (*states, *conditions, status) if each.get("reason")), {})
+    found: dict[str, str] = next((each for each in (*states, *conditions, status) if each.get("reason")), {})
     return found.get("reason", status.get("phase", "Pending")), found.get("message", "")
 
 

@@ -68,7 +68,7 @@ class MlflowRun:
         try:
             self._open()
         except MlflowException as error:
-            if error.get_http_status_code() in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN, HTTPStatus.BAD_REQUEST):
+            if _status(error) in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN, HTTPStatus.BAD_REQUEST):
                 raise _refused(error) from None
             self._note_failure(error)
         self._has_news = threading.Event()
@@ -120,7 +120,7 @@ class MlflowRun:
         try:
             self._client.log_batch(self._run_id, metrics=metrics, synchronous=True)
         except MlflowException as error:
-            if error.get_http_status_code() not in (HTTPStatus.BAD_REQUEST, HTTPStatus.NOT_FOUND):
+            if _status(error) not in (HTTPStatus.BAD_REQUEST, HTTPStatus.NOT_FOUND):
                 raise
             if self._earlier_run() is not None:
                 logger.warning("MLflow rejects the values of iteration %d (%s)", step, _words(error))
@@ -174,6 +174,11 @@ class MlflowRun:
         if not self._is_away:
             logger.warning("MLflow failed (%s); training continues, and its values are sent later", _words(error))
         self._is_away = True
+
+
+def _status(error: Any) -> int:
+    """The HTTP status of an MlflowException."""
+    return int(error.get_http_status_code())
 
 
 def _refused(error: Exception) -> ValueError:

@@ -237,6 +237,7 @@ def test_samples_are_read_back_with_their_types(tmp_path: Path) -> None:
         "accept_rate": 0.5,
         "grad_norm": 3.0,
         "sample_size": 2,
+        **dict.fromkeys(("source", "reward_parts", "reward_metrics", "messages")),
     }
     assert [(r["prompt_id"], r["stage"], r["index"], r["reward"], r["outcome"]) for r in rows] == [
         ("a", "pilot", 0, 1.0, "accepted"),
