@@ -50,7 +50,7 @@ def _forecast(pool: Sequence[PooledPrompt], designs: Designs) -> dict[str, Any] 
         features=np.stack([prompt.features for prompt in pool]),
     )
     found = forecast(probed, GPU_LIKE, family="raft")
-    return found and found.model_dump()
+    return None if found is None else found.model_dump()
 
 
 def main() -> None:

@@ -126,7 +126,7 @@ class Designs:
 
     @property
     def _training(self) -> np.ndarray:
-        return self.prices.trained * (self.prompt_tokens + self.lengths)
+        return np.asarray(self.prices.trained * (self.prompt_tokens + self.lengths))
 
     def _design(
         self, noise: np.ndarray, *, trained: np.ndarray, width: int = 1, generated: np.ndarray | None = None

@@ -53,7 +53,7 @@ class Levers:
         self.rates = predictions.predicted_rates(features, accepted)
         self._free_rates = predictions.predicted_rates(np.log([[prompt.num_tokens] for prompt in pool]), accepted)
         self._head_norms = by_response(pool, [[each.head_norm for each in prompt.projected] for prompt in pool])
-        own = np.ma.array(self._head_norms, mask=~accepted).mean(axis=1).filled(np.nan)
+        own = (self._head_norms * accepted).sum(axis=1) / np.where(accepted.any(axis=1), accepted.sum(axis=1), np.nan)
         self._own_norms = np.where(np.isnan(own), np.nanmean(own), own)
         self._predicted_norms = predictions.predicted_norms(features, own)
         self._prefix_values = predictions.values(pool, self._free_rates, of_tokens=False)

@@ -36,7 +36,7 @@ def population(accepted: np.ndarray) -> tuple[float, float]:
 def true_rates(accepted: np.ndarray, generator: np.random.Generator) -> np.ndarray:
     """Rates [m] that could have given these verdicts. Together with them they are distributed like the true ones."""
     (a, b), k = population(accepted), accepted.sum(axis=1)
-    return generator.beta(a + k, b + accepted.shape[1] - k)
+    return np.asarray(generator.beta(a + k, b + accepted.shape[1] - k))
 
 
 def mixed_share(accepted: np.ndarray, width: int) -> np.ndarray:

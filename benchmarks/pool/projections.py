@@ -30,7 +30,7 @@ class Projector:
         torch.manual_seed(0)
         self._model: Any = AutoModelForCausalLM.from_pretrained(path, revision=revision, dtype=torch.float32)
         add_adapter(self._model, LoraSpec())
-        self._model.eval().requires_grad_(False)
+        self._model.train(False).requires_grad_(False)
         # The other matrices of a new adapter have no gradient.
         self._moved: list[Tensor] = [each for name, each in self._model.named_parameters() if "lora_B" in name]
         self._scales = [torch.ones_like(each) for each in self._moved]
@@ -71,7 +71,9 @@ class Projector:
         if (reduction := projection(len(features), features.device)) is not None:
             features = features @ reduction
         lengths = [len(response) for response in responses]
-        parts = zip(responses, hidden.split(lengths), torch.stack(changes).split(lengths, dim=1), strict=True)
+        parts = zip(
+            responses, torch.split(hidden, lengths), torch.split(torch.stack(changes), lengths, dim=1), strict=True
+        )
         return features.numpy(), [self._projected(*part) for part in parts]
 
     def _head(self, hidden: Tensor) -> Tensor:

@@ -56,7 +56,7 @@ def sample(spec: JobSpec, model: str, revision: str | None, prompts: Path, files
         numbers = range(int(file.stem) * PROMPTS_PER_PART, (int(file.stem) + 1) * PROMPTS_PER_PART)
         chats: list = [[system, {"role": "user", "content": rows[at]["prompt"]}] for at in numbers]  # type: ignore[type-arg]
         limits = {"n": SAMPLES_PER_PROMPT, "max_tokens": spec.rollout.max_response_tokens}
-        settings = [SamplingParams(**limits, seed=at * SAMPLES_PER_PROMPT) for at in numbers]  # type: ignore[arg-type]
+        settings = [SamplingParams(**limits, seed=at * SAMPLES_PER_PROMPT) for at in numbers]
         lines = []
         for at, result in zip(numbers, engine.chat(chats, settings, use_tqdm=False), strict=True):
             responses = [
