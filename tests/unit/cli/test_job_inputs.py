@@ -23,7 +23,9 @@ def job_with(function: str, **variables: str) -> GVMTrainingJob:
 
 def test_the_function_is_imported_with_the_learners_variables_and_its_signature_checked(tmp_path: Path) -> None:
     (tmp_path / "own.py").write_text("import os\nos.environ['JUDGE']\ndef f(data_source, solution_str, truth): ...\n")
-    with pytest.raises(ValueError, match=r"^spec\.reward\.function: 'own:f' takes \(data_source, .* verl's f\(data_source"):
+    with pytest.raises(
+        ValueError, match=r"^spec\.reward\.function: 'own:f' takes \(data_source, .* verl's f\(data_source"
+    ):
         check_reward(job_with("own:f", PYTHONPATH=str(tmp_path), JUDGE="strict"))
 
 
