@@ -39,8 +39,16 @@ def main() -> None:
     add_device(parser)
     options = parser.parse_args()
     torch.manual_seed(0)
-    sizes = {"intermediate_size": 4864, "num_attention_heads": 14, "num_key_value_heads": 2, "num_hidden_layers": 2}
-    model = Qwen2ForCausalLM(Qwen2Config(vocab_size=NUM_VOCAB, hidden_size=WIDTH, tie_word_embeddings=True, **sizes))
+    config = Qwen2Config(
+        vocab_size=NUM_VOCAB,
+        hidden_size=WIDTH,
+        intermediate_size=4864,
+        num_hidden_layers=2,
+        num_attention_heads=14,
+        num_key_value_heads=2,
+        tie_word_embeddings=True,
+    )
+    model = Qwen2ForCausalLM(config)  # type: ignore[no-untyped-call]  # transformers
     policy = TokenLogprobs(model, head_chunks=head_chunks(num_tokens=options.tokens, num_vocab=NUM_VOCAB))
     policy.to(options.device, torch.bfloat16 if options.device == "cuda" else torch.float32)
     maps = HeadSketch(num_vocab=NUM_VOCAB, width=WIDTH, seed=0).to(options.device)

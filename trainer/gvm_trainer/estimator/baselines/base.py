@@ -24,7 +24,7 @@ from gvm_api.cost import Prices
 from gvm_api.iteration import Decision
 from gvm_trainer.estimator.advantages.alone import Alone
 from gvm_trainer.estimator.baselines.thinning import Floats, Observed, Thinning, first_thinning, fit_thinning
-from gvm_trainer.samples import Group, Rollout, TrainingSample
+from gvm_trainer.samples import Group, Rollout, TrainingKey, TrainingSample
 
 Fit = TypeVar("Fit")
 
@@ -69,6 +69,7 @@ class Baseline(ABC, Generic[Fit]):
 
     def __init__(self, *, standardises: bool = False, prices: Prices | None = None, seed: int = 0) -> None:
         self._standardises, self._prices, self._seed = standardises, prices, seed
+        self._sizes: list[int] = []
         self._forget()
 
     @abstractmethod
@@ -175,7 +176,7 @@ class Baseline(ABC, Generic[Fit]):
         self.fit: Fit | None = None
         self._thinning: Thinning | None = None
         self._kept: Responses | None = None
-        self._sizes: list[int] = []
+        self._sizes = []
 
     def _keep(self, new: Responses) -> None:
         self._sizes = [*self._sizes, len(new.rewards)][-NUM_ITERATIONS:]
@@ -212,7 +213,7 @@ class Baseline(ABC, Generic[Fit]):
         self, groups: Sequence[Group], updates: Iterable[tuple[Sequence[TrainingSample], NDArray[Any] | None]]
     ) -> Responses | None:
         """The new responses that were trained on, except in an update that was skipped for its NaNs."""
-        found = {}
+        found: dict[TrainingKey, NDArray[Any]] = {}
         for samples, measured in updates:
             assert measured is not None, "the engine measures what the job's baseline needs"
             found |= {sample.key: own for sample, own in zip(samples, measured, strict=True) if np.isfinite(own).all()}
