@@ -112,5 +112,8 @@ def test_two_gpus_compute_what_one_cpu_does(both: tuple[dict, dict], name: str) 
     assert on_gpus["weights"] == on_cpu["weights"]
     assert np.abs(np.concatenate(on_gpus["logprobs"]) - np.concatenate(on_cpu["logprobs"])).mean() < 0.01
     assert np.abs(on_gpus["features"] - on_cpu["features"]).mean() < 0.02 * np.abs(on_cpu["features"]).mean()
-    for figure in ("norms", "grad_norms"):
-        assert on_gpus[figure] == pytest.approx(on_cpu[figure], rel=0.05)
+    assert on_gpus["norms"] == pytest.approx(on_cpu["norms"], rel=0.02)
+    first, *later = on_cpu["grad_norms"]
+    assert on_gpus["grad_norms"][0] == pytest.approx(first, rel=0.02)
+    # After a step the weights differ by rounding, and a gradient of which most is clipped is little more than that.
+    assert on_gpus["grad_norms"][1:] == pytest.approx(later, abs=0.05 * first)

@@ -19,6 +19,10 @@ def deepspeed_config(learner: LearnerSpec, *, is_bfloat16: bool, num_ranks: int)
     # step, which decays the weights and affects Adam's bias correction. Stage 2 computes the same result without this.
     stage = max(2, learner.zero_stage) if is_bfloat16 else learner.zero_stage
     zero: dict[str, Any] = {"stage": stage, "reduce_bucket_size": _REDUCE_BUCKET_ELEMENTS}
+    if stage == 3:
+        # DeepSpeed would reduce the gradients of experts after every backward pass, also after one that only measures
+        # norms, and then fail in the next update. It expects a module per expert, but transformers 5 has one for all.
+        zero["leaf_module"] = {"classes": []}
     if learner.offload != "none":
         zero["offload_optimizer"] = {"device": "cpu"}
     if learner.offload == "all":

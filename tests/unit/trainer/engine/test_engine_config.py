@@ -48,7 +48,9 @@ def test_gradients_are_added_up_in_float32_over_micro_batches_and_ranks(is_bfloa
     ],
 )
 def test_offloading_moves_the_optimiser_and_then_the_parameters(offload: str, expected: dict[str, Any]) -> None:
-    assert config(zeroStage=3, offload=offload)["zero_optimization"] == expected | BUCKET
+    assert config(zeroStage=3, offload=offload)["zero_optimization"] == expected | BUCKET | {
+        "leaf_module": {"classes": []}
+    }
 
 
 def test_the_users_configuration_is_merged_key_by_key_over_ours() -> None:
