@@ -1,6 +1,6 @@
 """What uploading checkpoints costs the training loop, and how much memory it takes.
 
-    PYTHONPATH=tests/support python -m benchmarks.mirror [--megabytes 64 512] [--repeats 3] [--json]
+    python -m benchmarks.mirror [--megabytes 64 512] [--repeats 3] [--json]
 
 Needs SeaweedFS (`weed`), which it starts on the loopback. The loop, checkpoints and uploads are real. An update is
 replaced by a fixed amount of Python, which competes for the interpreter as a learner that launches kernels does, and
@@ -21,7 +21,7 @@ from typing import NamedTuple
 from unittest import mock
 
 from benchmarks.figures import spread, tell
-from s3_server import BUCKET, KEYS, s3_server
+from tests.support.s3_server import BUCKET, KEYS, s3_server
 
 from gvm_api import yaml_format
 from gvm_api.run_directory import RunDirectory
@@ -31,6 +31,8 @@ STEPS_PER_UPDATE = 30_000_000
 
 
 class Measured(NamedTuple):
+    """One run."""
+
     iteration_seconds: float
     cpu_seconds: float
     peak_megabytes: float

@@ -27,8 +27,8 @@ WHILE_SUSPENDED = (
 )
 """Where and with how much memory the job runs. Its checkpoints fit any of these, but its pods have to be replaced."""
 
-SUSPEND_FIRST = "cannot be changed while the job runs; set suspend: true, change it, and set suspend: false"
+SUSPEND_FIRST = "cannot be changed while the job runs; set suspend: true first"
 NEVER = (
-    "cannot be changed after the job has started; change it back, or create a job with another name. Before you delete "
-    "this one, keep its checkpoints with storage.claimRetentionPolicy: Retain"
+    "cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and "
+    "create the job again"
 )

@@ -151,6 +151,6 @@ def load_all(text: str, *, max_values: int = limits.MAX_JOB_VALUES) -> list[Any]
         raise ValueError(f"is not valid YAML ({' '.join(str(error).split())})") from error
 
 
-def dump(*documents: Any) -> str:
+def dump(*documents: Any, width: int = 80) -> str:
     """Write documents as YAML, with keys in their order."""
-    return yaml.dump_all(documents, Dumper=_Dumper, sort_keys=False)
+    return yaml.dump_all(documents, Dumper=_Dumper, sort_keys=False, width=width)

@@ -473,7 +473,7 @@ _STORAGE = (
 
 _HAS_TOOLS = "(has(self.class) || size(self.tools) > 0)"
 _ENVIRONMENT = (
-    Rule(f"has(self.agent) || {_HAS_TOOLS}", "needs `tools`, `class` or `agent`; add tools: [package.module:function]"),
+    Rule(f"has(self.agent) || {_HAS_TOOLS}", "tools or class or agent is needed; add tools: [package.module:function]"),
     Rule(f"!has(self.agent) || !{_HAS_TOOLS}", "agent calls its own tools; remove `tools` and `class`, or `agent`"),
 )
 

@@ -39,7 +39,7 @@ async def prepare(job: GVMTrainingJob, run_dir: Path, checkpoints: Checkpoints) 
         MirrorError: it is needed, and fails.
     """
     with as_invalid_input():
-        bucket = job.spec.storage.mirror and connect(job.spec.storage.mirror)
+        bucket = None if job.spec.storage.mirror is None else connect(job.spec.storage.mirror)
     try:
         damaged = checkpoints.set_damaged_aside()
     except InvalidInputError:

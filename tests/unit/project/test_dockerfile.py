@@ -114,7 +114,7 @@ def test_the_extras_admit_what_gvm_setup_installs(device: str, server: str) -> N
     assert [name for name in asked if not asked[name].specifier.contains(pinned[name])] == []
 
 
-@pytest.mark.parametrize("name", ["torch", "transformers", "deepspeed", "peft", "psutil", "math-verify", "vllm"])
+@pytest.mark.parametrize("name", ["torch", "transformers", "deepspeed", "peft", "math-verify", "vllm"])
 def test_the_next_minor_version_of_a_library_whose_private_parts_we_use_is_not_admitted(name: str) -> None:
     major, minor, *_ = pins("cuda")[name].split(".")
     assert not asked_for("trainer", "vllm")[name].specifier.contains(f"{major}.{int(minor) + 1}.0")

@@ -30,7 +30,7 @@ def nodes(node: dict[str, Any], path: str) -> Iterator[tuple[str, dict[str, Any]
 
 
 def test_the_committed_file_is_what_make_generate_writes() -> None:
-    assert FILE.read_text() == yaml_format.dump(definition()), "run `make generate`"
+    assert FILE.read_text() == yaml_format.dump(definition(), width=120), "run `make generate`"
 
 
 def test_every_node_has_one_type_and_no_reference() -> None:
@@ -103,19 +103,26 @@ def test_it_is_small_enough_for_kubectl_apply() -> None:
     assert len(FILE.read_bytes()) < 200 * 1024
 
 
-def test_defaults_are_the_models_own_and_the_status_has_none() -> None:
+def test_defaults_are_the_models_own_and_the_status_only_says_that_it_is_new() -> None:
     def defaults(node: dict[str, Any]) -> dict[str, Any]:
         return {k: v["default"] for k, v in node.get("properties", {}).items() if "default" in v}
 
     spec = schema()["properties"]["spec"]["properties"]
     job = JobSpec.model_validate({"model": {"path": "m"}, "dataset": {"path": "d"}})
-    whole = job.model_dump(mode="json", exclude_none=True)
+    optional = {"code": {}, "commonMetadata": {}, "environment": {"class": "a:B"}}
+    whole = JobSpec.model_validate({**job.model_dump(exclude_unset=True), **optional}).model_dump(
+        mode="json", exclude_none=True
+    )
+    whole["dataset"]["path"] = ""  # as with sources
     assert spec["suspend"]["default"] == whole["suspend"]
     for section, node in spec.items():
         filled = whole.get(section)
         for field, value in defaults(node).items():
             assert filled[field] == value, f"{section}.{field}"
-    assert not any("default" in node for _, node in nodes(schema()["properties"]["status"], "status"))
+    status = nodes(schema()["properties"]["status"], "status")
+    assert {path: node["default"] for path, node in status if "default" in node} == {
+        "status": {"observedGeneration": -1}
+    }
 
 
 def test_bounds_and_mixed_values_are_said_as_kubernetes_says_them() -> None:

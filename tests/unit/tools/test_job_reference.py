@@ -52,5 +52,7 @@ def test_what_must_fit_and_what_may_change_are_listed() -> None:
     page = text()
     assert "- `spec.learner`: offload all needs zeroStage 3; set zeroStage: 3 or offload: optimizer\n" in page
     assert page.count("limits must give a whole number of GPUs") == 1, "what holds of every role is said once"
-    assert page.endswith("- `spec.rollout.replicas`\n")
+    any_time, suspended = page.rpartition("## Changing a running job")[2].split("While the job is")
+    assert "`spec.rollout.replicas`" in any_time
+    assert ("`spec.learner.resources`" in any_time, "`spec.learner.resources`" in suspended) == (False, True)
     assert "cannot be changed after" not in page
