@@ -227,3 +227,10 @@ def test_a_bad_address_is_refused_and_not_repeated(mirror):
 def test_parts_are_within_the_limits_of_s3(num_bytes):
     assert 5 * 2**20 <= part_bytes(num_bytes) <= 5 * 2**30
     assert num_bytes / part_bytes(num_bytes) <= 10_000
+
+
+def test_a_new_volume_gets_the_record_of_the_job_too(run_in):
+    first, again = finished(run_in("a"), 1), run_in("b")
+    (again.path / "job.yaml").unlink()
+    again.restore()
+    assert (again.path / "job.yaml").read_text() == (first.path / "job.yaml").read_text()

@@ -91,8 +91,9 @@ def _identity(job: GVMTrainingJob) -> dict[str, object]:
 
 async def _copy(bucket: Bucket, run: RunDirectory, checkpoints: Checkpoints, sizes: Mapping[str, int]) -> str:
     complete, faults = layout.complete_checkpoints(sizes), []
-    # First, because a run directory with a checkpoint is not restored again. The job is recorded as it is now.
-    for key in (key for key in sizes if key == layout.OWNER or (layout.is_record(key) and key != run.job.name)):
+    kept = {run.job.name} if run.job.exists() else set()  # `gvm run` has written the job as it is now
+    # First, because a run directory with a checkpoint is not restored again.
+    for key in (key for key in sizes.keys() - kept if key == layout.OWNER or layout.is_record(key)):
         with writing(run.path / key):
             await bucket.download(key, sizes[key], run.path / key)
     for iteration in reversed(complete):
