@@ -136,7 +136,7 @@ def test_a_wrong_value_is_refused_and_the_field_is_named(namespace: str, path: s
 @pytest.mark.parametrize(
     ("path", "value", "says"),
     [
-        ("rollout__temperature", 0.7, "set temperature: 1"),
+        ("rollout__topP", 0.7, "set topP: 1"),
         ("learner__microBatchTokens", 100, "raise it to dataset.maxPromptTokens + rollout.maxResponseTokens"),
         ("learner__env", [{"name": "GVM_RUN_DIR"}], "name starts with GVM_"),
         ("reward", {"type": "python"}, "add function: package.module:function"),
