@@ -14,6 +14,8 @@ from benchmarks.job_files import set_fields
 from example_scripts import example_rows
 from real_runs import ROOT, TIMEOUT_SECONDS, metrics
 
+pytestmark = pytest.mark.slow
+
 PAGE = ROOT / "docs/tutorials/from-trl.md"
 ON_A_LAPTOP = {
     "model": {"path": "examples/calculator/policy", "dtype": "float32"},
@@ -72,7 +74,6 @@ def test_both_jobs_train_with_the_files_that_the_page_shows(folder: Path) -> Non
     assert verl["eval"]["test"]["num_prompts"] == 8
 
 
-@pytest.mark.slow
 def test_the_script_trains_with_trl(folder: Path) -> None:
     script = folder / "train.py"
     script.write_text(script.read_text().replace("max_steps=20", "max_steps=1, logging_steps=1"))
