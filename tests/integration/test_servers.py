@@ -636,7 +636,7 @@ def test_a_response_ends_with_the_token_that_completes_a_stop_string(servers: Se
 
 @pytest.mark.parametrize(
     ("missed", "says"),
-    [("", "left 34 of 34 weights"), ("layers.2.mlp.down", r"left 1 of 34 .* first model\.layers\.2\.mlp\.down_proj")],
+    [("", "left 30 of 30 weights"), ("layers.2.mlp.down", r"left 1 of 30 .* first model\.layers\.2\.mlp\.down_proj")],
     ids=["everything", "one layer"],
 )
 def test_a_sync_that_misses_weights_is_found_although_parity_holds(
