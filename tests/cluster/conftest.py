@@ -408,10 +408,10 @@ def _without_rules(node: Any) -> Any:
 
 def _has_rules() -> bool:
     """Whether the API server refuses a job by a validation rule. It takes up a changed definition after a moment."""
-    document = json.dumps(job("probe", {"rollout": {"temperature": 0.7}}))
+    document = json.dumps(job("probe", {"rollout": {"topP": 0.7}}))
     command = ["kubectl", "--request-timeout=20s", "create", "-n", "default", "--dry-run=server", "-f", "-"]
     done = subprocess.run(command, input=document, text=True, capture_output=True, timeout=150)
-    assert done.returncode == 0 or "set temperature: 1" in done.stderr, done.stderr
+    assert done.returncode == 0 or "set topP: 1" in done.stderr, done.stderr
     return done.returncode != 0
 
 

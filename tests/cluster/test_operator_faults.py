@@ -182,7 +182,7 @@ def test_an_operator_without_a_cluster_says_what_is_missing(tmp_path: Path) -> N
     assert "Traceback" not in done.stderr
 
 
-def test_an_operator_that_cannot_list_jobs_is_not_ready_and_ends_when_told(fork, bench, wait, tmp_path: Path) -> None:
+def test_an_operator_that_cannot_list_jobs_is_not_ready_and_ends_when_told(bench, wait, tmp_path: Path) -> None:
     nowhere = yaml.safe_load(bench.kubectl("config", "view", "--raw", "--flatten"))
     nowhere["clusters"][0]["cluster"]["server"] = f"https://127.0.0.1:{free_ports(1)[0]}"
     (tmp_path / "kubeconfig").write_text(yaml.safe_dump(nowhere))
@@ -190,11 +190,15 @@ def test_an_operator_that_cannot_list_jobs_is_not_ready_and_ends_when_told(fork,
     health, metrics = free_ports(2)
     settings = {"TOKEN_KEY_FILE": tmp_path / "key", "HEALTH_PORT": health, "METRICS_PORT": metrics}
     environment = {f"GVM_OPERATOR_{name}": str(value) for name, value in settings.items()}
-    process = fork({**os.environ, **environment, "KUBECONFIG": str(tmp_path / "kubeconfig")}, tmp_path / "log")
-    try:
-        wait(lambda: (tmp_path / "log").exists() and "resync failed" in (tmp_path / "log").read_text())
-        assert is_free(health)
-        process.terminate()
-        wait(lambda: not process.is_alive(), what="the operator ends")
-    finally:
-        process.kill()
+    environment |= {name: value for name, value in os.environ.items() if not name.startswith("KUBERNETES_")}
+    environment["KUBECONFIG"] = str(tmp_path / "kubeconfig")
+    # Not a fork, because the Kubernetes client reads KUBECONFIG when it is imported.
+    command, log = [sys.executable, "-m", "gvm_operator"], tmp_path / "log"
+    with log.open("w") as file, subprocess.Popen(command, env=environment, stdout=file, stderr=file) as process:
+        try:
+            wait(lambda: "resync failed" in log.read_text(), what="a listing fails")
+            assert is_free(health)
+            process.terminate()
+            wait(lambda: process.poll() is not None, what="the operator ends")
+        finally:
+            process.kill()
