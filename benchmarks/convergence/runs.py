@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import NoReturn, TypeAlias
 
 from benchmarks.convergence.results import read_curve
-from benchmarks.convergence.studies import Scores, Study, Trial
+from benchmarks.convergence.studies import DATA, Scores, Study, Trial
 from benchmarks.job_files import read_job
 from tqdm import tqdm
 
@@ -18,9 +18,6 @@ from gvm_api import yaml_format
 
 Progress: TypeAlias = "tqdm[NoReturn]"
 """Counts the runs of all studies of a call."""
-
-DATA = Path("runs/data")
-"""Where job files expect data that is not part of the project, so that records name no folder of one machine."""
 
 
 def link_data(folder: Path | None, studies: Iterable[Study]) -> None:

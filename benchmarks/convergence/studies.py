@@ -13,6 +13,8 @@ from gvm_api.load import validate_job
 
 Scores = dict[str, dict[float, float]]
 """Final accuracy on the tuning set, by design and learning rate."""
+DATA = Path("runs/data")
+"""Where job files expect data that is not part of the project, so that records name no folder of one machine."""
 
 
 class Trial(NamedTuple):
@@ -109,7 +111,7 @@ class Study(BaseModel, frozen=True, extra="forbid"):
         """
         held_out = read_job(self.job)["spec"]["evaluation"]["datasets"][0]
         path = tuning.dataset or Path(held_out["path"]).with_name("tune.jsonl")
-        if not path.exists():
+        if not path.exists() and path.parent != DATA:  # that folder is checked when it is linked
             raise ValueError(f"the tuning set {path} does not exist; give prompts to tune on with --tuning-set")
         changes = {
             "algorithm.maxIterations": tuning.iterations,

@@ -179,6 +179,7 @@ def test_reused_records_start_no_run_and_show_no_times(tmp_path: Path, capsys: p
         ("--study sorting --seeds 10", r"\[10\] more than once"),
         ("--study sorting --iterations 2", "a study has its own --iterations"),
         ("--study sorting --lab --publish", "no --lab"),
+        ("--study pretrained --data nowhere", "nowhere/train.jsonl does not exist; give --data"),
         ("--job examples/skills.yaml --learning-rates 1e-4", "tune.jsonl does not exist"),
     ],
 )
