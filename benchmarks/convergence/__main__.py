@@ -1,6 +1,6 @@
 """Compares allocation policies by their accuracy over generated tokens, over a GPU-like price and over time.
 
-    python -m benchmarks.convergence --study all --parallel 2      # repeat docs/convergence.md; takes 16 hours
+    python -m benchmarks.convergence --study all --parallel 2      # repeat docs/convergence.md; takes 17 hours
     python -m benchmarks.convergence --study sorting --reuse --variant short:algorithm.replay.maxAge=8
     python -m benchmarks.convergence --job job.yaml --designs gvm uniform-1 uniform-4 first_accept-replay
 

@@ -289,7 +289,10 @@ cost-nine:
       algorithm.promptsPerIteration: 32
       allocation.policy: uniform
       allocation.samplesPerPrompt: 4
-  comparisons: [[gvm, uniform-1], [gvm, uniform-replay], [gvm-weighted, grpo-4], [gvm-token, grpo-4]]
+    # At the job's rate, groups end below the initial model.
+    grpo-4-half: {<<: *groups-of-4, learner.learningRate: 1.0e-4}
+    grpo-4-quarter: {<<: *groups-of-4, learner.learningRate: 5.0e-5}
+  comparisons: [[gvm, uniform-1], [gvm, uniform-replay], [gvm-weighted, grpo-4-quarter], [gvm-token, grpo-4-quarter]]
 
 cost-sorting: {<<: *cost, job: examples/sorting.yaml}
 cost-countdown: {<<: *cost, job: examples/countdown.yaml}
