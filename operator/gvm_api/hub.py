@@ -63,9 +63,10 @@ def _download(repository: str, revision: str | None, *, with_weights: bool) -> P
 
     try:
         info = model_info(repository, revision=revision, timeout=30)
-    except Exception:
+    except Exception as error:  # the hub's client raises its own errors, the system's and those of its HTTP library
         if (cached := _cached(repository, revision)) is None:
             raise
+        logger.warning("the hub did not describe %s (%s), so the cached copy is used", repository, type(error).__name__)
         return cached
     settings, weights = _needed([each.rfilename for each in info.siblings or ()])
     # Weights come last, so that a folder that has them is complete.
