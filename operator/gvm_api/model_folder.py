@@ -72,7 +72,7 @@ def base_of(folder: str) -> tuple[str, str | None] | None:
     base = config["base_model_name_or_path"]
     if not (is_hub_id(base) or Path(base, "config.json").is_file()):
         raise ValueError(
-            f"spec.model.path: {folder!r} is an adapter for {base!r}, where there is no model; set "
+            f"spec.model.path: {folder!r} is an adapter for {base!r}, which is not a model; set "
             f"base_model_name_or_path in its {ADAPTER_CONFIG} to the model's directory or hub ID"
         )
     return base, config.get("revision")

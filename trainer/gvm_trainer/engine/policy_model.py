@@ -101,7 +101,7 @@ class TokenLogprobs(nn.Module):
 
     @contextmanager
     def at_temperature(self, temperature: float | None) -> Iterator[None]:
-        """Score at another temperature during the block. None keeps the policy's own."""
+        """Score at this temperature inside the block, or at the usual one if it is None."""
         own = self.transform
         self.transform = own if temperature is None else replace(own, temperature=temperature)
         try:

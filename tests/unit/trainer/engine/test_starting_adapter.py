@@ -86,5 +86,5 @@ def test_what_cannot_be_continued_is_named(tmp_path: Path, config, lora, says) -
 def test_an_adapter_whose_model_has_moved_says_where_to_name_it(tmp_path: Path) -> None:
     config = {"peft_type": "LORA", "r": 4, "lora_alpha": 8, "base_model_name_or_path": "/gone/model"}
     (tmp_path / "adapter_config.json").write_text(json.dumps(config))
-    with pytest.raises(ValueError, match="for '/gone/model', where there is no model; set base_model_name_or_path"):
+    with pytest.raises(ValueError, match="for '/gone/model', which is not a model; set base_model_name_or_path"):
         locate(ModelSpec(path=str(tmp_path)))
