@@ -5,9 +5,10 @@
 Starts a real vLLM server with the calculator example's policy, whose turns have about ten tokens, so that the cost of
 a turn counts as much as it can. Episodes go through both entrances. Their peers are single turns on the same server,
 judged by the same reward: `one_turn` ends after the policy's first turn, and `same_length` goes on until it has as many
-tokens as the policy writes in an episode. All are repeated in turn. Prints generated tokens per second, and the ratios
-episodes/peer of neighbouring repetitions: smallest, median, largest. `worker_mib` is the memory that one episode's
-process does not share.
+tokens as the policy writes in an episode. `same_requests` repeats the episodes' requests without any tool, template or
+reward, which is the most that the server allows. All are repeated in turn. Prints generated tokens per second, and the
+ratios episodes/peer of neighbouring repetitions: smallest, median, largest. `ms_per_turn` is CPU time of the learner's
+process, and `worker_mib` the memory that one episode's process does not share.
 """
 
 import argparse
@@ -19,7 +20,7 @@ import time
 from collections import defaultdict
 from contextlib import AsyncExitStack
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import psutil
 from benchmarks.devices import add_device
@@ -31,22 +32,52 @@ from gvm_api.load import load_job
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.spec.environment import EnvironmentSpec
 from gvm_api.stopping import StoppingRule
-from gvm_trainer.environments.base import Environment
+from gvm_trainer.environments.base import Environment, Generate
 from gvm_trainer.environments.choice import open_environment
 from gvm_trainer.environments.single_turn import SingleTurn
+from gvm_trainer.prompt import Prompt
 from gvm_trainer.prompts.prompt_set import load_prompts
 from gvm_trainer.rewards import Verifier
 from gvm_trainer.rewards.pool import PoolReward
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.samples import Group
+from gvm_trainer.rollouts.messages import Completion, SampleRequest
+from gvm_trainer.samples import Group, Rollout
 from gvm_trainer.schedules.sampling import sample_by_rules
 
 ENTRANCES = {
     "tools": {"class": "examples.calculator.tools:Calculator"},
     "agent": {"agent": "examples.calculator.agent:Agent"},
 }
-PEERS = ("one_turn", "same_length")
+PEERS = ("one_turn", "same_length", "same_requests")
+
+
+class Repeating:
+    """Plays an environment's episodes, and can then make their requests again."""
+
+    def __init__(self, environment: Environment) -> None:
+        self._environment = environment
+        self.played: dict[int, tuple[list[SampleRequest], Rollout]] = {}
+
+    async def rollout(self, prompt: Prompt, generate: Generate, *, seed: int) -> Rollout:
+        """See `Environment.rollout`."""
+        if seed in self.played:
+            for request in self.played[seed][0]:
+                await generate(request.token_ids, request.seed, request.max_tokens)
+        else:
+            noted = _Noted(generate, generate.max_tokens, [])
+            self.played[seed] = noted.requests, await self._environment.rollout(prompt, noted, seed=seed)
+        return self.played[seed][1]
+
+
+class _Noted(NamedTuple):
+    generate: Generate
+    max_tokens: int
+    requests: list[SampleRequest]
+
+    async def __call__(self, token_ids: tuple[int, ...], seed: int, max_tokens: int | None = None) -> Completion:
+        self.requests.append(SampleRequest(token_ids=token_ids, seed=seed, max_tokens=max_tokens))
+        return await self.generate(token_ids, seed, max_tokens)
 
 
 def never_stopping(job: GVMTrainingJob, folder: Path) -> GVMTrainingJob:
@@ -68,6 +99,7 @@ async def measure(job: GVMTrainingJob, url: str, options: argparse.Namespace) ->
     spec, tokenizer = job.spec, AutoTokenizer.from_pretrained(job.spec.model.path)
     groups = [Group(prompt=prompt) for prompt in load_prompts(spec, tokenizer)[0].prompts[: options.samples]]
     rates: dict[str, list[float]] = defaultdict(list)
+    own: dict[str, list[float]] = defaultdict(list)
 
     async def draw(name: str, environment: Environment, seed: int, length: int = 0) -> int:
         async with RolloutClient(
@@ -92,20 +124,24 @@ async def measure(job: GVMTrainingJob, url: str, options: argparse.Namespace) ->
 
     async with AsyncExitStack() as stack:
         text, reward = ResponseText(tokenizer, spec.reward), PoolReward(stack.enter_context(Verifier(spec.reward)))
-        environments, memory = {}, {}
+        environments = {}
         for name in options.entrances:
-            own = EnvironmentSpec.model_validate(ENTRANCES[name] | {"concurrency": options.concurrency, "maxTurns": 6})
+            how = EnvironmentSpec.model_validate(ENTRANCES[name] | {"concurrency": options.concurrency, "maxTurns": 6})
             opened = await open_environment(
-                stack, spec.model_copy(update={"environment": own}), tokenizer, text, reward
+                stack, spec.model_copy(update={"environment": how}), tokenizer, text, reward
             )
             environments[name] = opened.environment
         for seed in range(options.repeats + 1):
             for name, environment in environments.items():
-                before = set(psutil.Process().children(recursive=True))
-                length = await draw(name, environment, seed)
+                before, repeating = set(psutil.Process().children(recursive=True)), Repeating(environment)
+                begun = time.process_time()
+                length = await draw(name, repeating, seed)
+                num_turns = sum(len(requests) for requests, _ in repeating.played.values())
+                own[f"{name}_ms_per_turn"] += [1000 * (time.process_time() - begun) / num_turns] if seed else []
                 if not seed:
                     started = set(psutil.Process().children(recursive=True)) - before
-                    memory[f"{name}_worker_mib"] = spread([each.memory_full_info().uss / 2**20 for each in started])
+                    own[f"{name}_worker_mib"] = [each.memory_full_info().uss / 2**20 for each in started]
+            await draw("same_requests", repeating, seed)
             await draw("one_turn", SingleTurn(text, reward), seed)
             await draw("same_length", SingleTurn(text, reward), seed, length)
     ratios = {
@@ -114,7 +150,8 @@ async def measure(job: GVMTrainingJob, url: str, options: argparse.Namespace) ->
         for peer in PEERS
     }
     speeds = {f"{name}_tokens_per_second": spread(each) for name, each in rates.items()}
-    return {"benchmark": "episodes", "samples": len(groups), "tokens_per_episode": length, **speeds, **ratios, **memory}
+    costs = {name: spread(each) for name, each in own.items()}
+    return {"benchmark": "episodes", "samples": len(groups), "tokens_per_episode": length, **speeds, **ratios, **costs}
 
 
 def main() -> None:

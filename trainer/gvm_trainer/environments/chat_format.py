@@ -67,6 +67,8 @@ class ChatFormat:
         self._in_prompts = _inside(self._special.values())
         self._in_results = _inside([*self._special.values(), *(tag for tag in tags if re.search(r"[<\[]", tag))])
         self._before: dict[str, str] = {}
+        self._tools: tuple[Tools, Tools] = (), ()
+        """The last episode's tools, and the same as text. Most episodes have the same."""
         answered = self._render([_said("user"), _said("assistant")], {})
         self._end_of_turn = answered.rpartition(_STAND_IN)[2].rstrip()
 
@@ -81,7 +83,9 @@ class ChatFormat:
         first_turn = next((at for at, each in enumerate(messages) if each["role"] == "assistant"), len(messages))
         safe = [self._as_text(each, is_result=at > first_turn) for at, each in enumerate(messages)]
         ending = "continue_final_message" if messages[-1]["role"] == "assistant" else "add_generation_prompt"
-        with_tools = {"tools": _broken(list(tools), self._in_prompts)} if tools else {}
+        if tools != self._tools[0]:
+            self._tools = tools, _broken(list(tools), self._in_prompts)
+        with_tools = {"tools": self._tools[1]} if tools else {}
         text = self._render(safe, {**variables, **with_tools, ending: True})
         return Rendered(text.replace(_BREAK, ""), self._encode(text))
 
@@ -233,7 +237,7 @@ def _inside(tokens: Iterable[str]) -> re.Pattern[str]:
 def _broken(value: Any, pattern: re.Pattern[str]) -> Any:
     """JSON data with a break after each match of the pattern in its texts."""
     if isinstance(value, str):
-        return pattern.sub(rf"\g<0>{_BREAK}", value)
+        return pattern.sub(rf"\g<0>{_BREAK}", value) if pattern.search(value) else value
     if isinstance(value, dict):
         return {_broken(key, pattern): _broken(each, pattern) for key, each in value.items()}
     return [_broken(each, pattern) for each in value] if isinstance(value, list) else value

@@ -11,7 +11,6 @@ import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from pathlib import Path
 from typing import IO, Any, NamedTuple
 
 import psutil
@@ -198,8 +197,8 @@ def forward(pipe: IO[bytes], name: str) -> None:
 
 def resident_bytes(pid: int) -> int:
     """Memory used by a process alone. 0 if the system does not report it, or if the process has ended."""
-    with suppress(OSError, ValueError):
-        _, resident, shared, *_ = map(int, Path(f"/proc/{pid}/statm").read_text().split())
+    with suppress(OSError, ValueError), open(f"/proc/{pid}/statm", "rb", buffering=0) as file:  # faster than pathlib
+        _, resident, shared, *_ = map(int, file.read(256).split())
         return (resident - shared) * resource.getpagesize()
     return 0
 
