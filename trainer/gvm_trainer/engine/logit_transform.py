@@ -38,6 +38,11 @@ class LogitTransform:
         caps = [value for name in _CAPS if (value := getattr(text, name, None))]
         return cls(scale=scale, cap=caps[0] if caps else None, temperature=temperature)
 
+    @property
+    def keeps_logits(self) -> bool:
+        """Whether the head's outputs are the logits."""
+        return self.cap is None and self.temperature == 1.0
+
     def capped(self, logits: Tensor) -> Tensor:
         """Apply the bound and the temperature to logits."""
         if self.cap is not None:

@@ -16,6 +16,7 @@ from torch import Tensor, nn
 from torch.utils.checkpoint import checkpoint
 from transformers import PreTrainedModel
 
+from gvm_trainer.engine.head_scores import HeadScores, from_logits, with_gradient, with_likely
 from gvm_trainer.engine.logit_transform import LogitTransform
 from gvm_trainer.engine.packed_attention import use_packed_attention
 from gvm_trainer.engine.sketches import SketchSum
@@ -87,8 +88,8 @@ class TokenLogprobs(nn.Module):
         if without_head:
             return hidden
         columns = (hidden[tokens.contexts], tokens.targets, tokens.rows)
-        chosen: dict[int, Tensor] = {}
-        score = partial(self._scores, sketch=sketch, num_likely=num_likely, chosen=chosen)
+        known: dict[int, HeadScores] = {}
+        score = partial(self._scores, sketch=sketch, num_likely=num_likely, known=known)
         parts = [
             checkpoint(score, part, *of_part, use_reentrant=False, preserve_rng_state=False)
             for part, of_part in enumerate(zip(*(c.tensor_split(self.head_chunks) for c in columns), strict=True))
@@ -96,7 +97,7 @@ class TokenLogprobs(nn.Module):
         logprobs, entropy = (torch.cat(column) for column in zip(*parts, strict=True))
         if not num_likely:
             return TokenScores(logprobs[:, 0], entropy)
-        ids = torch.cat(list(chosen.values()))
+        ids = torch.cat([each.ids for each in known.values()])
         return TokenScores(logprobs[:, 0], entropy, logprobs[:, 1:], (ids[:, 1:] == ids[:, :1]).any(dim=1))
 
     @contextmanager
@@ -137,32 +138,28 @@ class TokenLogprobs(nn.Module):
         *,
         sketch: SketchSum | None,
         num_likely: int,
-        chosen: dict[int, Tensor],
+        known: dict[int, HeadScores],
     ) -> tuple[Tensor, Tensor]:
         """Log-probabilities [n, 1 + K] of a part's targets and its likely tokens, and entropy [n], in float32 or wider.
 
-        `chosen` keeps these tokens by part, so that the backward pass does not search for them again.
+        `known` keeps them by part, so that the backward pass does not compute them again.
         """
         logits = self.head(inputs)
+        if logits.dtype == torch.bfloat16 and self.transform.keeps_logits:
+            if part not in known:
+                known[part], probs = from_logits(logits, targets, num_likely)
+                if sketch is not None:
+                    sketch.add(part, rows, probs, targets, inputs)
+            return with_gradient(logits, known[part]), known[part].entropy
         logits = self.transform.capped(logits.to(torch.promote_types(logits.dtype, torch.float32)))
         log_probs = logits.log_softmax(dim=-1)
-        if part not in chosen:
-            chosen[part] = _with_likely(targets, log_probs.detach(), num_likely)
-        logprobs = log_probs.gather(-1, chosen[part])
-        # The backward pass recomputes a part only up to the last tensor that it needs, so it skips the rest.
-        with torch.no_grad():
-            probs = log_probs.exp()
-            entropy = -(probs * log_probs).sum(dim=-1)
-            if sketch is not None:
-                sketch.add(part, rows, probs, targets, inputs, self.transform.slope(logits))
-        return logprobs, entropy
-
-
-def _with_likely(targets: Tensor, log_probs: Tensor, count: int) -> Tensor:
-    """[n, 1 + K]: each target, and the `count` most likely tokens in its place, or all if there are fewer."""
-    if not count:
-        return targets[:, None]
-    return torch.cat([targets[:, None], log_probs.topk(min(count, log_probs.shape[1]), sorted=False).indices], dim=1)
+        if part not in known:
+            with torch.no_grad():
+                ids, probs = with_likely(targets, log_probs, num_likely), log_probs.exp()
+                known[part] = HeadScores(ids, log_probs.gather(-1, ids), -(probs * log_probs).sum(dim=-1))
+                if sketch is not None:
+                    sketch.add(part, rows, probs, targets, inputs, self.transform.slope(logits))
+        return log_probs.gather(-1, known[part].ids), known[part].entropy
 
 
 def head_chunks(*, num_tokens: int, num_vocab: int) -> int:
