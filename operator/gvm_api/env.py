@@ -4,6 +4,7 @@ The operator and the local runner set them, and the processes read them. There i
 """
 
 import os
+import tempfile
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -25,6 +26,8 @@ CODE_DIR = "GVM_CODE_DIR"
 """Where `spec.code` is mounted. Only set in pods."""
 LOG_DIR = "GVM_LOG_DIR"
 """Where a learner keeps a copy of its output. Only set in pods, because `gvm run` keeps the output itself."""
+WEIGHTS_DIR = "GVM_WEIGHTS_DIR"
+"""Where weights are kept during a sync. Only set in pods, with `weightSync.medium: Memory`."""
 
 INVALID_INPUT = "InvalidInput: "
 """Start of the final message of a learner that cannot use its input. A restart would not help."""
@@ -96,3 +99,8 @@ def learner_env() -> LearnerEnv:
         port=require_port(PORT),
         learner_id=require(LEARNER_ID),
     )
+
+
+def weights_dir() -> Path:
+    """Where weights are kept during a sync. By default that is TMPDIR."""
+    return Path(os.environ.get(WEIGHTS_DIR) or tempfile.gettempdir())

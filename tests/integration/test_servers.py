@@ -95,6 +95,7 @@ async def wait_until_ready(urls: Sequence[str]) -> None:
 
 def start_server(policy: Path, port: int, backend: str, log: Path, *options: str) -> "subprocess.Popen[bytes]":
     env = os.environ | {
+        "GVM_PORT": str(port),
         "VLLM_SERVER_DEV_MODE": "1",
         "TORCH_COMPILE_DISABLE": "1",
         "VLLM_CPU_KVCACHE_SPACE": "1",

@@ -4,16 +4,21 @@ The model's weights never change, so a weight sync only pauses the server for as
 
 All requests for the served model name the same adapter, from the start of the server on, when it adds nothing yet. A
 request that waits during a weight sync therefore uses the weights whose version it reports. vLLM drops its copy of the
-adapter at the end of each weight update, and loads the current one when the next request needs it.
+adapter at the end of each weight update, and loads the current one from its folder when the next request needs it.
 """
 
-from collections.abc import Callable, Iterable
+import json
+import os
+from collections.abc import Iterable
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import torch
+from safetensors.torch import save
 from torch import Tensor
 from vllm.lora.request import LoRARequest
 
+from gvm_api import env
 from gvm_vllm.shards import WeightsRejectedError
 
 if TYPE_CHECKING:
@@ -22,8 +27,10 @@ if TYPE_CHECKING:
 _ID = 1_000_000
 """vLLM counts from 1 for the adapters of its warm-up, and for those that users load."""
 
-_NOTHING = {f"no_layer.lora_{matrix}.weight": torch.zeros(1, 1) for matrix in "AB"}
-"""vLLM needs at least one layer in an adapter, and ignores those that the model does not have."""
+
+def _folder() -> Path:
+    """The same in all processes of a server."""
+    return env.weights_dir() / f"gvm-adapter-{os.environ.get(env.PORT, '')}"
 
 
 class AdapterAsPolicy:
@@ -37,7 +44,7 @@ class AdapterAsPolicy:
         if scope["type"] == "lifespan":
             models = scope["app"].state.openai_serving_models
             name = models.model_name()
-            models.lora_requests[name] = LoRARequest(lora_name=name, lora_int_id=_ID, lora_path="in-memory")
+            models.lora_requests[name] = LoRARequest(lora_name=name, lora_int_id=_ID, lora_path=str(_folder()))
         await self._app(scope, receive, send)
 
 
@@ -48,23 +55,18 @@ def policy_adapter(state: Any) -> LoRARequest | None:
 
 
 class ServedAdapter:
-    """The adapter of one worker, which vLLM loads from here instead of from a folder.
+    """Keeps the adapter's folder up to date. Each worker of a server writes the same files.
 
     Args:
         model: vLLM's model, with its LoRA layers.
     """
 
     def __init__(self, model: Any) -> None:
-        from vllm.lora.worker_manager import WorkerLoRAManager
-
-        self._model = model
-        self._matrices = _NOTHING
-        from_folder: Callable[[Any, LoRARequest], Any] = WorkerLoRAManager._load_adapter
-
-        def load(manager: Any, request: LoRARequest) -> Any:
-            return self._loaded(self._matrices) if request.lora_int_id == _ID else from_folder(manager, request)
-
-        WorkerLoRAManager._load_adapter = load
+        self._model, manager = model, model.lora_manager
+        # vLLM needs at least one layer of a known kind in an adapter, and ignores those that the model does not have.
+        kind = min(manager.supported_lora_modules)
+        layer = f"no_layer.{manager.packed_modules_mapping.get(kind, [kind])[0]}"
+        _write({f"{layer}.lora_{matrix}.weight": torch.zeros(1, 1) for matrix in "AB"})
 
     def replace(self, adapter: Iterable[tuple[str, Tensor]]) -> None:
         """Use these matrices, LAYER.lora_A [r, in] and LAYER.lora_B [out, r], after the current weight update.
@@ -74,7 +76,7 @@ class ServedAdapter:
         """
         from vllm.model_executor.models.utils import is_pp_missing_parameter
 
-        matrices = {f"{name}.weight": matrix.clone() for name, matrix in adapter}  # their file will be deleted
+        matrices = {f"{name}.weight": matrix.clone() for name, matrix in adapter}
         try:
             loaded = self._loaded(matrices)
         except ValueError as error:
@@ -87,16 +89,15 @@ class ServedAdapter:
                 f"vLLM has no LoRA layer for {unknown[0]}; set model.lora.serving: merged, or leave this layer out of "
                 "model.lora.targetModules"
             )
-        self._matrices = matrices
+        _write(matrices)
 
     def _loaded(self, matrices: dict[str, Tensor]) -> Any:
-        """The matrices as a new LoRAModel, which vLLM changes when it uses it."""
+        """The matrices as a LoRAModel."""
         from vllm.lora.lora_model import LoRAModel
         from vllm.lora.peft_helper import PEFTHelper
 
         config = self._model.lora_manager.lora_config
-        rank = max((len(matrix) for name, matrix in matrices.items() if ".lora_A." in name), default=1)
-        settings = PEFTHelper(r=rank, lora_alpha=rank, target_modules=[])  # the learner has already scaled B
+        settings = PEFTHelper(**_settings(matrices))
         settings.validate_legal(config)
         names = getattr(self._model, "hf_to_vllm_mapper", None)
         return LoRAModel.from_lora_tensors(
@@ -107,3 +108,20 @@ class ServedAdapter:
             dtype=config.lora_dtype,
             weights_mapper=None if names is None else names.get_rename_mapper(),
         )
+
+
+def _settings(matrices: dict[str, Tensor]) -> dict[str, Any]:
+    rank = max((len(matrix) for name, matrix in matrices.items() if ".lora_A." in name), default=1)
+    return {"r": rank, "lora_alpha": rank, "target_modules": []}  # the learner has already scaled B
+
+
+def _write(matrices: dict[str, Tensor]) -> None:
+    _folder().mkdir(mode=0o700, exist_ok=True)
+    files = {
+        "adapter_config.json": json.dumps(_settings(matrices)).encode(),
+        "adapter_model.safetensors": save(matrices),
+    }
+    for name, content in files.items():
+        own = _folder() / f".{os.getpid()}"
+        own.write_bytes(content)
+        own.replace(_folder() / name)
