@@ -57,7 +57,7 @@ def _workers(spec: JobSpec) -> Forks:
         own,
         size=own.concurrency or min(places, MOST_EPISODES),
         name="environment",
-        environment=credentials.environment(credentials.of_job(spec)),
+        environment=credentials.environment((*credentials.of_job(spec), *credentials.OF_THE_HUB)),
         memory_gib=own.worker_memory_gib,
         memory_field="environment.workerMemoryGib",
     )

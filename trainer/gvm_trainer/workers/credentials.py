@@ -13,6 +13,8 @@ _ALWAYS = (
     *(f"WANDB_{name}" for name in ("API_KEY", "IDENTITY_TOKEN_FILE")),
     *(f"MLFLOW_TRACKING_{name}" for name in ("TOKEN", "USERNAME", "PASSWORD", "URI")),
 )
+OF_THE_HUB = ("HF_TOKEN", "HUGGING_FACE_HUB_TOKEN")
+"""Rewards get these, to load models. Tools and agents do not, because they act on what the policy writes."""
 _SECRET_NAME = re.compile(r"(KEY(_ID)?|TOKEN|SECRET|PASSWORD|CREDENTIALS?|AUTH)(_?[0-9]+)?$", re.IGNORECASE)
 _SHORTEST_SECRET = 8  # characters; shorter values, such as "true", occur in ordinary text
 

@@ -1,6 +1,7 @@
 """A worker process, as its parent sees it."""
 
 import asyncio
+import io
 import itertools
 import pickle
 import resource
@@ -197,7 +198,7 @@ def forward(pipe: IO[bytes], name: str) -> None:
 
 def resident_bytes(pid: int) -> int:
     """Memory used by a process alone. 0 if the system does not report it, or if the process has ended."""
-    with suppress(OSError, ValueError), open(f"/proc/{pid}/statm", "rb", buffering=0) as file:  # faster than pathlib
+    with suppress(OSError, ValueError), io.FileIO(f"/proc/{pid}/statm") as file:  # faster than pathlib
         _, resident, shared, *_ = map(int, file.read(256).split())
         return (resident - shared) * resource.getpagesize()
     return 0

@@ -68,6 +68,7 @@ def player(**environment: Any) -> Iterator[Player]:
     before, stack = set(psutil.Process().children()), AsyncExitStack()
     with asyncio.Runner() as runner, pytest.MonkeyPatch.context() as patch:
         patch.setenv(env.ALLOCATOR_TOKEN, "the-job's-token")
+        patch.setenv("HF_TOKEN", "hf_of_the_user")
         patch.setenv("SEARCH_API_KEY", "the-tool's-own-key")
         patch.delenv("OPENAI_API_KEY", raising=False)
         patch.delenv("OPENAI_BASE_URL", raising=False)
@@ -191,6 +192,7 @@ def test_random_numbers_depend_on_the_episode_and_not_on_the_process(tools: Play
 
 def test_a_tool_lacks_the_job_s_token_and_its_own_key_is_not_recorded(tools: Player) -> None:
     assert tools.result_of(f"os.environ.get({env.ALLOCATOR_TOKEN!r})") == "None"
+    assert tools.result_of("os.environ.get('HF_TOKEN')") == "None"
     assert tools.result_of("len(os.environ['SEARCH_API_KEY']), os.environ['SEARCH_API_KEY']") == '(18, "***")'
     assert "own-key" not in tools.play(call("python", code="int(os.environ['SEARCH_API_KEY'])")).episode.tool_error
 
