@@ -17,6 +17,7 @@ from gvm_trainer.checksums import SUMS, sums_text
 from gvm_trainer.mirror import layout
 from gvm_trainer.mirror.bucket import Bucket, MirrorError
 from gvm_trainer.storage import replace_text
+from gvm_trainer.tasks import in_background
 
 _EVERY_SECONDS = 30.0
 """How often records are sent between checkpoints, and a failed pass is repeated."""
@@ -65,13 +66,8 @@ class Uploader:
                 with suppress(TimeoutError):
                     await asyncio.wait_for(self._due.wait(), _EVERY_SECONDS)
 
-        task = asyncio.create_task(follow())
-        try:
+        async with in_background(follow()):
             yield
-        finally:
-            task.cancel()
-            with suppress(asyncio.CancelledError):
-                await task
 
     def wake(self) -> None:
         """Start a pass now, or after the current one."""

@@ -37,6 +37,7 @@ from gvm_trainer.records.work import sampling_work
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.run_state import RunState
 from gvm_trainer.samples import Group, PlanFigures, SampledBatch
+from gvm_trainer.tasks import in_background
 
 logger = logging.getLogger(__name__)
 
@@ -82,13 +83,8 @@ class Reporter:
                     await self._allocator.progress(self._progress.model_copy(update={"waiting": self._client.waiting}))
                 await asyncio.sleep(_EVERY_SECONDS)
 
-        task = asyncio.create_task(report())
-        try:
+        async with in_background(report()):
             yield
-        finally:
-            task.cancel()
-            with suppress(asyncio.CancelledError):
-                await task
 
     def running(self, notes: Sequence[str] = ()) -> None:
         """Report that training has started, and what the user should know about the run.

@@ -7,10 +7,12 @@ import asyncio
 import socket
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
 import httpx
+
+from gvm_trainer.tasks import in_background
 
 DNS_PREFIX = "dns+"
 LOOKUP_SECONDS = 3.0
@@ -115,13 +117,8 @@ class Names:
                 await asyncio.sleep(self._lookup_seconds)
                 update(await self.look_up())
 
-        task = asyncio.create_task(follow())
-        try:
+        async with in_background(follow()):
             yield
-        finally:
-            task.cancel()
-            with suppress(asyncio.CancelledError):
-                await task
 
 
 class Address:
