@@ -58,8 +58,9 @@ spec:
     # The nodes' container runtime must not limit locked memory (LimitMEMLOCK=infinity): the pods do not run as root, so
     # the capability IPC_LOCK has no effect.
   weightSync:
-    backend: http                           # servers download from the learner; nccl sends from GPU to GPU
-    timeoutSeconds: 1200                    # 15 GB to each of four servers
+    backend: http                           # servers download and pass on; nccl sends from GPU to GPU
+    medium: Memory                          # 15 GB per server stay off the nodes' disks
+    timeoutSeconds: 1200
   evaluation:
     datasets:
     - name: math500

@@ -204,6 +204,8 @@ def _roles(spec: JobSpec) -> Iterator[_Unused]:
 
 
 def _storage(spec: JobSpec) -> Iterator[_Unused]:
+    if spec.weight_sync.backend != "http":
+        yield _Unused("weightSync", "medium", f"with backend {spec.weight_sync.backend}, only with http")
     of_new_claim = "size storageClassName claimRetentionPolicy"
     if spec.storage.volume:
         yield _Unused("storage", f"{of_new_claim} accessModes", "next to volume, which needs no claim")

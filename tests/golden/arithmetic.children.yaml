@@ -183,6 +183,7 @@ data:
         requestTimeoutSeconds: 60.0
       weightSync:
         backend: http
+        medium: Disk
         timeoutSeconds: 600.0
         paritySamples: 4
       evaluation:
@@ -281,6 +282,19 @@ spec:
     ports:
     - protocol: TCP
       port: 8000
+    - protocol: TCP
+      port: 15008
+  - from:
+    - podSelector:
+        matchLabels:
+          app.kubernetes.io/name: gvm
+          app.kubernetes.io/instance: arithmetic
+          app.kubernetes.io/component: rollout
+          app.kubernetes.io/managed-by: gvm-operator
+          gvm.rlhflow.dev/job: arithmetic
+    ports:
+    - protocol: TCP
+      port: 8001
     - protocol: TCP
       port: 15008
 ---

@@ -216,6 +216,7 @@ spec:
     schedulerName: default-scheduler
   weightSync:
     backend: http
+    medium: Memory
     timeoutSeconds: 1200.0
     paritySamples: 4
     parityTolerance: 0.1

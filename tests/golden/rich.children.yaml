@@ -253,6 +253,7 @@ data:
         requestTimeoutSeconds: 60.0
       weightSync:
         backend: nccl
+        medium: Disk
         timeoutSeconds: 600.0
         paritySamples: 4
       evaluation:

@@ -8,7 +8,7 @@ from typing import TypeVar
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.rollouts.servers import Address, RolloutError
 from gvm_trainer.weight_sync.control import ServerControl, open_http
-from gvm_trainer.weight_sync.staged import Reachable
+from gvm_trainer.weight_sync.reachable import Reachable
 
 T = TypeVar("T")
 

@@ -4,18 +4,29 @@ This is ASGI middleware for vLLM's `--middleware`. The shard becomes available t
 weight-transfer engine (`gvm_http`) then finds it on the disk. A failed download is an error of the weight sync.
 
 The body is `{"source": {…}, "shard": {…}, "is_first": true}`: the fields of `HttpSource`, one element of the
-announcement, and whether a new version begins.
+announcement, and whether a new version begins. With `"relay_port"` the server also offers its shards to others that
+have the token, on that port if it is free, and answers with `{"port": …}`.
 """
 
 import asyncio
+import errno
 from http import HTTPStatus
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from starlette.requests import Request
-from starlette.responses import PlainTextResponse, Response
+from starlette.responses import JSONResponse, PlainTextResponse, Response
 
-from gvm_vllm.shards import HttpSource, Shard, Spool, WeightsRejectedError, delete_abandoned, stop_sharing
+from gvm_api.file_server import FileServer
+from gvm_vllm.shards import (
+    HttpSource,
+    Shard,
+    Spool,
+    WeightsRejectedError,
+    delete_abandoned,
+    shared_folder,
+    stop_sharing,
+)
 
 if TYPE_CHECKING:
     from starlette.types import ASGIApp, Receive, Scope, Send
@@ -29,6 +40,7 @@ class PrefetchEndpoint:
     def __init__(self, app: "ASGIApp") -> None:
         self._app = app
         self._prefetched: list[Path] = []
+        self._relay: FileServer | None = None
         delete_abandoned()
 
     async def __call__(self, scope: "Scope", receive: "Receive", send: "Send") -> None:
@@ -43,6 +55,7 @@ class PrefetchEndpoint:
         try:
             body = await request.json()
             source, shard, is_first = HttpSource(**body["source"]), Shard.from_wire(body["shard"]), body["is_first"]
+            port = None if body.get("relay_port") is None else int(body["relay_port"])
         except (ValueError, KeyError, TypeError) as error:
             return PlainTextResponse(f"malformed request: {error!r}\n", HTTPStatus.BAD_REQUEST)
         if is_first:
@@ -51,9 +64,26 @@ class PrefetchEndpoint:
             self._prefetched = []
         try:
             self._prefetched += await asyncio.to_thread(_prefetch, source, shard)
+            if port is not None:
+                relay = await asyncio.to_thread(self._offer, request.scope["server"][0], port, source.token)
+                return JSONResponse({"port": relay.port})
         except (WeightsRejectedError, OSError) as error:
             return PlainTextResponse(f"{error}\n", HTTPStatus.BAD_GATEWAY)
         return Response(status_code=HTTPStatus.NO_CONTENT)
+
+    def _offer(self, host: str, port: int, token: str) -> FileServer:
+        """Serve the shards at the address under which the learner has reached this server."""
+        if self._relay is not None and self._relay.token != token:  # the learner has restarted
+            self._relay.close()
+            self._relay = None
+        if self._relay is None:
+            try:
+                self._relay = FileServer(shared_folder(), host=host, port=port, token=token)
+            except OSError as error:
+                if error.errno != errno.EADDRINUSE:  # by the learner, or another server on this machine
+                    raise
+                self._relay = FileServer(shared_folder(), host=host, port=0, token=token)
+        return self._relay
 
 
 def _prefetch(source: HttpSource, shard: Shard) -> list[Path]:

@@ -11,7 +11,6 @@ import http.client
 import json
 import os
 import stat
-import tempfile
 import time
 import urllib.request
 from collections.abc import Iterable, Iterator, Sequence
@@ -23,7 +22,7 @@ from typing import TYPE_CHECKING, Any
 from blake3 import blake3
 from safetensors import safe_open
 
-from gvm_api import temporary
+from gvm_api import env, temporary
 
 if TYPE_CHECKING:
     import torch
@@ -172,21 +171,26 @@ def iterate_tensors(paths: Sequence[Path], shards: Sequence[Shard]) -> Iterator[
 
 
 class Spool(temporary.TemporaryFolder):
-    """A private directory for downloaded shards, deleted by `cleanup()`. Respects TMPDIR."""
+    """A private directory for downloaded shards, deleted by `cleanup()`."""
 
     def __init__(self) -> None:
-        super().__init__(_SPOOL, Path(tempfile.gettempdir()))
+        super().__init__(_SPOOL, env.weights_dir())
 
 
 def delete_abandoned() -> None:
     """Delete the weights that killed processes have left. Others only lose what they would have shared."""
-    folder = Path(tempfile.gettempdir())
+    folder = env.weights_dir()
     temporary.delete_abandoned(_SPOOL, folder)
     with _shared(folder / _SPOOL) as shared:
         for path in shared.iterdir():
             with suppress(FileNotFoundError):  # `stop_sharing` does not wait for the lock
                 if path.name != _LOCK and path.stat().st_nlink == 1:
                     path.unlink()
+
+
+def shared_folder() -> Path:
+    """The directory in which verified shards are shared, under their hashes."""
+    return _folder(env.weights_dir() / _SPOOL)
 
 
 def stop_sharing(paths: Iterable[Path]) -> None:

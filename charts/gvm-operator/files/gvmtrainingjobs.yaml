@@ -2228,18 +2228,27 @@ spec:
                 description: How new weights get from the learner to the servers.
                 default:
                   backend: http
+                  medium: Disk
                   timeoutSeconds: 600.0
                   paritySamples: 4
                 properties:
                   backend:
                     type: string
-                    description: 'http: servers download them from the learner. filesystem: through the shared volume. nccl:
-                      from GPU to GPU; both images need the same version of NCCL.'
+                    description: 'http: two servers download them from the learner, and pass them on. filesystem: through
+                      the shared volume. nccl: from GPU to GPU; both images need the same version of NCCL.'
                     enum:
                     - http
                     - filesystem
                     - nccl
                     default: http
+                  medium:
+                    type: string
+                    description: 'http: where pods keep the weights during a sync. Memory spares the nodes'' disks, but counts
+                      towards memory limits: once the model''s size for each server, and twice for the learner.'
+                    enum:
+                    - Disk
+                    - Memory
+                    default: Disk
                   timeoutSeconds:
                     type: number
                     description: Seconds allowed for updating all servers. Raise it for large models on slow networks.

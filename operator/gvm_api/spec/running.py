@@ -9,13 +9,20 @@ from gvm_api.spec.mirror import MirrorSpec
 from gvm_api.spec.roles import KubernetesObject, Quantity
 from gvm_api.spec.values import Name, Positive
 
+RELAY_FAN_OUT = 2
+"""With the backend http, the number of servers that download from the learner, and from each other server."""
+
 
 class WeightSyncSpec(SpecPart):
     """How new weights get from the learner to the servers."""
 
     backend: Literal["http", "filesystem", "nccl"] = "http"
-    """http: servers download them from the learner. filesystem: through the shared volume. nccl: from GPU to GPU; both
-    images need the same version of NCCL."""
+    """http: two servers download them from the learner, and pass them on. filesystem: through the shared volume. nccl:
+    from GPU to GPU; both images need the same version of NCCL."""
+
+    medium: Literal["Disk", "Memory"] = "Disk"
+    """http: where pods keep the weights during a sync. Memory spares the nodes' disks, but counts towards memory
+    limits: once the model's size for each server, and twice for the learner."""
 
     timeout_seconds: Annotated[float, Field(gt=0)] = 600.0
     """Seconds allowed for updating all servers. Raise it for large models on slow networks."""

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from gvm_api.cost import BANDWIDTH_SHARE, COMPUTE_SHARE, STEP_SECONDS, training_passes
 from gvm_api.rounds import most_rounds
 from gvm_api.spec import JobSpec
+from gvm_api.spec.running import RELAY_FAN_OUT
 from gvm_cli.capacity.gpus import Gpu
 from gvm_cli.capacity.learner import num_trained
 from gvm_cli.capacity.model_shape import ModelShape
@@ -154,6 +155,8 @@ def training(spec: JobSpec, shape: ModelShape, work: Workload, assumed: Assumpti
 def weight_sync(spec: JobSpec, work: Workload, assumed: Assumptions, *, model_bytes: int) -> Stage:
     """The new weights on their way to the servers, averaged over iterations with and without a sync."""
     seconds, bound = work.bytes_per_sync / assumed.network, "the learner's network"
+    if spec.weight_sync.backend == "http":  # the other servers get them from the first ones, at the same time
+        seconds *= min(1.0, RELAY_FAN_OUT / spec.rollout.replicas)
     if spec.merges_on_servers:
         seconds += model_bytes / assumed.disk
         bound = (

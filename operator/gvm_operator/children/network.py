@@ -39,6 +39,8 @@ def policies(job: GVMTrainingJob, neighbours: Neighbours) -> list[Manifest]:
     to_scrape = [{"from": monitoring, "ports": _ports(PORT)}] if monitoring else []
     to_learner = [{"from": [learner]}, {"from": [rollout], "ports": _ports(WEIGHTS_PORT)}]
     to_rollout = [{"from": [learner, *monitoring], "ports": _ports(PORT)}]
+    if job.spec.weight_sync.backend == "http":  # servers pass weights on
+        to_rollout.append({"from": [rollout], "ports": _ports(WEIGHTS_PORT)})
     if job.spec.weight_sync.backend == "nccl":  # it connects in both directions, on random ports
         to_learner = [{"from": [learner, rollout]}]
         to_rollout = [{"from": [learner, rollout]}, *to_rollout]

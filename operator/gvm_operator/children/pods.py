@@ -22,6 +22,7 @@ _POD_SECURITY = {
 }
 _KEEP_NODE = {"karpenter.sh/do-not-disrupt": "true", "cluster-autoscaler.kubernetes.io/safe-to-evict": "false"}
 """Autoscalers must not move a learner to save a node, because it would lose what it trained since its checkpoint."""
+_WEIGHTS_DIR = "/gvm/weights"
 _REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 _CONTAINER_SECURITY = {
     "allowPrivilegeEscalation": False,
@@ -37,6 +38,8 @@ def pod_template(
     volumes, mounts = _volumes(job, role)
     if role == names.LEARNER and site.has_pods:
         container = {**container, "env": [*_folders(job, site), *container["env"]]}
+    if _keeps_weights_in_memory(job, role) and site.has_pods:
+        container = {**container, "env": [{"name": env.WEIGHTS_DIR, "value": _WEIGHTS_DIR}, *container["env"]]}
     spec: Manifest = {
         "containers": [
             {
@@ -168,7 +171,15 @@ def _volumes(job: GVMTrainingJob, role: str) -> tuple[list[Manifest], list[Manif
     if size := _shared_memory(job, role):
         volumes.append({"name": "shm", "emptyDir": {"medium": "Memory", "sizeLimit": size}})
         mounts.append({"name": "shm", "mountPath": "/dev/shm"})
+    if _keeps_weights_in_memory(job, role):
+        volumes.append({"name": "gvm-weights", "emptyDir": {"medium": "Memory"}})
+        mounts.append({"name": "gvm-weights", "mountPath": _WEIGHTS_DIR})
     return volumes, mounts
+
+
+def _keeps_weights_in_memory(job: GVMTrainingJob, role: str) -> bool:
+    sync = job.spec.weight_sync
+    return role != names.ALLOCATOR and sync.backend == "http" and sync.medium == "Memory"
 
 
 def _shared_memory(job: GVMTrainingJob, role: str) -> str | None:

@@ -169,7 +169,8 @@ def test_the_7b_examples_fit_gpus_of_80_gb_but_not_without_gradient_checkpointin
 
 def test_with_vllm_s_lora_support_a_sync_does_not_read_the_model(tmp_path: Path) -> None:
     found = json.loads(planned(str(write_job(tmp_path, model={"lora": {"serving": "adapter"}})), "--json").output)
-    assert found["stages"][2]["seconds"] == pytest.approx(found["iteration"]["bytes_per_sync"] / 1.25e9)
+    from_the_learner = found["iteration"]["bytes_per_sync"] * 2 / 4  # two of four servers
+    assert found["stages"][2]["seconds"] == pytest.approx(from_the_learner / 1.25e9)
 
 
 def test_an_adapter_needs_hardly_any_memory_for_the_optimiser_and_sends_megabytes(tmp_path: Path) -> None:

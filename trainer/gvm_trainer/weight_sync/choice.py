@@ -1,11 +1,10 @@
 """Creates the weight sync that a job asks for."""
 
 import shutil
-import tempfile
 from hashlib import blake2b
 from pathlib import Path
 
-from gvm_api.env import LearnerEnv
+from gvm_api.env import LearnerEnv, weights_dir
 from gvm_api.spec import WeightSyncSpec
 from gvm_trainer.weight_sync.contract import WeightSync
 from gvm_trainer.weight_sync.nccl import CudaEndpoint, NcclWeightSync
@@ -46,7 +45,7 @@ def _own_directory(run_dir: Path) -> Path:
     It is not in the run directory, which may be a slow shared volume.
     """
     name = blake2b(str(run_dir.absolute()).encode(), digest_size=8).hexdigest()
-    directory = Path(tempfile.gettempdir()) / f"gvm-weights-{name}"
+    directory = weights_dir() / f"gvm-weights-{name}"
     shutil.rmtree(directory, ignore_errors=True)
     directory.mkdir(mode=0o700)
     return directory

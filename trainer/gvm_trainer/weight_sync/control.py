@@ -69,10 +69,13 @@ class ServerControl:
             return False
         return True
 
-    async def prefetch(self, info: dict[str, Any]) -> None:
-        """Let the server download a shard while it goes on sampling."""
+    async def prefetch(self, info: dict[str, Any]) -> str | None:
+        """Let the server download a shard while it goes on sampling. Returns where it offers it to others, if so."""
         # Servers of an earlier release do not have this route, and download everything when they are paused.
-        await self._post("gvm/v1/prefetch", json=info, ok=(httpx.codes.NOT_FOUND,))
+        response = await self._call("POST", "gvm/v1/prefetch", json=info, ok=(httpx.codes.NOT_FOUND,))
+        if info["relay_port"] is None or response.status_code != httpx.codes.OK:
+            return None
+        return str(httpx.URL(self.url).copy_with(scheme="http", port=response.json()["port"], path="")).rstrip("/")
 
     async def init(self, info: dict[str, Any]) -> None:
         """Tell the server's weight-transfer engine how to reach the learner."""

@@ -11,7 +11,7 @@ import shutil
 import time
 from abc import ABC, abstractmethod
 from collections import defaultdict
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
@@ -19,16 +19,16 @@ from typing import Any, ClassVar, NamedTuple
 
 from torch import Tensor
 
-from gvm_trainer.rollouts.servers import Address, Names, ServerError, ServerGoneError
+from gvm_api.file_server import FileServer
+from gvm_trainer.rollouts.servers import Address, Names, ServerError
 from gvm_trainer.storage import FEWER_CHECKPOINTS, writing
-from gvm_trainer.weight_sync.contract import SyncResult, UnreachableError, Weights, WeightSyncError
+from gvm_trainer.weight_sync.contract import SyncResult, Weights, WeightSyncError
 from gvm_trainer.weight_sync.control import ServerControl, open_http
-from gvm_trainer.weight_sync.file_server import FileServer
+from gvm_trainer.weight_sync.reachable import Reachable
+from gvm_trainer.weight_sync.relay import Relay
 from gvm_trainer.weight_sync.shards import SHARD_BYTES, Shard, Staging, write_shards
 
 logger = logging.getLogger(__name__)
-
-Step = Callable[[ServerControl], Awaitable[None]]
 
 
 class _Sent(NamedTuple):
@@ -146,7 +146,7 @@ class StagedWeightSync(ABC):
             yield addresses
 
     @asynccontextmanager
-    async def _reaching(self, addresses: Sequence[Address]) -> "AsyncIterator[Reachable]":
+    async def _reaching(self, addresses: Sequence[Address]) -> AsyncIterator[Reachable]:
         async with open_http(self._timeout_seconds) as http:
             yield Reachable({a: ServerControl(http, a.url, timeout_seconds=self._timeout_seconds) for a in addresses})
 
@@ -163,7 +163,7 @@ class StagedWeightSync(ABC):
                 await reachable.try_each(ServerControl.resume)
         return reachable.lost
 
-    async def _fetch_all(self, reachable: "Reachable", shards: list[dict[str, Any]]) -> None:
+    async def _fetch_all(self, reachable: Reachable, shards: list[dict[str, Any]]) -> None:
         try:
             await reachable.each(partial(self._fetch, shards=shards))
         except WeightSyncError:
@@ -188,36 +188,6 @@ class StagedWeightSync(ABC):
                 shutil.rmtree(other, ignore_errors=True)
 
 
-class Reachable:
-    """The servers of a sync, without those that turned out to be unreachable."""
-
-    def __init__(self, controls: dict[Address, ServerControl]) -> None:
-        self._controls = controls
-        self.lost: dict[str, ServerError] = {}
-        """Errors of the unreachable servers by URL."""
-
-    async def each(self, step: Step) -> None:
-        """Call every server, then raise the first error, so that none is still working when the caller continues."""
-        for address, outcome in await self._outcomes(step):
-            if isinstance(outcome, UnreachableError | ServerGoneError):
-                self.lost.setdefault(address.url, outcome)
-            elif outcome is not None:
-                raise outcome
-
-    async def try_each(self, step: Step) -> None:
-        """The same, ignoring errors."""
-        await self._outcomes(step, with_lost=True)
-
-    async def _outcomes(self, step: Step, *, with_lost: bool = False) -> list[tuple[Address, BaseException | None]]:
-        async def do(address: Address, control: ServerControl) -> None:
-            async with address.while_listed():
-                await step(control)
-
-        chosen = {a: control for a, control in self._controls.items() if with_lost or a.url not in self.lost}
-        outcomes = await asyncio.gather(*(do(*pair) for pair in chosen.items()), return_exceptions=True)
-        return list(zip(chosen, outcomes, strict=True))
-
-
 async def _commit(control: ServerControl, version: int) -> None:
     # Before a failure can happen, because afterwards the server may not answer, and would serve mixed weights under the
     # old label.
@@ -227,7 +197,7 @@ async def _commit(control: ServerControl, version: int) -> None:
 
 
 class HttpWeightSync(StagedWeightSync):
-    """Servers fetch from a file server on rank 0 (server backend `gvm_http`).
+    """Servers fetch from a file server on rank 0, and from each other (server backend `gvm_http`).
 
     Args:
         urls: the rollout servers.
@@ -267,12 +237,16 @@ class HttpWeightSync(StagedWeightSync):
 
     async def _prefetch(self, written: "asyncio.Queue[Shard | None]") -> None:
         """See `StagedWeightSync._prefetch`."""
-        info = {"source": self._init_info(), "is_first": True}
         async with self._listed() as addresses, self._reaching(addresses) as reachable:
-            while shard := await written.get():
-                info["shard"] = shard.announce(self._location(shard))
-                await reachable.each(partial(ServerControl.prefetch, info=info))
-                info["is_first"] = False
+            relay, sending = Relay(reachable, self._init_info(), port=self._server.port), []
+            try:
+                while shard := await written.get():
+                    sending.append(asyncio.create_task(relay.send(shard.announce(self._location(shard)))))
+                await asyncio.gather(*sending)
+            finally:
+                for task in sending:
+                    task.cancel()
+                await asyncio.gather(*sending, return_exceptions=True)
 
     def close(self) -> None:
         """Stop serving and delete the shards."""

@@ -129,8 +129,9 @@ def ingress(job: GVMTrainingJob, role: str, neighbours: Neighbours) -> list[tupl
 def test_only_the_learner_reaches_the_servers_whose_endpoints_can_replace_the_weights() -> None:
     job, alone = job_with({}), Neighbours(operator="gvm-system")
     watched = Neighbours(operator="gvm-system", monitoring="monitoring")
-    assert ingress(job, "rollout", alone) == [({"learner"}, {8000, TUNNEL})]
-    assert ingress(job, "rollout", watched) == [({"learner", "monitoring"}, {8000, TUNNEL})]
+    relay = ({"rollout"}, {8001, TUNNEL})
+    assert ingress(job, "rollout", alone) == [({"learner"}, {8000, TUNNEL}), relay]
+    assert ingress(job, "rollout", watched) == [({"learner", "monitoring"}, {8000, TUNNEL}), relay]
     assert ingress(job, "allocator", alone) == [({"learner", "gvm-system"}, {8000, TUNNEL})]
     assert ingress(job, "learner", alone) == [({"learner"}, None), ({"rollout"}, {8001, TUNNEL})]
     assert ingress(job, "learner", watched)[2:] == [({"monitoring"}, {8000, TUNNEL})]
@@ -429,3 +430,19 @@ def test_a_mount_of_the_user_s_takes_the_place_of_ours() -> None:
         "containers"
     ][0]
     assert [mount["name"] for mount in container["volumeMounts"] if mount["mountPath"] == "/tmp"] == ["scratch"]
+
+
+@pytest.mark.parametrize(
+    ("sync", "roles"),
+    [({}, set()), ({"medium": "Memory"}, {"vllm", "learner"}), ({"medium": "Memory", "backend": "filesystem"}, set())],
+)
+def test_weights_can_be_kept_off_the_nodes_disks(sync: dict[str, str], roles: set[str]) -> None:
+    children = children_of(job_with({"weightSync": sync, "storage": {"accessModes": ["ReadWriteMany"]}}))
+    found = set()
+    for pod in (child["spec"]["template"]["spec"] for child in children if "template" in child.get("spec", {})):
+        (container,) = pod["containers"]
+        if folder := {each["name"]: each.get("value") for each in container["env"]}.get(env.WEIGHTS_DIR):
+            (name,) = (mount["name"] for mount in container["volumeMounts"] if mount["mountPath"] == folder)
+            assert {"name": name, "emptyDir": {"medium": "Memory"}} in pod["volumes"]
+            found.add(container["name"])
+    assert found == roles

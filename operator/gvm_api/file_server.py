@@ -1,9 +1,10 @@
-"""A small HTTP server on rank 0 from which the rollout servers download weights.
+"""A small HTTP server from which rollout servers download weights: on rank 0, and on those that pass them on.
 
 It serves one directory, read-only, to clients with the token.
 """
 
 import hmac
+import socket
 import threading
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -24,13 +25,13 @@ class FileServer:
     """
 
     def __init__(self, directory: Path, *, host: str, port: int, token: str) -> None:
-        root = directory.resolve()
+        root, self.token = directory.resolve(), token
 
         class Handler(_Handler):
             expected = f"Bearer {token}".encode()
             directory = root
 
-        self._server = _Server((host, port), Handler)
+        self._server = (_ServerOfIpv6 if ":" in host else _Server)((host, port), Handler)
         self._thread = threading.Thread(target=self._server.serve_forever, name="weights", daemon=True)
         self._thread.start()
 
@@ -48,6 +49,10 @@ class FileServer:
 
 class _Server(ThreadingHTTPServer):
     request_queue_size = 1024  # all servers ask for a shard at the same time; those beyond it would wait for seconds
+
+
+class _ServerOfIpv6(_Server):
+    address_family = socket.AF_INET6
 
 
 class _Handler(BaseHTTPRequestHandler):

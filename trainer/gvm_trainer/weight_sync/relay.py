@@ -1,0 +1,77 @@
+"""Brings shards to many servers along a tree: two download from the learner, and each passes them on to two more.
+
+A shard moves down the tree while the next one enters it, so 32 servers take little longer than two.
+"""
+
+import asyncio
+import logging
+from collections import defaultdict
+from functools import partial
+from typing import Any
+
+from gvm_api.spec.running import RELAY_FAN_OUT
+from gvm_trainer.weight_sync.contract import UnreachableError, WeightSyncError
+from gvm_trainer.weight_sync.control import ServerControl
+from gvm_trainer.weight_sync.reachable import Reachable
+
+logger = logging.getLogger(__name__)
+
+_FROM_PEER = {"timeout_seconds": 10.0, "attempts": 1}
+"""The learner has the shard too, so nobody waits long for another server."""
+
+
+class Relay:
+    """The downloads of one policy version. A server whose source fails downloads from the learner instead.
+
+    Args:
+        reachable: the servers.
+        source: how to download from the learner, see `gvm_vllm.shards.HttpSource`.
+        port: where servers should listen for each other.
+    """
+
+    def __init__(self, reachable: Reachable, source: dict[str, Any], *, port: int) -> None:
+        self._reachable, self._source, self._port = reachable, source, port
+        self._addresses = reachable.addresses
+        self._turns: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._begun: set[str] = set()
+        self._failed: set[str] = set()
+
+    async def send(self, shard: dict[str, Any]) -> None:
+        """Return when all reachable servers have the announced shard.
+
+        Raises:
+            WeightSyncError: one of them cannot get it, not even from the learner.
+        """
+        await self._pass_on(shard, -1, None)
+
+    def _children(self, place: int) -> range:
+        first = RELAY_FAN_OUT * (place + 1)
+        return range(first, min(first + RELAY_FAN_OUT, len(self._addresses)))
+
+    async def _pass_on(self, shard: dict[str, Any], place: int, peer: str | None) -> None:
+        """Send a shard to the servers below `place`, from the URL `peer` or else from the learner."""
+
+        async def deliver(child: int) -> None:
+            fetch = partial(self._fetch, shard=shard, peer=peer, is_relay=bool(self._children(child)))
+            await self._pass_on(shard, child, await self._reachable.one(self._addresses[child], fetch) or peer)
+
+        for outcome in await asyncio.gather(*map(deliver, self._children(place)), return_exceptions=True):
+            if outcome is not None:
+                raise outcome
+
+    async def _fetch(
+        self, control: ServerControl, *, shard: dict[str, Any], peer: str | None, is_relay: bool
+    ) -> str | None:
+        async with self._turns[control.url]:
+            info = {"is_first": control.url not in self._begun, "relay_port": self._port if is_relay else None}
+            self._begun.add(control.url)
+            if peer is not None and peer not in self._failed:
+                there = shard | {"location": f"{peer}/{shard['blake3']}"}
+                try:
+                    return await control.prefetch(info | {"source": self._source | _FROM_PEER, "shard": there})
+                except UnreachableError:
+                    raise
+                except WeightSyncError as error:
+                    self._failed.add(peer)
+                    logger.warning("%s; the servers that download from %s now turn to the learner", error, peer)
+            return await control.prefetch(info | {"source": self._source, "shard": shard})
