@@ -59,7 +59,20 @@ class EpisodeRecord:
     """Time spent in the tools or in the agent."""
 
 
-@dataclass(frozen=True, kw_only=True, slots=True, eq=False)
+class _Utf8:
+    """A field whose text is kept as UTF-8. After a single ≤ or emoji, Python takes 2 or 4 bytes for every character."""
+
+    def __get__(self, rollout: "Rollout | None", _: type) -> str:
+        if rollout is None:
+            raise AttributeError("the field has no default")
+        encoded: bytes = vars(rollout)["_utf8"]
+        return encoded.decode(errors="surrogatepass")
+
+    def __set__(self, rollout: "Rollout", text: str) -> None:
+        vars(rollout)["_utf8"] = text.encode(errors="surrogatepass")
+
+
+@dataclass(frozen=True, kw_only=True, eq=False)
 class Rollout:
     """Everything that followed a prompt in one attempt, and how it was judged.
 
@@ -81,7 +94,7 @@ class Rollout:
     """[T]: which tokens the policy sampled. The others are only its context, and carry no loss."""
     starts: tuple[int, ...] = ()
     """See `TokenSequence.starts`."""
-    text: str
+    text: _Utf8 = _Utf8()
     """What the reward reads."""
     finish_reason: FinishReason
     policy_version: int

@@ -25,8 +25,8 @@ class SingleTurn:
             prompt_id=prompt.id,
             token_ids=completion.token_ids,
             logprobs=completion.logprobs,
-            loss_mask=np.ones(len(completion.token_ids), np.bool_),
-            text=self.text.decode(prompt, completion.token_ids.tolist(), is_cut_off=completion.finish_reason != "stop"),
+            loss_mask=np.broadcast_to(True, len(completion.token_ids)),
+            text=self.text.decode(prompt, completion.token_ids, is_cut_off=completion.finish_reason != "stop"),
             finish_reason=completion.finish_reason,
             policy_version=completion.policy_version,
         )

@@ -16,7 +16,7 @@ from gvm_api.load import InvalidJobError, load_job
 from gvm_api.recorded import is_of_first_release, resuming
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
-from gvm_trainer.records.sample_rows import preview_rows, sample_rows, write_parquet
+from gvm_trainer.records.sample_rows import preview_rows, write_parquet
 from gvm_trainer.samples import Group, PlanFigures
 from gvm_trainer.storage import replace_text, writing
 
@@ -121,11 +121,10 @@ class Records:
         """Write all samples of an iteration as Parquet, one per row, and some of them as JSON."""
         if not self.saves_samples:
             return
-        rows = sample_rows(iteration, groups)
         path = self._run.sample_file(iteration)
         with writing(path):
-            write_parquet(path, rows)
-        replace_text(self.latest, _strict_json({"iteration": iteration, "samples": preview_rows(rows)}))
+            write_parquet(path, iteration, groups)
+        replace_text(self.latest, _strict_json({"iteration": iteration, "samples": preview_rows(groups)}))
 
 
 def _strict_json(value: Any) -> str:

@@ -17,13 +17,18 @@ Row = dict[str, Any]
 _PREVIEW_PROMPTS, _PREVIEW_ROWS, _PREVIEW_CHARACTERS = 16, 48, 4000
 _PREVIEW_PARTS = 16
 """Of an episode's transcript: its beginning and its end."""
+_GROUP_TOKENS = 2**20
+"""Of a row group, which exists several times while it is written."""
 _OPTIONAL = ("source", "reward_parts", "reward_metrics")
 
 
-def write_parquet(path: Path, rows: Sequence[Row]) -> None:
+def write_parquet(path: Path, iteration: int, groups: Sequence[Group]) -> None:
     """Write `sample_rows` atomically, with the same columns whatever the number of rows."""
-    with replacing(path) as temporary:
-        pq.write_table(pa.Table.from_pylist(rows, schema=_SCHEMA), temporary)
+    num_tokens = sum(len(rollout.token_ids) for group in groups for rollout in group.rollouts)
+    size = max(1, _GROUP_TOKENS * len(groups) // max(1, num_tokens))
+    with replacing(path) as temporary, pq.ParquetWriter(temporary, _SCHEMA) as writer:
+        for start in range(0, len(groups), size):
+            writer.write_table(pa.Table.from_pylist(sample_rows(iteration, groups[start : start + size]), _SCHEMA))
 
 
 def sample_rows(iteration: int, groups: Sequence[Group]) -> list[Row]:
@@ -67,18 +72,16 @@ def _encodable(text: str) -> str:
     return text.encode(errors="backslashreplace").decode()
 
 
-def preview_rows(rows: Sequence[Row]) -> list[Row]:
+def preview_rows(groups: Sequence[Group]) -> list[Row]:
     """At most 48 rows from 16 prompts between the hardest and the easiest, starting with one of each outcome.
 
     Long texts are shortened, token IDs omitted, and the messages of an episode become its `transcript`.
     """
-    by_prompt: dict[str, list[Row]] = {}
-    for row in rows:
-        by_prompt.setdefault(row["prompt_id"], []).append(row)
-    groups = sorted(by_prompt.values(), key=lambda own: own[0]["accept_rate"])
+    groups = sorted((group for group in groups if group.rollouts), key=lambda group: group.accept_rate)
     places = range(min(len(groups), _PREVIEW_PROMPTS))
     chosen = [groups[place * (len(groups) - 1) // max(len(places) - 1, 1)] for place in places]
-    return [_preview(row) for own in chosen for row in _varied(own)[: _PREVIEW_ROWS // _PREVIEW_PROMPTS]]
+    num = _PREVIEW_ROWS // _PREVIEW_PROMPTS
+    return [_preview(row) for group in chosen for row in _varied(sample_rows(0, [group]))[:num]]
 
 
 def _varied(own: Sequence[Row]) -> list[Row]:

@@ -3,7 +3,7 @@
 import re
 import shlex
 from collections import Counter
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -31,30 +31,36 @@ class JudgedResponse:
     """See `ResponseText.removed_tokens`."""
 
 
-def diagnose(responses: Sequence[JudgedResponse], reward: RewardSpec | RewardPart, run_dir: Path | str) -> str | None:
+def diagnose(responses: Iterable[JudgedResponse], reward: RewardSpec | RewardPart, run_dir: Path | str) -> str | None:
     """A remark that names the likely causes with their shares, the largest first.
 
     None if some responses are accepted, and no single cause rejects more than half of all.
     """
-    judged = [response for response in responses if response.reward is not None]
-    rejected = [response for response in judged if not response.is_accepted]
+    num_judged = num_containing = 0
+    rejected: list[float] = []
+    counts: Counter[str] = Counter()
+    for response in responses:  # one at a time, because their texts may take gigabytes
+        num_judged += response.reward is not None
+        if response.reward is not None and not response.is_accepted:
+            rejected.append(response.reward)
+            counts.update(_causes(response, reward))
+            num_containing += _contains_answer(response)
     if not rejected:
         return None
-    counts = Counter(cause for response in rejected for cause in _causes(response, reward))
     found = [
-        f"{count} of {len(judged)} ({100 * count / len(judged):.0f} %) {cause}"
+        f"{count} of {num_judged} ({100 * count / num_judged:.0f} %) {cause}"
         for cause, count in counts.most_common()
-        if len(rejected) == len(judged) or count > _MOST * len(judged)
+        if len(rejected) == num_judged or count > _MOST * num_judged
     ]
-    if len(rejected) < len(judged):
+    if len(rejected) < num_judged:
         if not found:
             return None
-        sentences = [f"{len(rejected)} of {len(judged)} responses were rejected", *found]
+        sentences = [f"{len(rejected)} of {num_judged} responses were rejected", *found]
     else:
-        threshold = _threshold(rejected, reward)
+        threshold = _threshold(set(rejected), reward)
         sentences = [
-            f"all {len(judged)} responses were rejected" + ("" if threshold else ", so there is nothing to train on"),
-            *([*threshold, *found] or [_contained(rejected)]),
+            f"all {num_judged} responses were rejected" + ("" if threshold else ", so there is nothing to train on"),
+            *([*threshold, *found] or [f"{num_containing} of them contain the correct answer"]),
         ]
     return ". ".join([*sentences, f"`gvm samples {shlex.quote(str(run_dir))} --outcome rejected` shows them"])
 
@@ -100,18 +106,13 @@ def _why_no_answer(response: JudgedResponse, reward: RewardSpec | RewardPart) ->
     return rf"ask for \boxed{{}} in dataset.systemPrompt, or take the last number with reward.pattern '{LAST_NUMBER}'"
 
 
-def _threshold(rejected: Sequence[JudgedResponse], reward: RewardSpec | RewardPart) -> list[str]:
-    rewards = {response.reward for response in rejected if response.reward is not None}
+def _threshold(rewards: Collection[float], reward: RewardSpec | RewardPart) -> list[str]:
     if len(rewards) < 2 and max(rewards) <= 0:
         return []
     return [
         f"The highest reward is {max(rewards):g}, below reward.acceptThreshold {reward.accept_threshold:g}; lower the "
         "threshold if it is too strict"
     ]
-
-
-def _contained(rejected: Sequence[JudgedResponse]) -> str:
-    return f"{sum(map(_contains_answer, rejected))} of them contain the correct answer"
 
 
 def _contains_answer(response: JudgedResponse) -> bool:

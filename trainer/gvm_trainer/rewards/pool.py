@@ -1,7 +1,10 @@
 """The reward that has rollouts judged by the worker processes of a verifier."""
 
 import asyncio
+from array import array
 from dataclasses import dataclass, replace
+
+import numpy as np
 
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.rewards.context import Context, Ending
@@ -34,7 +37,7 @@ class PoolReward:
             row=prompt.row,
             source=prompt.source,
             rewards=prompt.rewards,
-            token_ids=rollout.token_ids[start:].tolist(),
+            token_ids=array("i", rollout.token_ids[start:].astype(np.intc, copy=False).tobytes()),
             policy_version=rollout.policy_version,
             ending=ending,
         )

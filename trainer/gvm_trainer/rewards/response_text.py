@@ -3,11 +3,14 @@
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+import numpy as np
 from tokenizers.decoders import DecodeStream
 
 from gvm_api.spec import RewardSpec
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.rewards import thinking
+from gvm_trainer.rewards.token_bytes import TokenBytes
+from gvm_trainer.samples import TokenIds
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
@@ -35,19 +38,30 @@ class ResponseText:
         tags = {*thinking.TAGS, *thinking.TAGS.values()}
         self._shown = {n: text for n, text in special.items() if text in tags or not reward.skip_special_tokens}
         self._removed = {n: text for n, text in special.items() if n not in self._shown}
+        self._bytes = TokenBytes.of(tokenizer, self._shown | dict.fromkeys(self._removed, ""))
 
-    def decode(self, prompt: Prompt, token_ids: Sequence[int], *, is_cut_off: bool) -> str:
+    def decode(self, prompt: Prompt, token_ids: Sequence[int] | TokenIds, *, is_cut_off: bool) -> str:
         """The text of a response. Unless it was cut off, its last token is the one that ended it."""
-        kept = [number for number in self._written(token_ids, is_cut_off) if number not in self._removed]
-        if hasattr(self._tokenizer, "backend_tokenizer"):
-            text = self._decode_at_once(prompt, kept) or self._decode_stepwise(prompt, kept)
-        else:
-            text = str(self._tokenizer.decode(kept, skip_special_tokens=False, clean_up_tokenization_spaces=False))
-        return thinking.opened_by(prompt.text) + text
+        written = self._written(token_ids, is_cut_off)
+        return thinking.opened_by(prompt.text) + (self._look_up(prompt, written) or self._decode(prompt, written))
 
-    def removed_tokens(self, token_ids: Sequence[int], *, is_cut_off: bool) -> frozenset[str]:
+    def removed_tokens(self, token_ids: Sequence[int] | TokenIds, *, is_cut_off: bool) -> frozenset[str]:
         """The special tokens inside a response that `decode` leaves out."""
-        return frozenset(self._removed[n] for n in self._written(token_ids, is_cut_off) if n in self._removed)
+        written = self._written(token_ids, is_cut_off)
+        return frozenset(self._removed[n] for n in written[np.isin(written, list(self._removed))].tolist())
+
+    def _look_up(self, prompt: Prompt, token_ids: TokenIds) -> str | None:
+        """The same as `_decode`. None unless the vocabulary is byte-level, and the response valid UTF-8."""
+        if self._bytes is None or self._bytes.decode(prompt.token_ids[-_LONGEST_CHARACTER:]).endswith("\ufffd"):
+            return None
+        text = self._bytes.decode(token_ids)
+        return None if "\ufffd" in text else text
+
+    def _decode(self, prompt: Prompt, token_ids: TokenIds) -> str:
+        kept = [number for number in token_ids.tolist() if number not in self._removed]
+        if hasattr(self._tokenizer, "backend_tokenizer"):
+            return self._decode_at_once(prompt, kept) or self._decode_stepwise(prompt, kept)
+        return str(self._tokenizer.decode(kept, skip_special_tokens=False, clean_up_tokenization_spaces=False))
 
     def _decode_at_once(self, prompt: Prompt, token_ids: list[int]) -> str | None:
         """The same as `_decode_stepwise` in a fraction of the time. None unless the response is valid UTF-8."""
@@ -90,13 +104,13 @@ class ResponseText:
                 pieces.append(stream.step(backend, token_id))
         return "".join(piece or "" for piece in pieces)
 
-    def _written(self, token_ids: Sequence[int], is_cut_off: bool) -> list[int]:
-        written = list(map(int, token_ids))
+    def _written(self, token_ids: Sequence[int] | TokenIds, is_cut_off: bool) -> TokenIds:
+        written = np.asarray(token_ids, np.int32)
         return written if is_cut_off or self._ends_with_stop(written) else written[:-1]
 
-    def _ends_with_stop(self, token_ids: list[int]) -> bool:
+    def _ends_with_stop(self, token_ids: TokenIds) -> bool:
         if not self._stop:
             return False
         end = token_ids[-1 - max(len(stop.encode()) for stop in self._stop) :]  # a token has at least one byte
-        text = self._tokenizer.decode(end, skip_special_tokens=False, clean_up_tokenization_spaces=False)
+        text = self._tokenizer.decode(end.tolist(), skip_special_tokens=False, clean_up_tokenization_spaces=False)
         return any(stop in text for stop in self._stop)

@@ -63,7 +63,7 @@ class RewardWatch:
         found = []
         for part in self._reward.resolved_parts:
             groups = [g for g in batch.groups if (g.prompt.rewards or self._reward.deciding_first)[0] == part.name]
-            responses = [self._judged(group, rollout, part.name) for group in groups for rollout in group.rollouts]
+            responses = (self._judged(group, rollout, part.name) for group in groups for rollout in group.rollouts)
             if remark := diagnose(responses, part, self._run_dir):
                 found.append(f"reward part {part.name}: {remark}" if self._reward.parts else remark)
         algorithm = self._spec.algorithm
@@ -84,7 +84,7 @@ class RewardWatch:
             is_cut_off=is_cut_off,
             reward=rollout.reward_parts.get(part, rollout.reward) if rollout.is_judged else None,
             is_accepted=rollout.is_accepted,
-            removed_tokens=self._text.removed_tokens(rollout.token_ids.tolist(), is_cut_off=is_cut_off),
+            removed_tokens=self._text.removed_tokens(rollout.token_ids, is_cut_off=is_cut_off),
         )
 
     def _unjudged_fault(self, iteration: int, rollouts: Sequence[Rollout]) -> str | None:

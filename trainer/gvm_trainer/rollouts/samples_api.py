@@ -7,11 +7,11 @@ unless the stream ends with an error. Samples received before an error are valid
 
 import base64
 import binascii
-import json
 from collections.abc import AsyncGenerator, Sequence
 from typing import Any
 
 import httpx
+import msgspec
 import numpy as np
 
 from gvm_trainer.rollouts.messages import (
@@ -140,7 +140,7 @@ class AnswerReader:
         if self._has_ended:
             raise UnusableAnswerError(f"went on after its end: {line[:100]!r}")
         try:
-            fields = json.loads(line)
+            fields = msgspec.json.decode(line)
             if "end" in fields:
                 self._end(fields["end"])
                 return None

@@ -43,7 +43,7 @@ def test_the_quick_look_spans_hopeless_to_solved_and_shows_each_outcome_first() 
     rates = {f"p{i}": i / 99 for i in range(100)}
     outcomes: list[Outcome] = ["rejected", "rejected", "rejected", "accepted", "timeout"]
     groups = [group(i, p, [sample(i, k, outcome) for k, outcome in enumerate(outcomes)]) for i, p in rates.items()]
-    shown = preview_rows(sample_rows(1, groups))
+    shown = preview_rows(groups)
     assert len(shown) == 48
     seen = list(dict.fromkeys(row["accept_rate"] for row in shown))
     assert (len(seen), seen[0], seen[-1]) == (16, 0.0, 1.0)
@@ -53,7 +53,7 @@ def test_the_quick_look_spans_hopeless_to_solved_and_shows_each_outcome_first() 
 
 def test_the_quick_look_of_few_samples_is_all_of_them_without_token_ids_and_with_long_texts_cut() -> None:
     groups = [group("a", 0.5, [sample("a", 0, "accepted", "x" * 5000)]), group("b", 0.5, [])]
-    (row,) = preview_rows(sample_rows(1, groups))
+    (row,) = preview_rows(groups)
     assert row["completion"] == "x" * 4000 + "…"
     assert "token_ids" not in row
     assert preview_rows([]) == []
@@ -67,7 +67,7 @@ def episode(messages: list[dict], name: str = "math/a") -> Group:
 
 
 def test_the_quick_look_keeps_the_beginning_and_the_end_of_a_long_episode() -> None:
-    (row,) = preview_rows(sample_rows(1, [episode([{"role": "user", "content": str(at)} for at in range(40)])]))
+    (row,) = preview_rows([episode([{"role": "user", "content": str(at)} for at in range(40)])])
     texts = [text for _, text in row["transcript"]]
     assert texts == [*map(str, range(8)), "24 more; gvm samples prints all", *map(str, range(32, 40))]
     assert (row["source"], row["reward_parts"], "messages" in row) == ("math", {"right": 1.0}, False)

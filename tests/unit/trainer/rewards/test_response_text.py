@@ -134,3 +134,19 @@ def test_special_tokens_are_shown_on_request_but_not_the_last(skips: bool, seen:
     token_ids = tokenizer.encode("so <|a|>42<eos>")
     assert response_text.decode(prompt_of(5), token_ids, is_cut_off=False) == seen
     assert response_text.removed_tokens(token_ids, is_cut_off=False) == removed
+
+
+@pytest.mark.parametrize("skips_special_tokens", [True, False])
+def test_looking_up_bytes_gives_the_tokenizers_text(skips_special_tokens: bool) -> None:
+    tokenizer = byte_level()
+    tokenizer.add_tokens(["<tool call>", "\u0120x", "→é"])
+    every_byte = bytes(range(128)).decode() + "".join(map(chr, range(0x80, 0x800, 61))) + "≤ 🎉"
+    token_ids = [
+        *tokenizer.encode(f"{every_byte}<pad><tool call>\u0120x→é"),
+        len(tokenizer) + 9,
+        *tokenizer.encode("4"),
+    ]
+    expected = tokenizer.backend_tokenizer.decode(token_ids, skip_special_tokens=skips_special_tokens)
+    response_text = ResponseText(tokenizer, RewardSpec(skip_special_tokens=skips_special_tokens))
+    assert response_text._look_up(prompt_of(5), np.array(token_ids)) == expected
+    assert expected.startswith(every_byte)
