@@ -7,6 +7,7 @@ runs with the same final number therefore had exactly the same samples, results,
 import hashlib
 import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from concurrent.futures import Future
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
@@ -20,6 +21,7 @@ from benchmarks.sampler_app import Response
 from transformers import AutoConfig, AutoTokenizer, PretrainedConfig, PreTrainedTokenizerBase
 
 from gvm_api.load import load_job
+from gvm_trainer.checksums import Sums
 from gvm_trainer.engine.engine import Engine, UpdateStats
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.losses.stats import LossStats
@@ -113,9 +115,12 @@ class Learner:
     def follow_weights(self) -> None:
         """Does nothing, because there are no other ranks."""
 
-    def save_state(self, directory: str) -> None:
+    def save_state(self, directory: str) -> Future[Sums]:
         """Write the state for `load_state`."""
         Path(directory, "policy").write_text(f"{self.number} {self.num_updates}")
+        written: Future[Sums] = Future()
+        written.set_result({})
+        return written
 
     def load_state(self, directory: str) -> None:
         """Restore the state written by `save_state`."""

@@ -181,7 +181,7 @@ def whole_case(spec: JobSpec, gang: Gang, directory: Path) -> dict[str, Any]:
     engine.save_model(str(directory / "model"))
     for seed in (random.seed, np.random.seed, torch.manual_seed):
         seed(100 + gang.rank)  # a state that no start of an engine gives
-    engine.save_state(str(directory))
+    engine.save_state(str(directory)).result()
     if spec.learner.zero_stage == 2:
         engine.leave_gpu()
         engine.take_gpu()

@@ -102,7 +102,7 @@ def case(folder: Path, name: str, gang: Gang) -> dict:
         gc.collect()
         found["bytes"].append(pretend_cuda.gpu_bytes() - held)
         engine.take_gpu()
-    engine.save_state(str(out))
+    engine.save_state(str(out)).result()
     engine.save_model(str(out / "model"))
     updates.append(engine.update(batch))
     engine.load_state(str(out))

@@ -1,14 +1,21 @@
-"""One rank of tests/integration/test_saved_state.py. Writes to FOLDER/differences.json how far resumed runs differ."""
+"""One rank of tests/integration/test_saved_state.py. Writes what it has found to FOLDER/RANK.json."""
 
+import errno
 import json
 import sys
+import threading
+from contextlib import nullcontext
+from itertools import pairwise
 from pathlib import Path
 from unittest import mock
 
 import deepspeed
+import psutil
 import torch
+from safetensors import safe_open
 
-from gvm_trainer.engine import optimizer_state
+from gvm_trainer.checksums import sha256
+from gvm_trainer.engine import file_writer, optimizer_state
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.random_states import random_states
 from gvm_trainer.engine.saved_state import load_state, save_state
@@ -21,10 +28,10 @@ ZERO = {
 }
 
 
-def new_engine(zero, seed):
+def new_engine(zero, seed, widths=(3, 5, 7, 5, 1)):
     deepspeed.ops.__compatible_ops__ = {}  # as in Engine: otherwise it compiles collectives for minutes
     torch.manual_seed(seed)
-    model = torch.nn.Sequential(*(torch.nn.Linear(a, b) for a, b in ((3, 5), (5, 7), (7, 5), (5, 1))))
+    model = torch.nn.Sequential(*(torch.nn.Linear(a, b) for a, b in pairwise(widths)))
     groups = [{"params": [p for p in model.parameters() if p.dim() == dim]} for dim in (2, 1)]
     config = {"train_micro_batch_size_per_gpu": 1, "zero_optimization": ZERO[zero]}
     return deepspeed.initialize(model=model, optimizer=torch.optim.AdamW(groups, lr=0.01), config=config)[0]
@@ -48,13 +55,51 @@ def save_as_0_1_0(engine, gang, directory):
 
 def save_as_0_2_0(engine, gang, directory):
     with mock.patch.object(optimizer_state, "_link_round_robin"):
-        save_state(engine, gang, directory, num_updates=2)
+        save_state(engine, gang, directory, num_updates=2).result()
     own = directory / f"state/{gang.rank:04}.pt"
     torch.save({key: value for key, value in torch.load(own).items() if key != "is_linked"}, own)
 
 
 def save_as_today(engine, gang, directory):
-    save_state(engine, gang, directory, num_updates=2)
+    save_state(engine, gang, directory, num_updates=2).result()
+
+
+def save_while_training(engine, gang, directory):
+    """The files are only written after the next step, and must have the state before it."""
+    may_write = threading.Event()
+    gang.background.submit(may_write.wait, 60)
+    written = save_state(engine, gang, directory, num_updates=2)
+
+    def finish():
+        assert not list(directory.rglob(f"{gang.rank:04}-*"))
+        may_write.set()
+        assert written.result() == {path: sha256(path) for path in directory.rglob("*.safetensors")}
+        assert len(written.result()) == gang.size
+
+    return finish
+
+
+def share_read(zero, gang, directory):
+    """The share of a state's bytes that this rank brings into its memory when it resumes."""
+    engine = new_engine(zero, seed=0, widths=(2048,) * 5)
+    save_state(engine, gang, directory, num_updates=0).result()
+    opened = []
+
+    def keep_open(*arguments, **options):
+        opened.append(safe_open(*arguments, **options))
+        return nullcontext(opened[-1])
+
+    with mock.patch.object(optimizer_state, "safe_open", keep_open):
+        load_state(engine, gang, directory)
+    maps = [each for each in psutil.Process().memory_maps() if each.path.startswith(str(directory))]
+    return sum(each.rss for each in maps) / sum(path.stat().st_size for path in directory.rglob("*.safetensors"))
+
+
+def error_of_a_full_disk(gang, directory):
+    """What every rank learns if the last one cannot write."""
+    full = OSError(errno.ENOSPC, "full") if gang.rank == gang.size - 1 else None
+    with mock.patch.object(file_writer, "flush", side_effect=full):
+        return str(save_state(new_engine("2", seed=0), gang, directory, num_updates=0).exception())
 
 
 def main(folder):
@@ -67,6 +112,8 @@ def main(folder):
         (save_as_0_2_0, "round-robin", "round-robin"),
         (save_as_today, "round-robin", "2"),
         (save_as_today, "2", "round-robin"),
+        (save_while_training, "3", "3"),
+        (save_while_training, "2", "0"),
         (save_as_0_1_0, "3", "2"),
         (save_as_0_1_0, "2", "3"),
     ):
@@ -74,17 +121,23 @@ def main(folder):
         first = new_engine(before, seed=0)
         step(first)
         step(first)
-        save(first, gang, folder / name)
+        finish = save(first, gang, folder / name)
         gang.wait()
         saved = weights(first)
         step(first)
+        if finish:
+            finish()
         resumed = new_engine(after, seed=1)
         assert load_state(resumed, gang, folder / name) == 2
         loaded = weights(resumed)
         step(resumed)
         differences[name] = [float(d.abs().max()) for d in (loaded - saved, weights(resumed) - weights(first))]
-    if gang.is_leader:
-        (folder / "differences.json").write_text(json.dumps(differences))
+    found = {
+        "differences": differences,
+        "shares": [share_read(zero, gang, folder / f"large-{zero}") for zero in ("2", "3")],
+        "error": error_of_a_full_disk(gang, folder / "full"),
+    }
+    (folder / f"{gang.rank}.json").write_text(json.dumps(found))
     gang.close()
 
 

@@ -3,6 +3,7 @@
 import asyncio
 import time
 from collections.abc import AsyncIterator, Sequence
+from concurrent.futures import Future
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
@@ -16,6 +17,8 @@ from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.summary import RECENT_ITERATIONS
 from gvm_trainer.allocation.client import AllocatorClient
 from gvm_trainer.checkpoints import Checkpoints, LoopState, model_files, write_final
+from gvm_trainer.checkpoints.background import BackgroundSave
+from gvm_trainer.checksums import Sums
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.estimator.replay import ReplayBuffer
 from gvm_trainer.mirror.bucket import connect
@@ -98,6 +101,7 @@ class Checkpointer:
     training: PromptSet
     mirror: Uploader | None = None
     parts: Sequence[Part] = ()
+    saving: BackgroundSave = field(default_factory=BackgroundSave)
     started: float = field(default_factory=time.monotonic)
     """Waiting for the servers counts as time of the run, because the learner holds its GPUs meanwhile."""
 
@@ -109,12 +113,11 @@ class Checkpointer:
         """
         found = self.checkpoints.latest()
         state = await (self._begin() if found is None else self._resume(found))
-        if self.mirror is not None:
-            self.mirror.wake()
+        self._wake_mirror()
         return state
 
     async def save(self, state: RunState, line: IterationRecord) -> None:
-        """Write a checkpoint after the iteration whose record is `line`."""
+        """Begin a checkpoint after the iteration whose record is `line`."""
         saved = LoopState(
             iteration=state.iteration,
             step=self.collective.engine.num_updates,
@@ -129,9 +132,11 @@ class Checkpointer:
             allocator=await self.allocator.snapshot(),
             ahead=state.ahead,
         )
-        await self.collective.in_worker(partial(self.checkpoints.save, saved, self._write_state))
-        if self.mirror is not None:
-            self.mirror.wake()
+
+        async def begin(directory: Path) -> Future[Sums]:
+            return await self.collective.in_worker(partial(self._write_state, directory))
+
+        await self.saving.start(self.checkpoints, saved, begin, on_saved=self._wake_mirror)
 
     async def save_final(self) -> None:
         """Write the trained model, and wait until the mirror has everything.
@@ -139,10 +144,15 @@ class Checkpointer:
         Raises:
             MirrorError: it does not take it.
         """
+        await self.saving.finish()
         await self.collective.in_worker(partial(write_final, self.run_dir, self._write_model))
         if self.mirror is not None:
             self.reporter.stage("uploading")
             await self.mirror.finish()
+
+    def _wake_mirror(self) -> None:
+        if self.mirror is not None:
+            self.mirror.wake()
 
     async def _begin(self) -> RunState:
         spec = self.spec
@@ -203,13 +213,15 @@ class Checkpointer:
                 f"metrics.jsonl lacks {num_missing} of {saved.iteration + 1} iterations, so reports show only the rest"
             )
 
-    def _write_state(self, directory: Path) -> None:
-        self.collective.gang.call(self.collective.engine, "save_state", str(directory))
+    def _write_state(self, directory: Path) -> Future[Sums]:
         self._write_model(directory / "model")
         if self.spec.replays:
             self.replay.save(directory, reward=self.reward_checksum)
         for part in (self.schedule, *self.parts):
             part.save(directory)
+        # Last, so that nothing can fail here while files are being written into the directory.
+        written: Future[Sums] = self.collective.gang.call(self.collective.engine, "save_state", str(directory))
+        return written
 
     def _write_model(self, directory: Path) -> None:
         self.collective.gang.call(self.collective.engine, "save_model", str(directory))

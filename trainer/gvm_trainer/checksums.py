@@ -15,21 +15,24 @@ from gvm_api.run_directory import FIRST_RELEASE_RANKS
 SUMS = "SHA256SUMS"
 _AT_ONCE = 8  # files; a thread hashes about 1 GB a second
 
+Sums = dict[Path, str]
+"""Checksums by file."""
 
-def write_sums(directory: Path) -> None:
-    """Write the checksums of all files in a directory to SHA256SUMS."""
-    (directory / SUMS).write_text(_calculated(directory))
+
+def write_sums(directory: Path, known: Sums) -> None:
+    """Write the checksums of all files in a directory to SHA256SUMS. Files in `known` are not read."""
+    (directory / SUMS).write_text(_calculated(directory, known))
 
 
 def sums_text(directory: Path) -> str:
     """The content of a directory's SHA256SUMS, or what it would be if the directory has none."""
     file = directory / SUMS
-    return file.read_text(errors="replace") if file.exists() else _calculated(directory)
+    return file.read_text(errors="replace") if file.exists() else _calculated(directory, {})
 
 
-def _calculated(directory: Path) -> str:
-    sums = _sums(sorted(path for path in directory.rglob("*") if path.is_file()))
-    return "".join(f"{sum_}  {path.relative_to(directory)}\n" for path, sum_ in sums.items())
+def _calculated(directory: Path, known: Sums) -> str:
+    sums = known | _sums([path for path in directory.rglob("*") if path.is_file() and path not in known])
+    return "".join(f"{sums[path]}  {path.relative_to(directory)}\n" for path in sorted(sums))
 
 
 def damage(directory: Path) -> str | None:
@@ -102,7 +105,7 @@ class _Outliner(pickle.Unpickler):
         """Ignore a tensor's data."""
 
 
-def _sums(paths: list[Path]) -> dict[Path, str]:
+def _sums(paths: list[Path]) -> Sums:
     with ThreadPoolExecutor(_AT_ONCE) as threads:
         return dict(zip(paths, threads.map(sha256, paths), strict=True))
 

@@ -60,6 +60,7 @@ class TrainingLoop:
         self.reporter.running(remarks(self.training, self.evaluator.held_out))
         while state.iteration < self.spec.algorithm.max_iterations and not self._stop_message(state):
             await self._iterate(state)
+            self.checkpointer.saving.check()
         self.reporter.stage("saving")
         await self.checkpointer.save_final()
         if message := self._stop_message(state):

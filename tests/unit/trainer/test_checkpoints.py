@@ -279,6 +279,10 @@ def test_the_checksums_are_those_that_sha256sum_reads(tmp_path: Path) -> None:
     assert lines[1].partition("  ")[0] == hashlib.sha256(b"weights").hexdigest()
 
 
+def write_three_mebibytes(directory: Path) -> None:
+    (directory / "weights.pt").write_bytes(bytes(3 * 2**20))
+
+
 def full_disk(directory: Path) -> None:
     (directory / "model.safetensors").write_bytes(b"half")
     raise OSError(errno.ENOSPC, "No space left on device")
@@ -286,7 +290,7 @@ def full_disk(directory: Path) -> None:
 
 def test_a_full_disk_is_one_error_with_folder_room_and_fix_and_leaves_nothing_half_written(tmp_path: Path) -> None:
     store = checkpoints(tmp_path)
-    before = store.save(loop_state(5), lambda directory: (directory / "weights.pt").write_bytes(bytes(3 * 2**20)))
+    before = store.save(loop_state(5), write_three_mebibytes)
     with pytest.raises(StorageError) as raised:
         store.save(loop_state(6), full_disk)
     assert raised.value.is_lasting

@@ -20,7 +20,7 @@ from gvm_api.iteration import IterationRecord
 from gvm_api.run_directory import RunDirectory, flush
 from gvm_api.wire import Snapshot
 from gvm_trainer.checkpoints.saved_batch import SavedBatch
-from gvm_trainer.checksums import damage, write_sums
+from gvm_trainer.checksums import Sums, damage, write_sums
 from gvm_trainer.storage import folder_bytes, writing
 from gvm_trainer.termination import InvalidInputError
 
@@ -152,17 +152,17 @@ class Checkpoints:
                 f"({str(error).splitlines()[0]})"
             ) from error
 
-    def save(self, state: LoopState, write: Callable[[Path], None]) -> Path:
-        """Commit a checkpoint. `write(directory)` adds everything except the loop's state.
+    def save(self, state: LoopState, write: Callable[[Path], Sums | None]) -> Path:
+        """Commit a checkpoint. `write(directory)` adds all but the loop's state, and returns the checksums it knows.
 
         Raises:
             StorageError: it cannot be written. Nothing of it is left.
         """
 
         def write_all(directory: Path) -> None:
-            write(directory)
+            known = write(directory)
             (directory / _LOOP).write_text(state.model_copy(update={"format": FORMAT}).model_dump_json())
-            write_sums(directory)
+            write_sums(directory, known or {})
 
         latest = self.latest()
         needed_bytes = None if latest is None else folder_bytes(latest)

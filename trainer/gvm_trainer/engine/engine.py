@@ -1,13 +1,15 @@
 """The model in DeepSpeed: updates, scores, weights and state.
 
 Every method is collective: all ranks call it, and each does its part. Samples and other arrays are the leader's; the
-other ranks pass None and receive their share as tensors.
+other ranks pass None and receive their share.
 """
 
 import math
 from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import Future
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +24,7 @@ from transformers.integrations.deepspeed import HfDeepSpeedConfig
 
 from gvm_api.model_source import locate
 from gvm_api.spec import JobSpec
+from gvm_trainer.checksums import Sums
 from gvm_trainer.engine.adapter import (
     adapter_parameters,
     add_adapter,
@@ -51,7 +54,7 @@ from gvm_trainer.engine.sketches import HeadSketch, SketchSum
 from gvm_trainer.engine.starting_adapter import StartingAdapter
 from gvm_trainer.estimator.choice import loss_of
 from gvm_trainer.hardware import RankFacts, survey
-from gvm_trainer.losses.batching import TokenBatch, TrainingBatch, collate, token_tensors
+from gvm_trainer.losses.batching import TokenBatch, TrainingBatch, collate, collate_sequences
 from gvm_trainer.losses.control_variate import NUM_LIKELY, examples
 from gvm_trainer.losses.stats import LossStats
 from gvm_trainer.losses.terms import TokenScores
@@ -137,12 +140,12 @@ class Engine:
         self.engine.train()
         switch_off_dropout(self.policy.model)
         samples = samples or ()
-        shard = self._scatter(TrainingBatch, samples, lambda indices: collate([samples[i] for i in indices]))
+        shard = self._scatter(samples, lambda at: partial(collate, [samples[i] for i in at]))
         total = torch.zeros(1 + len(LossStats.__dataclass_fields__), dtype=torch.float64)
         rows: list[Tensors] = []
         num_likely = NUM_LIKELY if self.spec.algorithm.baseline == "token" else 0
-        for number, batch in enumerate(shard.batches, start=1):
-            self.engine.set_gradient_accumulation_boundary(number == len(shard.batches))
+        for number, batch in enumerate(shard, start=1):
+            self.engine.set_gradient_accumulation_boundary(number == len(shard))
             batch = batch.to(self.gang.device)
             sketch = SketchSum(self.head_sketch, num_samples=len(batch.lengths)) if self.head_sketch else None
             reference_logprobs = self._reference_logprobs(batch)  # first, while there are no activations in memory
@@ -191,23 +194,19 @@ class Engine:
             summed[group] = None
 
     def _scatter(
-        self,
-        kind: type[Batch],
-        sequences: Sequence[TokenSequence],
-        collated: Callable[[list[int]], Batch],
+        self, sequences: Sequence[TokenSequence], collator: Callable[[list[int]], Callable[[], Batch]]
     ) -> Shard[Batch]:
         return scatter(
             self.gang,
-            kind,
             [sum(sequence.part_lengths) for sequence in sequences],
-            collated,
+            collator,
             max_tokens=self.spec.learner.micro_batch_tokens,
             width=self.policy.model.config.get_text_config().hidden_size,
             is_padded=not self.policy.takes_rows,
         )
 
     def _scatter_tokens(self, sequences: Sequence[TokenSequence]) -> Shard[TokenBatch]:
-        return self._scatter(TokenBatch, sequences, lambda at: TokenBatch(**token_tensors([sequences[i] for i in at])))
+        return self._scatter(sequences, lambda at: partial(collate_sequences, [sequences[i] for i in at]))
 
     def _gather_rows(self, shard: Shard[Batch], rows: Sequence[Tensor]) -> np.ndarray | None:
         """Leader: one row per sequence, in their order. None on the other ranks."""
@@ -238,14 +237,10 @@ class Engine:
         self.engine.eval()
         sequences = sequences or ()
         columns = np.zeros((len(sequences), 0)) if coefficients is None else coefficients
-        shard = self._scatter(
-            ScoringBatch, sequences, lambda at: collate_scoring([sequences[i] for i in at], columns[at])
-        )
-        signed = self._signed_sum(shard.batches[0].coefficients.shape[1])
+        shard = self._scatter(sequences, lambda at: partial(collate_scoring, [sequences[i] for i in at], columns[at]))
+        signed = self._signed_sum(next(iter(shard)).coefficients.shape[1])
         with self.policy.at_temperature(temperature):
-            scored = [
-                self._scored(batch.to(self.gang.device), signed, with_norms=with_norms) for batch in shard.batches
-            ]
+            scored = [self._scored(batch.to(self.gang.device), signed, with_norms=with_norms) for batch in shard]
         found = self.gang.gather({name: torch.cat([each[name] for each in scored]).cpu() for name in scored[0]})
         sums: list[float] = []
         if signed is not None:
@@ -272,7 +267,7 @@ class Engine:
         sequences = [TokenSequence(prompt_token_ids=p, response_token_ids=np.empty(0, np.int32)) for p in prompts or ()]
         shard = self._scatter_tokens(sequences)
         rows = []
-        for batch in shard.batches:
+        for batch in shard:
             tokens = batch.to(self.gang.device)
             rows.append(pooled(self.policy(tokens, without_head=True), tokens))
         matrix = projection(rows[0].shape[1], self.gang.device)
@@ -284,9 +279,10 @@ class Engine:
         self.engine.eval()
         shard = self._scatter_tokens(sequences or ())
         maps = self._head_sketch()
-        sums = [SketchSum(maps, num_samples=len(batch.lengths)) for batch in shard.batches]
-        for batch, own in zip(shard.batches, sums, strict=True):
-            self.policy(batch.to(self.gang.device), own)
+        sums = []
+        for batch in shard:
+            sums.append(SketchSum(maps, num_samples=len(batch.lengths)))
+            self.policy(batch.to(self.gang.device), sums[-1])
         return self._gather_rows(shard, [own.sketches() for own in sums])
 
     def survey(self) -> list[RankFacts]:
@@ -351,9 +347,9 @@ class Engine:
         state |= {name: buffer.cpu().contiguous() for name, buffer in model.named_buffers() if name in persistent}
         save_pretrained(model, Path(directory), state)
 
-    def save_state(self, directory: str) -> None:
-        """Write weights, optimiser and random states. `load_state` accepts any number of ranks and any ZeRO stage."""
-        save_state(self.engine, self.gang, Path(directory), num_updates=self.num_updates)
+    def save_state(self, directory: str) -> Future[Sums]:
+        """Begin to write weights, optimiser and random states, see `saved_state.save_state`."""
+        return save_state(self.engine, self.gang, Path(directory), num_updates=self.num_updates)
 
     def load_state(self, directory: str) -> None:
         """Restore what `save_state` wrote."""

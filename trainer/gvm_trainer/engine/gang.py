@@ -1,18 +1,23 @@
 """The torchrun group: rank 0 leads, and the others make the same collective calls in the same order."""
 
 import faulthandler
+import io
 import os
+import pickle
 from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from datetime import timedelta
-from typing import Any
+from typing import Any, TypeVar
 
+import numpy as np
 import torch
 import torch.distributed as dist
 from deepspeed.utils import groups as deepspeed_groups
 from safetensors.torch import load, save
 from torch import Tensor
 
+T = TypeVar("T")
 Tensors = dict[str, Tensor]
 """Tensors on the CPU, by name."""
 
@@ -29,6 +34,7 @@ class Gang:
 
     The default group transfers tensors (NCCL on GPUs, gloo on CPUs). `control` uses gloo and transfers samples and
     results. A third one transfers the leader's calls, for which the others may wait as long as sampling takes.
+    The thread `background` writes checkpoints, and has a group of its own.
     """
 
     def __init__(self, *, collective_timeout_seconds: float) -> None:
@@ -41,6 +47,8 @@ class Gang:
         self.rank, self.size = dist.get_rank(), dist.get_world_size()
         self.control = dist.new_group(backend="gloo", timeout=timeout)
         self._calls = dist.new_group(backend="gloo", timeout=timedelta(days=7))
+        self.background = ThreadPoolExecutor(max_workers=1, thread_name_prefix="checkpoint")
+        self.background_group = dist.new_group(backend="gloo", timeout=timeout)
         # DeepSpeed would create this group with torch's own timeout: 10 minutes for NCCL.
         deepspeed_groups._WORLD_GROUP = dist.new_group(timeout=timeout)
 
@@ -78,20 +86,21 @@ class Gang:
         """Leader: let the other ranks end."""
         self._broadcast(None)
 
-    def scatter(self, parts: Sequence[Tensors] | None) -> Tensors:
+    def scatter(self, parts: Sequence[T] | None) -> T:
         """Send each rank its part, and return this rank's own. Only the leader passes the parts, ordered by rank."""
         if parts is None:
-            return self._receive(0)
+            own: T = pickle.loads(self._receive(0))
+            return own
         for rank, part in enumerate(parts[1:], start=1):
-            self._send(part, rank)
+            self._send(_pickled(part), rank)
         return parts[0]
 
     def gather(self, rows: Tensors) -> Tensors:
         """Leader: the rows of all ranks, ordered by rank. The other ranks send theirs and get them back."""
         if not self.is_leader:
-            self._send(rows, 0)
+            self._send(bytearray(save(rows)), 0)
             return rows
-        parts = [rows, *(self._receive(rank) for rank in range(1, self.size))]
+        parts = [rows, *(load(bytes(self._receive(rank))) for rank in range(1, self.size))]
         return {name: torch.cat([part[name] for part in parts]) for name in rows}
 
     def wait(self) -> None:
@@ -100,6 +109,7 @@ class Gang:
 
     def close(self) -> None:
         """Leave the groups."""
+        self.background.shutdown()
         deepspeed_groups._WORLD_GROUP = None
         dist.destroy_process_group()
 
@@ -119,23 +129,37 @@ class Gang:
         finally:
             faulthandler.cancel_dump_traceback_later()
 
-    def _send(self, tensors: Tensors, rank: int) -> None:
-        data = torch.frombuffer(bytearray(save(tensors)), dtype=torch.uint8)
+    def _send(self, content: bytearray | memoryview, rank: int) -> None:
+        data = torch.frombuffer(content, dtype=torch.uint8)
         dist.send(torch.tensor([len(data)]), rank, group=self.control)
         dist.send(data, rank, group=self.control)
 
-    def _receive(self, rank: int) -> Tensors:
+    def _receive(self, rank: int) -> memoryview:
         size = torch.empty(1, dtype=torch.int64)
         dist.recv(size, rank, group=self.control)
         data = torch.empty(int(size), dtype=torch.uint8)
         dist.recv(data, rank, group=self.control)
-        return load(data.numpy().tobytes())
+        return data.numpy().data
 
     def _broadcast(self, value: Any) -> Any:
         box = [value]
         if self.size > 1:
             dist.broadcast_object_list(box, src=0, group=self._calls)
         return box[0]
+
+
+class _Pickler(pickle.Pickler):
+    def reducer_override(self, value: Any) -> Any:
+        """An array that repeats one number, such as a sample's advantages, stays one number."""
+        if isinstance(value, np.ndarray) and value.strides == (0,) and value.size > 1:
+            return np.broadcast_to, (value[:1].copy(), value.shape)
+        return NotImplemented
+
+
+def _pickled(value: object) -> memoryview:
+    file = io.BytesIO()
+    _Pickler(file, pickle.HIGHEST_PROTOCOL).dump(value)
+    return file.getbuffer()
 
 
 def _device() -> torch.device:

@@ -4,7 +4,7 @@ All ranks must call both functions. DeepSpeed's universal checkpoint has the sam
 between saving and loading, and a second copy on the disk.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, cast
 
@@ -12,7 +12,6 @@ import torch
 import torch.distributed as dist
 from deepspeed import utils, zero
 from safetensors import safe_open
-from safetensors.torch import save_file
 from torch import Tensor, nn
 
 from gvm_trainer.engine.deepspeed_checkpoint import MASTER, MOMENTS, Saved, read_optimizer
@@ -23,8 +22,8 @@ _FILE_BYTES = 2 * 1024**3
 """A rank writes a file when it has collected more than this."""
 
 
-def save_optimizer(engine: Any, directory: Path) -> None:
-    """Write master weights and moments. Each rank writes a share of the parameters to its own files."""
+def save_optimizer(engine: Any, directory: Path, write: Callable[[Path, dict[str, Tensor]], None]) -> None:
+    """Write master weights and moments. Each rank passes copies of a share of the parameters to `write`."""
     _link_round_robin(engine)
     _prepare(engine, num_steps=None)
     rank, number = dist.get_rank(), 0
@@ -36,10 +35,10 @@ def save_optimizer(engine: Any, directory: Path) -> None:
             continue
         share |= {key: tensor.to("cpu", copy=True) for key, tensor in found.items()}
         if sum(tensor.nbytes for tensor in share.values()) > _FILE_BYTES:
-            save_file(share, directory / f"{rank:04}-{number:04}.safetensors")
+            write(directory / f"{rank:04}-{number:04}.safetensors", share)
             share, number = {}, number + 1
     if share:
-        save_file(share, directory / f"{rank:04}-{number:04}.safetensors")
+        write(directory / f"{rank:04}-{number:04}.safetensors", share)
 
 
 def load_optimizer(engine: Any, directory: Path, *, num_steps: int, is_linked: bool = True) -> None:
@@ -57,7 +56,7 @@ def load_optimizer(engine: Any, directory: Path, *, num_steps: int, is_linked: b
         # The same wrong links put the partitions back as they were, but not the model's own weights.
         _prepare(engine, num_steps=None)
         for _, parameter in _trained(engine.module):
-            _take(engine, parameter, MASTER, _whole(engine, parameter, MASTER))
+            _set_weight(parameter, _whole(engine, parameter, MASTER), place=0)
 
 
 def load_deepspeed_optimizer(engine: Any, checkpoint: Path, *, num_steps: int) -> None:
@@ -68,6 +67,7 @@ def load_deepspeed_optimizer(engine: Any, checkpoint: Path, *, num_steps: int) -
 
 
 def _read(directory: Path) -> Iterator[Saved]:
+    """The tensors are mapped into memory, so a rank only reads the parts that it uses."""
     for file in sorted(directory.glob("*.safetensors")):
         with safe_open(file, framework="pt") as tensors:
             for key in tensors.keys():  # noqa: SIM118 (not a dictionary)
@@ -79,6 +79,7 @@ def _restore(engine: Any, saved: Iterator[Saved], directory: Path, *, num_steps:
     _prepare(engine, num_steps=num_steps)
     parameters = dict(_trained(engine.module))
     missing = {f"{name}/{kind}" for name in parameters for kind in (MASTER, *MOMENTS)}
+    places = {name: place for place, name in enumerate(parameters)}
     for name, kind, value in saved:
         if name not in parameters and is_other_part(engine.module.model, name.removeprefix("model.")):
             continue  # earlier releases saved these too
@@ -88,6 +89,8 @@ def _restore(engine: Any, saved: Iterator[Saved], directory: Path, *, num_steps:
                 "contains; restore the model with which the run started, or start a new run"
             )
         _take(engine, parameters[name], kind, value)
+        if kind == MASTER:
+            _set_weight(parameters[name], value, place=places[name])
         missing.remove(f"{name}/{kind}")
     if missing:
         raise InvalidInputError(
@@ -148,8 +151,12 @@ def _prepare(engine: Any, *, num_steps: int | None) -> None:
         engine.optimizer._lazy_init_hp_params_optimizer_state()
 
 
+def _is_sharded(parameter: Tensor) -> bool:
+    return hasattr(parameter, "ds_id") or hasattr(parameter, "_hp_mapping")
+
+
 def _whole(engine: Any, parameter: Any, kind: str) -> Tensor:
-    if not (hasattr(parameter, "ds_id") or hasattr(parameter, "_hp_mapping")):
+    if not _is_sharded(parameter):
         return cast(Tensor, parameter.detach() if kind == MASTER else _base(engine).state[parameter][kind])
     if kind == MASTER:
         return cast(Tensor, utils.safe_get_full_fp32_param(parameter))
@@ -157,10 +164,11 @@ def _whole(engine: Any, parameter: Any, kind: str) -> Tensor:
 
 
 def _take(engine: Any, parameter: Any, kind: str, value: Tensor) -> None:
+    """Give the optimiser this rank's part of a tensor."""
     if hasattr(parameter, "ds_id"):
         size = parameter.ds_tensor.numel()
-        padded = nn.functional.pad(value.flatten(), (0, size * dist.get_world_size() - value.numel()))
-        own = padded[size * dist.get_rank() :][:size]
+        own = value.flatten()[size * dist.get_rank() :][:size]
+        own = nn.functional.pad(own, (0, size - len(own)))
         if kind == MASTER:
             utils.safe_set_local_fp32_param(parameter, own)
         else:
@@ -172,6 +180,17 @@ def _take(engine: Any, parameter: Any, kind: str, value: Tensor) -> None:
             utils.safe_set_full_optimizer_state(parameter, value, kind)
     elif kind != MASTER:
         _base(engine).state[parameter][kind].copy_(value)
-    if kind == MASTER:
-        with torch.no_grad(), zero.GatheredParameters([parameter], modifier_rank=0):
+
+
+@torch.no_grad()
+def _set_weight(parameter: Tensor, value: Tensor, *, place: int) -> None:
+    """Set a weight of the model itself. If the optimiser is sharded, ranks take turns to read one for all of them."""
+    if not _is_sharded(parameter):
+        parameter.copy_(value)
+        return
+    reader = place % dist.get_world_size()
+    with zero.GatheredParameters([parameter], modifier_rank=reader):
+        if dist.get_rank() == reader:
             parameter.copy_(value)
+    if not hasattr(parameter, "ds_id"):
+        dist.broadcast(parameter.data, reader)

@@ -1,6 +1,7 @@
 """The learner's part of a checkpoint: weights, optimiser and random states. All ranks call both functions."""
 
 import pickle
+from concurrent.futures import Future
 from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
@@ -8,7 +9,9 @@ from typing import Any
 import torch
 
 from gvm_api.run_directory import FIRST_RELEASE_RANKS
+from gvm_trainer.checksums import Sums
 from gvm_trainer.engine.deepspeed_checkpoint import read_ranks
+from gvm_trainer.engine.file_writer import FileWriter, spare_bytes
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.optimizer_state import load_deepspeed_optimizer, load_optimizer, save_optimizer
 from gvm_trainer.engine.random_states import random_states, set_random_states
@@ -18,16 +21,19 @@ from gvm_trainer.termination import InvalidInputError
 _STATE = "state"
 
 
-def save_state(engine: Any, gang: Gang, directory: Path, *, num_updates: int) -> None:
-    """Write the state of a DeepSpeed engine. `load_state` accepts any number of ranks and any ZeRO stage."""
-    state = directory / _STATE
+def save_state(engine: Any, gang: Gang, directory: Path, *, num_updates: int) -> Future[Sums]:
+    """Copy the state of a DeepSpeed engine, which may then go on training, and write it in the background.
+
+    `load_state` accepts any number of ranks and any ZeRO stage. Returns the result of `FileWriter.finish`.
+    """
+    state, writer = directory / _STATE, FileWriter(gang, directory, room=spare_bytes())
     # Every rank writes its share. The caller commits the checkpoint, and reports the leader's errors.
     with nullcontext() if gang.is_leader else writing(directory):
         state.mkdir(parents=True, exist_ok=True)
-        save_optimizer(engine, state)
+        save_optimizer(engine, state, writer.write)
         own = {"num_updates": num_updates, "random": random_states(gang.device), "is_linked": True}
         torch.save(own, state / _rank_file(gang.rank))
-    gang.wait()
+    return writer.finish()
 
 
 def load_state(engine: Any, gang: Gang, directory: Path) -> int:

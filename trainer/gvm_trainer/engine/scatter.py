@@ -1,10 +1,14 @@
-"""Sends each rank its shard of the leader's sequences as tensors, and puts the results back in order."""
+"""Sends each rank its share of the leader's sequences, and puts the results back in order.
 
-from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, fields
+Sequences travel as they are kept, at 8 bytes per token. Each rank makes its own tensors, which take five times as much,
+for one micro-batch at a time.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass
 from typing import Generic, TypeVar
 
-from gvm_trainer.engine.gang import Gang, Tensors
+from gvm_trainer.engine.gang import Gang
 from gvm_trainer.losses.batching import TokenBatch, micro_batches
 
 Batch = TypeVar("Batch", bound=TokenBatch)
@@ -15,9 +19,15 @@ Row = TypeVar("Row")
 class Shard(Generic[Batch]):
     """A rank's part of the sequences: at least one micro-batch, and as many as every other rank."""
 
-    batches: list[Batch]
+    collators: list[Callable[[], Batch]]
     order: Sequence[int] = ()
     """Leader: position of each sequence in the order of the ranks; -1 for an empty batch."""
+
+    def __len__(self) -> int:
+        return len(self.collators)
+
+    def __iter__(self) -> Iterator[Batch]:
+        return (collate() for collate in self.collators)
 
     def in_order(self, rows: Iterable[Row]) -> list[Row]:
         """Leader: reorder one result per sequence from the order of the ranks to that of the sequences."""
@@ -28,9 +38,8 @@ class Shard(Generic[Batch]):
 
 def scatter(
     gang: Gang,
-    kind: type[Batch],
     lengths: Sequence[int],
-    collated: Callable[[list[int]], Batch],
+    collator: Callable[[list[int]], Callable[[], Batch]],
     *,
     max_tokens: int,
     width: int,
@@ -40,32 +49,16 @@ def scatter(
 
     Args:
         gang: the ranks.
-        kind: the type that `collated` returns.
         lengths: tokens of each sequence. Only the leader's are used.
-        collated: makes a batch of the sequences with these indices, or an empty batch. Only the leader calls it.
+        collator: for the sequences with these indices, of which there may be none, a function that can be pickled and
+            makes their batch. Only the leader calls it.
         max_tokens: see `micro_batches`.
         width: see `micro_batches`.
         is_padded: see `micro_batches`.
     """
     if not gang.is_leader:
-        return Shard(batches=_unpacked(kind, gang.scatter(None)))
+        return Shard(collators=gang.scatter(None))
     by_rank = micro_batches(lengths, max_tokens, gang.size, width=width, is_padded=is_padded)
     ranks = [rank or [[]] for rank in by_rank]
-    batches = [[collated(indices) for indices in rank] for rank in ranks]
-    gang.scatter([_packed(own) for own in batches])
-    return Shard(batches=batches[0], order=[i for rank in ranks for indices in rank for i in indices or [-1]])
-
-
-def _packed(batches: Sequence[TokenBatch]) -> Tensors:
-    return {
-        f"{number}.{field.name}": getattr(batch, field.name)
-        for number, batch in enumerate(batches)
-        for field in fields(batch)
-    }
-
-
-def _unpacked(kind: type[Batch], tensors: Tensors) -> list[Batch]:
-    names = [field.name for field in fields(kind)]
-    return [
-        kind(**{name: tensors[f"{number}.{name}"] for name in names}) for number in range(len(tensors) // len(names))
-    ]
+    own = gang.scatter([[collator(indices) for indices in rank] for rank in ranks])
+    return Shard(collators=own, order=[i for rank in ranks for indices in rank for i in indices or [-1]])

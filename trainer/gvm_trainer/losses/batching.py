@@ -104,6 +104,11 @@ def collate_tokens(pairs: Sequence[tuple[Sequence[int], Sequence[int]]]) -> Toke
         ValueError: a prompt is empty, so nothing predicts the response's first token.
     """
     sequences = [TokenSequence(prompt_token_ids=tuple(p), response_token_ids=np.array(r, np.int32)) for p, r in pairs]
+    return collate_sequences(sequences)
+
+
+def collate_sequences(sequences: Sequence[TokenSequence]) -> TokenBatch:
+    """Sequences as a batch, see `collate_tokens`."""
     return TokenBatch(**token_tensors(sequences))
 
 

@@ -1,15 +1,20 @@
 """What a rank gets of the leader's sequences, and what comes back: nobody else's rows, in the sequences' order."""
 
+import pickle
 from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
 from typing import cast
 
 import numpy as np
 import torch
+from drawn_samples import named, rollout_of
 
-from gvm_trainer.engine.gang import Gang, Tensors
+from gvm_trainer.engine.gang import Gang, _pickled
 from gvm_trainer.engine.scatter import Shard, scatter
 from gvm_trainer.engine.scoring_batch import ScoringBatch, collate_scoring
-from gvm_trainer.samples import TokenSequence
+from gvm_trainer.losses.batching import collate
+from gvm_trainer.samples import TokenSequence, TrainingSample
 
 SEQUENCES = [TokenSequence(prompt_token_ids=(i,), response_token_ids=np.full(i, i, np.int32)) for i in range(1, 6)]
 COEFFICIENTS = np.arange(10.0).reshape(5, 2)
@@ -21,15 +26,15 @@ class Ranks:
     size, rank = 3, 0
 
     def __init__(self) -> None:
-        self.parts: Sequence[Tensors] = ()
+        self.parts: Sequence[object] = ()
 
     @property
     def is_leader(self) -> bool:
         return self.rank == 0
 
-    def scatter(self, parts: Sequence[Tensors] | None) -> Tensors:
+    def scatter(self, parts: Sequence[object] | None) -> object:
         self.parts = parts or self.parts
-        return self.parts[self.rank]
+        return pickle.loads(_pickled(self.parts[self.rank]))
 
 
 def shards(sequences: list[TokenSequence], max_tokens: int) -> list[Shard[ScoringBatch]]:
@@ -40,9 +45,8 @@ def shards(sequences: list[TokenSequence], max_tokens: int) -> list[Shard[Scorin
         found.append(
             scatter(
                 cast(Gang, ranks),
-                ScoringBatch,
                 lengths,
-                lambda at: collate_scoring([sequences[i] for i in at], COEFFICIENTS[at]),
+                lambda at: partial(collate_scoring, [sequences[i] for i in at], COEFFICIENTS[at]),
                 max_tokens=max_tokens,
                 width=64,
             )
@@ -52,8 +56,8 @@ def shards(sequences: list[TokenSequence], max_tokens: int) -> list[Shard[Scorin
 
 def test_every_sequence_goes_to_one_rank_with_all_that_belongs_to_it() -> None:
     leader, *others = shards(SEQUENCES, max_tokens=7)
-    assert {len(shard.batches) for shard in (leader, *others)} == {1}
-    rows = [batch for shard in (leader, *others) for batch in shard.batches]
+    assert {len(shard) for shard in (leader, *others)} == {1}
+    rows = [batch for shard in (leader, *others) for batch in shard]
     ids = torch.cat([batch.input_ids[batch.positions == 0] for batch in rows])
     assert leader.in_order(ids.tolist()) == [1, 2, 3, 4, 5]
     assert leader.in_order(torch.cat([batch.coefficients for batch in rows]).tolist()) == COEFFICIENTS.tolist()
@@ -62,6 +66,16 @@ def test_every_sequence_goes_to_one_rank_with_all_that_belongs_to_it() -> None:
 
 def test_ranks_without_a_sequence_get_a_filler_that_leaves_no_trace() -> None:
     leader, *others = shards(SEQUENCES[:1], max_tokens=7)
-    assert [[len(batch.targets) for batch in shard.batches] for shard in (leader, *others)] == [[1], [0], [0]]
+    assert [[len(batch.targets) for batch in shard] for shard in (leader, *others)] == [[1], [0], [0]]
     assert leader.in_order(["own", "filler", "filler"]) == ["own"]
     assert shards([], max_tokens=7)[0].in_order(["filler"] * 3) == []
+
+
+def test_a_training_sample_travels_as_its_token_ids_and_log_probabilities() -> None:
+    rollout = rollout_of("accepted", token_ids=range(10_000), logprobs=[-0.5] * 10_000)
+    rollout = replace(rollout, loss_mask=np.broadcast_to(True, 10_000))
+    sample = TrainingSample.of(named("a"), rollout, advantage=0.1, weight=1.0)
+    sent = _pickled(sample)
+    assert len(sent) < 8.1 * 10_000
+    for name, tensor in vars(collate([pickle.loads(sent)])).items():
+        assert torch.equal(tensor, getattr(collate([sample]), name)), name
