@@ -20,8 +20,9 @@ from pathlib import Path
 from typing import NamedTuple
 from unittest import mock
 
+import psutil
 from benchmarks.figures import spread, tell
-from tests.support.s3_server import BUCKET, KEYS, s3_server
+from tests.support.s3_server import BUCKET, KEYS, S3Server, s3_server
 
 from gvm_api import yaml_format
 from gvm_api.run_directory import RunDirectory
@@ -43,10 +44,10 @@ def measure(megabytes: int, mirror: dict[str, str] | None) -> Measured:
 
     save_state, block = stand_ins.Learner.save_state, os.urandom(2**20)
 
-    def save_large_state(learner: stand_ins.Learner, directory: str) -> None:
-        save_state(learner, directory)
+    def save_large_state(learner: stand_ins.Learner, directory: str) -> object:
         with Path(directory, "ballast").open("wb") as file:
             file.writelines(block for _ in range(megabytes))
+        return save_state(learner, directory)
 
     def update() -> None:
         for _ in range(STEPS_PER_UPDATE):
@@ -71,6 +72,13 @@ def apart(megabytes: int, mirror: dict[str, str] | None) -> Measured:
         return process.submit(measure, megabytes, mirror).result()
 
 
+def stand_aside(server: S3Server) -> None:
+    """Let the store create its volumes, and from then on only use idle cores, as if it were on another machine."""
+    server.store("first").put("file", bytes(2**25))
+    for thread in psutil.Process(server.process.pid).threads():
+        os.sched_setscheduler(thread.id, os.SCHED_IDLE, os.sched_param(0))
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--megabytes", type=int, nargs="+", default=[64, 512])
@@ -79,6 +87,7 @@ def main() -> None:
     options = parser.parse_args()
     for size in options.megabytes:
         with tempfile.TemporaryDirectory() as folder, s3_server(Path(folder)) as server:
+            stand_aside(server)
             mirrors = [{"url": f"s3://{BUCKET}/{n}", "endpoint": server.endpoint} for n in range(options.repeats)]
             pairs = [(apart(size, None), apart(size, mirror)) for mirror in mirrors]
         result = {

@@ -7,6 +7,7 @@ the real ones. Only vLLM, torchrun and the network between them are replaced.
 import asyncio
 import os
 import time
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack
 from functools import partial
@@ -95,15 +96,17 @@ def one_rank(spec: JobSpec) -> Gang:
     return Gang(collective_timeout_seconds=spec.learner.collective_timeout_seconds)
 
 
-def run_around(gang: Gang, engine: Engine, sampler: Sampler, job_file: Path, run_dir: Path) -> None:
-    """Run the learner's loop with one policy to train, and one to sample from."""
+def run_around(
+    gang: Gang, engine: Engine, sampler: Sampler, job_file: Path, run_dir: Path, *, urls: Sequence[str] = ()
+) -> None:
+    """Run the learner's loop with one policy to train, and one to sample from, or else the servers at `urls`."""
     job = load_job(job_file)
     settings = env.LearnerEnv(
         job_file=job_file,
         run_dir=run_dir,
         allocator_url=_ALLOCATOR,
         allocator_token="lab",
-        rollout_urls=(_SAMPLER,),
+        rollout_urls=tuple(urls) or (_SAMPLER,),
         weights_host="",  # nothing listens there
         weights_port=0,
         host="",
@@ -125,7 +128,7 @@ async def _in_this_process(
     tokenizer: PreTrainedTokenizerBase,
 ) -> Peers:
     """The sampler in place of the servers, and the allocator's routes without a port."""
-    spec = job.spec
+    spec, is_here = job.spec, settings.rollout_urls == (_SAMPLER,)
     worker = stack.enter_context(ThreadPoolExecutor(max_workers=1))
     store = Store(settings.run_dir / "allocator.sqlite")
     stack.callback(store.close)
@@ -135,12 +138,12 @@ async def _in_this_process(
             max_tokens=spec.rollout.max_response_tokens,
             temperature=spec.rollout.temperature,
             top_p=spec.rollout.top_p,
-            concurrency=100_000,  # waiting samples are drawn together
+            concurrency=100_000 if is_here else spec.rollout.concurrency,  # waiting samples are drawn together
             timeout_seconds=spec.rollout.request_timeout_seconds,
-            retries=0,
+            retries=0 if is_here else spec.rollout.request_retries,
             stop_token_ids=spec.rollout.stop_token_ids,
             stop_strings=spec.rollout.stop,
-            transport=httpx.ASGITransport(SamplerServer(sampler, worker, tokenizer).app),
+            transport=httpx.ASGITransport(SamplerServer(sampler, worker, tokenizer).app) if is_here else None,
         )
     )
     routes = create_app(store, settings.allocator_token, run_dir=settings.run_dir)

@@ -1,0 +1,214 @@
+"""How much of the servers' time the longest responses and a prompt's later rounds leave unused.
+
+Stopping rules, the order of sending and the client are real. A server is a model of vLLM with 8B parameters on an H100:
+a step reads the weights and the cache of its samples. With overlap, and a learner that keeps up, one iteration's
+sampling follows the last, so these are the shares of a whole run.
+
+    idle_percent    time in which a server has no sample
+    unused_percent  time beyond that which the same samples take on servers that are always full
+"""
+
+import asyncio
+import json
+import math
+import selectors
+from collections.abc import AsyncIterator, Callable
+from dataclasses import dataclass, field
+from typing import Any
+from unittest import mock
+
+import httpx
+import numpy as np
+from benchmarks.scale.instant_servers import MEAN_TOKENS, MOST_TOKENS
+
+from gvm_api.spec import JobSpec
+from gvm_cli.simulation.allocator import InMemoryAllocator
+from gvm_trainer.environments.base import Generate
+from gvm_trainer.rollouts import samples_api
+from gvm_trainer.rollouts.client import RolloutClient
+from gvm_trainer.samples import Group, Prompt, Rollout
+from gvm_trainer.schedules import sampling
+from gvm_trainer.schedules.base import outcomes
+from gvm_trainer.schedules.requests import Requests
+from gvm_vllm.samples_wire import EndLine, SampleLine, pack_logprobs, write_line
+
+DESIGNS: dict[str, dict[str, Any]] = {
+    "uniform-in-order": {"policy": "uniform"},  # one prompt after the other, whatever the lengths
+    "uniform": {"policy": "uniform"},
+    "gvm": {"policy": "gvm"},  # up to seven rounds
+    "gvm-weighted": {"policy": "gvm"},  # a fitted baseline, and so one round
+}
+BLOCK = 128
+"""Tokens that travel as one."""
+_CACHE_BLOCKS, _MOST_BLOCKS = 370_000 // BLOCK, MOST_TOKENS // BLOCK
+_WEIGHTS_SECONDS, _CACHE_SECONDS = BLOCK * 16e9 / 2e12, BLOCK * BLOCK * 147e3 / 2e12
+"""For a block of steps at 2 TB/s: to read the weights, and to read one block of the cache."""
+
+
+class SimulatedClock(asyncio.SelectorEventLoop):
+    """Jumps to the next timer instead of waiting for it."""
+
+    def __init__(self) -> None:
+        self.now = 0.0
+        loop = self
+
+        class Selector(selectors.DefaultSelector):
+            def select(self, timeout: float | None = None) -> Any:
+                loop.now += timeout or 0.0
+                return super().select(0)
+
+        super().__init__(Selector())
+
+    def time(self) -> float:
+        """Simulated seconds."""
+        return self.now
+
+
+@dataclass(eq=False)
+class _Sample:
+    length: int
+    is_urgent: bool
+    on_end: Callable[[int], None]
+    num_drawn: int = 0
+
+
+@dataclass
+class _Server:
+    samples: list[_Sample] = field(default_factory=list)
+    busy_seconds: float = 0.0
+    full_seconds: float = 0.0
+    """What its work would have taken with a full cache."""
+    stepping: asyncio.Task[None] | None = None
+
+    def add(self, sample: _Sample) -> None:
+        self.samples.append(sample)
+        if self.stepping is None or self.stepping.done():
+            self.stepping = asyncio.create_task(self._step())
+
+    async def _step(self) -> None:
+        """As in vLLM, urgent and then earlier samples get the cache. Computing preempted ones again is left out."""
+        while self.samples:
+            self.samples.sort(key=lambda each: not each.is_urgent)
+            held = np.cumsum([each.num_drawn + 1 for each in self.samples])
+            running = self.samples[: np.searchsorted(held, _CACHE_BLOCKS, side="right")]
+            num_blocks = int(held[len(running) - 1])
+            seconds = _WEIGHTS_SECONDS + num_blocks * _CACHE_SECONDS
+            self.busy_seconds += seconds
+            self.full_seconds += num_blocks * (_WEIGHTS_SECONDS / _CACHE_BLOCKS + _CACHE_SECONDS)
+            await asyncio.sleep(seconds)
+            for each in running:
+                each.num_drawn += 1
+                if each.num_drawn == each.length:
+                    self.samples.remove(each)
+                    each.on_end(each.length)
+
+
+class Servers(httpx.AsyncBaseTransport):
+    """A prompt's only token is its index in `typical`, the median length of its responses."""
+
+    def __init__(self, num_servers: int, typical: np.ndarray) -> None:
+        self.each = {f"server-{number}": _Server() for number in range(num_servers)}
+        self._typical = typical
+
+    async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
+        """Answer like a rollout server."""
+        if request.url.path != samples_api.PATH:
+            return httpx.Response(200, json={"cache_tokens": _CACHE_BLOCKS})
+        call, num_urgent = json.loads(request.content), int(request.url.params["urgent"])
+        lines: asyncio.Queue[bytes] = asyncio.Queue()
+        for row, (prompt, seed) in enumerate(call["rows"]):
+
+            def on_end(length: int, row: int = row) -> None:
+                lines.put_nowait(write_line(SampleLine(row, [0] * length, pack_logprobs([0] * length), "stop", ["0"])))
+
+            length = self._typical[call["prompts"][prompt][0]] * np.random.default_rng(seed).lognormal(0, 0.55)
+            blocks = min(max(round(length / BLOCK), 1), _MOST_BLOCKS)
+            self.each[request.url.host].add(_Sample(blocks, row < num_urgent, on_end))
+
+        async def answer() -> AsyncIterator[bytes]:
+            for _ in call["rows"]:
+                yield await lines.get()
+            yield write_line(EndLine(len(call["rows"])))
+
+        return httpx.Response(200, content=answer())
+
+
+@dataclass(frozen=True)
+class Chance:
+    """An environment that accepts the responses to each prompt at its rate."""
+
+    rates: np.ndarray
+
+    async def rollout(self, prompt: Prompt, generate: Generate, *, seed: int) -> Rollout:
+        """See `Environment.rollout`."""
+        drawn = await generate(prompt.token_ids, seed)
+        is_accepted = np.random.default_rng((seed, 1)).random() < self.rates[prompt.token_ids[0]]
+        return Rollout(
+            prompt_id=prompt.id,
+            token_ids=drawn.token_ids,
+            logprobs=drawn.logprobs,
+            loss_mask=np.ones(len(drawn.token_ids), np.bool_),
+            text="",
+            finish_reason="stop",
+            policy_version=0,
+            reward=float(is_accepted),
+            outcome="accepted" if is_accepted else "rejected",
+        )
+
+
+def measure(design: str, num_prompts: int, num_servers: int, seed: int) -> dict[str, float]:
+    """The second iteration of GRPO, on new prompts. Rates are Beta(0.5, 0.8), and lengths log-normal with σ = 0.8."""
+    baseline = "weighted" if design == "gvm-weighted" else "group"
+    spec = JobSpec.model_validate(
+        {
+            "model": {"path": "org/model"},
+            "dataset": {"path": "org/data"},
+            "algorithm": {"name": "grpo", "promptsPerIteration": num_prompts, "baseline": baseline},
+            "allocation": DESIGNS[design] | {"samplesPerPrompt": 8, "prior": {"source": "population"}},
+        }
+    )
+    longest = math.inf if design == "uniform-in-order" else sampling.LONG_TOKENS // BLOCK
+    with mock.patch.object(sampling, "LONG_TOKENS", longest), asyncio.Runner(loop_factory=SimulatedClock) as runner:
+        return runner.run(_measure(spec, num_servers, seed))
+
+
+async def _measure(spec: JobSpec, num_servers: int, seed: int) -> dict[str, float]:
+    generator, num_prompts = np.random.default_rng(seed), spec.algorithm.prompts_per_iteration
+    environment = Chance(generator.beta(0.5, 0.8, 2 * num_prompts))
+    servers = Servers(num_servers, generator.lognormal(np.log(6150), 0.58, 2 * num_prompts))
+    allocator, clock = InMemoryAllocator(spec.allocation), asyncio.get_running_loop().time
+    async with RolloutClient(
+        [f"http://{name}" for name in servers.each],
+        max_tokens=_MOST_BLOCKS,
+        concurrency=spec.rollout.concurrency,
+        timeout_seconds=1e6,
+        retries=0,
+        lookup_seconds=1e6,
+        transport=servers,
+    ) as client:
+        await client.wait_until_ready(1e6)
+        for iteration, numbers in enumerate(np.split(np.arange(2 * num_prompts), 2), start=1):
+            groups = [Group(prompt=Prompt(id=str(n), text="", token_ids=(n,), answer="")) for n in numbers.tolist()]
+            requests, ids = Requests(spec, iteration, 0), [group.prompt.id for group in groups]
+            rules = allocator.rules(requests.rules(ids, seed=seed, response_tokens=MEAN_TOKENS / BLOCK))
+            began = clock()
+            for server in servers.each.values():
+                server.busy_seconds = server.full_seconds = 0.0
+            groups = await sampling.sample_by_rules(
+                client,
+                environment,
+                groups,
+                [rules.rule(at) for at in range(num_prompts)],
+                expected_sizes=rules.expected_sizes,
+                stage="main",
+                seed=2 * seed + iteration,
+                on_progress=lambda _: None,
+            )
+            allocator.observe(requests.observe("main", outcomes(groups, "main")))
+        seconds = clock() - began
+    return {
+        "seconds": seconds,
+        "samples": sum(len(group.rollouts) for group in groups),
+        "idle_percent": 100 - 100 * sum(each.busy_seconds for each in servers.each.values()) / num_servers / seconds,
+        "unused_percent": 100 - 100 * sum(each.full_seconds for each in servers.each.values()) / num_servers / seconds,
+    }
