@@ -29,7 +29,7 @@ spec:
     maxResponseTokens: 3072
     resources:
       requests: {cpu: 8, memory: 64Gi}
-      limits: {nvidia.com/gpu: 2}           # the GPUs of a server share the model (tensor parallel)
+      limits: {cpu: 16, memory: 128Gi, nvidia.com/gpu: 2}  # the GPUs of a server share the model (tensor parallel)
     engineArgs:
       gpu-memory-utilization: 0.9
     sharedMemory: 16Gi                      # used by the processes of a server
@@ -45,7 +45,7 @@ spec:
     sharedMemory: 64Gi
     resources:
       requests: {cpu: 64, memory: 512Gi}
-      limits: {nvidia.com/gpu: 8}
+      limits: {cpu: 128, memory: 1024Gi, nvidia.com/gpu: 8}
     env:
     - {name: NCCL_DEBUG, value: WARN}
     maxUnavailable: 0                       # no drains, because the whole learner would restart
@@ -57,6 +57,8 @@ spec:
     #       resources: {limits: {rdma/ib: 8}}
     # The nodes' container runtime must not limit locked memory (LimitMEMLOCK=infinity): the pods do not run as root, so
     # the capability IPC_LOCK has no effect.
+  allocator:
+    resources: {requests: {cpu: 500m, memory: 1Gi}, limits: {cpu: 2, memory: 4Gi}}
   weightSync:
     backend: http                           # servers download and pass on; nccl sends from GPU to GPU
     medium: Memory                          # 15 GB per server stay off the nodes' disks

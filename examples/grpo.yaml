@@ -34,7 +34,7 @@ spec:
     maxResponseTokens: 3072
     resources:
       requests: {cpu: 4, memory: 32Gi}
-      limits: {nvidia.com/gpu: 1}
+      limits: {cpu: 8, memory: 64Gi, nvidia.com/gpu: 1}
   learner:
     processesPerNode: 2
     learningRate: 1.0e-6
@@ -42,7 +42,9 @@ spec:
     gradientCheckpointing: true
     resources:
       requests: {cpu: 8, memory: 64Gi}
-      limits: {nvidia.com/gpu: 2}
+      limits: {cpu: 16, memory: 128Gi, nvidia.com/gpu: 2}
+  allocator:
+    resources: {requests: {cpu: 500m, memory: 1Gi}, limits: {cpu: 2, memory: 4Gi}}
   evaluation:
     datasets:
     - name: math500

@@ -33,7 +33,7 @@ spec:
     - name: images
     resources:
       requests: {cpu: 4, memory: 32Gi}
-      limits: {nvidia.com/gpu: 1}
+      limits: {cpu: 8, memory: 64Gi, nvidia.com/gpu: 1}
     env:
     - {name: HF_HUB_OFFLINE, value: "1"}    # servers need nothing from the hub
     volumes: &models
@@ -48,13 +48,15 @@ spec:
     - name: images
     resources:
       requests: {cpu: 4, memory: 32Gi}
-      limits: {nvidia.com/gpu: 1}
+      limits: {cpu: 8, memory: 64Gi, nvidia.com/gpu: 1}
     gradientCheckpointing: true
     env:
     - name: HF_TOKEN
       valueFrom: {secretKeyRef: {name: hub, key: token}}
     volumes: *models
     volumeMounts: *at-models
+  allocator:
+    resources: {requests: {cpu: 500m, memory: 1Gi}, limits: {cpu: 2, memory: 4Gi}}
   evaluation:
     datasets:
     - name: heldout

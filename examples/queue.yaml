@@ -29,17 +29,16 @@ spec:
     replicas: 4                             # to add servers, suspend the job, scale it and resume it
     resources:                              # Kueue counts requests, or else limits
       requests: {cpu: 8, memory: 32Gi}
-      limits: {nvidia.com/gpu: 1}
+      limits: {cpu: 16, memory: 64Gi, nvidia.com/gpu: 1}
   learner:
     adamEpsilon: 1.0e-15
     processesPerNode: 4
     gradientCheckpointing: true
     resources:
       requests: {cpu: 32, memory: 128Gi}
-      limits: {nvidia.com/gpu: 4}
+      limits: {cpu: 64, memory: 256Gi, nvidia.com/gpu: 4}
   allocator:
-    resources:
-      requests: {cpu: 500m, memory: 1Gi}
+    resources: {requests: {cpu: 500m, memory: 1Gi}, limits: {cpu: 2, memory: 4Gi}}
   evaluation:
     everyIterations: 10
     datasets:

@@ -34,7 +34,7 @@ spec:
     maxResponseTokens: 3072
     resources:
       requests: {cpu: 4, memory: 32Gi}
-      limits: {nvidia.com/gpu: 1}
+      limits: {cpu: 8, memory: 64Gi, nvidia.com/gpu: 1}
   learner:
     processesPerNode: 4                     # one per GPU
     zeroStage: 2
@@ -43,7 +43,9 @@ spec:
     gradientCheckpointing: true
     resources:
       requests: {cpu: 16, memory: 128Gi}
-      limits: {nvidia.com/gpu: 4}
+      limits: {cpu: 32, memory: 256Gi, nvidia.com/gpu: 4}
+  allocator:
+    resources: {requests: {cpu: 500m, memory: 1Gi}, limits: {cpu: 2, memory: 4Gi}}
   evaluation:
     everyIterations: 5
     datasets:

@@ -26,7 +26,8 @@ spec:
     replicas: 4
     requestRetries: 10                      # other servers draw the samples of a lost one
     resources:
-      limits: {nvidia.com/gpu: 1}
+      requests: {cpu: 4, memory: 32Gi}
+      limits: {cpu: 8, memory: 64Gi, nvidia.com/gpu: 1}
     nodeSelector: &spot-nodes
       node.example.com/capacity: spot
     tolerations: &spot-taints
@@ -38,13 +39,13 @@ spec:
     processesPerNode: 2
     gradientCheckpointing: true
     resources:
-      limits: {nvidia.com/gpu: 2}
+      requests: {cpu: 8, memory: 64Gi}
+      limits: {cpu: 16, memory: 128Gi, nvidia.com/gpu: 2}
     nodeSelector: *spot-nodes
     tolerations: *spot-taints
     collectiveTimeoutSeconds: 600           # notices a lost node sooner than the default
   allocator:                                # small and important: on an ordinary node
-    resources:
-      requests: {cpu: 500m, memory: 1Gi}
+    resources: {requests: {cpu: 500m, memory: 1Gi}, limits: {cpu: 2, memory: 4Gi}}
   evaluation:
     everyIterations: 10
     datasets:

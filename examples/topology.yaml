@@ -27,7 +27,7 @@ spec:
     replicas: 8
     resources:
       requests: {cpu: 8, memory: 64Gi}
-      limits: {nvidia.com/gpu: 2}
+      limits: {cpu: 16, memory: 128Gi, nvidia.com/gpu: 2}
   learner:
     adamEpsilon: 1.0e-15
     replicas: 4
@@ -37,7 +37,7 @@ spec:
     microBatchTokens: 98304                 # large, because the nodes exchange the whole model for each
     resources:
       requests: {cpu: 32, memory: 256Gi}
-      limits: {nvidia.com/gpu: 8}
+      limits: {cpu: 64, memory: 512Gi, nvidia.com/gpu: 8}
     affinity:
       podAffinity:
         requiredDuringSchedulingIgnoredDuringExecution:
@@ -48,6 +48,8 @@ spec:
     podTemplate:
       metadata:
         labels: {scheduling.x-k8s.io/pod-group: one-rack}
+  allocator:
+    resources: {requests: {cpu: 500m, memory: 1Gi}, limits: {cpu: 2, memory: 4Gi}}
   evaluation:
     everyIterations: 10
     datasets:

@@ -45,7 +45,7 @@ spec:
     maxResponseTokens: 3072
     resources:
       requests: {server_requests}
-      limits: {{nvidia.com/gpu: 1}}
+      limits: {{{server_limits}, nvidia.com/gpu: 1}}
   learner:
     processesPerNode: 4                     # one per GPU
 {zero}
@@ -55,12 +55,14 @@ spec:
     gradientCheckpointing: true
     resources:
       requests: {learner_requests}
-      limits: {{nvidia.com/gpu: 4}}
+      limits: {{{learner_limits}, nvidia.com/gpu: 4}}
     volumes:                                # in a cluster, see examples/paper/data.yaml; gvm run uses ./data
     - name: data
       persistentVolumeClaim: {{claimName: paper-data, readOnly: true}}
     volumeMounts:
     - {{name: data, mountPath: /opt/gvm/data, readOnly: true}}
+  allocator:
+    resources: {{requests: {{cpu: 500m, memory: 1Gi}}, limits: {{cpu: 2, memory: 4Gi}}}}
 {sync}  evaluation:
     everyIterations: 10                     # each takes 12,136 samples, one and a half iterations' worth
     datasets:
@@ -98,6 +100,8 @@ class Model:
     zero: str
     server_requests: str
     learner_requests: str
+    server_limits: str
+    learner_limits: str
     sync: str
     storage: str
 
@@ -111,6 +115,8 @@ MODELS = (
         zero="zeroStage: 2",
         server_requests="{cpu: 4, memory: 32Gi}",
         learner_requests="{cpu: 16, memory: 128Gi}",
+        server_limits="cpu: 8, memory: 64Gi",
+        learner_limits="cpu: 32, memory: 256Gi",
         sync="",
         storage="200Gi                             # a checkpoint with the optimiser's state takes about 25 GB",
     ),
@@ -122,6 +128,8 @@ MODELS = (
         zero="zeroStage: 3                            # a quarter of parameters, gradients and optimiser per GPU",
         server_requests="{cpu: 8, memory: 64Gi}",
         learner_requests="{cpu: 32, memory: 256Gi}",
+        server_limits="cpu: 16, memory: 128Gi",
+        learner_limits="cpu: 64, memory: 512Gi",
         sync=_SYNC_7B,
         storage="1Ti                               # a checkpoint with the optimiser's state takes about 120 GB",
     ),
@@ -215,6 +223,8 @@ def _job(model: Model, arm: Arm) -> str:
         allocation=indent(arm.allocation, "    "),
         server_requests=model.server_requests,
         learner_requests=model.learner_requests,
+        server_limits=model.server_limits,
+        learner_limits=model.learner_limits,
         zero=indent(model.zero, "    "),
         sync=model.sync,
         datasets=indent(datasets, "    ").rstrip(),

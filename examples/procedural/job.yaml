@@ -33,10 +33,14 @@ spec:
     policy: gvm
     samplesPerPrompt: 2
   rollout:
+    resources: {requests: {cpu: 500m, memory: 4Gi}, limits: {memory: 8Gi}}
     maxResponseTokens: 96
   learner:
+    resources: {requests: {cpu: 500m, memory: 8Gi}, limits: {memory: 12Gi}}
     learningRate: 1.0e-5
     microBatchTokens: 4096
+  allocator:
+    resources: {requests: {cpu: 100m, memory: 256Mi}, limits: {memory: 1Gi}}
   evaluation:
     everyIterations: 2
     stop: {patience: 2}

@@ -32,7 +32,7 @@ spec:
     maxResponseTokens: 3072
     resources:
       requests: {cpu: 4, memory: 32Gi}
-      limits: {nvidia.com/gpu: 1}
+      limits: {cpu: 8, memory: 64Gi, nvidia.com/gpu: 1}
   learner:
     processesPerNode: 4                     # one per GPU
     zeroStage: 2
@@ -42,12 +42,14 @@ spec:
     gradientCheckpointing: true
     resources:
       requests: {cpu: 16, memory: 128Gi}
-      limits: {nvidia.com/gpu: 4}
+      limits: {cpu: 32, memory: 256Gi, nvidia.com/gpu: 4}
     volumes:                                # in a cluster, see examples/paper/data.yaml; gvm run uses ./data
     - name: data
       persistentVolumeClaim: {claimName: paper-data, readOnly: true}
     volumeMounts:
     - {name: data, mountPath: /opt/gvm/data, readOnly: true}
+  allocator:
+    resources: {requests: {cpu: 500m, memory: 1Gi}, limits: {cpu: 2, memory: 4Gi}}
   evaluation:
     everyIterations: 10                     # each takes 12,136 samples, one and a half iterations' worth
     datasets:

@@ -37,7 +37,7 @@ spec:
     maxResponseTokens: 3072
     resources:
       requests: {cpu: 8, memory: 64Gi}
-      limits: {nvidia.com/gpu: 1}
+      limits: {cpu: 16, memory: 128Gi, nvidia.com/gpu: 1}
   learner:
     processesPerNode: 4                     # one per GPU
     zeroStage: 3                            # a quarter of parameters, gradients and optimiser per GPU
@@ -47,12 +47,14 @@ spec:
     gradientCheckpointing: true
     resources:
       requests: {cpu: 32, memory: 256Gi}
-      limits: {nvidia.com/gpu: 4}
+      limits: {cpu: 64, memory: 512Gi, nvidia.com/gpu: 4}
     volumes:                                # in a cluster, see examples/paper/data.yaml; gvm run uses ./data
     - name: data
       persistentVolumeClaim: {claimName: paper-data, readOnly: true}
     volumeMounts:
     - {name: data, mountPath: /opt/gvm/data, readOnly: true}
+  allocator:
+    resources: {requests: {cpu: 500m, memory: 1Gi}, limits: {cpu: 2, memory: 4Gi}}
   weightSync:
     timeoutSeconds: 1200                    # 15 GB to each of four servers
   evaluation:

@@ -50,14 +50,18 @@ def job_text(model: str, dataset: str, config: str, plan: DataPlan, *, reward: s
     replicas: {num_servers}                     # vLLM servers{shared}
     maxResponseTokens: {response_tokens}
     resources:
-      limits: {{nvidia.com/gpu: 1}}
+      requests: {{cpu: 4, memory: 32Gi}}
+      limits: {{cpu: 8, memory: 64Gi, nvidia.com/gpu: 1}}
   learner:{nodes}
     processesPerNode: {num_learners}             # one per GPU
     learningRate: 1.0e-6
     adamEpsilon: 1.0e-15            # the default of 1e-8 is close to the gradients
     gradientCheckpointing: true     # saves memory, costs time
     resources:
-      limits: {{nvidia.com/gpu: {num_learners}}}"""
+      requests: {{cpu: {4 * num_learners}, memory: {32 * num_learners}Gi}}
+      limits: {{cpu: {8 * num_learners}, memory: {96 * num_learners}Gi, nvidia.com/gpu: {num_learners}}}
+  allocator:
+    resources: {{requests: {{cpu: 500m, memory: 1Gi}}, limits: {{cpu: 2, memory: 4Gi}}}}"""
     on_cpu = f"""
   rollout:
     replicas: 1                     # vLLM servers
@@ -65,7 +69,8 @@ def job_text(model: str, dataset: str, config: str, plan: DataPlan, *, reward: s
   learner:
     learningRate: 1.0e-5
     adamEpsilon: 1.0e-15            # the default of 1e-8 is close to the gradients
-    microBatchTokens: 8192          # lower it to save memory"""
+    microBatchTokens: 8192          # lower it to save memory
+    # In a cluster, give rollout and learner the memory that gvm plan names: resources: {{limits: {{memory: 8Gi}}}}"""
     return f"""\
 # All other fields have defaults, see docs/job-reference.md or kubectl explain gvmjob.spec
 apiVersion: gvm.rlhflow.dev/v1alpha1

@@ -4,6 +4,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from kubernetes.utils import parse_quantity
 from typer.testing import CliRunner
 
 from gvm_allocator.allocation.policies.gvm import first_size
@@ -137,3 +138,12 @@ def test_the_spot_example_loses_little_and_goes_on() -> None:
     assert spec.rollout.tolerations == spec.learner.tolerations != ()
     assert spec.rollout.node_selector == spec.learner.node_selector != {}
     assert spec.allocator.node_selector == {}
+
+
+@pytest.mark.parametrize("path", [*EXAMPLES, ROOT / "examples/procedural/job.yaml"], ids=[*NAMES, "procedural"])
+def test_an_example_starts_under_default_limits_of_one_cpu_and_512_mebibytes(path: Path) -> None:
+    spec = load_job(path).spec
+    for role in (spec.rollout, spec.learner, spec.allocator):
+        requests, limits = role.resources.requests, role.resources.limits
+        assert parse_quantity(requests["memory"]) <= parse_quantity(limits["memory"])
+        assert parse_quantity(requests["cpu"]) <= parse_quantity(limits.get("cpu", 1))
