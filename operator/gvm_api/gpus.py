@@ -7,6 +7,8 @@ from gvm_api import env
 
 IMAGE = "GVM_GPU_IMAGE"
 """Environment variable with the image of a container that requests GPUs. Unset in other containers."""
+BUILT_FOR_CPUS = "its vLLM is built for CPUs"
+"""In the last words of a server that no restart and no other node can help."""
 
 
 def are_given() -> bool:

@@ -39,7 +39,7 @@ def check_gpus() -> None:
     from vllm.platforms import current_platform
 
     if current_platform.is_cpu():
-        reason = "its vLLM is built for CPUs; set spec.rollout.image to an image for CUDA"
+        reason = f"{gpus.BUILT_FOR_CPUS}; set spec.rollout.image to an image for CUDA"
     elif current_platform.is_unspecified() or (current_platform.is_cuda_alike() and not torch.cuda.is_available()):
         reason = "vLLM finds none; check the node's driver, and that the image is built for it"
     else:

@@ -61,11 +61,11 @@ _HINTS = {
     "them: kubectl delete pods -n {namespace} -l " + JOB_LABEL + "={name} --field-selector spec.nodeName=NODE --force",
     "CreateContainerConfigError": "create the Secret or ConfigMap that env or envFrom refers to in "
     "namespace {namespace}; the pod then starts by itself",
-    "InvalidInput": "correct what the message names, delete the job and apply it again",
+    "InvalidInput": "correct what the message names; {how}",
     "StorageUnusable": "free space on the volume, or enlarge the claim; {how}",
     "NoVerdicts": "see the message for what went wrong, and try the reward on a response: gvm score --help",
     "BackoffLimitExceeded": "see the last attempt: kubectl logs -n {namespace} job/{name}-learner-{restarts}",
-    "DeadlineExceeded": "raise runPolicy.activeDeadlineSeconds; a new job with the same name and claim continues",
+    "DeadlineExceeded": "raise runPolicy.activeDeadlineSeconds; {how}",
     "ServersUnreachable": "the learner continues when a server answers; check whether one is starting: " + _DESCRIBE,
     "Silent": f"see whether it hangs: {_LOGS}",
     "StartupDeadlineExceeded": "see the message for what did not start; raise runPolicy.startupDeadlineSeconds if "

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 
-from gvm_api import names
+from gvm_api import gpus, names
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import TERMINAL, JobStatus
 from gvm_operator.children import manifests
@@ -158,6 +158,9 @@ def _live(
         return _end(observed, job, *overdue)
     if job.spec.suspend:
         return _suspend(observed, acceptance, then=_deletions(observed.of_kind(KUEUE_WORKLOAD)))
+    servers = conditions.find(running.conditions, conditions.ROLLOUT_READY)
+    if servers is not None and gpus.BUILT_FOR_CPUS in servers.message:  # the other pods would hold GPUs for nothing
+        return _end(observed, job, "InvalidInput", servers.message)
     site = cluster_site(job, operator.images, attempt=learner.attempt, sets_user_id=operator.sets_user_id)
     wanted: Sequence[Manifest] = manifests.children(
         job, site, token=token, attempt=learner.attempt, neighbours=operator.neighbours
