@@ -2,7 +2,7 @@
 
 Stopping rules, the order of sending and the client are real. A server is a model of vLLM with 8B parameters on an H100:
 a step reads the weights and the cache of its samples. With overlap, and a learner that keeps up, one iteration's
-sampling follows the last, so these are the shares of a whole run.
+sampling follows the last. The pause between them, prefill, and the time to judge are left out.
 
     idle_percent    time in which a server has no sample
     unused_percent  time beyond that which the same samples take on servers that are always full
@@ -10,12 +10,10 @@ sampling follows the last, so these are the shares of a whole run.
 
 import asyncio
 import json
-import math
 import selectors
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field
 from typing import Any
-from unittest import mock
 
 import httpx
 import numpy as np
@@ -27,13 +25,12 @@ from gvm_trainer.environments.base import Generate
 from gvm_trainer.rollouts import samples_api
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.samples import Group, Prompt, Rollout
-from gvm_trainer.schedules import sampling
 from gvm_trainer.schedules.base import outcomes
 from gvm_trainer.schedules.requests import Requests
+from gvm_trainer.schedules.sampling import sample_by_rules
 from gvm_vllm.samples_wire import EndLine, SampleLine, pack_logprobs, write_line
 
 DESIGNS: dict[str, dict[str, Any]] = {
-    "uniform-in-order": {"policy": "uniform"},  # one prompt after the other, whatever the lengths
     "uniform": {"policy": "uniform"},
     "gvm": {"policy": "gvm"},  # up to seven rounds
     "gvm-weighted": {"policy": "gvm"},  # a fitted baseline, and so one round
@@ -157,7 +154,11 @@ class Chance:
 
 
 def measure(design: str, num_prompts: int, num_servers: int, seed: int) -> dict[str, float]:
-    """The second iteration of GRPO, on new prompts. Rates are Beta(0.5, 0.8), and lengths log-normal with σ = 0.8."""
+    """The second iteration of GRPO, on new prompts.
+
+    Rates are Beta(0.5, 0.8). Lengths are log-normal with σ = 0.8. Half of that variance belongs to the prompt, and is
+    correlated with its difficulty by 0.5. Prompts have one block.
+    """
     baseline = "weighted" if design == "gvm-weighted" else "group"
     spec = JobSpec.model_validate(
         {
@@ -167,15 +168,15 @@ def measure(design: str, num_prompts: int, num_servers: int, seed: int) -> dict[
             "allocation": DESIGNS[design] | {"samplesPerPrompt": 8, "prior": {"source": "population"}},
         }
     )
-    longest = math.inf if design == "uniform-in-order" else sampling.LONG_TOKENS // BLOCK
-    with mock.patch.object(sampling, "LONG_TOKENS", longest), asyncio.Runner(loop_factory=SimulatedClock) as runner:
+    with asyncio.Runner(loop_factory=SimulatedClock) as runner:
         return runner.run(_measure(spec, num_servers, seed))
 
 
 async def _measure(spec: JobSpec, num_servers: int, seed: int) -> dict[str, float]:
     generator, num_prompts = np.random.default_rng(seed), spec.algorithm.prompts_per_iteration
-    environment = Chance(generator.beta(0.5, 0.8, 2 * num_prompts))
-    servers = Servers(num_servers, generator.lognormal(np.log(6150), 0.58, 2 * num_prompts))
+    length, ease = generator.multivariate_normal([0, 0], [[1, -0.5], [-0.5, 1]], 2 * num_prompts).T
+    environment = Chance(np.sort(generator.beta(0.5, 0.8, ease.size))[ease.argsort().argsort()])
+    servers = Servers(num_servers, 6150 * np.exp(0.58 * length))
     allocator, clock = InMemoryAllocator(spec.allocation), asyncio.get_running_loop().time
     async with RolloutClient(
         [f"http://{name}" for name in servers.each],
@@ -194,7 +195,7 @@ async def _measure(spec: JobSpec, num_servers: int, seed: int) -> dict[str, floa
             began = clock()
             for server in servers.each.values():
                 server.busy_seconds = server.full_seconds = 0.0
-            groups = await sampling.sample_by_rules(
+            groups = await sample_by_rules(
                 client,
                 environment,
                 groups,

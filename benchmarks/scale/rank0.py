@@ -5,7 +5,8 @@ to one other process.
 
     tokens_per_second   generated tokens per second of rank 0's processor time while it samples
     bytes_per_token     growth of its peak memory, including training and records, without a checkpoint
-    ranks_wait_percent  all time in the stage `train`, relative to what 32 GPUs need for a model of 1.5B: 1 µs per token
+    ranks_wait_percent  the stage `train`, relative to what 32 GPUs need for a model of 1.5B: 1 µs per token
+    records_seconds     what writing the samples takes beyond that stage. The GPUs' work would hide it
 """
 
 import math
@@ -138,6 +139,7 @@ def measure(model: str, num_prompts: int, num_servers: int) -> dict[str, float]:
         "million_tokens": record.tokens_total / 1e6,
         "tokens_per_second": record.tokens_total / spent["seconds"],
         "bytes_per_token": (peak - spent["memory"]) / record.tokens_total,
+        "records_seconds": record.stage_seconds("records") or math.nan,
         "ranks_wait_percent": 100
         * (record.stage_seconds("train") or math.nan)
         / (GPU_SECONDS_PER_TOKEN * record.tokens_total),

@@ -1,10 +1,9 @@
-"""The order of sampling on a simulated clock, at a quarter of the size that docs/results.md reports."""
+"""The real allocator and client on a simulated clock, at a quarter of the size that docs/results.md reports."""
 
 from benchmarks.scale import idle
 
 
-def test_putting_off_prompts_with_short_responses_keeps_servers_busy_and_draws_the_same() -> None:
-    plain, ordered = (idle.measure(design, 256, 8, seed=0) for design in ("uniform-in-order", "uniform"))
-    assert plain["samples"] == ordered["samples"] == 2048
-    assert ordered["idle_percent"] < min(10, plain["idle_percent"])
-    assert ordered["unused_percent"] < 0.8 * plain["unused_percent"]
+def test_with_a_thousand_samples_each_servers_stay_busy_through_long_responses_and_later_rounds() -> None:
+    found = idle.measure("gvm", num_prompts=256, num_servers=2, seed=0)
+    assert 1900 < found["samples"] < 2200
+    assert 0 <= found["idle_percent"] < found["unused_percent"] < 10

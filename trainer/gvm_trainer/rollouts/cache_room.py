@@ -6,8 +6,8 @@ from gvm_trainer.rollouts.stream import FEWEST_ROWS
 
 _MARGIN = 1.25
 """A few waiting samples are better than an idle cache."""
-_MEMORY = 10_000
-"""Number of recent samples that the estimate follows. Those that finish first in an iteration are not typical."""
+_MEMORY = 1000
+"""Number of recent samples that the estimate follows."""
 
 
 class CacheRoom:

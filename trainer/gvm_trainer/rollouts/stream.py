@@ -25,9 +25,6 @@ An urgent sample does not wait for others. If others are waiting they join its c
 MOST_ROWS = 256
 """Largest number of samples in a call. More are not faster, and would leave nothing for other servers."""
 
-Urgency = float | Callable[[], float]
-"""A function is asked again when its sample's turn has come, and can put it off."""
-
 
 @dataclass(slots=True, eq=False)
 class Row:
@@ -39,8 +36,6 @@ class Row:
     """The smallest is sent first. It stays the same if the sample is requested again."""
     num_failures: int = field(default=0)
     """Number of calls that accepted the sample but did not draw it."""
-    urgency: Callable[[], float] | None = None
-    """Its present urgency, if that can fall while it waits."""
 
     @property
     def is_urgent(self) -> bool:
@@ -98,14 +93,7 @@ class _Queue:
         self.is_wanted.set()
 
     def take(self, num: int) -> list[Row]:
-        rows: list[Row] = []
-        while self.rows and len(rows) < num:
-            row = heapq.heappop(self.rows)
-            if row.urgency is not None and (turn := (-row.urgency(), row.turn[1])) > row.turn:
-                row.turn = turn
-                heapq.heappush(self.rows, row)
-            else:
-                rows.append(row)
+        rows = [heapq.heappop(self.rows) for _ in range(min(num, len(self.rows)))]
         if not self.rows:
             self.is_wanted.clear()
         return rows
@@ -152,7 +140,7 @@ class SampleStream:
         for answer in list(self._answers):
             answer.cancel()
 
-    async def draw(self, request: SampleRequest, *, urgency: Urgency = 0.0) -> Completion:
+    async def draw(self, request: SampleRequest, *, urgency: float = 0.0) -> Completion:
         """Draw the requested sample.
 
         Args:
@@ -163,8 +151,7 @@ class SampleStream:
             RolloutError: a server rejects it, it failed more than `retries` times, or there was no server for too long.
         """
         self.num_asked += 1
-        now, later = (urgency(), urgency) if callable(urgency) else (urgency, None)
-        row = Row(request, asyncio.get_running_loop().create_future(), turn=(-now, self.num_asked), urgency=later)
+        row = Row(request, asyncio.get_running_loop().create_future(), turn=(-urgency, self.num_asked))
         self._answers.add(row.answer)
         row.answer.add_done_callback(self._answers.discard)
         self._want(row)

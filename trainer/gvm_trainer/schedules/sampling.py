@@ -7,18 +7,13 @@ abandoned.
 The order of sending determines how long sampling takes, because servers are nearly idle while the last prompts draw one
 round after another. Later rounds therefore go before first rounds, and among first rounds those that may be followed by
 the most rounds go first.
-
-For the same reason, long responses should begin early. Those of one prompt have similar lengths, so the first to finish
-tells how long the others will take: samples of prompts with short responses are put off until the end.
 """
 
 import asyncio
 import hashlib
 import math
-import statistics
 from collections.abc import Callable, Coroutine, Iterable, Sequence
-from dataclasses import dataclass, field, replace
-from functools import partial
+from dataclasses import dataclass, replace
 from itertools import repeat
 from typing import TypeVar
 
@@ -26,13 +21,9 @@ from gvm_api.stopping import StoppingRule
 from gvm_trainer.environments.base import Environment
 from gvm_trainer.rollouts.client import RolloutClient, SampleStream
 from gvm_trainer.rollouts.messages import Completion, SampleRequest, SamplingParams
-from gvm_trainer.rollouts.stream import Urgency
 from gvm_trainer.samples import Group, Prompt, Rollout, Stage
 
 T = TypeVar("T")
-
-LONG_TOKENS = 2048
-"""Below this limit of a response, a prompt's samples are sent together instead, so that a server reads it only once."""
 
 
 async def sample_by_rules(
@@ -109,8 +100,6 @@ class _Draws:
     stage: Stage
     seed: int
     expected_size: float
-    lengths: list[int] = field(default_factory=list)
-    """Of the finished rollouts."""
 
     async def follow(self, rule: StoppingRule) -> tuple[Rollout, ...]:
         rollouts: tuple[Rollout, ...] = ()
@@ -118,28 +107,14 @@ class _Draws:
         # fails.
         while more := rule.next_round(len(rollouts), sum(r.is_accepted for r in rollouts)):
             start = len(rollouts)
-            indices = range(start, start + more)
-            rollouts += tuple(await _all(self._rollout(index, self._urgency(index, rule)) for index in indices))
+            urgency = math.inf if start else self.expected_size
+            rollouts += tuple(await _all(self._rollout(index, urgency) for index in range(start, start + more)))
         return rollouts
 
-    def _urgency(self, index: int, rule: StoppingRule) -> Urgency:
-        if index >= rule.first_round:
-            return math.inf
-        if self.max_tokens < LONG_TOKENS:
-            return self.expected_size
-        return partial(self._tokens_ahead, index, max(1.0, self.expected_size / rule.first_round))
-
-    def _tokens_ahead(self, index: int, num_rounds: float) -> float:
-        """Until a response has finished, assume the worst, and let every prompt begin one before any begins another."""
-        return num_rounds * (
-            statistics.fmean(self.lengths) if self.lengths else self.max_tokens * (1 + 1 / (1 + index))
-        )
-
-    async def _rollout(self, index: int, urgency: Urgency) -> Rollout:
+    async def _rollout(self, index: int, urgency: float) -> Rollout:
         generate = _Turns(self.stream, self.max_tokens, urgency)
         seed = sample_seed(self.seed, self.prompt.id) + index
         rollout = await self.environment.rollout(self.prompt, generate, seed=seed)
-        self.lengths.append(rollout.num_generated)
         return replace(rollout, stage=self.stage, index=index)
 
 
@@ -149,7 +124,7 @@ class _Turns:
 
     stream: SampleStream
     max_tokens: int
-    urgency: Urgency
+    urgency: float
     server: str = ""
 
     async def __call__(self, token_ids: tuple[int, ...], seed: int, max_tokens: int | None = None) -> Completion:
