@@ -102,8 +102,10 @@ class TrainingLoop:
         return await self._checked(batch)
 
     async def _train(self, batch: SampledBatch) -> Trained:
-        trained = await self.updater.run(batch)
-        await self.reporter.sampled(batch)
+        async with _beside(self.reporter.sampled(batch)) as recording:
+            trained = await self.updater.run(batch)
+            with self.reporter.timed("records"):
+                await recording
         return trained
 
     async def _train_while_sampling(self, state: RunState, batch: SampledBatch) -> tuple[Trained, SampledBatch]:

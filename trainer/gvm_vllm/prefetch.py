@@ -10,6 +10,7 @@ have the token, on that port if it is free, and answers with `{"port": …}`.
 
 import asyncio
 import errno
+import logging
 from http import HTTPStatus
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -30,6 +31,8 @@ from gvm_vllm.shards import (
 
 if TYPE_CHECKING:
     from starlette.types import ASGIApp, Receive, Scope, Send
+
+logger = logging.getLogger(__name__)
 
 PATH = "/gvm/v1/prefetch"
 
@@ -64,11 +67,14 @@ class PrefetchEndpoint:
             self._prefetched = []
         try:
             self._prefetched += await asyncio.to_thread(_prefetch, source, shard)
-            if port is not None:
-                relay = await asyncio.to_thread(self._offer, request.scope["server"][0], port, source.token)
-                return JSONResponse({"port": relay.port})
         except (WeightsRejectedError, OSError) as error:
             return PlainTextResponse(f"{error}\n", HTTPStatus.BAD_GATEWAY)
+        if port is not None:
+            try:
+                relay = await asyncio.to_thread(self._offer, request.scope["server"][0], port, source.token)
+                return JSONResponse({"port": relay.port})
+            except OSError as error:
+                logger.warning("this server cannot pass weights on, so others get them from its source: %s", error)
         return Response(status_code=HTTPStatus.NO_CONTENT)
 
     def _offer(self, host: str, port: int, token: str) -> FileServer:

@@ -82,7 +82,7 @@ class ServedAdapter:
         except ValueError as error:
             raise WeightsRejectedError(f"a server with --enable-lora needs an adapter that fits it: {error}") from error
         manager = self._model.lora_manager
-        known = set(manager.modules).union(*manager.packed_modules.values())
+        known = (manager.modules.keys() - manager.packed_modules.keys()).union(*manager.packed_modules.values())
         # vLLM would ignore them, and sample from another policy than the one being trained.
         if unknown := [n for n in loaded.loras if n not in known and not is_pp_missing_parameter(f"{n}.", self._model)]:
             raise WeightsRejectedError(

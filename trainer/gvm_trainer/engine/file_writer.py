@@ -1,6 +1,7 @@
 """Writes a rank's files of a checkpoint beside training, as far as the host has memory for what is still waiting."""
 
 import os
+import resource
 from collections import deque
 from concurrent.futures import Future
 from contextlib import suppress
@@ -69,10 +70,14 @@ class FileWriter:
 
 
 def spare_bytes(cgroup: Path = Path("/sys/fs/cgroup")) -> int:
-    """This rank's share of half the memory that is free, on the machine and within the container's limit."""
+    """Half of this rank's share of the free memory, of machine and container, once it is at its own peak again."""
     free = psutil.virtual_memory().available
     for limit, statistics, names in _CGROUP_FILES:
         with suppress(OSError, ValueError):  # the other version, or no limit
             used = dict(map(str.split, (cgroup / statistics).read_text().splitlines()))
             free = min(free, int((cgroup / limit).read_text()) - sum(int(used.get(name, 0)) for name in names))
-    return max(0, int(free)) // (2 * int(os.environ.get("LOCAL_WORLD_SIZE", "1")))
+    return max(0, int(free) // int(os.environ.get("LOCAL_WORLD_SIZE", "1")) - _below_peak()) // 2
+
+
+def _below_peak() -> int:
+    return max(0, 1024 * resource.getrusage(resource.RUSAGE_SELF).ru_maxrss - int(psutil.Process().memory_info().rss))

@@ -158,8 +158,7 @@ class Reporter:
 
     async def sampled(self, batch: SampledBatch) -> None:
         """Record an iteration's rollouts."""
-        with self.timed("records"):
-            await asyncio.to_thread(self._records.write_samples, batch.iteration, batch.groups)
+        await asyncio.to_thread(self._records.write_samples, batch.iteration, batch.groups)
 
     def record(
         self,

@@ -5,6 +5,7 @@ A shard moves down the tree while the next one enters it, so 32 servers take lit
 
 import asyncio
 import logging
+import time
 from collections import defaultdict
 from functools import partial
 from typing import Any
@@ -18,6 +19,7 @@ logger = logging.getLogger(__name__)
 
 _FROM_PEER = {"timeout_seconds": 10.0, "attempts": 1}
 """The learner has the shard too, so nobody waits long for another server."""
+_AVOIDED_SECONDS = 1800.0
 
 
 class Relay:
@@ -27,14 +29,15 @@ class Relay:
         reachable: the servers.
         source: how to download from the learner, see `gvm_vllm.shards.HttpSource`.
         port: where servers should listen for each other.
+        avoided: until when a source that has failed is not used, by its URL. It is kept from one version to the next.
     """
 
-    def __init__(self, reachable: Reachable, source: dict[str, Any], *, port: int) -> None:
+    def __init__(self, reachable: Reachable, source: dict[str, Any], *, port: int, avoided: dict[str, float]) -> None:
         self._reachable, self._source, self._port = reachable, source, port
         self._addresses = reachable.addresses
         self._turns: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._begun: set[str] = set()
-        self._failed: set[str] = set()
+        self._avoided = avoided
 
     async def send(self, shard: dict[str, Any]) -> None:
         """Return when all reachable servers have the announced shard.
@@ -65,13 +68,13 @@ class Relay:
         async with self._turns[control.url]:
             info = {"is_first": control.url not in self._begun, "relay_port": self._port if is_relay else None}
             self._begun.add(control.url)
-            if peer is not None and peer not in self._failed:
+            if peer is not None and self._avoided.get(peer, 0.0) <= time.monotonic():
                 there = shard | {"location": f"{peer}/{shard['blake3']}"}
                 try:
                     return await control.prefetch(info | {"source": self._source | _FROM_PEER, "shard": there})
                 except UnreachableError:
                     raise
                 except WeightSyncError as error:
-                    self._failed.add(peer)
+                    self._avoided[peer] = time.monotonic() + _AVOIDED_SECONDS
                     logger.warning("%s; the servers that download from %s now turn to the learner", error, peer)
             return await control.prefetch(info | {"source": self._source, "shard": shard})

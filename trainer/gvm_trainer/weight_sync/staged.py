@@ -226,6 +226,7 @@ class HttpWeightSync(StagedWeightSync):
         self._token = secrets.token_urlsafe(32)
         directory.mkdir(parents=True, exist_ok=True)
         self._server = FileServer(directory, host=bind_host, port=port, token=self._token)
+        self._avoided: dict[str, float] = {}
         host = f"[{advertise_host}]" if ":" in advertise_host else advertise_host
         self._base_url = f"http://{host}:{self._server.port}"
 
@@ -238,7 +239,7 @@ class HttpWeightSync(StagedWeightSync):
     async def _prefetch(self, written: "asyncio.Queue[Shard | None]") -> None:
         """See `StagedWeightSync._prefetch`."""
         async with self._listed() as addresses, self._reaching(addresses) as reachable:
-            relay, sending = Relay(reachable, self._init_info(), port=self._server.port), []
+            relay, sending = Relay(reachable, self._init_info(), port=self._server.port, avoided=self._avoided), []
             try:
                 while shard := await written.get():
                     sending.append(asyncio.create_task(relay.send(shard.announce(self._location(shard)))))

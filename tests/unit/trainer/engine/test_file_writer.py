@@ -9,6 +9,7 @@ import psutil
 import pytest
 import torch
 
+from gvm_trainer.engine import file_writer
 from gvm_trainer.engine.file_writer import FileWriter, spare_bytes
 
 
@@ -28,16 +29,17 @@ def test_a_rank_waits_once_its_room_is_full(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("files", "expected"),
     [
-        ({"memory.max": "max\n", "memory.stat": "anon 100\n"}, 2000),
-        ({"memory.max": "1000\n", "memory.stat": "anon 100\nfile 700\nshmem 100\n"}, 200),
-        ({"memory/memory.limit_in_bytes": "1000\n", "memory/memory.stat": "total_cache 9\ntotal_rss 600\n"}, 100),
+        ({"memory.max": "max\n", "memory.stat": "anon 100\n"}, 1950),
+        ({"memory.max": "1000\n", "memory.stat": "anon 100\nfile 700\nshmem 100\n"}, 150),
+        ({"memory/memory.limit_in_bytes": "1000\n", "memory/memory.stat": "total_cache 9\ntotal_rss 600\n"}, 50),
         ({"memory.max": "1000\n", "memory.stat": "anon 1100\n"}, 0),
-        ({}, 2000),
+        ({}, 1950),
     ],
 )
 def test_the_ranks_of_a_node_share_half_of_what_the_container_has_left(tmp_path, monkeypatch, files, expected) -> None:
     monkeypatch.setenv("LOCAL_WORLD_SIZE", "2")
     monkeypatch.setattr(psutil, "virtual_memory", lambda: SimpleNamespace(available=8000))
+    monkeypatch.setattr(file_writer, "_below_peak", lambda: 100)
     (tmp_path / "memory").mkdir()
     for name, text in files.items():
         (tmp_path / name).write_text(text)
