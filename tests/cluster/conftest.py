@@ -274,6 +274,7 @@ class OperatorProcess:
         allocator_url: str = "http://127.0.0.1:1",
         own_namespace: str = "",
         kueue: bool = False,
+        **more: str,
     ) -> None:
         self._fork = fork
         self.metrics_port, self.health_port = free_ports(2)
@@ -290,6 +291,7 @@ class OperatorProcess:
             "RESYNC_SECONDS": "5",
             "METRICS_PORT": str(self.metrics_port),
             "HEALTH_PORT": str(self.health_port),
+            **more,
         }
         self._environment = {**os.environ, **{f"GVM_OPERATOR_{name}": value for name, value in settings.items()}}
         self.process: BaseProcess | None = None
@@ -461,6 +463,19 @@ def operator(fork: Start, bench: Bench, allocator: Allocator, tmp_path: Path) ->
     process.stop()
     log = process.log.read_text()
     assert "Traceback" not in log, log
+
+
+@pytest.fixture
+def start_operator(fork: Start, bench: Bench, tmp_path: Path) -> Iterator[Callable[..., OperatorProcess]]:
+    """Starts an operator with other settings, named as its variables."""
+    with contextlib.ExitStack() as stack:
+
+        def start(**settings: str) -> OperatorProcess:
+            process = OperatorProcess(fork, bench.namespace, tmp_path, **settings)
+            stack.callback(process.stop)
+            return process.start()
+
+        yield start
 
 
 @pytest.fixture

@@ -314,3 +314,12 @@ def test_a_definition_that_helm_did_not_make_is_not_taken_over_silently(
     assert "annotations" not in get("crd", name)["metadata"] or (
         "meta.helm.sh/release-name" not in get("crd", name)["metadata"]["annotations"]
     )
+
+
+def test_kueue_may_read_the_jobs_that_own_what_it_sees(
+    helm: helm_python.Config, namespaces: list[str], plain: Values
+) -> None:
+    helm.install(CHART, RELEASE, {**plain, "settings": {"kueue": True}, "kueue": {"namespace": namespaces[0]}})
+    as_kueue = ("--as", f"system:serviceaccount:{namespaces[0]}:kueue-controller-manager", "-n", namespaces[1])
+    answers = [kubectl("auth", "can-i", verb, f"gvmtrainingjobs.{GROUP}", *as_kueue) for verb in ("get", "patch")]
+    assert [answer.stdout.strip() for answer in answers] == ["yes", "no"]

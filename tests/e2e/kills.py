@@ -118,9 +118,12 @@ def counted(image: str) -> dict[str, Any]:
     """What counts.py finds on the job's volume."""
     code = Path(__file__).with_name("counts.py").read_text()
     mount = {"name": "run", "mountPath": "/gvm/run"}
-    container = {"name": "counts", "image": image, "command": ["python", "-c", code], "volumeMounts": [mount]}
+    container: dict[str, Any] = {"name": "counts", "image": image, "command": ["python", "-c", code]}
+    container["volumeMounts"] = [mount]
     volume = {"name": "run", "persistentVolumeClaim": {"claimName": "arithmetic-run"}}
-    spec = {"restartPolicy": "Never", "containers": [container], "volumes": [volume]}
+    container["securityContext"] = {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}}
+    restricted = {"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}}
+    spec = {"restartPolicy": "Never", "securityContext": restricted, "containers": [container], "volumes": [volume]}
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "counts"}, "spec": spec}
     e2e.run("kubectl", "apply", "-n", e2e.NAMESPACE, "-f", "-", stdin=json.dumps(pod))
 

@@ -4,8 +4,8 @@ Images are built, the chart is installed by Helm, `kubectl apply` runs the arith
 restricted namespace with a quota. On the way: a wrong image is named in the status, the live page and all metrics are
 looked at, a server that is lost costs what it had not answered, a pause frees all pods and adds memory, a learner
 that is killed goes on from its checkpoint, and the result is right although the token key has changed. Then the
-calculator example learns with its tool and data from a ConfigMap. At the end the jobs and the release are removed, and
-nothing of them may be left. Prints the time of every step, and one JSON object at the end.
+calculator example learns with its tool and data from a ConfigMap, and `gvm doctor` passes. At the end the jobs and the
+release are removed, and nothing of them may be left. Prints the time of every step, and one JSON object.
 """
 
 import argparse
@@ -71,7 +71,7 @@ def main() -> None:
 @contextmanager
 def tidied() -> Iterator[Path]:
     """A folder for job files and a volume for the job; removes all at the end, and exits 1 if something failed."""
-    with storage(), tempfile.TemporaryDirectory() as folder:
+    with storage("arithmetic"), storage("calculator"), tempfile.TemporaryDirectory() as folder:
         try:
             yield Path(folder)
         except AssertionError as error:
@@ -142,6 +142,8 @@ def everything(report: Manifest, images: str, folder: Path, store_address: str |
     kubectl("delete", "gvmjob", "arithmetic", "--timeout=60s")
     with step("tools from a ConfigMap", report):
         calculator(report, folder, store_address)
+    with step("gvm doctor, with three servers", report):
+        doctor(folder)
     with step("delete", report):
         uninstall()
         until(lambda: not leftovers(), 120, "nothing to be left")
@@ -194,6 +196,20 @@ def calculator(report: Manifest, folder: Path, store_address: str | None) -> Non
     kubectl("delete", "configmap", "task")
 
 
+def doctor(folder: Path) -> None:
+    """Every check passes. The third server gets its weights from the first, and all keep them in memory."""
+    job = short_example()
+    job["spec"]["rollout"]["replicas"], job["spec"]["weightSync"] = 3, {"medium": "Memory"}
+    job["spec"]["rollout"]["resources"]["requests"]["cpu"] = "200m"
+    (folder / "doctor.yaml").write_text(yaml.safe_dump(job))
+    command = [sys.executable, "-m", "gvm_cli.main", "doctor", str(folder / "doctor.yaml"), "-n", NAMESPACE]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=900, check=False)
+    print(done.stdout, file=sys.stderr)
+    assert done.returncode == 0, done.stderr
+    assert "weight sync" in done.stdout
+    assert "skipped" not in done.stdout
+
+
 def has_ended(name: str) -> bool:
     """Whether a job has succeeded or failed."""
     return status(name).get("phase") in ("Succeeded", "Failed")
@@ -205,15 +221,21 @@ def condition(kind: str, name: str = "arithmetic") -> Manifest:
 
 
 def change_the_token_key() -> None:
-    """The operator can no longer ask the allocator, and says why."""
+    """The operator can no longer ask the allocator, and says why. The learner is held, lest it end first."""
+    signal_the_learner(signal.SIGSTOP)
     key = json.dumps({"stringData": {"token-key": "another key of thirty-two letters"}})
     run("kubectl", "patch", "secret", "-n", SYSTEM, f"{RELEASE}-gvm-operator-token-key", "-p", key)
     run("kubectl", "rollout", "restart", "-n", SYSTEM, f"deployment/{RELEASE}-gvm-operator")
-    until(
-        lambda: "token key has changed" in condition("LearnerRunning")["message"] or has_ended("arithmetic"),
-        300,
-        "the rejected token in the status",
-    )
+    until(lambda: "token key has changed" in condition("LearnerRunning")["message"], 300, "the rejected token")
+    signal_the_learner(signal.SIGCONT)
+
+
+def signal_the_learner(number: int) -> None:
+    """Send a signal to all processes of the learner's pod that runs."""
+    selector = "gvm.rlhflow.dev/job=arithmetic,app.kubernetes.io/component=learner"
+    pod = kubectl("get", "pods", "-l", selector, "--field-selector=status.phase=Running", "-o", "name").strip()
+    others = "(int(p) for p in os.listdir('/proc') if p.isdigit() and int(p) not in (1, os.getpid()))"
+    kubectl("exec", pod, "--", "python", "-c", f"import os; [os.kill(p, {number:d}) for p in {others}]")
 
 
 def wrong_image(report: Manifest, folder: Path) -> None:
@@ -315,11 +337,8 @@ def pause_and_resume() -> None:
 
 def kill_the_learner(report: Manifest) -> None:
     """SIGKILL to a learner: the learner restarts from its checkpoint."""
-    pod = next(name for name in workloads("arithmetic", "pods") if "learner" in name)
     before = status()
-    others = "(int(p) for p in os.listdir('/proc') if p.isdigit() and int(p) not in (1, os.getpid()))"
-    killer = f"import os; [os.kill(p, 9) for p in {others}]"
-    run("kubectl", "exec", "-n", NAMESPACE, pod, "--", "python", "-c", killer)
+    signal_the_learner(signal.SIGKILL)
     until(lambda: status().get("restarts", 0) == 1 or status()["phase"] == "Succeeded", 120, "the restart")
     until(lambda: status().get("phase") in ("Running", "Succeeded"), 300, "the job to run again")
     report["iteration_before_kill"] = before["progress"]["iteration"]
@@ -370,8 +389,8 @@ def leftovers() -> list[str]:
 
 
 @contextmanager
-def storage() -> Iterator[None]:
-    """A volume for the claim of the example, where the cluster has no default StorageClass to make one."""
+def storage(job: str) -> Iterator[None]:
+    """A volume for the claim of a job, where the cluster has no default StorageClass to make one."""
     classes = json.loads(run("kubectl", "get", "storageclass", "-o", "json"))["items"]
     default = "storageclass.kubernetes.io/is-default-class"
     if any(each["metadata"].get("annotations", {}).get(default) == "true" for each in classes):
@@ -382,19 +401,19 @@ def storage() -> Iterator[None]:
     volume = {
         "apiVersion": "v1",
         "kind": "PersistentVolume",
-        "metadata": {"name": "gvm-e2e"},
+        "metadata": {"name": f"gvm-e2e-{job}"},
         "spec": {
             "capacity": {"storage": "200Gi"},
             "accessModes": ["ReadWriteMany"],
             "hostPath": {"path": str(folder)},
-            "claimRef": {"namespace": NAMESPACE, "name": "arithmetic-run"},
+            "claimRef": {"namespace": NAMESPACE, "name": f"{job}-run"},
         },
     }
     run("kubectl", "apply", "-f", "-", stdin=yaml.safe_dump(volume))
     try:
         yield
     finally:
-        run("kubectl", "delete", "pv", "gvm-e2e", "--wait=false", "--ignore-not-found")
+        run("kubectl", "delete", "pv", f"gvm-e2e-{job}", "--wait=false", "--ignore-not-found")
         shutil.rmtree(folder, ignore_errors=True)
 
 

@@ -32,14 +32,12 @@ MODELS = {
     "qwen3": {},
     "qwen3_moe": {"num_experts": 4, "num_experts_per_tok": 2, "moe_intermediate_size": 16},
 }
-QUICK = ["zero2", "lora3"]
+QUICK = ["zero2", "lora3", "zero3", "offload3"]
 ALL = [
     *QUICK,
-    "zero3",
     "zero3-tied",
     "lora2",
     "offload2",
-    "offload3",
     "experts3",
     "qwen3_5",
     "gemma3-merged",

@@ -19,7 +19,7 @@ from typer.testing import CliRunner
 from gvm_cli.main import app
 
 TEXT = SUMMARY.read_text()
-NOT_RUN = {"pretrained-check", "pretrained", "pretrained-grpo", "cost-countdown", "cost-sorting"}
+NOT_RUN = {"pretrained-doubled", "pretrained", "pretrained-grpo", "cost-countdown", "cost-sorting"}
 
 
 @pytest.fixture(autouse=True)
