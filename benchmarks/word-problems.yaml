@@ -22,8 +22,8 @@ spec:
   algorithm:
     name: raftpp
     maxIterations: 8
-    promptsPerIteration: 128
-    updatesPerIteration: 4
+    promptsPerIteration: 64
+    updatesPerIteration: 2
   allocation:
     policy: uniform
     samplesPerPrompt: 1
@@ -33,13 +33,13 @@ spec:
     - {name: OMP_NUM_THREADS, value: "1"}
     - {name: VLLM_CPU_KVCACHE_SPACE, value: "3"}
   learner:
-    learningRate: 2.0e-4
+    learningRate: 4.0e-4
     microBatchTokens: 1024
     env:
     - {name: OMP_NUM_THREADS, value: "1"}
   evaluation:
     everyIterations: 4
     datasets:
-    - {name: heldout, path: runs/data/eval.jsonl, idField: id, limit: 256, temperature: 1.0}
+    - {name: heldout, path: runs/data/eval.jsonl, idField: id, limit: 192, temperature: 1.0}
   storage:
     checkpointEveryIterations: 1

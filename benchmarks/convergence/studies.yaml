@@ -271,7 +271,7 @@ cost-arithmetic: &cost
       algorithm.promptsPerIteration: 128
       allocation.policy: uniform
       allocation.samplesPerPrompt: 1
-    uniform-replay:
+    uniform-replay: &with-replay
       <<: *one-each
       algorithm.replay.responsesPerIteration: 128
       algorithm.maxIterations: 6
@@ -296,40 +296,60 @@ cost-nine:
 
 cost-sorting: {<<: *cost, job: examples/sorting.yaml}
 cost-countdown: {<<: *cost, job: examples/countdown.yaml}
-cost-calculator: {<<: *cost, job: examples/calculator.yaml}
+cost-calculator: &calculator
+  <<: *cost
+  job: examples/calculator.yaml
+  lab: false
+  seeds: [210, 211, 212, 213, 214]
+  tuning: {learning_rates: [1.0e-4, 2.0e-4, 4.0e-4], seeds: [209], iterations: 6}
 
-# A pretrained model; these need --data. The first shows whether the task can tell designs apart at all.
+# Tuning could not tell the rates apart for replay, so it also runs at the rate of gvm.
+cost-calculator-same-rate:
+  <<: *calculator
+  tuning: null
+  designs: {gvm: {}, uniform-replay: *with-replay}
+
+# A pretrained model; these need --data. The first two show whether it learns, and can tell designs apart at all.
 pretrained-check: &pretrained
   job: benchmarks/word-problems.yaml
   seeds: [299]
   greedy: true
-  settings: {<<: *priced, algorithm.maxIterations: 8, storage.checkpointEveryIterations: 1}
+  settings:
+    <<: &resumable {<<: *priced, algorithm.maxIterations: 8, storage.checkpointEveryIterations: 1}
+    evaluation.everyIterations: 8
   designs:
-    twice-the-samples: {algorithm.promptsPerIteration: 256}
+    gvm: &chosen {algorithm.promptsPerIteration: 256, allocation.policy: gvm, allocation.samplesPerPrompt: 0.25}
     uniform-1: {}
+
+pretrained-doubled:
+  <<: *pretrained
+  seeds: [295, 296, 297]
+  designs: {twice-the-samples: {algorithm.promptsPerIteration: 128}, uniform-1: {}}
 
 pretrained:
   <<: *pretrained
   seeds: [300, 301, 302, 303, 304]
-  tuning: &pretrained-tuning {learning_rates: [1.0e-4, 2.0e-4, 4.0e-4], seeds: [298], iterations: 3, lab: false}
+  settings: *resumable
+  tuning: &pretrained-tuning {learning_rates: [2.0e-4, 4.0e-4, 8.0e-4], seeds: [298], iterations: 3, lab: false}
   designs:
-    gvm: &chosen {algorithm.promptsPerIteration: 512, allocation.policy: gvm, allocation.samplesPerPrompt: 0.25}
+    gvm: *chosen
     uniform-1: {}
-    uniform-4: {algorithm.promptsPerIteration: 32, allocation.samplesPerPrompt: 4}
-    uniform-8: &width-8 {algorithm.promptsPerIteration: 16, allocation.samplesPerPrompt: 8}
-    uniform-replay: {algorithm.replay.responsesPerIteration: 32}
+    uniform-4: &width-4 {algorithm.promptsPerIteration: 16, allocation.samplesPerPrompt: 4}
+    uniform-8: &width-8 {algorithm.promptsPerIteration: 8, allocation.samplesPerPrompt: 8}
+    uniform-replay: {algorithm.replay.responsesPerIteration: 16}
     gvm-paper: &paper-8
-      algorithm.promptsPerIteration: 16
+      algorithm.promptsPerIteration: 8
       allocation: {<<: *paper, samplesPerPrompt: 8, pilotSamples: 4, gradNorm: {parameters: adapter}}
 
 pretrained-grpo:
   <<: *pretrained
   seeds: [300, 301, 302, 303, 304]
+  settings: *resumable
   tuning: *pretrained-tuning
   designs:
     gvm-weighted: {<<: *chosen, algorithm.name: grpo, algorithm.baseline: weighted}
     gvm-token: {<<: *chosen, algorithm.name: grpo, algorithm.baseline: token}
     uniform-weighted: {algorithm.name: grpo, algorithm.baseline: weighted}
-    grpo-4: *groups-of-4
+    grpo-4: {<<: *width-4, algorithm.name: grpo}
     grpo-8: {<<: *width-8, algorithm.name: grpo}
     gvm-paper: {<<: *paper-8, algorithm.name: grpo}

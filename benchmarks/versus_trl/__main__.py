@@ -59,6 +59,9 @@ def described(result: dict[str, Any]) -> str:
         lines.append(f"  {ours} tokens per second, TRL {theirs}")
     for design, times in result.get("iterations", {}).items():
         lines += _timed(f"a whole iteration, {design}", times)
+        if "tokens_to_accuracy" not in result:
+            lines.append(f"  there is no accuracy to compare at: a run never got above {result['accuracy']:.3f}")
+            continue
         for cost in COSTS:
             ours, theirs = (result[f"{cost}_to_accuracy"][side] for side in (design, "trl"))
             spent = f"{_said(ours['cost'], digits=0)} {cost}, TRL {_said(theirs['cost'], digits=0)}"

@@ -40,10 +40,11 @@ def compare_runs(options: argparse.Namespace, job: dict[str, Any]) -> dict[str, 
     results = {label: Result(rate, curves[design]) for design, label in _LABELS.items()}
     draw(results, COSTS, options.folder / "accuracy.png")
     reached = min(float(curve.accuracy.max()) for each in curves.values() for curve in each)
+    have_learned = all(curve.accuracy[0] < reached for each in curves.values() for curve in each)
     return {
         "iterations": {design: compared(times[design], times["trl"]) for design in ("dr_grpo", "gvm")},
         "accuracy": reached,
-        **{f"{cost}_to_accuracy": _to_accuracy(curves, cost, reached) for cost in COSTS},
+        **{f"{cost}_to_accuracy": _to_accuracy(curves, cost, reached) for cost in COSTS if have_learned},
         "curves": {
             design: [{name: values.tolist() for name, values in curve._asdict().items()} for curve in each]
             for design, each in curves.items()
