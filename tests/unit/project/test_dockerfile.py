@@ -6,6 +6,7 @@ users, shared layers and version of the Dockerfile's stages.
 
 import re
 import tomllib
+from importlib.metadata import packages_distributions
 from pathlib import Path
 from typing import Any, cast
 
@@ -196,3 +197,22 @@ def test_a_release_builds_every_image_that_the_chart_names() -> None:
     named = {name: image["repository"] for name, image in images.items() if isinstance(image, dict)}
     assert {name: f"gvm-{name}" for name in workflow["jobs"]["images"]["strategy"]["matrix"]["target"]} == named
     assert named.keys() <= stages().keys()
+
+
+@pytest.mark.parametrize(
+    ("package", "lists"),
+    [
+        ("trainer/gvm_trainer", ("torch", "trainer", "tracking")),
+        ("trainer/gvm_vllm", ("torch", "rollout")),
+        ("operator/gvm_allocator", ("allocator",)),
+        ("operator/gvm_operator", ("operator",)),
+    ],
+)
+def test_an_image_has_what_its_role_imports(package: str, lists: tuple[str, ...]) -> None:
+    pins = "".join((ROOT / f"requirements/{name}.txt").read_text() for name in lists)
+    pinned = {"torch", *map(canonicalize_name, re.findall(r"^([\w.-]+)==", pins, re.MULTILINE))}
+    source = "".join(path.read_text() for path in (ROOT / package).rglob("*.py"))
+    imported = set(re.findall(r"^ *(?:import|from) (?!gvm_)(\w+)", source, re.MULTILINE))
+    providers = {name: own for name, own in packages_distributions().items() if name in imported}
+    assert len(providers) > 3
+    assert not {name for name, own in providers.items() if pinned.isdisjoint(map(canonicalize_name, own))}

@@ -11,8 +11,8 @@ from collections.abc import AsyncGenerator, Sequence
 from typing import Any
 
 import httpx
-import msgspec
 import numpy as np
+from pydantic_core import from_json
 
 from gvm_trainer.rollouts.messages import (
     Completion,
@@ -140,7 +140,7 @@ class AnswerReader:
         if self._has_ended:
             raise UnusableAnswerError(f"went on after its end: {line[:100]!r}")
         try:
-            fields = msgspec.json.decode(line)
+            fields = from_json(line)
             if "end" in fields:
                 self._end(fields["end"])
                 return None
