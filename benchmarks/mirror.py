@@ -22,6 +22,7 @@ from unittest import mock
 
 import psutil
 from benchmarks.figures import spread, tell
+from tenacity import Retrying, stop_after_attempt, wait_fixed
 from tests.support.s3_server import BUCKET, KEYS, S3Server, s3_server
 
 from gvm_api import yaml_format
@@ -74,7 +75,7 @@ def apart(megabytes: int, mirror: dict[str, str] | None) -> Measured:
 
 def stand_aside(server: S3Server) -> None:
     """Let the store create its volumes, and from then on only use idle cores, as if it were on another machine."""
-    server.store("first").put("file", bytes(2**25))
+    Retrying(stop=stop_after_attempt(5), wait=wait_fixed(2), reraise=True)(server.store("first").put, "a", bytes(2**25))
     for thread in psutil.Process(server.process.pid).threads():
         os.sched_setscheduler(thread.id, os.SCHED_IDLE, os.sched_param(0))
 

@@ -59,11 +59,10 @@ class ManyRanks(Gang):
 
 
 def follow(port: int) -> None:
-    """Take shares, and make the first micro-batch of each."""
+    """Only receive the shares, because real ranks unpack theirs at the same time, as the leader does its own."""
     gang = ManyRanks(1, port)
     while True:
-        first: Any = gang.scatter(None)
-        first[0]()
+        gang._receive(0)
 
 
 class Learner(stand_ins.Learner):

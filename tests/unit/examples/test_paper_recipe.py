@@ -71,7 +71,7 @@ def test_the_jobs_to_compare_differ_in_nothing_but_allocation(folder: str, algor
 def test_the_two_models_differ_in_what_they_take_alone(algorithm: str) -> None:
     for arm in (*(f"{algorithm}-{arm}" for arm in ARMS), f"reference-{algorithm}"):
         assert differences(f"1.5b/{arm}.yaml", f"7b/{arm}.yaml") == {
-        *(f"{role}.resources.limits.{name}" for role in ("learner", "rollout") for name in ("cpu", "memory")),
+            *(f"{role}.resources.limits.{name}" for role in ("learner", "rollout") for name in ("cpu", "memory")),
             "model.path",
             "evaluation.datasets",
             "rollout.resources.requests.cpu",
