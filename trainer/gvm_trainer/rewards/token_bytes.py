@@ -1,4 +1,4 @@
-"""Decodes the tokens of a byte-level vocabulary by looking up their bytes, ten times as fast as the tokenizer."""
+"""Decodes the tokens of a byte-level vocabulary by looking up their bytes, which is faster than the tokenizer."""
 
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Self
