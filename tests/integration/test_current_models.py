@@ -1,4 +1,4 @@
-"""`gvm run` on models that also read images, with real vLLM. The parity check passes after every sync."""
+"""`gvm run` on recent architectures, with real vLLM. The parity check passes after every sync."""
 
 import json
 from pathlib import Path
@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 import torch
 import yaml
-from current_models import write_adapter, write_model
+from current_models import write_adapter, write_glm4, write_model
 from real_runs import finish, metrics, start
 from safetensors.torch import load_file
 from transformers import AutoModelForCausalLM, AutoModelForImageTextToText
@@ -77,3 +77,12 @@ def test_an_adapter_is_trained_further_at_another_temperature_with_stop_strings(
     assert stopped
     assert all(row["finish_reason"] == "stop" for row in stopped)
     assert all("44" not in row["completion"][:-4] and "1 3" not in row["completion"][:-4] for row in stopped)
+
+
+def test_an_adapter_of_fused_layers_is_served(tmp_path: Path) -> None:
+    model = {"path": str(write_glm4(tmp_path / "published")), "dtype": "bfloat16"}
+
+    final = run(tmp_path, model | {"lora": {"serving": "adapter", "export": "adapter"}})
+
+    trained = load_file(final / "adapter_model.safetensors")
+    assert any("gate_up_proj.lora_B" in name and matrix.any() for name, matrix in trained.items())

@@ -1,4 +1,4 @@
-"""Tiny random models that also read images, in the layouts in which Qwen3.5 and Gemma 3 are published."""
+"""Tiny random models in the layouts in which Qwen3.5, Gemma 3 and GLM-4 are published. The first two read images."""
 
 import json
 from pathlib import Path
@@ -6,7 +6,7 @@ from pathlib import Path
 import torch
 from benchmarks.real_shapes import byte_tokenizer
 from peft import LoraConfig, get_peft_model
-from transformers import AutoConfig, AutoModelForImageTextToText
+from transformers import AutoConfig, AutoModelForCausalLM, AutoModelForImageTextToText
 
 NUM_VOCAB = 512
 _TEXT = {
@@ -72,6 +72,14 @@ def write_model(folder: Path, kind: str) -> Path:
     AutoModelForImageTextToText.from_config(config, dtype=torch.bfloat16).save_pretrained(folder)
     byte_tokenizer(NUM_VOCAB).save_pretrained(folder)
     (folder / "preprocessor_config.json").write_text(json.dumps({"image_processor_type": _PROCESSORS[kind]}))
+    return folder
+
+
+def write_glm4(folder: Path) -> Path:
+    torch.manual_seed(0)
+    config = AutoConfig.for_model("glm4", **_TEXT | {"tie_word_embeddings": False})
+    AutoModelForCausalLM.from_config(config, dtype=torch.bfloat16).save_pretrained(folder)
+    byte_tokenizer(NUM_VOCAB).save_pretrained(folder)
     return folder
 
 

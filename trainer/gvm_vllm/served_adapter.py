@@ -9,7 +9,7 @@ adapter at the end of each weight update, and loads the current one from its fol
 
 import json
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -76,7 +76,7 @@ class ServedAdapter:
         """
         from vllm.model_executor.models.utils import is_pp_missing_parameter
 
-        matrices = {f"{name}.weight": matrix.clone() for name, matrix in adapter}
+        matrices = {f"{name}.weight": matrix.clone() for name, matrix in self._unfused(adapter)}
         try:
             loaded = self._loaded(matrices)
         except ValueError as error:
@@ -90,6 +90,18 @@ class ServedAdapter:
                 "model.lora.targetModules"
             )
         _write(matrices)
+
+    def _unfused(self, adapter: Iterable[tuple[str, Tensor]]) -> Iterator[tuple[str, Tensor]]:
+        """vLLM's loader only knows the parts of a fused layer, even if the model's files have it whole, as GLM-4's."""
+        manager = self._model.lora_manager
+        for name, matrix in adapter:
+            layer, _, kind = name.rpartition(".")
+            if parts := manager.packed_modules.get(layer):
+                sizes = manager.modules[layer].base_layer.output_sizes
+                pieces = matrix.split(sizes) if kind == "lora_B" else [matrix] * len(parts)
+                yield from ((f"{part}.{kind}", piece) for part, piece in zip(parts, pieces, strict=True))
+            else:
+                yield name, matrix
 
     def _loaded(self, matrices: dict[str, Tensor]) -> Any:
         """The matrices as a LoRAModel."""
