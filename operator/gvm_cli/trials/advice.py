@@ -30,7 +30,10 @@ def advise(job: GVMTrainingJob, probe: Probe) -> Advice:
         return Advice(settings={}, reasons=[_too_few(probe)])
     if algorithm.needs_groups and algorithm.name not in WITH_BASELINES:
         return Advice(settings={}, reasons=[f"{algorithm.name} needs groups; the savings are those of name: grpo"])
-    keeps_groups = algorithm.needs_groups and found.breadth.value <= 1
+    if algorithm.family == "raft":
+        keeps_groups = found.breadth.high * found.ceiling.value < 1
+    else:
+        keeps_groups = algorithm.needs_groups and found.breadth.value <= 1
     policy, per_prompt, why = _design(found, keeps_groups=keeps_groups)
     num_samples, reasons = _num_samples(spec, probe), [why]
     wanted = max(algorithm.updates_per_iteration, round(num_samples / per_prompt))
@@ -65,7 +68,7 @@ def advise(job: GVMTrainingJob, probe: Probe) -> Advice:
 def _design(found: Forecast, *, keeps_groups: bool) -> tuple[str, float, str]:
     """Policy, samples per prompt, and the reason for them."""
     if keeps_groups:
-        return "uniform", found.width, "groups cost no more than single samples here, so keep them"
+        return "uniform", found.width, "groups cost no more than single samples here, so use them"
     if found.realised.low > 1:
         return "gvm", found.share, "the predictor finds the prompts that are worth a sample"
     if found.ceiling.value < _WORTH_IT:

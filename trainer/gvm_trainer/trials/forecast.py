@@ -53,7 +53,7 @@ def forecast(pool: Pool, prices: Prices, *, family: Family, width: int = 8) -> F
 
 @dataclass(frozen=True, slots=True, eq=False)
 class _Single:
-    """The design with one sample of every prompt. With a baseline it predicts rates, and trains on rejected ones."""
+    """The design with one sample of every prompt. With a baseline it also trains on rejected ones."""
 
     pool: Pool
     prices: Prices
@@ -73,10 +73,9 @@ class _Single:
 
     def measured(self) -> tuple[FloatArray, FloatArray]:
         """Noise and cost of a sample of each prompt, [m] each, as the means over its samples."""
-        pool, p, baseline = self.pool, self.predicted[:, None], np.zeros(1)
-        if self.has_baseline:
-            good, bad = self.sq_norms[pool.accepted].mean(), self.sq_norms[~pool.accepted].mean()
-            baseline = p * good / (p * good + (1 - p) * bad)
+        pool, baseline = self.pool, 0.0
+        if self.has_baseline:  # one for all prompts, which therefore need not be read
+            baseline = float(np.average(pool.accepted, weights=self.sq_norms))
         noise = (pool.accepted - baseline) ** 2 * self.sq_norms
         return noise.mean(axis=1), self._cost(pool.prompt_tokens[:, None], pool.response_tokens, pool.accepted).mean(1)
 
@@ -95,7 +94,7 @@ class _Single:
     def _cost(
         self, prompt: NDArray[np.number], response: NDArray[np.number], is_accepted: NDArray[np.bool_] | bool
     ) -> FloatArray:
-        prefill = self.prices.prefilled * prompt * (1 + self.has_baseline)
+        prefill = self.prices.prefilled * prompt
         training = self.prices.trained * (prompt + response) * np.where(is_accepted, 1, self.kept)
         return np.asarray(prefill + response + training, dtype=np.float64)
 
@@ -159,7 +158,7 @@ def _realised(single: _Single) -> tuple[float, Interval]:
     everything = np.arange(len(reading))
 
     def saving(chances: FloatArray, noise: FloatArray, cost: FloatArray, rows: Rows) -> float:
-        spent = chances * cost + reading * (1 - chances * single.has_baseline)  # a baseline has paid for its prompt
+        spent = chances * cost + reading
         return float(
             noise[rows].mean() * cost[rows].mean() / ((noise / chances)[rows].mean() * spent[rows].mean() + _TINY)
         )

@@ -169,6 +169,7 @@ PAPER = GROUPS | {"spec/allocation": {"policy": "gvm_paper", "schedule": "two_st
         (GRPO | {"spec/algorithm/weights": "token_mean"}, probe_of(), ("gvm", 0.25, 2048, True)),
         (GRPO, probe_of(ceiling=1.05, realised=0.9), ("uniform", 1, 512, True)),
         (GRPO, probe_of(breadth=0.8), ("uniform", 8, 64, False)),
+        (GROUPS, probe_of(breadth=0.8, ceiling=1.05, realised=0.9), ("uniform", 8, 64, False)),
     ],
 )
 def test_the_advice_follows_the_forecast_keeps_the_budget_and_is_a_valid_job(job, found, expected):

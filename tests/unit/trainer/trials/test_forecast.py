@@ -108,7 +108,7 @@ def test_breadth_from_four_samples_is_what_groups_of_the_real_width_give(family,
     else:
         advantages, norms = (r - r.mean(axis=1, keepdims=True)) * width / (width - 1), np.square(s).sum(-1)
         single, trained = r - (r * norms).sum() / norms.sum(), (r.any(axis=1) & ~r.all(axis=1)).mean()
-        single_cost = prices.of(generated=50, prefilled=40, trained=70)
+        single_cost = prices.of(generated=50, prefilled=20, trained=70)
     of_groups = (advantages[..., None] * s).mean(axis=1).var(axis=0).sum()
     group_cost = prices.of(generated=50 * width, prefilled=20, trained=70 * width * trained)
     truth = of_groups * group_cost / ((single[..., None] * s).var(axis=(0, 1)).sum() * single_cost)
