@@ -31,6 +31,8 @@ _STRENGTH = 2.0
 _GROUP = 4
 """Samples in the first round of a group."""
 _NUM_PROMPTS, _NUM_DRAWS = 256, 32
+_ENOUGH, _ENOUGH_ITERATIONS = 500.0, 4.0
+"""Number of recent results, or iterations' worth of them, before which a predictor may just not have learned yet."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -94,13 +96,11 @@ def choose_reading(market: Market, evidence: Evidence) -> Reading:
         return Reading(stride=stride, saving=saving, reason="hidden states predict enough to pay for reading")
     if not best_stride(market, _AT_BEST)[0]:
         return Reading(reason="reading would cost more than even good predictions could save")
-    if evidence.num_prompts < _ENOUGH or best_stride(market, evidence.explained(errors=2.0) or 0.0)[0]:
+    # Results are forgotten, so small iterations never have many.
+    is_early = evidence.num_prompts < min(_ENOUGH, _ENOUGH_ITERATIONS * market.num_samples)
+    if is_early or best_stride(market, evidence.explained(errors=2.0) or 0.0)[0]:
         return Reading(watching=WATCHING, reason="measuring on sampled prompts whether reading would pay")
     return Reading(watching=GLANCING, reason="hidden states predict too little to pay for reading")
-
-
-_ENOUGH = 500.0
-"""Number of recent results before which a predictor may just not have learned enough yet."""
 
 
 def best_stride(market: Market, explained: float) -> tuple[int, float]:

@@ -15,9 +15,9 @@ from gvm_api import wire
 from gvm_api.cost import Prices
 from gvm_api.spec import JobSpec
 from gvm_cli.simulation.allocator import InMemoryAllocator
-from gvm_trainer.allocation.correction import Correction
+from gvm_trainer.allocation.correction import Correction, Evidence
 from gvm_trainer.allocation.forecasts import ReadsWhatPays
-from gvm_trainer.allocation.reading import GLANCING, WATCHING, Market, best_stride
+from gvm_trainer.allocation.reading import GLANCING, WATCHING, Market, best_stride, choose_reading
 from gvm_trainer.samples import Prompt
 from gvm_trainer.schedules.base import outcomes
 from gvm_trainer.schedules.requests import Requests
@@ -205,3 +205,13 @@ def test_reading_is_weighed_against_only_the_training_that_a_baseline_does() -> 
         return best_stride(market, 0.35)[0]
 
     assert stride("baseline", 1.0) > stride("baseline", 0.02) == stride("raft", 0.0) == 0
+
+
+@pytest.mark.parametrize(("num_samples", "watching"), [(64, GLANCING), (256, WATCHING)])
+def test_small_iterations_give_up_on_reading_with_the_few_results_that_they_remember(num_samples, watching) -> None:
+    lengths = {"prompt_tokens": np.full(512, 20.0), "accepted_tokens": 400, "rejected_tokens": 400}
+    market = Market(
+        rates=np.full(512, 0.3), num_samples=num_samples, estimator="raft", rejected_share=0, prices=CHEAP, **lengths
+    )
+    useless = Evidence(products=0.0, information=1e4, squares=1e-3, num_prompts=320)
+    assert choose_reading(market, useless).watching == watching
