@@ -2271,6 +2271,7 @@ spec:
                 description: Held-out accuracy.
                 default:
                   everyIterations: 5
+                  beforeTraining: true
                   datasets: []
                 properties:
                   everyIterations:
@@ -2278,6 +2279,10 @@ spec:
                     description: Iterations between evaluations.
                     minimum: 1
                     default: 5
+                  beforeTraining:
+                    type: boolean
+                    description: Whether the initial model is evaluated too. Policy gvm plans its first iteration by the result.
+                    default: true
                   datasets:
                     type: array
                     description: Held-out sets. The accuracy on the first one is shown as the job's accuracy and decides which
@@ -2635,7 +2640,7 @@ spec:
                 in ['gvm_paper', 'uniform']) || !has(self.allocation.samplesPerPrompt) || self.allocation.samplesPerPrompt
                 != 1.0
               message: 'allocation.samplesPerPrompt 1 leaves this algorithm nothing to compare a sample with; set samplesPerPrompt:
-                2 or more, algorithm.baseline: token, or algorithm.name: raftpp'
+                2 or more, algorithm.baseline: weighted, or algorithm.name: raftpp'
             - rule: '!(self.algorithm.baseline != ''group'') || self.allocation.schedule == ''sequential'''
               message: 'algorithm.baseline weighted or token is biased with allocation.schedule two_stage, where the pilot''s
                 own results decide its estimates and sizes; set schedule: sequential with policy gvm or uniform, or baseline:

@@ -18,7 +18,7 @@ _WIDE_FOR_GSPO = 0.1
 
 def training_warnings(spec: JobSpec, num_parameters: int | None) -> list[str]:
     """The warnings for a job whose model has `num_parameters`, or None if that is unknown."""
-    return [*_ignored_parts(spec), *_wide_bounds(spec), *_large_epsilon(spec, num_parameters)]
+    return [*_ignored_parts(spec), *_wide_bounds(spec), *_unthinned(spec), *_large_epsilon(spec, num_parameters)]
 
 
 def _ignored_parts(spec: JobSpec) -> Iterator[str]:
@@ -44,6 +44,14 @@ def _wide_bounds(spec: JobSpec) -> Iterator[str]:
         yield (
             f"spec.algorithm.clipHigh: {algorithm.clip_high:g} will hardly ever clip with loss gspo, whose ratio is a "
             "mean over a response's tokens; its paper has clipLow: 0.0003 and clipHigh: 0.0004"
+        )
+
+
+def _unthinned(spec: JobSpec) -> Iterator[str]:
+    if spec.algorithm.fits_baseline and spec.allocation.cost != "total":
+        yield (
+            f"spec.algorithm.baseline: {spec.algorithm.baseline} trains on every rejected response, which can cost "
+            "more than groups do; set allocation.cost: total to train on only as many as pay"
         )
 
 

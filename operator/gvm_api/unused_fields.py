@@ -85,7 +85,8 @@ def _allocation(spec: JobSpec) -> Iterator[_Unused]:
         )
     else:
         yield unused("exploration", f"with policy {policy}, only with gvm")
-    if policy != "gvm" and allocation.cost == "total" and not spec.predicts_accept_rates:
+    weighs_costs = policy == "gvm" or spec.predicts_accept_rates or spec.algorithm.fits_baseline
+    if allocation.cost == "total" and not weighs_costs:
         yield unused("cost", f"with policy {policy}, which has no price and predicts no acceptance rates here")
     if not facts.has_group:
         yield unused("groupSize", f"with policy {policy}, which samples no groups")
@@ -167,6 +168,7 @@ def _algorithm(spec: JobSpec) -> Iterator[_Unused]:
     if not spec.evaluation.datasets:
         no_set = ("without an evaluation set", "add one to evaluation.datasets")
         yield _Unused("evaluation", "everyIterations", *no_set)
+        yield _Unused("evaluation", "beforeTraining", *no_set)
         yield _Unused("storage", "keepBest" if spec.storage.keep_best else "", *no_set)
     for index, data in enumerate(spec.evaluation.datasets):
         if data.temperature == 0:

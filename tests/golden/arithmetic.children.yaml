@@ -188,6 +188,7 @@ data:
         paritySamples: 4
       evaluation:
         everyIterations: 5
+        beforeTraining: true
         datasets:
         - path: examples/arithmetic/eval.jsonl
           split: train

@@ -223,6 +223,7 @@ spec:
   evaluation:
     stop: {atAccuracy: 0.9, patience: 3}
     everyIterations: 5
+    beforeTraining: false
     datasets:
     - path: HuggingFaceH4/MATH-500
       split: test

@@ -258,6 +258,7 @@ data:
         paritySamples: 4
       evaluation:
         everyIterations: 5
+        beforeTraining: true
         datasets:
         - path: HuggingFaceH4/MATH-500
           split: test

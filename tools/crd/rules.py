@@ -119,7 +119,7 @@ _SPEC = (
         f"{_IS_RAFT} || {_FITS_BASELINE} || !(self.allocation.policy {_EVEN}) "
         "|| !has(self.allocation.samplesPerPrompt) || self.allocation.samplesPerPrompt != 1.0",
         "allocation.samplesPerPrompt 1 leaves this algorithm nothing to compare a sample with; "
-        "set samplesPerPrompt: 2 or more, algorithm.baseline: token, or algorithm.name: raftpp",
+        "set samplesPerPrompt: 2 or more, algorithm.baseline: weighted, or algorithm.name: raftpp",
     ),
     Rule(
         f"!({_FITS_BASELINE}) || self.allocation.schedule == 'sequential'",

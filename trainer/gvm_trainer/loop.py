@@ -7,10 +7,8 @@ Above 1, some iterations have no weight sync.
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Coroutine, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any, TypeVar
 
 from gvm_api.early_stop import stop_message
 from gvm_api.iteration import IterationRecord, Synced
@@ -25,12 +23,11 @@ from gvm_trainer.rewards.watch import RewardWatch
 from gvm_trainer.run_state import RunState
 from gvm_trainer.samples import Group, SampledBatch
 from gvm_trainer.schedules.base import Schedule
+from gvm_trainer.tasks import beside
 from gvm_trainer.termination import InvalidInputError
 from gvm_trainer.update import Updater
 from gvm_trainer.weight_sync.parity import probes
 from gvm_trainer.weight_sync.policy_sync import PolicySync
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -54,7 +51,7 @@ class TrainingLoop:
         with self.reporter.timed("sync", shown_as="sync" if state.iteration else "first sync"):
             await self.sync(state)
         if state.iteration == 0:
-            scores = await self.evaluator.run()
+            scores = await self.evaluator.run() if self.spec.evaluation.before_training else {}
             self.schedule.first_score = next(iter(scores.values()), self.schedule.first_score)
             self.reporter.write(self.reporter.stamped(IterationRecord(iteration=0, step=0, eval=scores), state), [])
         self.reporter.running(remarks(self.training, self.evaluator.held_out))
@@ -102,7 +99,7 @@ class TrainingLoop:
         return await self._checked(batch)
 
     async def _train(self, batch: SampledBatch) -> Trained:
-        async with _beside(self.reporter.sampled(batch)) as recording:
+        async with beside(self.reporter.sampled(batch)) as recording:
             trained = await self.updater.run(batch)
             with self.reporter.timed("records"):
                 await recording
@@ -117,7 +114,7 @@ class TrainingLoop:
         prompts = await self._next_prompts(state)
         plan = await self.schedule.plan(prompts, iteration=batch.iteration + 1, policy_version=state.served_version)
         begun = time.perf_counter()
-        async with _beside(self.schedule.sample(plan)) as sampling:
+        async with beside(self.schedule.sample(plan)) as sampling:
             trained = await self._train(batch)
             training_seconds = time.perf_counter() - begun
             if self.spec.syncs_after(batch.iteration):
@@ -147,14 +144,3 @@ class TrainingLoop:
         if notes := self.reward_watch.remarks(batch):
             self.reporter.warn("; ".join(notes))
         return batch
-
-
-@asynccontextmanager
-async def _beside(work: Coroutine[Any, Any, T]) -> AsyncIterator[asyncio.Task[T]]:
-    """Run `work` during the block. It is cancelled if it has not been awaited by the end of the block."""
-    task = asyncio.create_task(work)
-    try:
-        yield task
-    finally:
-        task.cancel()
-        await asyncio.gather(task, return_exceptions=True)

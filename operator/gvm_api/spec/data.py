@@ -235,10 +235,13 @@ class StopSpec(SpecPart):
 
 
 class EvaluationSpec(SpecPart):
-    """Held-out accuracy, measured before training, after it, and at regular intervals."""
+    """Held-out accuracy, measured at regular intervals and at the end."""
 
     every_iterations: Positive = 5
     """Iterations between evaluations."""
+
+    before_training: bool = True
+    """Whether the initial model is evaluated too. Policy gvm plans its first iteration by the result."""
 
     datasets: Annotated[tuple[EvaluationDataset, ...], Field(max_length=32)] = ()
     """Held-out sets. The accuracy on the first one is shown as the job's accuracy and decides which checkpoint is

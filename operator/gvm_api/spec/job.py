@@ -137,7 +137,7 @@ class JobSpec(SpecPart):
         if self.algorithm.needs_groups and is_even and self.allocation.samples_per_prompt == 1:
             raise ValueError(
                 f"allocation.samplesPerPrompt 1 leaves {self.algorithm.name} nothing to compare a sample with, so "
-                "nothing would be learned; set samplesPerPrompt: 2 or more, algorithm.baseline: token, or "
+                "nothing would be learned; set samplesPerPrompt: 2 or more, algorithm.baseline: weighted, or "
                 "algorithm.name: raftpp"
             )
         if self.algorithm.max_staleness and self.allocation.schedule == "two_stage":

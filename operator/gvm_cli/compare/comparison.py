@@ -159,7 +159,8 @@ def overlay(groups: Sequence[Group], spent: Spent) -> Overlay:
     start, end = max(x[0] for x, _ in each), min(x[-1] for x, _ in each)
     if start > end:
         raise ValueError(
-            "RUN_DIRS: the runs were evaluated at different iterations; use the same spec.evaluation in all"
+            "RUN_DIRS: the runs' evaluations have no range of cost in common; use the same spec.evaluation in all, "
+            "with beforeTraining: true"
         )
     x = np.linspace(start, end, _GRID_POINTS if end > start else 1)
     return Overlay(

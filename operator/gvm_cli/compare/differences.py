@@ -121,9 +121,10 @@ def _evaluation_difference(a: Run, b: Run, last: int) -> Iterator[str]:
     if at[0] != at[1]:
         first = min(set(at[0]) ^ set(at[1]))
         one, other = (a, b) if first in at[0] else (b, a)
+        field = "everyIterations" if first else "beforeTraining"
         yield (
             f"evaluation at iteration {first}: in {one.directory} but not in {other.directory}; more evaluations "
-            "find a higher maximum; repeat one run with the other's spec.evaluation.everyIterations"
+            f"find a higher maximum; repeat one run with the other's spec.evaluation.{field}"
         )
 
 

@@ -37,8 +37,8 @@ class Ratio:
     """How many times more the baseline needed to reach its best accuracy. Above 1 the other group was faster.
 
     `estimate` and the bounds are 0 if the other group did not reach it, and infinite if it was there from
-    the start. They are NaN if the baseline's best is at the very start (for the bounds, also in a resample), or if
-    there are too few seeds.
+    the start. They are NaN if the baseline's best is at the first evaluation (for the bounds, also in a resample),
+    or if there are too few seeds.
     """
 
     estimate: float
@@ -164,4 +164,4 @@ def _ratios(curves: Curves, baselines: Curves) -> FloatArray:
     best = baselines.best
     needed, spent = baselines.cost_of(best), curves.cost_of(best)
     ratio = np.divide(needed, spent, out=np.full(len(best), np.inf), where=spent > 0)
-    return np.where(needed > 0, np.where(np.isnan(spent), 0.0, ratio), np.nan)
+    return np.where(needed > baselines.cost[:, 0], np.where(np.isnan(spent), 0.0, ratio), np.nan)

@@ -41,7 +41,7 @@ def _about_cost(comparison: Comparison, result: Result, ratio: Ratio) -> str:
     best = f"{comparison.baseline}'s best mean accuracy ({comparison.best:.1%})"
     unit = comparison.cost.unit
     if math.isnan(ratio.estimate):
-        return f"{comparison.baseline} was best before training, so there is no ratio of {unit}."
+        return f"{comparison.baseline} was best at its first evaluation, so there is no ratio of {unit}."
     if math.isnan(result.cost_to_best) or ratio.estimate == 0:
         return f"{result.label} does not reach {best} within {comparison.limit:,.0f} {unit}."
     if math.isinf(ratio.estimate):
@@ -51,8 +51,8 @@ def _about_cost(comparison: Comparison, result: Result, ratio: Ratio) -> str:
         return f"{text}; one seed has no spread."
     if math.isnan(ratio.low):
         return (
-            f"{text}; there is no interval, because for some draws of the seeds {comparison.baseline} was best before "
-            "training."
+            f"{text}; there is no interval, because for some draws of the seeds {comparison.baseline} was best at "
+            "its first evaluation."
         )
     spread = f"95% bootstrap interval {bounds(ratio.low, ratio.high)}"
     if ratio.low == 0:

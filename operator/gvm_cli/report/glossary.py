@@ -4,7 +4,7 @@ TERMS = (
     (
         "accuracy",
         "Share of accepted responses on a held-out set. Responses that could not be judged count as wrong. Measured "
-        "before training, every few iterations, and at the end.",
+        "every few iterations, at the end, and by default before training.",
     ),
     (
         "cost",

@@ -44,12 +44,13 @@ def headline(run: Run) -> str:
         return f"{cost}. Accuracy was not measured; add spec.evaluation.datasets to the job."
     name = run.evaluation_sets[0]
     scored = run.curve(name)
-    (_, _, first), (line, _, last) = scored[0], scored[-1]
+    (start, _, first), (line, _, last) = scored[0], scored[-1]
     if len(scored) == 1:
         return f"Accuracy on {name}: {first:.1%}, measured once. {cost}."
     # An interrupted run continued after its last evaluation, and that cost did not contribute to the accuracy.
     beyond = "" if line is run.lines[-1] else f" The run was recorded up to {cost}."
-    return f"Accuracy on {name} went from {first:.1%} to {last:.1%} in {_cost(line)}.{beyond}"
+    when = f" after iteration {start.iteration:,}" if start.iteration else ""
+    return f"Accuracy on {name} went from {first:.1%}{when} to {last:.1%} in {_cost(line)}.{beyond}"
 
 
 def _cost(line: IterationRecord) -> str:
@@ -123,7 +124,19 @@ def _variance_tile(run: Run) -> tuple[str, str, str]:
 
 def accuracy_table(run: Run) -> Table:
     """Header and a row for each evaluation set: before, after, best. ± is one standard error over prompts."""
-    table: Table = [("set", "before", "after", "change", "best", "at iteration", "prompts", "samples each")]
+    start = min((line.iteration for line in run.evaluated), default=0)
+    table: Table = [
+        (
+            "set",
+            f"after iteration {start:,}" if start else "before",
+            "after",
+            "change",
+            "best",
+            "at iteration",
+            "prompts",
+            "samples each",
+        )
+    ]
     for name in run.evaluation_sets:
         scored = run.curve(name)
         (_, first, _), (_, last, _) = scored[0], scored[-1]

@@ -238,7 +238,7 @@ def _accuracies(lines: Sequence[IterationRecord]) -> dict[str, str]:
     for name in evaluated[0].scores if evaluated else ():
         first, *others = [line.scores[name] for line in evaluated if name in line.scores]
         after = f", {_accuracy(others[-1])} after" if others else ""  # a run that was cut short has none
-        when = "before" if evaluated[0].iteration == 0 else f"at iteration {evaluated[0].iteration}"  # a lost record
+        when = "before" if evaluated[0].iteration == 0 else f"at iteration {evaluated[0].iteration}"
         rows[f"accuracy {name}"] = f"{_accuracy(first)} {when}{after}"
         for k, chance in (first.pass_at or {}).items():
             later = (others[-1].pass_at or {}).get(k) if others else None

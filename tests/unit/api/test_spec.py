@@ -471,7 +471,7 @@ CROSSED = [
     (
         (("spec/algorithm/name", "grpo"), ("spec/allocation", {"policy": "uniform", "samplesPerPrompt": 1})),
         "spec.allocation.samplesPerPrompt: 1 leaves grpo nothing to compare a sample with, so nothing would be "
-        "learned; set samplesPerPrompt: 2 or more, algorithm.baseline: token, or algorithm.name: raftpp",
+        "learned; set samplesPerPrompt: 2 or more, algorithm.baseline: weighted, or algorithm.name: raftpp",
     ),
     (
         (("spec/allocation", PAPER | {"parity": "reference", "pilotSamples": 0}),),

@@ -30,7 +30,11 @@ def job(**sections: object) -> JobSpec:
     ],
 )
 def test_a_job_is_told_if_only_one_part_of_its_reward_is_trained_on(algorithm: dict, policy: str, fix: str) -> None:
-    spec = job(algorithm=algorithm, allocation={"policy": policy}, reward={"parts": PARTS, "acceptBy": "right"})
+    spec = job(
+        algorithm=algorithm,
+        allocation={"policy": policy, "cost": "total"},
+        reward={"parts": PARTS, "acceptBy": "right"},
+    )
     found = training_warnings(spec, None)
     assert [("only acceptBy (right)" in each, each.endswith(fix)) for each in found] == [(True, True)] * bool(fix)
 
@@ -38,6 +42,12 @@ def test_a_job_is_told_if_only_one_part_of_its_reward_is_trained_on(algorithm: d
 def test_parts_without_weight_are_meant_to_be_reported_only() -> None:
     parts = [PARTS[0], PARTS[1] | {"weight": 0}]
     assert training_warnings(job(reward={"parts": parts, "acceptBy": "right"}), None) == []
+
+
+@pytest.mark.parametrize(("cost", "num"), [("generated", 1), ("total", 0)])
+def test_a_fitted_baseline_is_told_to_count_its_training(cost: str, num: int) -> None:
+    spec = job(algorithm={"name": "grpo", "baseline": "weighted"}, allocation={"cost": cost})
+    assert ["set allocation.cost: total" in each for each in training_warnings(spec, None)] == [True] * num
 
 
 def test_gspo_with_the_bounds_for_tokens_is_told_the_papers() -> None:

@@ -41,6 +41,7 @@ CASES = [
     ("algorithm/replay/maxAge", 4, UNIFORM, {}),
     ("reward/acceptThreshold", 0.5, {}, {"reward": {"type": "python", "function": "my:reward"}}),
     ("evaluation/everyIterations", 2, {}, HELD_OUT),
+    ("evaluation/beforeTraining", False, {}, HELD_OUT),
     ("storage/keepBest", True, {}, HELD_OUT),
     ("model/revision", "v1", {"model/path": "./model"}, {"model/path": "org/model"}),
     ("model/chatTemplate", "{{ messages }}", {"dataset/useChatTemplate": False}, {}),

@@ -118,6 +118,17 @@ def test_without_staleness_each_stage_waits_for_the_one_before(tmp_path: Path) -
     assert events == ["loaded", *["drawn", "trained", "trained", "loaded"] * 2]
 
 
+@pytest.mark.parametrize(("before_training", "evaluated"), [(True, [0, 2]), (False, [2])])
+def test_the_initial_model_is_evaluated_on_request(tmp_path: Path, before_training: bool, evaluated: list[int]) -> None:
+    file = write_job(tmp_path, maxIterations=2)
+    job = yaml.safe_load(file.read_text())
+    held_out = {"name": "heldout", "path": job["spec"]["dataset"]["path"], "limit": 4}
+    job["spec"]["evaluation"] = {"beforeTraining": before_training, "datasets": [held_out]}
+    file.write_text(yaml.safe_dump(job))
+    run(file, tmp_path / "run", update=at_once, draw=at_once)
+    assert [line.iteration for line in lines(tmp_path / "run") if line.eval] == evaluated
+
+
 def test_samples_and_checkpoints_are_not_written_on_the_event_loop(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

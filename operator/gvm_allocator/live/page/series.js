@@ -16,7 +16,7 @@ const BY = {
 const last = (lines) => lines[lines.length - 1] ?? {};
 const isOver = (state) => ["Succeeded", "Failed"].includes(state.progress?.phase);
 const trained = (state) => state.lines.filter((line) => line.iteration > 0);
-const evaluated = (state) => state.lines.filter((line) => line.eval);
+const evaluated = (state) => state.lines.filter((line) => Object.keys(line.eval ?? {}).length);
 /** The gradient's variance and the uniform plan's; under a price the predicted ones are squared errors. */
 const variances = (line, kind) => {
   const name = kind === "predicted" && isNumber(line.predicted_error) ? "predicted_error" : `${kind}_variance`;

@@ -77,7 +77,7 @@ def test_a_run_that_lost_its_first_evaluations_is_neither_faster_nor_slower(tmp_
     metrics.write_text("".join(metrics.read_text().splitlines(keepends=True)[3:]))
     _, gvm = compare_groups(read_groups([str(tmp_path / "uniform-0"), str(tmp_path / "gvm-0")]), None).results
     assert gvm.ratio is not None
-    assert gvm.ratio.estimate == 1
+    assert math.isnan(gvm.ratio.estimate), "both had stopped rising by the first evaluation that they share"
 
 
 def test_curves_are_compared_where_the_cheapest_run_ends(tmp_path: Path) -> None:
@@ -188,7 +188,13 @@ def test_a_ratio_of_tokens_is_called_a_difference_with_five_seeds_only(tmp_path:
         "gvm does not reach uniform's best mean accuracy (60.0%) within 4,000 tokens."
     )
     falling = groups_of(tmp_path / "falling", uniform=[rising(0.1)] * 2, gvm=[rising(0.6)] * 2)
-    assert verdicts(compare_groups(falling))[1].startswith("uniform was best before training")
+    assert verdicts(compare_groups(falling))[1].startswith("uniform was best at its first evaluation")
+
+
+def test_runs_that_learn_nothing_save_nothing_even_if_they_were_first_evaluated_late(tmp_path: Path) -> None:
+    dear, cheap = ([(start, 0.5), (3000, 0.5), (4000, 0.5)] for start in (2000, 1000))
+    comparison = compare_groups(groups_of(tmp_path, uniform=[dear] * 2, gvm=[cheap] * 2))
+    assert verdicts(comparison)[1].startswith("uniform was best at its first evaluation")
 
 
 def test_who_is_as_good_from_the_start_has_no_infinite_ratio(tmp_path: Path) -> None:
@@ -205,7 +211,7 @@ def test_an_interval_that_some_draws_of_seeds_make_impossible_is_not_blamed_on_o
     uniform = [rising(0.1), rising(0.9), rising(0.9)]  # drawn thrice, the first is best before training
     comparison = compare_groups(groups_of(tmp_path, uniform=uniform, gvm=[rising(0.9, share=0.5)] * 3))
     assert verdicts(comparison)[1].endswith(
-        "; there is no interval, because for some draws of the seeds uniform was best before training."
+        "; there is no interval, because for some draws of the seeds uniform was best at its first evaluation."
     )
 
 
@@ -302,7 +308,7 @@ def test_runs_without_a_common_evaluation_are_refused(tmp_path: Path) -> None:
     ):
         compare_groups(read_groups([str(none), str(gvm)]))
     late = write_run(tmp_path / "late", [(9000, 0.5), (9900, 0.6)], policy="uniform", seed=0)
-    with pytest.raises(ValueError, match="evaluated at different iterations"):
+    with pytest.raises(ValueError, match="no range of cost in common"):
         compare_groups(read_groups([str(late), str(gvm)]))
 
 

@@ -274,6 +274,14 @@ def test_the_summary_counts_the_pilot(run: Run) -> None:
     ]
 
 
+def test_a_run_that_was_not_evaluated_before_training_does_not_say_so(tmp_path: Path) -> None:
+    lines = [WHOLE[0] | {"eval": {}}, *WHOLE[1:]]
+    run = read_run(write_run(tmp_path, lines, manifest=job(evaluation={"beforeTraining": False})))
+    assert [row[1] for row in accuracy_table(run)] == ["after iteration 2", "30.0% ± 4.6"]
+    assert headline(run).startswith("Accuracy on held-out went from 30.0% after iteration 2 to 40.0% in 6 iterations")
+    assert write_plots(tmp_path)
+
+
 STREAM: dict[str, Any] = {
     "num_samples_pilot": 0,
     "num_samples_main": 128,

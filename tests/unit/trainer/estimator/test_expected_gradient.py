@@ -17,11 +17,12 @@ from drawn_samples import rollout_of
 from torch import Tensor
 from transformers import Qwen2Config, Qwen2ForCausalLM
 
+from gvm_api.cost import GPU_LIKE
 from gvm_api.spec import JobSpec
 from gvm_trainer.engine.gradients import score_batch
 from gvm_trainer.engine.policy_model import TokenLogprobs
 from gvm_trainer.engine.sketches import HeadSketch, SketchSum
-from gvm_trainer.estimator.baselines.base import Responses
+from gvm_trainer.estimator.baselines.base import Baseline, Responses
 from gvm_trainer.estimator.baselines.token import TokenFit, fit_token
 from gvm_trainer.estimator.baselines.weighted import Moments, WeightedFit, fit_weighted
 from gvm_trainer.estimator.choice import estimator_of, loss_of
@@ -88,7 +89,7 @@ def job(**algorithm: object) -> JobSpec:
 
 def each_alone(spec: JobSpec, fit: object, *, temperature: float = 1.0, rate: float = 0.3) -> list[TrainingSample]:
     """Every response as the only sample of the prompt, with its probability as its weight."""
-    estimator, samples = estimator_of(spec), []
+    estimator, samples = estimator_of(spec, prices=GPU_LIKE), []
     estimator.baseline.fit = fit
     for tokens, mask, reward, own in zip(TOKENS, MASKS, REWARDS, logprobs(temperature), strict=True):
         outcome = "accepted" if reward > 0.6 else "rejected"
@@ -124,6 +125,17 @@ def test_with_any_fit_one_sample_follows_the_expected_reward(
     spec = job(baseline=baseline, loss=loss)
     samples = each_alone(spec, FITS[baseline] if is_fitted else None, temperature=temperature)
     assert_same(estimate(spec, samples, policy(temperature)), truth(temperature))
+
+
+@pytest.mark.parametrize("baseline", FITS)
+def test_a_baseline_that_shrinks_for_its_price_follows_it_too(baseline: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Responses have the mean of their random factor, which test_thinning.py shows to be 1."""
+    monkeypatch.setattr(Baseline, "factor", lambda *_: 1.0)
+    whole = job(baseline=baseline)
+    priced = whole.model_copy(update={"allocation": whole.allocation.model_copy(update={"cost": "total"})})
+    shrunk, unshrunk = (each_alone(spec, FITS[baseline]) for spec in (priced, whole))
+    assert estimate(priced, shrunk[:1], policy()).norm() != estimate(whole, unshrunk[:1], policy()).norm()
+    assert_same(estimate(priced, shrunk, policy()), truth())
 
 
 @pytest.mark.parametrize(("rate", "spread"), [(0.3, 0.21), (0.001, 7 / 64), (1.0, 7 / 64)])
