@@ -14,6 +14,7 @@ import sys
 from pathlib import Path
 
 from benchmarks.chaos.campaign import Campaign, Record
+from benchmarks.chaos.jobs import SCHEDULES
 from benchmarks.chaos.page import log_file, replace_record, write_table
 from benchmarks.chaos.warm import fork_python_modules
 
@@ -23,6 +24,7 @@ def main() -> None:
     parser.add_argument("--points", type=int, help="total number of points; default 100, with --vllm 10")
     parser.add_argument("--seed", type=int, default=0)
     parser.add_argument("--run", type=int, help="only repeat this run, and replace its stored result")
+    parser.add_argument("--schedules", nargs="+", choices=SCHEDULES, default=SCHEDULES, help="jobs; default all")
     parser.add_argument("--vllm", action="store_true")
     parser.add_argument("--folder", type=Path, help="directory for runs; default runs/chaos or runs/chaos-vllm")
     options = parser.parse_args()
@@ -38,6 +40,7 @@ def main() -> None:
         on_vllm=options.vllm,
         iterations=8 if options.vllm else 14,
         points_per_run=3 if options.vllm else 8,
+        schedules=options.schedules,
     )
     if options.run is not None:
         record = campaign.disturb(options.run)

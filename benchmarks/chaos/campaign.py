@@ -4,7 +4,7 @@ import itertools
 import json
 import shutil
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -34,6 +34,8 @@ class Campaign:
     on_vllm: bool = False
     iterations: int = 14
     points_per_run: int = 8
+    schedules: Sequence[str] = SCHEDULES
+    """The jobs that new runs take in turn. A run that is repeated keeps its own."""
 
     def records(self) -> list[Record]:
         """Entries of all calls so far."""
@@ -58,7 +60,8 @@ class Campaign:
 
         Its directory is kept if there are faults.
         """
-        schedule = SCHEDULES[number % len(SCHEDULES)]
+        recorded = {record["run"]: record["schedule"] for record in self.records() if record["seed"] == self.seed}
+        schedule = recorded.get(number, self.schedules[number % len(self.schedules)])
         if points is None:
             seed, ranks = self.seed * 10**6 + number, num_ranks(schedule)
             points = draw_points(seed, schedule=schedule, num_ranks=ranks, num_points=self.points_per_run)

@@ -28,6 +28,18 @@ _SCHEDULES: dict[str, Spec] = {
         "allocation": {"policy": "gvm_paper", "schedule": "two_stage", "samplesPerPrompt": 4, "pilotSamples": 2},
         "learner": {"zeroStage": 0},
     },
+    # As `gvm init` writes it: the run decides how much it reads and replays.
+    "total_cost": {
+        "algorithm": {"name": "raftpp", "promptsPerIteration": 64},
+        "allocation": {"policy": "gvm", "cost": "total", "samplesPerPrompt": 0.5},
+        "learner": {"zeroStage": 0},
+    },
+    # A baseline that is fitted on earlier iterations, and skips rejected responses at random.
+    "fitted_baseline": {
+        "algorithm": {"name": "grpo", "baseline": "weighted", "promptsPerIteration": 64},
+        "allocation": {"policy": "gvm", "cost": "total", "samplesPerPrompt": 0.5},
+        "learner": {"zeroStage": 0},
+    },
 }
 SCHEDULES = tuple(_SCHEDULES)
 

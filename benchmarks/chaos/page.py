@@ -2,6 +2,7 @@
 
 import json
 import re
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 from statistics import median
@@ -54,7 +55,8 @@ def tables(records: Sequence[Record]) -> str:
     head = ["hit", *SIGNALS, *stages, "seconds until the next iteration: median, longest"]
     seeds = ", ".join(map(str, sorted({record["seed"] for record in records})))
     counts = f"{len(hits)} points in {len(records)} runs (seed {seeds}), {len(blows)} signals"
-    return f"\n{counts}; runs with a fault: {wrong}.\n\n{_table(head, rows)}\n"
+    jobs = ", ".join(f"{num} {job}" for job, num in Counter(record["schedule"] for record in records).items())
+    return f"\n{counts}; runs with a fault: {wrong}.\nRuns by job: {jobs}.\n\n{_table(head, rows)}\n"
 
 
 def _order(stage: str) -> int:
