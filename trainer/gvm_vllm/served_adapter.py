@@ -98,7 +98,7 @@ class ServedAdapter:
             layer, _, kind = name.rpartition(".")
             if parts := manager.packed_modules.get(layer):
                 sizes = manager.modules[layer].base_layer.output_sizes
-                pieces = matrix.split(sizes) if kind == "lora_B" else [matrix] * len(parts)
+                pieces = matrix.split_with_sizes(sizes) if kind == "lora_B" else [matrix] * len(parts)
                 yield from ((f"{part}.{kind}", piece) for part, piece in zip(parts, pieces, strict=True))
             else:
                 yield name, matrix
