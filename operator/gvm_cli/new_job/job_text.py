@@ -87,7 +87,7 @@ spec:
     type: {reward}                      # math | exact | regex | python{pattern}
   algorithm:
     name: raftpp                    # raft | raftpp | grpo | dr_grpo | rloo | maxrl
-    # baseline: weighted            # for grpo, dr_grpo and rloo: cheaper than groups
+    # baseline: weighted            # lets grpo, dr_grpo and rloo work without groups
     maxIterations: {90 if gpus else 20}
     promptsPerIteration: {num_prompts}       # considered per iteration; many get no sample{num_updates}
   allocation:
