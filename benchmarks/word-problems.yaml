@@ -9,7 +9,7 @@ spec:
     path: HuggingFaceTB/SmolLM2-360M-Instruct
     revision: a10cc1512eabd3dde888204e902eca88bddb4951
     dtype: float32
-    lora: {}                                # so that two runs fit into 24 GiB
+    lora: {}                                # a run then takes 10 to 12 GiB
   dataset:
     path: runs/data/train.jsonl
     idField: id
@@ -28,18 +28,19 @@ spec:
     policy: uniform
     samplesPerPrompt: 1
   rollout:
-    maxResponseTokens: 128
+    maxResponseTokens: 64
+    engineArgs: {block-size: 32}            # with the CPU default of 128, no two samples would share a prefill
     env:
     - {name: OMP_NUM_THREADS, value: "1"}
-    - {name: VLLM_CPU_KVCACHE_SPACE, value: "3"}
+    - {name: VLLM_CPU_KVCACHE_SPACE, value: "2"}
   learner:
-    learningRate: 4.0e-4
+    learningRate: 6.0e-4
     microBatchTokens: 1024
     env:
     - {name: OMP_NUM_THREADS, value: "1"}
   evaluation:
     everyIterations: 4
     datasets:
-    - {name: heldout, path: runs/data/eval.jsonl, idField: id, limit: 192, temperature: 1.0}
+    - {name: heldout, path: runs/data/eval.jsonl, idField: id, limit: 128, samples: 2, temperature: 1.0}
   storage:
-    checkpointEveryIterations: 1
+    checkpointEveryIterations: 8

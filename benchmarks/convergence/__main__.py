@@ -1,6 +1,6 @@
 """Compares allocation policies by their accuracy over generated tokens, over a GPU-like price and over time.
 
-    python -m benchmarks.convergence --study all --parallel 2      # repeat docs/convergence.md; takes 17 hours
+    python -m benchmarks.convergence --study all --data FOLDER --parallel 2   # repeat docs/convergence.md; 20 hours
     python -m benchmarks.convergence --study sorting --reuse --variant short:algorithm.replay.maxAge=8
     python -m benchmarks.convergence --job job.yaml --designs gvm uniform-1 uniform-4 first_accept-replay
 
@@ -34,14 +34,14 @@ def num_runs(name: str, study: Study, *, reuse: bool) -> int:
     scores = reusable_scores(name, study) if reuse else {}
     per_design = len(study.tuning.learning_rates) * len(study.tuning.seeds) if study.tuning else 0
     missing = [trial for trial in study.trials(scores) if not (reuse and published_run(name, study, trial))]
-    return per_design * (len(study.designs) - len(scores.keys() & study.designs)) + len(missing)
+    return per_design * len(study.tuned - scores.keys()) + len(missing)
 
 
 def measure(name: str, study: Study, options: argparse.Namespace, progress: Progress) -> tuple[Scores, Results]:
     """Tune the learning rates, then run every design with every seed."""
     folder = options.folder / name
     scores = reusable_scores(name, study) if options.reuse else {}
-    untuned = [design for design in study.designs if design not in scores]
+    untuned = [design for design in study.tuned if design not in scores]
     scores |= tune(study, untuned, folder, options.parallel, progress)
     trials = study.trials(scores)
     records = {trial: record for trial in trials if options.reuse and (record := published_run(name, study, trial))}
@@ -99,8 +99,9 @@ def main(arguments: Sequence[str] | None = None) -> None:
     options = new_parser(__doc__).parse_args(arguments)
     try:
         studies = chosen_studies(options)
-        link_data(options.data, studies.values())
-        total = sum(num_runs(name, study, reuse=options.reuse) for name, study in studies.items())
+        missing = {name: num_runs(name, study, reuse=options.reuse) for name, study in studies.items()}
+        link_data(options.data, [study for name, study in studies.items() if missing[name]])
+        total = sum(missing.values())
         with tqdm(total=total, unit="run", smoothing=0, disable=not total) as progress:
             for name, study in studies.items():
                 report(name, study, options, progress)

@@ -6,7 +6,6 @@ from pathlib import Path
 from typing import Any
 
 from benchmarks.convergence.designs import DEFAULT_BASELINES, usual_designs
-from benchmarks.convergence.published import is_published
 from benchmarks.convergence.studies import Study, Tuning, load_studies
 from benchmarks.job_files import parse_settings
 
@@ -49,7 +48,7 @@ def new_parser(description: str | None) -> argparse.ArgumentParser:
     add("--json", action="store_true", help="print one JSON object per study")
 
     add, names = parser.add_argument_group("the studies of docs/convergence.md").add_argument, [*load_studies(), "all"]
-    add("--study", nargs="+", choices=names, metavar="NAME", help=f"{', '.join(names)} (those with records)")
+    add("--study", nargs="+", choices=names, metavar="NAME", help=", ".join(names))
     add("--reuse", action="store_true", help="use the records in benchmarks/results, and run only what they lack")
     add("--publish", action="store_true", help="write the records of new runs to benchmarks/results")
 
@@ -88,7 +87,7 @@ def chosen_studies(options: argparse.Namespace) -> dict[str, Study]:
     if given := [f"--{name.replace('_', '-')}" for name in _JOB_DEFAULTS if name in options]:
         raise ValueError(f"a study has its own {', '.join(given)}; leave that out, or use --job instead of --study")
     studies = load_studies()
-    names = [name for name in studies if is_published(name)] if "all" in options.study else options.study
+    names = list(studies) if "all" in options.study else options.study
     return {name: _narrowed(studies[name], options, list(studies[name].designs)) for name in names}
 
 

@@ -79,11 +79,6 @@ class Record:
         return run_dir
 
 
-def is_published(name: str) -> bool:
-    """Whether a study has records."""
-    return _file(name).exists()
-
-
 def published_scores(name: str) -> Scores:
     """The scores of a study's tuning. Empty if it has none."""
     return dict(_read(name)[0])

@@ -51,19 +51,23 @@ def read_metrics(run_dir: Path) -> list[dict[str, Any]]:
 
 
 def curve_of(metrics: Sequence[Mapping[str, Any]]) -> Curve:
-    """The curve of the first evaluation set in these lines of metrics.jsonl."""
+    """The curve of the first evaluation set in these lines of metrics.jsonl. It starts with NaN if the run does."""
     seconds, points = 0.0, []
     for line in metrics:
         if line["iteration"]:
             stages = line.get("seconds")
             seconds += stages["total"] - stages["evaluate"] - stages["checkpoint"] if stages else np.nan
-        if line.get("eval"):
-            first, *_ = line["eval"].values()
-            greedy = line["eval"].get(GREEDY, {}).get("accuracy", np.nan)
-            points.append(
-                (first["accuracy"], line.get("tokens_total") or 0, seconds, line["step"], _price(line), greedy)
-            )
+        accuracies = {name: score["accuracy"] for name, score in (line.get("eval") or {}).items()}
+        if accuracies or not line["iteration"]:
+            first, greedy = next(iter(accuracies.values()), np.nan), accuracies.get(GREEDY, np.nan)
+            points.append((first, line.get("tokens_total") or 0, seconds, line["step"], _price(line), greedy))
     return Curve(*np.array(points, dtype=float).T)
+
+
+def late_accept_rate(run_dir: Path) -> float:
+    """The mean acceptance rate of a run's samples in the second half of its iterations."""
+    _, *trained = read_metrics(run_dir)
+    return float(np.mean([line["accept_rate"] for line in trained[len(trained) // 2 :]]))
 
 
 def _price(line: Mapping[str, Any]) -> float:
@@ -112,7 +116,12 @@ Results = dict[str, Result]
 
 
 def by_design(curves: Mapping[Trial, Curve]) -> Results:
-    """Group runs, keeping their order."""
+    """Group runs, keeping their order. Those that did not evaluate the initial model start like one that did."""
+    first = next(np.array(curve) for curve in curves.values() if np.isfinite(curve.accuracy[0]))
+    curves = {
+        trial: Curve(*np.c_[first[:, 0], np.array(curve)[:, 1:]]) if np.isnan(curve.accuracy[0]) else curve
+        for trial, curve in curves.items()
+    }
     rates = {trial.design: trial.learning_rate for trial in curves}
     return {
         design: Result(rate, [curve for trial, curve in curves.items() if trial.design == design])

@@ -1,6 +1,7 @@
 """Runs the trials of a study, each in a process of its own. A second call continues where the first one stopped."""
 
 import json
+import shutil
 import statistics
 import subprocess
 import sys
@@ -9,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 from typing import NoReturn, TypeAlias
 
-from benchmarks.convergence.results import read_curve
+from benchmarks.convergence.results import late_accept_rate, read_curve
 from benchmarks.convergence.studies import DATA, Scores, Study, Trial
 from benchmarks.job_files import read_job
 from tqdm import tqdm
@@ -77,7 +78,10 @@ def tune(study: Study, designs: Sequence[str], folder: Path, parallel: int, prog
     rates, seeds = study.tuning.learning_rates, study.tuning.seeds
     trials = [Trial(design, seed, rate) for seed in seeds for design in designs for rate in rates]
     run_dirs = run_trials(study.for_tuning(study.tuning), trials, folder / "tuning", parallel, progress)
-    final = {trial: read_curve(run_dir).accuracy[-1] for trial, run_dir in run_dirs.items()}
+    final = {
+        trial: late_accept_rate(run_dir) if study.tuning.by == "training" else read_curve(run_dir).accuracy[-1]
+        for trial, run_dir in run_dirs.items()
+    }
     return {
         design: {rate: statistics.fmean(final[Trial(design, seed, rate)] for seed in seeds) for rate in rates}
         for design in designs
@@ -104,5 +108,8 @@ def _run(run_dir: Path, *, lab: bool) -> None:
         code = subprocess.run(command, check=False, stdout=log, stderr=log).returncode
     if code:
         raise ChildProcessError(f"{run_dir.name} exited with code {code}; see {log.name}, then repeat the command")
+    for checkpoint in run_dir.glob("checkpoints/iteration-*"):  # gigabytes per run; the final model stays
+        shutil.rmtree(checkpoint)
     curve = read_curve(run_dir)
-    tqdm.write(f"{run_dir.name}: {curve.accuracy[-1]:.3f} after {curve.tokens[-1]:,.0f} tokens", file=sys.stderr)
+    if len(curve.accuracy) > 1:
+        tqdm.write(f"{run_dir.name}: {curve.accuracy[-1]:.3f} after {curve.tokens[-1]:,.0f} tokens", file=sys.stderr)

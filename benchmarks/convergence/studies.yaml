@@ -264,7 +264,7 @@ cost-arithmetic: &cost
     evaluation.everyIterations: 4
     storage.checkpointEveryIterations: 12
     allocation.cost: total
-    allocation.prices: {prefilled: 0.62, trained: 3.1}
+    allocation.prices: &gpu-like {prefilled: 0.62, trained: 3.1}
   designs: &raftpp-by-cost
     gvm: {}
     uniform-1: &one-each
@@ -294,7 +294,16 @@ cost-nine:
     grpo-4-quarter: {<<: *groups-of-4, learner.learningRate: 5.0e-5}
   comparisons: [[gvm, uniform-1], [gvm, uniform-replay], [gvm-weighted, grpo-4-quarter], [gvm-token, grpo-4-quarter]]
 
-cost-sorting: {<<: *cost, job: examples/sorting.yaml}
+cost-sorting:
+  <<: *cost
+  job: examples/sorting.yaml
+  designs:
+    <<: *raftpp-by-cost
+    gvm-weighted: {algorithm.name: grpo, algorithm.baseline: weighted, learner.learningRate: 1.0e-4}
+    gvm-token: {algorithm.name: grpo, algorithm.baseline: token, learner.learningRate: 1.0e-4}
+    grpo-4: {<<: *groups-of-4, learner.learningRate: 1.0e-4}
+  comparisons: [[gvm, uniform-1], [gvm, uniform-replay], [gvm-weighted, grpo-4], [gvm-token, grpo-4]]
+
 cost-countdown: {<<: *cost, job: examples/countdown.yaml}
 cost-calculator: &calculator
   <<: *cost
@@ -309,47 +318,22 @@ cost-calculator-same-rate:
   tuning: null
   designs: {gvm: {}, uniform-replay: *with-replay}
 
-# A pretrained model; these need --data. The first two show whether it learns, and can tell designs apart at all.
-pretrained-check: &pretrained
+# A pretrained model; these need --data.
+pretrained:
   job: benchmarks/word-problems.yaml
-  seeds: [299]
+  seeds: [300, 301, 302]
   greedy: true
-  settings:
-    <<: &resumable {<<: *priced, algorithm.maxIterations: 8, storage.checkpointEveryIterations: 1}
-    evaluation.everyIterations: 8
+  start: [gvm-weighted, 300]
+  settings: {allocation.cost: total, allocation.prices: *gpu-like}
+  tuning: {learning_rates: [6.0e-4, 1.2e-3], seeds: [298], iterations: 8, by: training, lab: false, designs: [grpo-4]}
   designs:
     gvm: &chosen {algorithm.promptsPerIteration: 256, allocation.policy: gvm, allocation.samplesPerPrompt: 0.25}
-    uniform-1: {}
-
-pretrained-doubled:
-  <<: *pretrained
-  seeds: [295, 296, 297]
-  designs: {twice-the-samples: {algorithm.promptsPerIteration: 128}, uniform-1: {}}
-
-pretrained:
-  <<: *pretrained
-  seeds: [300, 301, 302, 303, 304]
-  settings: *resumable
-  tuning: &pretrained-tuning {learning_rates: [2.0e-4, 4.0e-4, 8.0e-4], seeds: [298], iterations: 3, lab: false}
-  designs:
-    gvm: *chosen
-    uniform-1: {}
-    uniform-4: &width-4 {algorithm.promptsPerIteration: 16, allocation.samplesPerPrompt: 4}
-    uniform-8: &width-8 {algorithm.promptsPerIteration: 8, allocation.samplesPerPrompt: 8}
-    uniform-replay: {algorithm.replay.responsesPerIteration: 16}
-    gvm-paper: &paper-8
-      algorithm.promptsPerIteration: 8
-      allocation: {<<: *paper, samplesPerPrompt: 8, pilotSamples: 4, gradNorm: {parameters: adapter}}
-
-pretrained-grpo:
-  <<: *pretrained
-  seeds: [300, 301, 302, 303, 304]
-  settings: *resumable
-  tuning: *pretrained-tuning
-  designs:
+    uniform-8: {algorithm.promptsPerIteration: 8, allocation.samplesPerPrompt: 8, evaluation.everyIterations: 8}
     gvm-weighted: {<<: *chosen, algorithm.name: grpo, algorithm.baseline: weighted}
-    gvm-token: {<<: *chosen, algorithm.name: grpo, algorithm.baseline: token}
-    uniform-weighted: {algorithm.name: grpo, algorithm.baseline: weighted}
-    grpo-4: {<<: *width-4, algorithm.name: grpo}
-    grpo-8: {<<: *width-8, algorithm.name: grpo}
-    gvm-paper: {<<: *paper-8, algorithm.name: grpo}
+    grpo-4:
+      algorithm.name: grpo
+      algorithm.promptsPerIteration: 16
+      allocation.samplesPerPrompt: 4
+      learner.microBatchTokens: 512         # it trains on more tokens, and would need more memory
+      evaluation.everyIterations: 8
+  comparisons: [[gvm, uniform-8], [gvm-weighted, grpo-4], [gvm, grpo-4]]

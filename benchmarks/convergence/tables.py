@@ -70,11 +70,12 @@ def time_table(results: Results) -> str:
 
 
 def tuning_table(scores: Scores, results: Results) -> str:
-    """Accuracy on the tuning set by learning rate, and the rate that each design was given."""
+    """Accuracy in the tuning runs by learning rate, and the rate that each design was given."""
     rates = sorted(next(iter(scores.values())))
     rows = [
         [design, *(f"{scores[design][rate]:.3f}".removeprefix("0") for rate in rates), _rate(result.learning_rate)]
         for design, result in results.items()
+        if design in scores
     ]
     return table(["design", *map(_rate, rates), "chosen"], rows)
 

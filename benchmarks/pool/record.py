@@ -23,6 +23,8 @@ from gvm_trainer.rewards.pattern import AnswerPattern
 
 JOB = Path(__file__).parents[1] / "word-problems.yaml"
 PROMPTS_PER_PART, SAMPLES_PER_PROMPT, NUM_DIRECTIONS = 40, 4, 2
+MAX_RESPONSE_TOKENS = 128
+"""Twice the job's, so that the pool shows what stopping long responses early can save."""
 _NUM_CALIBRATING = 16
 _IN_THIS_PROCESS = {
     "VLLM_ENABLE_V1_MULTIPROCESSING": "0",
@@ -45,7 +47,7 @@ def sample(spec: JobSpec, model: str, revision: str | None, prompts: Path, files
         model,
         revision=revision,
         dtype="float32",
-        max_model_len=spec.longest_sequence,
+        max_model_len=spec.dataset.max_prompt_tokens + MAX_RESPONSE_TOKENS,
         enforce_eager=True,
         enable_chunked_prefill=False,
         max_num_batched_tokens=8192,
@@ -55,7 +57,7 @@ def sample(spec: JobSpec, model: str, revision: str | None, prompts: Path, files
     for file in tqdm(files, desc="sampling"):
         numbers = range(int(file.stem) * PROMPTS_PER_PART, (int(file.stem) + 1) * PROMPTS_PER_PART)
         chats: list = [[system, {"role": "user", "content": rows[at]["prompt"]}] for at in numbers]  # type: ignore[type-arg]
-        limits = {"n": SAMPLES_PER_PROMPT, "max_tokens": spec.rollout.max_response_tokens}
+        limits = {"n": SAMPLES_PER_PROMPT, "max_tokens": MAX_RESPONSE_TOKENS}
         settings = [SamplingParams(**limits, seed=at * SAMPLES_PER_PROMPT) for at in numbers]
         lines = []
         for at, result in zip(numbers, engine.chat(chats, settings, use_tqdm=False), strict=True):

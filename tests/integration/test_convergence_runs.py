@@ -28,6 +28,7 @@ def test_a_call_tunes_and_runs_once_and_does_not_mistake_its_runs_for_others(
     first = capsys.readouterr()
     run_dir = tmp_path / "job-arithmetic/lab/tiny-lr0.0003-0"
     assert load_job(run_dir / "job.yaml").spec.learner.learning_rate == 3e-4
+    assert [each.name for each in (run_dir / "checkpoints").iterdir()] == ["final"]
     assert "tiny-lr0.0003-100:" in first.err
     assert "| seconds |" in first.out
 

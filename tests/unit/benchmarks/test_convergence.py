@@ -9,7 +9,7 @@ from benchmarks.convergence import published, tables
 from benchmarks.convergence.__main__ import main, num_runs
 from benchmarks.convergence.lucky_verifier import verify
 from benchmarks.convergence.options import chosen_studies, new_parser
-from benchmarks.convergence.results import Curve, Result, curve_of, read_curve
+from benchmarks.convergence.results import Curve, Result, by_design, curve_of, late_accept_rate, read_curve
 from benchmarks.convergence.studies import Trial, load_studies
 
 from gvm_api.load import validate_job
@@ -146,8 +146,28 @@ def test_tuning_sees_neither_the_held_out_prompts_nor_the_reported_seeds(name: s
     tuning = study.for_tuning(study.tuning)
     for trial in tuning.trials({}):
         spec = validate_job(tuning.manifest(trial)).spec
-        assert [Path(dataset.path).name for dataset in spec.evaluation.datasets] == ["tune.jsonl"]
+        expected = {"evaluation": ["tune.jsonl"], "training": []}[study.tuning.by]
+        assert [Path(dataset.path).name for dataset in spec.evaluation.datasets] == expected
         assert spec.algorithm.seed not in study.seeds
+
+
+def test_tuning_by_training_counts_the_second_half_of_the_iterations(tmp_path: Path) -> None:
+    lines = [{"iteration": 0}, *({"iteration": at, "accept_rate": at / 10} for at in range(1, 5))]
+    (tmp_path / "metrics.jsonl").write_text("\n".join(map(json.dumps, lines)))
+    assert late_accept_rate(tmp_path) == pytest.approx(0.35)
+
+
+def test_one_run_evaluates_the_initial_model_for_all() -> None:
+    study, curves = STUDIES["pretrained"], {}
+    for trial in study.trials({}):
+        is_evaluated = validate_job(study.manifest(trial)).spec.evaluation.before_training
+        before, after = ({"heldout": {"accuracy": each}, "greedy": {"accuracy": 2 * each}} for each in (0.1, 0.3))
+        lines = [{"iteration": 0, "step": 0, "eval": before if is_evaluated else {}}]
+        curves[trial] = curve_of([*lines, {"iteration": 1, "step": 2, "eval": after, "tokens_total": trial.seed}])
+    assert sum(np.isfinite(curve.accuracy[0]) for curve in curves.values()) == 1
+    for result in by_design(curves).values():
+        assert [curve.tokens.tolist() for curve in result.curves] == [[0, seed] for seed in study.seeds]
+        assert [*result.mean.accuracy, *result.mean.greedy] == pytest.approx([0.1, 0.3, 0.2, 0.6])
 
 
 def test_a_record_only_stands_for_the_job_that_it_ran() -> None:
@@ -179,6 +199,7 @@ def test_reused_records_start_no_run_and_show_no_times(tmp_path: Path, capsys: p
         ("--study sorting --seeds 10", r"\[10\] more than once"),
         ("--study sorting --iterations 2", "a study has its own --iterations"),
         ("--study sorting --lab --publish", "no --lab"),
+        ("--study pretrained --seeds 301", "only gvm-weighted with seed 300 evaluates the initial model"),
         ("--study pretrained --data nowhere", "nowhere/train.jsonl does not exist; give --data"),
         ("--job examples/skills.yaml --learning-rates 1e-4", "tune.jsonl does not exist"),
     ],

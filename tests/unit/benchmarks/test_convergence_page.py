@@ -19,7 +19,6 @@ from typer.testing import CliRunner
 from gvm_cli.main import app
 
 TEXT = SUMMARY.read_text()
-NOT_RUN = {"pretrained-doubled", "pretrained", "pretrained-grpo", "cost-countdown", "cost-sorting"}
 
 
 @pytest.fixture(autouse=True)
@@ -51,9 +50,8 @@ def compare(arguments: list[str], folder: Path) -> str:
 
 
 def test_every_study_has_a_table_and_every_record_belongs_to_a_study() -> None:
-    studies = {name: study for name, study in load_studies().items() if name not in NOT_RUN}
+    studies = load_studies()
     assert set(re.findall(r"<!-- (?:tokens|costs): (\S+) -->", FULL_TABLES.read_text())) == set(studies)
-    assert {file.stem for file in published.RECORDS.glob("*.jsonl")} & NOT_RUN == set()
     for name, study in studies.items():
         assert set(published.published_runs(name)) == {f"{each}-{n}" for each in study.designs for n in study.seeds}
 
