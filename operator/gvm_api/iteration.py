@@ -503,7 +503,7 @@ class IterationRecord(Synced, Resent, Updated, Replayed, Planned, Sampled, Place
     """Share of the iteration's generated tokens that produced no gradient, see `Work.without_gradient`."""
 
     decisions: dict[str, Decision] | None = None
-    """By lever, such as predictor, replay or baseline."""
+    """By lever, such as predictor, width, replay or baseline."""
 
     mirror: Mirror | None = None
     """Null unless the job has `storage.mirror`."""

@@ -7,7 +7,7 @@ CEILING = 8.0
 """An iteration never draws more than this multiple of its budget, whatever the results. This protects memory."""
 
 FEW = 0.5
-"""Up to this mean number of samples per considered prompt, one round of one sample is all that a prompt gets.
+"""Up to this mean number of samples per considered prompt, a prompt gets only one round, usually of one sample.
 
 There are then enough other prompts whose first sample is a better buy than another one of a prompt that has just
 failed, and an iteration waits for one response instead of five in a row. At 0.5 this trains at least as well per token

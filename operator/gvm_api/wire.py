@@ -185,6 +185,11 @@ class SampleCosts(Contract):
     rejected_share: Rate = 1.0
     """With a fitted baseline, the share of rejected responses that are trained on."""
 
+    width: Annotated[int, Field(ge=1, le=4096, exclude_if=lambda value: value == 1)] = 1
+    """Policy gvm gives each prompt that it samples this many samples at once, which share their prefill. That needs a
+    first round of otherwise one sample, and a budget for at most half of the prompts. maxSamples and the budget limit
+    it."""
+
 
 class RulesRequest(Mutation):
     """POST /v1/jobs/{job}/rules: get stopping rules for an iteration's prompts, with the sequential schedule."""

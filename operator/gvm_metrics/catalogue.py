@@ -291,7 +291,8 @@ LEARNER = (
         "gvm_lever_setting",
         "gauge",
         "1",
-        "What the run chose in the last iteration, by lever: predictor (prompts read) or replay (responses).",
+        "What the run chose in the last iteration, by lever: predictor (prompts read), width (samples per sampled "
+        "prompt) or replay (responses).",
         "lever",
     ),
     _job(

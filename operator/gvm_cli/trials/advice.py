@@ -34,7 +34,7 @@ def advise(job: GVMTrainingJob, probe: Probe) -> Advice:
         keeps_groups = found.breadth.high * found.ceiling.value < 1
     else:
         keeps_groups = algorithm.needs_groups and found.breadth.value <= 1
-    policy, per_prompt, why = _design(found, keeps_groups=keeps_groups)
+    policy, per_prompt, why = _design(found, keeps_groups=keeps_groups, is_raft=algorithm.family == "raft")
     num_samples, reasons = _num_samples(spec, probe), [why]
     wanted = max(algorithm.updates_per_iteration, round(num_samples / per_prompt))
     num_prompts = min(wanted, probe.num_training_prompts, MAX_PROMPTS)
@@ -65,12 +65,14 @@ def advise(job: GVMTrainingJob, probe: Probe) -> Advice:
     return Advice(settings=needed, reasons=[*reasons, *_obstacles(job, needed)])
 
 
-def _design(found: Forecast, *, keeps_groups: bool) -> tuple[str, float, str]:
+def _design(found: Forecast, *, keeps_groups: bool, is_raft: bool) -> tuple[str, float, str]:
     """Policy, samples per prompt, and the reason for them."""
     if keeps_groups:
         return "uniform", found.width, "groups cost no more than single samples here, so use them"
     if found.realised.low > 1:
         return "gvm", found.share, "the predictor finds the prompts that are worth a sample"
+    if found.breadth.value < 1 and is_raft:
+        return "gvm", 0.5, "prefill is a large part of the cost; a run lets samples share it as far as that pays"
     if found.ceiling.value < _WORTH_IT:
         return "uniform", 1, "the prompts are too alike for a choice among them to pay"
     return (

@@ -12,14 +12,18 @@ import numpy as np
 
 from gvm_api.cost import Prices
 from gvm_api.iteration import Decision
+from gvm_api.rounds import FEW
 from gvm_api.spec import BUILT_IN, JobSpec, PolicyFacts
 from gvm_api.spec.policies import estimator_kind
+from gvm_trainer.allocation.alikeness import alikeness
 from gvm_trainer.allocation.correction import Correction
 from gvm_trainer.allocation.feature_store import FeatureStore
+from gvm_trainer.allocation.market import Market
 from gvm_trainer.allocation.predictor import FORGETTING, FloatArray, Predictor
-from gvm_trainer.allocation.reading import Market, Reading, choose_reading
+from gvm_trainer.allocation.reading import Reading, choose_reading
 from gvm_trainer.allocation.saved_arrays import load_arrays, save_arrays
 from gvm_trainer.allocation.token_features import outlines, token_counts
+from gvm_trainer.allocation.width import choose_width
 from gvm_trainer.samples import Group, Prompt
 
 Read = Callable[[Sequence[Prompt]], Awaitable[np.ndarray]]
@@ -27,7 +31,9 @@ Read = Callable[[Sequence[Prompt]], Awaitable[np.ndarray]]
 
 _FEWEST_WATCHED = 32
 """Prompts are watched in batches of at least this many, because the first batch sets the scale of the features."""
-_FILE = "reading.safetensors"
+_GROUP = 4
+"""Samples in the first round of an algorithm that needs groups."""
+_FILE, _ALIKE_FILE = "reading.safetensors", "alikeness.safetensors"
 
 
 class Forecaster(Protocol):
@@ -36,8 +42,12 @@ class Forecaster(Protocol):
     async def predict(self, prompts: Sequence[Prompt], read: Read, iteration: int, /) -> FloatArray | None:
         """The rates, shape (m,). None before the first results."""
 
-    async def follow(self, sampled: Sequence[int], read: Read, /) -> Decision | None:
-        """Note the positions of the prompts that will be sampled, and say what was decided in this iteration."""
+    @property
+    def width(self) -> int:
+        """How many samples to ask for where the policy would draw a single one."""
+
+    async def follow(self, sampled: Sequence[int], read: Read, /) -> dict[str, Decision]:
+        """Note the positions of the prompts that will be sampled, and say what was decided, by lever."""
 
     def learn(self, groups: Sequence[Group]) -> str:
         """Learn from the results. Returns why a fit was given up; usually that is empty."""
@@ -52,6 +62,8 @@ class Forecaster(Protocol):
 class ReadsAll:
     """Reads every prompt in every iteration."""
 
+    width = 1
+
     def __init__(self) -> None:
         self._predictor, self._features = Predictor(), np.empty((0, 0))
         self.save, self.load = self._predictor.save, self._predictor.load
@@ -61,8 +73,9 @@ class ReadsAll:
         self._features = await read(prompts)
         return self._predictor.predict(self._features)
 
-    async def follow(self, _sampled: Sequence[int], _read: Read, /) -> None:
+    async def follow(self, _sampled: Sequence[int], _read: Read, /) -> dict[str, Decision]:
         """Nothing is left to read or to decide."""
+        return {}
 
     def learn(self, groups: Sequence[Group]) -> str:
         """See `Forecaster`."""
@@ -82,6 +95,7 @@ class _Iteration:
     by_tokens: FloatArray | None = None
     features: dict[int, np.ndarray] = field(default_factory=dict)
     num_reused: int = 0
+    width: Decision | None = None
     reading: Reading = field(default_factory=lambda: Reading(reason="there are no results to predict from yet"))
 
 
@@ -95,6 +109,8 @@ class ReadsWhatPays:
         self._store = FeatureStore()
         self._lengths: FloatArray = np.zeros((2, 2))
         """Discounted tokens and numbers (columns) of accepted and of rejected responses (rows)."""
+        self._alike: FloatArray = np.zeros(2)
+        """Discounted sum of the alikeness of accepted responses, and their number."""
         self._allowance = 0.0
         """Cost that has been put aside for watching, and not spent yet."""
         self._now: _Iteration | None = None
@@ -109,6 +125,7 @@ class ReadsWhatPays:
         if now.by_outline is None:
             return None
         now.by_tokens = self._tokens.corrected(now.by_outline, now.counts)
+        now.width = self._chosen_width(self._market(prompts, now.by_tokens))
         now.features = self._store.of([prompt.id for prompt in prompts], iteration=iteration)
         now.num_reused, now.reading = len(now.features), self._reading(self._market(prompts, now.by_tokens))
         if stride := now.reading.stride:
@@ -119,13 +136,19 @@ class ReadsWhatPays:
             rates[known] = self._hidden.corrected(rates[known], features)
         return rates
 
-    async def follow(self, sampled: Sequence[int], read: Read, /) -> Decision:
+    @property
+    def width(self) -> int:
+        """See `Forecaster`."""
+        decided = self._now.width if self._now else None
+        return int(decided.value or 1) if decided else 1
+
+    async def follow(self, sampled: Sequence[int], read: Read, /) -> dict[str, Decision]:
         """See `Forecaster`. Reads some of the sampled prompts, to find out how much hidden states would predict."""
         now = self._now
         assert now is not None, "predict comes first"
         if now.reading.watching and now.by_tokens is not None:
             await self._read(now, self._watched(now, sampled, self._market(now.prompts, now.by_tokens).cost), read)
-        return Decision(
+        reading = Decision(
             value=len(now.features) - now.num_reused,
             reason=now.reading.reason,
             measured={
@@ -135,6 +158,7 @@ class ReadsWhatPays:
                 "expected_saving": now.reading.saving,
             },
         )
+        return {"predictor": reading} | ({"width": now.width} if now.width else {})
 
     def learn(self, groups: Sequence[Group]) -> str:
         """See `Forecaster`."""
@@ -151,6 +175,8 @@ class ReadsWhatPays:
             self._hidden.observe(now.by_tokens[known], features, judged[known], accepted[known])
             faults.append(self._hidden.predictor.fault)
         self._lengths = FORGETTING * self._lengths + _lengths(groups)
+        num_accepted = sum(group.num_accepted for group in groups)
+        self._alike = FORGETTING * self._alike + num_accepted * np.array([alikeness(groups), 1.0])
         return max(faults)
 
     def save(self, directory: Path) -> None:
@@ -158,6 +184,7 @@ class ReadsWhatPays:
         for part in (self._outline, self._tokens, self._hidden, self._store):
             part.save(directory)
         save_arrays(directory / _FILE, lengths=self._lengths, allowance=np.array([self._allowance]))
+        save_arrays(directory / _ALIKE_FILE, alike=self._alike)
 
     def load(self, directory: Path) -> None:
         """See `Forecaster`."""
@@ -165,6 +192,14 @@ class ReadsWhatPays:
             part.load(directory)
         if found := load_arrays(directory / _FILE, "lengths", "allowance"):
             self._lengths, self._allowance = found["lengths"], float(found["allowance"][0])
+        self._alike = load_arrays(directory / _ALIKE_FILE, "alike").get("alike", self._alike)
+
+    def _chosen_width(self, market: Market) -> Decision | None:
+        """None unless a sampled prompt would get a single sample, of which only an accepted one is trained on."""
+        allocation, (alike, num_accepted) = self._spec.allocation, self._alike.tolist()
+        if allocation.policy != "gvm" or market.estimator != "raft" or market.num_samples > FEW * market.rates.size:
+            return None
+        return choose_width(market, self._spec, alike=alike / num_accepted if num_accepted else 1.0)
 
     def _reading(self, market: Market) -> Reading:
         policy = self._spec.allocation.policy
@@ -187,6 +222,7 @@ class ReadsWhatPays:
             estimator=estimator_kind(algorithm.family, fits_baseline=algorithm.fits_baseline),
             rejected_share=self._rejected_share() if algorithm.fits_baseline else 0.0,
             prices=self._prices,
+            width=_GROUP if algorithm.needs_groups else self.width,
         )
 
     def _watched(self, now: _Iteration, sampled: Sequence[int], iteration_cost: float) -> list[int]:

@@ -11,28 +11,10 @@ import numpy as np
 
 from gvm_api.cost import Prices
 from gvm_api.iteration import Decision
+from gvm_trainer.allocation.alikeness import alikeness, shared
 from gvm_trainer.samples import Group
 
-WORTH_IF_VARIED = 0.15
-"""Worth of a stored response relative to a new accepted one, if no two accepted responses are the same."""
-
 _WORTHWHILE = 1.02
-
-
-def alikeness(groups: Sequence[Group]) -> float:
-    """The chance that two accepted responses to the same prompt are the same, 0 to 1; 0 if none was accepted.
-
-    It is π(response)/p on average over accepted responses, so it needs no second sample. p is the prompt's estimate
-    together with its new results.
-    """
-    same, accepted = 0.0, 0.0
-    for group in groups:
-        before = 0.5 if np.isnan(group.accept_rate) else group.accept_rate
-        for rollout in group.rollouts:
-            if rollout.is_accepted:
-                same += float(np.exp(rollout.logprobs.sum(dtype=np.float64)))
-                accepted += (2.0 * before + group.num_accepted) / (2.0 + group.num_judged)
-    return min(same / accepted, 1.0) if accepted and np.isfinite(same) else 0.0
 
 
 def replay_size(
@@ -56,7 +38,7 @@ def replay_size(
         trained=trained_tokens,
     )
     alike = alikeness(groups)
-    worth = WORTH_IF_VARIED + (1.0 - WORTH_IF_VARIED) * alike
+    worth = shared(alike)
     relative_cost = prices.trained * stored_tokens * num_new / max(cost, 1.0)
     ratios = np.arange(most + 1) / num_new
     savings = (1.0 + worth * np.log1p(ratios)) / (1.0 + relative_cost * ratios)

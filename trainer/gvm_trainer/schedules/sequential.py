@@ -47,7 +47,8 @@ class Sequential(Schedule):
         with self.reporter.timed("plan"):
             answer = await self._rules(prompts, rates, iteration, policy_version)
         with self.reporter.timed("score") if forecaster else nullcontext():
-            decision = forecaster and await forecaster.follow(np.flatnonzero(answer.first_rounds).tolist(), self._read)
+            sampled = np.flatnonzero(answer.first_rounds).tolist()
+            decisions = await forecaster.follow(sampled, self._read) if forecaster else {}
         rules = [answer.rule(at) for at in range(len(prompts))]
         figures = PlanFigures(
             policy=answer.policy,
@@ -59,7 +60,7 @@ class Sequential(Schedule):
             prior=answer.prior,
             prior_strength=answer.prior_strength,
             tokens_predicted=self._tokens_read,
-            decisions={"predictor": decision} if decision else {},
+            decisions=decisions,
         )
         return SamplingPlan(
             iteration=iteration,
@@ -103,6 +104,7 @@ class Sequential(Schedule):
             trained=prices.of(trained=1, prefilled=is_scored),
             prompt_tokens=tuple(len(prompt.token_ids) for prompt in prompts),
             rejected_share=self.rejected_share(),
+            width=self._forecaster.width if self._forecaster else 1,
         )
 
     async def _rules(

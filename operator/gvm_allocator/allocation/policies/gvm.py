@@ -47,9 +47,11 @@ class Gvm(Policy):
         mean_size = block.asked / float(block.cost.sum())
         estimator = estimator_kind(block.family, fits_baseline=block.fits_baseline)
         first_round = first_size(estimator, mean_size, block.allocation)
-        has_one_round = first_round == 1 and mean_size <= FEW
+        width = _width(block) if first_round == 1 else 1  # a group is chosen like the single sample that it replaces
+        has_one_round = first_round == 1 and mean_size / width <= FEW
+        width = width if has_one_round else 1
         looks = (1,) if has_one_round else growing(first_round, block.cap(first_round))
-        lengths = _costs(block, estimator, first_round)
+        lengths = _costs(block, estimator, first_round * width)
 
         def worth_of(part: slice | IntArray, *, noise: float) -> Worth:
             a, b = block.a[part], block.b[part]
@@ -58,13 +60,13 @@ class Gvm(Policy):
                 return settled_worth(a, b, lengths.of(part), cap=looks[-1], rejected_share=share)
             return worth(a, b, lengths.of(part), np.full(a.size, noise), family=block.family, looks=looks)
 
-        for_pairs = _for_pairs(block, first_round, has_one_round=has_one_round)
+        for_pairs = _for_pairs(block, first_round * width, has_one_round=has_one_round)
         shown = 0.0 if block.noise is None else block.noise
         for noise in dict.fromkeys((shown, max(shown, LEAST_NOISE))):
             priced = solve(
                 partial(worth_of, noise=noise),
                 block.cost,
-                block.budget - for_pairs,
+                block.budget / width - for_pairs,
                 first_round=first_round,
                 has_one_round=has_one_round,
                 exploration=block.allocation.exploration,
@@ -89,15 +91,22 @@ class Gvm(Policy):
                 looks=looks,
                 generator=block.generator(_COMPARING),
             )
+        spent = width * float((block.cost * priced.sizes).sum())
         return Decision(
-            first_rounds=first_rounds,
+            first_rounds=first_rounds * width,
             limits=priced.limits,
             looks=() if block.fits_baseline else looks[1:],
             price=priced.price,
             is_explored=priced.is_explored,
-            bound="" if priced.is_met else _what_bounds(block, looks[-1], float((block.cost * priced.sizes).sum())),
+            bound="" if priced.is_met else _what_bounds(block, looks[-1] * width, spent),
             noise=noise,
         )
+
+
+def _width(block: Block) -> int:
+    """The width that was asked for, as far as maxSamples and the budget allow."""
+    asked = 1 if block.costs is None else block.costs.width
+    return max(1, min(asked, block.allocation.max_samples, int(block.budget / float(block.cost.mean()))))
 
 
 def _costs(block: Block, estimator: EstimatorKind, first_round: int) -> Lengths:

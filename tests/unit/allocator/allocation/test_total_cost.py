@@ -69,6 +69,20 @@ def test_with_costs_the_same_budget_buys_as_much_for_less() -> None:
     assert thrifty @ lengths / thrifty.sum() < 100
 
 
+@pytest.mark.parametrize(("most", "size"), [(64, 4), (3, 3)])
+def test_a_width_gives_fewer_prompts_one_larger_round_for_the_same_budget(most, size) -> None:
+    costs = SampleCosts(prefilled=0.62, trained=3.1, prompt_tokens=(60,) * M, width=4)
+    rules = rules_of(allocator_with(max_samples=most), costs=costs)
+    assert set(rules.first_rounds) == set(rules.expected_sizes) == {0, size}
+    assert not any(rules.limits)
+    assert sum(rules.first_rounds) == pytest.approx(M / 4, rel=0.1)
+
+
+def test_a_group_is_no_larger_than_the_budget() -> None:
+    costs = SampleCosts(prefilled=0.62, trained=3.1, prompt_tokens=(60,) * M, width=64)
+    assert max(rules_of(allocator_with(exploration=0), budget=4, costs=costs).first_rounds) == 4
+
+
 def test_costs_and_sources_must_describe_every_prompt() -> None:
     with pytest.raises(ValueError, match=r"costs\.promptTokens has 0 entries for 2000 prompts"):
         rules_of(allocator_with(), costs=SampleCosts(prefilled=1, trained=1, prompt_tokens=()))

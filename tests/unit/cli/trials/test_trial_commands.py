@@ -168,6 +168,7 @@ PAPER = GROUPS | {"spec/allocation": {"policy": "gvm_paper", "schedule": "two_st
         (GRPO, probe_of(), ("gvm", 0.25, 2048, True)),
         (GRPO | {"spec/algorithm/weights": "token_mean"}, probe_of(), ("gvm", 0.25, 2048, True)),
         (GRPO, probe_of(ceiling=1.05, realised=0.9), ("uniform", 1, 512, True)),
+        (GROUPS, probe_of(breadth=0.98, ceiling=1.05, realised=0.9), ("gvm", 0.5, 1024, False)),
         (GRPO, probe_of(breadth=0.8), ("uniform", 8, 64, False)),
         (GROUPS, probe_of(breadth=0.8, ceiling=1.05, realised=0.9), ("uniform", 8, 64, False)),
     ],

@@ -17,7 +17,8 @@ from gvm_api.spec import JobSpec
 from gvm_cli.simulation.allocator import InMemoryAllocator
 from gvm_trainer.allocation.correction import Correction, Evidence
 from gvm_trainer.allocation.forecasts import ReadsWhatPays
-from gvm_trainer.allocation.reading import GLANCING, WATCHING, Market, best_stride, choose_reading
+from gvm_trainer.allocation.market import Market
+from gvm_trainer.allocation.reading import GLANCING, WATCHING, best_stride, choose_reading
 from gvm_trainer.samples import Prompt
 from gvm_trainer.schedules.base import outcomes
 from gvm_trainer.schedules.requests import Requests
@@ -25,18 +26,18 @@ from gvm_trainer.schedules.sequential import ruled
 
 CHEAP, DEAR = Prices(prefilled=0.05, trained=0.4), Prices(prefilled=2.0, trained=0.4)
 NUM_CONSIDERED, RESPONSE_TOKENS = 512, 40
-SPEC = JobSpec.model_validate(
-    {
-        "model": {"path": "m"},
-        "dataset": {"path": "d"},
-        "algorithm": {"promptsPerIteration": NUM_CONSIDERED},
-        "allocation": {"cost": "total", "samplesPerPrompt": 0.25, "measureVariance": False},
-    }
-)
 RESPONSES = {
-    is_accepted: rollout_of("accepted" if is_accepted else "rejected", token_ids=[7] * RESPONSE_TOKENS)
+    is_accepted: rollout_of(
+        "accepted" if is_accepted else "rejected", token_ids=[7] * RESPONSE_TOKENS, logprobs=[-1.0] * RESPONSE_TOKENS
+    )
     for is_accepted in (True, False)
 }
+
+
+def job(**allocation):
+    allocation = {"cost": "total", "samplesPerPrompt": 0.25, "measureVariance": False, "maxSamples": 1} | allocation
+    parts = {"algorithm": {"promptsPerIteration": NUM_CONSIDERED}, "rollout": {"engineArgs": {"block-size": 8}}}
+    return JobSpec.model_validate({"model": {"path": "m"}, "dataset": {"path": "d"}, "allocation": allocation, **parts})
 
 
 @dataclass
@@ -47,6 +48,7 @@ class Run:
     by_hidden: float = 0.0
     by_length: float = 0.0
     num_prompts: int = 10**9
+    spec: JobSpec = field(default_factory=job)
     iteration: int = 0
     tokens_read: list[int] = field(default_factory=list)
     costs: list[float] = field(default_factory=list)
@@ -55,8 +57,8 @@ class Run:
 
     def __post_init__(self):
         self.forecaster, self.allocator = (
-            ReadsWhatPays(SPEC, self.prices, lambda: 0.0),
-            InMemoryAllocator(SPEC.allocation),
+            ReadsWhatPays(self.spec, self.prices, lambda: 0.0),
+            InMemoryAllocator(self.spec.allocation),
         )
 
     def iterate(self, times=1):
@@ -77,16 +79,20 @@ class Run:
         self.tokens_read.append(0)
         predicted = await self.forecaster.predict(prompts, self.read, self.iteration)
         self.rates = () if predicted is None else tuple(predicted.tolist())
-        requests = Requests(SPEC, self.iteration, self.iteration - 1)
+        requests = Requests(self.spec, self.iteration, self.iteration - 1)
         costs = wire.SampleCosts(
-            prefilled=self.prices.prefilled, trained=self.prices.trained, prompt_tokens=lengths.tolist()
+            prefilled=self.prices.prefilled,
+            trained=self.prices.trained,
+            prompt_tokens=lengths.tolist(),
+            width=self.forecaster.width,
         )
         ids = [prompt.id for prompt in prompts]
         rules = self.allocator.rules(
             requests.rules(ids, seed=0, predicted_rates=self.rates, response_tokens=RESPONSE_TOKENS, costs=costs)
         )
         sampled = np.flatnonzero(rules.first_rounds)
-        decision = await self.forecaster.follow(sampled.tolist(), self.read)
+        self.decisions = await self.forecaster.follow(sampled.tolist(), self.read)
+        self.sizes = set(rules.first_rounds)
         is_accepted = np.random.default_rng((self.iteration, 1)).random(NUM_CONSIDERED) < truth
         groups = [
             replace(group, rollouts=(RESPONSES[bool(is_accepted[at])],) * rules.first_rounds[at])
@@ -99,7 +105,7 @@ class Run:
         self.costs.append(cost[sampled].sum() + self.prices.of(prefilled=self.tokens_read[-1]))
         self.benefits.append(benefit[sampled].sum())
         self.benefits_of_any.append(benefit.sum() / cost.sum())
-        return decision
+        return self.decisions["predictor"]
 
     async def read(self, prompts):
         self.tokens_read[-1] += sum(len(prompt.token_ids) for prompt in prompts)
@@ -158,11 +164,29 @@ def test_a_resumed_run_reads_and_predicts_the_same(tmp_path, prices) -> None:
     through, resumed = (Run(prices, by_hidden=3.0, num_prompts=3 * NUM_CONSIDERED) for _ in range(2))
     resumed.iterate(4)
     resumed.forecaster.save(tmp_path)
-    resumed.forecaster = ReadsWhatPays(SPEC, prices, lambda: 0.0)
+    resumed.forecaster = ReadsWhatPays(job(), prices, lambda: 0.0)
     resumed.forecaster.load(tmp_path)
     assert resumed.iterate(2) == through.iterate(6)
     assert (resumed.rates, resumed.tokens_read) == (through.rates, through.tokens_read)
     assert sum(through.tokens_read[:4]) > 0
+
+
+def test_dear_prefill_is_shared_from_the_second_iteration_and_after_resuming(tmp_path) -> None:
+    run = Run(DEAR, spec=job(maxSamples=64))
+    run.iterate()
+    assert (run.sizes, "width" in run.decisions) == ({0, 1}, False)
+    run.forecaster.save(tmp_path)
+    run.forecaster = ReadsWhatPays(run.spec, DEAR, lambda: 0.0)
+    run.forecaster.load(tmp_path)
+    run.iterate()
+    assert run.sizes == {0, run.decisions["width"].value} == {0, 4}
+
+
+@pytest.mark.parametrize("allocation", [{"policy": "first_accept"}, {"samplesPerPrompt": 1}])
+def test_no_width_is_chosen_for_another_policy_or_for_several_rounds(allocation) -> None:
+    run = Run(DEAR, spec=job(maxSamples=64, **allocation))
+    run.iterate(2)
+    assert (run.forecaster.width, "width" in run.decisions) == (1, False)
 
 
 def test_hidden_states_that_are_no_numbers_leave_the_other_predictions_and_are_named() -> None:

@@ -5,7 +5,8 @@ import pytest
 from drawn_samples import rollout_of
 
 from gvm_api.cost import GPU_LIKE, Prices
-from gvm_trainer.allocation.replay_size import alikeness, replay_size
+from gvm_trainer.allocation.alikeness import alikeness
+from gvm_trainer.allocation.replay_size import replay_size
 from gvm_trainer.samples import Group, Prompt
 
 ON_A_CPU = Prices(prefilled=0.13, trained=0.39)

@@ -1,0 +1,85 @@
+"""What samples of an iteration's prompts cost and are worth, as the learner sees it before it asks for rules. Pure."""
+
+from dataclasses import dataclass, replace
+
+import numpy as np
+
+from gvm_api.cost import Prices
+from gvm_api.rounds import FEW
+from gvm_api.spec.policies import REJECTED_NOISE, EstimatorKind
+from gvm_trainer.allocation.predictor import FloatArray
+
+STRENGTH = 2.0
+"""Number of samples that a prediction counts for."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Market:
+    """An iteration's m prompts, as far as they are known without reading them."""
+
+    rates: FloatArray
+    """Predicted acceptance rates, shape (m,)."""
+    prompt_tokens: FloatArray
+    """Shape (m,)."""
+    accepted_tokens: float
+    """Mean length of an accepted response."""
+    rejected_tokens: float
+    num_samples: float
+    """The iteration's budget."""
+    estimator: EstimatorKind
+    rejected_share: float
+    """With a fitted baseline, the share of rejected responses that are trained on. With RAFT 0."""
+    prices: Prices
+    width: int = 1
+    """Samples in a prompt's first round, which share its prefill."""
+
+    def sample_cost(self, rates: FloatArray, prompt_tokens: FloatArray) -> FloatArray:
+        """Expected total cost of a sample. The arguments are broadcast together."""
+        p, q, size = rates, 1.0 - rates, self.width
+        accepted, rejected = p * (prompt_tokens + self.accepted_tokens), q * (prompt_tokens + self.rejected_tokens)
+        if self.estimator == "rloo":
+            trained = (1.0 - p**size - q**size) * (accepted + rejected)
+        else:
+            trained = accepted + self.rejected_share * rejected
+        generated = p * self.accepted_tokens + q * self.rejected_tokens
+        return generated + self.prices.prefilled * prompt_tokens / size + self.prices.trained * trained
+
+    def benefit(self, rates: FloatArray) -> FloatArray:
+        """Of a first sample, as the allocator values it: a mean around the predicted rates."""
+        a, b = STRENGTH * rates, STRENGTH * (1.0 - rates)
+        solved = 1.0 if self.estimator == "rloo" else self.rejected_share / REJECTED_NOISE
+        return a * b * (b + 1.0 + solved * (a + 1.0))
+
+    @property
+    def cost(self) -> float:
+        """Of the iteration's samples, if prompts were chosen at random."""
+        return self.num_samples * float(self.sample_cost(self.rates, self.prompt_tokens).mean())
+
+    def chosen(self) -> "Market":
+        """The market of m typical sampled prompts: each is in it about as often as the allocator would choose it."""
+        rates, m = np.clip(self.rates, 0.01, 0.99), self.rates.size
+        worth = self.benefit(rates) / self.sample_cost(rates, self.prompt_tokens)
+        taken = np.cumsum(taken_at_a_price(worth, np.full(m, 1.0 / m), chosen=self.share_chosen))
+        some = np.searchsorted(taken, taken[-1] * (np.arange(m) + 0.5) / m)
+        return replace(self, rates=rates[some], prompt_tokens=self.prompt_tokens[some])
+
+    @property
+    def share_chosen(self) -> float:
+        """Of the prompts. Beyond a half, the budget goes into further rounds."""
+        return min(self.num_samples / self.width / self.rates.size, FEW)
+
+
+def taken_at_a_price(worth: FloatArray, shares: FloatArray, *, chosen: float) -> FloatArray:
+    """How much of each kind of prompt the allocator samples, if that is to add up to `chosen`.
+
+    Args:
+        worth: benefit per cost of each kind.
+        shares: of the kinds among all prompts.
+    """
+    squares = worth**2 / (worth**2).mean()
+    low, high = 1e-7, 1e7
+    for _ in range(16):
+        middle = np.sqrt(low * high)
+        taken: FloatArray = shares * -np.expm1(-middle * squares)
+        low, high = (middle, high) if taken.sum() < chosen else (low, middle)
+    return taken

@@ -1,0 +1,86 @@
+"""Decides how many samples a prompt gets where one would do, so that they share its prefill. Pure.
+
+A second sample of a prompt needs no prefill, but teaches less than the first of another prompt: RAFT averages a
+prompt's accepted responses, and they have part of their gradient in common. The width with the most squared signal per
+noise and total cost wins. That is 1 unless prompts are long in comparison with responses.
+"""
+
+from dataclasses import replace
+from math import comb
+
+import numpy as np
+
+from gvm_api.iteration import Decision
+from gvm_api.spec import JobSpec
+from gvm_api.spec.roles import RolloutSpec
+from gvm_trainer.allocation.alikeness import shared
+from gvm_trainer.allocation.market import STRENGTH, Market
+from gvm_trainer.allocation.predictor import FloatArray
+
+_WIDTHS = {2: "two", 4: "four", 8: "eight"}
+"""With words, because a reason that changes only in its digits is not shown again."""
+_WORTHWHILE = 1.1
+"""Prompts also differ in what they teach, which the calculation leaves out, so a smaller gain is not believed."""
+_FEWEST_PROMPTS = 8
+"""Per update. With fewer, an update would often have no accepted response."""
+_MOSTLY = 0.5
+
+
+def choose_width(market: Market, spec: JobSpec, *, alike: float) -> Decision:
+    """The width with which the iteration learns most per cost.
+
+    Args:
+        market: at width 1.
+        alike: the chance that two accepted responses to a prompt are the same.
+    """
+    most = min(spec.allocation.max_samples, market.num_samples / spec.algorithm.updates_per_iteration / _FEWEST_PROMPTS)
+    if not (widths := [each for each in _WIDTHS if each <= most]):
+        return Decision(value=1, reason="maxSamples or the size of an update leaves no room for groups")
+    market = market.chosen()
+    saving, width = max((_saving(market, each, alike), each) for each in widths)
+    if saving < _WORTHWHILE:
+        saving, width, reason = 1.0, 1, "further prompts teach more than sharing a prefill would save"
+    elif _cached_share(market.prompt_tokens, spec.rollout) < _MOSTLY:
+        saving, width, reason = 1.0, 1, "the servers' prefix cache would keep too little of these prompts to share them"
+    else:
+        reason = f"a prefill for {_WIDTHS[width]} samples saves more than further prompts would teach"
+    return Decision(value=width, reason=reason, measured={"alike": alike, "expected_saving": saving})
+
+
+def _saving(market: Market, width: int, alike: float) -> float:
+    taught = information(market.rates, width, shared(alike)) / information(market.rates, 1, shared(alike))
+    # Groups give hard prompts more weight, which can look like a gain. The choice of prompts has that gain already.
+    return min(taught, 1.0) * market.cost / replace(market, width=width).cost
+
+
+def _cached_share(prompt_tokens: FloatArray, rollout: RolloutSpec) -> float:
+    """vLLM caches whole blocks, by default of 16 tokens on a GPU and of 128 on a CPU."""
+    args = {name: str(value).lower() for name, value in rollout.engine_args.items()}
+    if args.get("enable-prefix-caching") == "false" or args.get("no-enable-prefix-caching") == "true":
+        return 0.0
+    given = args.get("block-size", "")
+    block = max(int(given), 1) if given.isdecimal() else 16 if rollout.resources.num_gpus else 128
+    return float((prompt_tokens // block * block).sum() / prompt_tokens.sum())
+
+
+def information(rates: FloatArray, width: int, common: float) -> float:
+    """Squared signal per noise and sample, if each prompt's accepted responses among `width` are averaged.
+
+    With k ≥ 1 accepted, the signal is q and the noise q² + σ²/k, in units of ‖δ‖².
+
+    Args:
+        rates: predictions between 0 and 1, around which the true rates vary, shape (m,).
+        common: the share of an accepted response's squared gradient that is the prompt's mean q², and not σ².
+    """
+    a, b = STRENGTH * rates, STRENGTH * (1.0 - rates)
+
+    def mean(of_p: int, of_q: int) -> float:
+        """E p^of_p·q^of_q over all prompts."""
+        above = [a + step for step in range(of_p)] + [b + step for step in range(of_q)]
+        return float((np.prod(above, axis=0) / np.prod(STRENGTH + np.arange(of_p + of_q))).mean())
+
+    variance = mean(1, 2) / mean(1, 0) * (1.0 / common - 1.0)
+    ways = {k: comb(width, k) for k in range(1, width + 1)}
+    signal = sum(num * mean(k, width - k + 1) for k, num in ways.items())
+    noise = sum(num * (mean(k, width - k + 2) + mean(k, width - k) * variance / k) for k, num in ways.items())
+    return signal**2 / noise / width
