@@ -112,6 +112,8 @@ class Study(BaseModel, frozen=True, extra="forbid"):
             return str(error)
         if not spec.evaluation.datasets:
             return "spec.evaluation.datasets is empty; add the held-out prompts to compare on"
+        if not spec.evaluation.before_training:
+            return "spec.evaluation.beforeTraining is false, but curves start with the initial model; remove the field"
         return None
 
     def manifest(self, trial: Trial) -> dict[str, Any]:

@@ -195,6 +195,7 @@ def test_reused_records_start_no_run_and_show_no_times(tmp_path: Path, capsys: p
         ("--variant allocation.maxSamples=4", "has no name"),
         ("--variant mine:allocation={policy", "setting 'allocation="),
         ("--variant mine:evaluation.datasets=[]", "add the held-out prompts"),
+        ("--variant mine:evaluation.beforeTraining=false", "beforeTraining is false, but curves start"),
         ("--study sorting --designs gvm --variant greso:allocation.maxSamples=4", "already a design called greso"),
         ("--study sorting --seeds 10", r"\[10\] more than once"),
         ("--study sorting --iterations 2", "a study has its own --iterations"),
