@@ -11,6 +11,8 @@ from benchmarks.convergence.studies import Trial
 
 from gvm_api.load import load_job
 
+pytestmark = pytest.mark.slow
+
 TINY = "tiny:algorithm.promptsPerIteration=16;allocation.samplesPerPrompt=1;dataset.limit=32"
 
 

@@ -34,4 +34,5 @@ def test_only_slow_tests_and_those_for_gpus_are_left_out() -> None:
 
 @pytest.mark.parametrize("target", ["lint", *TARGETS])
 def test_continuous_integration_calls_it(target: str) -> None:
-    assert f"make {target}" in (ROOT / ".ci/run").read_text().splitlines()
+    in_the_background = r" &.*\n(\w+)=\$!\n(?s:.*)^wait \$\1"  # whose exit status counts only if it is waited for
+    assert re.search(rf"^make {target}(?:{in_the_background})?$", (ROOT / ".ci/run").read_text(), flags=re.MULTILINE)
