@@ -327,8 +327,17 @@ pretrained:
   settings: {allocation.cost: total, allocation.prices: *gpu-like}
   tuning: {learning_rates: [6.0e-4, 1.2e-3], seeds: [298], iterations: 8, by: training, lab: false, designs: [grpo-4]}
   designs:
-    gvm: &chosen {algorithm.promptsPerIteration: 256, allocation.policy: gvm, allocation.samplesPerPrompt: 0.25}
+    gvm:
+      <<: &chosen {algorithm.promptsPerIteration: 256, allocation.policy: gvm, allocation.samplesPerPrompt: 0.25}
+      learner.microBatchTokens: 512
+      evaluation.everyIterations: 8
     uniform-8: {algorithm.promptsPerIteration: 8, allocation.samplesPerPrompt: 8, evaluation.everyIterations: 8}
+    uniform-4-replay:
+      algorithm.promptsPerIteration: 16
+      algorithm.replay.responsesPerIteration: 8     # about as many as an iteration accepts
+      allocation.samplesPerPrompt: 4
+      learner.microBatchTokens: 512
+      evaluation.everyIterations: 8
     gvm-weighted: {<<: *chosen, algorithm.name: grpo, algorithm.baseline: weighted}
     grpo-4:
       algorithm.name: grpo
@@ -336,4 +345,4 @@ pretrained:
       allocation.samplesPerPrompt: 4
       learner.microBatchTokens: 512         # it trains on more tokens, and would need more memory
       evaluation.everyIterations: 8
-  comparisons: [[gvm, uniform-8], [gvm-weighted, grpo-4], [gvm, grpo-4]]
+  comparisons: [[gvm, uniform-8], [gvm, uniform-4-replay], [gvm-weighted, grpo-4], [gvm, grpo-4]]
