@@ -24,6 +24,7 @@ _WORTHWHILE = 1.1
 _FEWEST_PROMPTS = 8
 """Per update. With fewer, an update would often have no accepted response."""
 _MOSTLY = 0.5
+"""Least share of the prompts' tokens that the prefix cache must hold."""
 
 
 def choose_width(market: Market, spec: JobSpec, *, alike: float) -> Decision:
