@@ -23,16 +23,24 @@ from gvm_trainer.checkpoints import FORMAT
 pytestmark = pytest.mark.servers
 
 
-def resume(folder: Path, *, max_iterations: int) -> None:
-    file = folder / "job.yaml"
-    job = yaml.safe_load(file.read_text())
-    job["spec"]["algorithm"]["maxIterations"] = max_iterations
-    job["spec"]["learner"]["processesPerNode"] = 1  # the run of 0.1.0 had two
-    file.write_text(yaml.safe_dump(job))
-    command = [sys.executable, "-m", "gvm_cli.main", "run", "job.yaml", "--run-dir", "run"]
+@pytest.fixture(scope="module")
+def resumed(tmp_path_factory: pytest.TempPathFactory) -> dict[Path, Path]:
+    """By archive, a folder in which its run has done three more iterations."""
+    folders = {archive: unpack(archive, tmp_path_factory.mktemp("resumed")) for archive in ARCHIVES}
+    for folder in folders.values():
+        job = yaml.safe_load((folder / "job.yaml").read_text())
+        job["spec"]["algorithm"]["maxIterations"] = iterations_done(folder / "run") + 3
+        job["spec"]["learner"]["processesPerNode"] = 1  # the run of 0.1.0 had two
+        (folder / "job.yaml").write_text(yaml.safe_dump(job))
+    command = [sys.executable, Path(__file__).with_name("warm_program.py"), *folders.values()]
     variables = {**os.environ, "PYTHONPATH": os.pathsep.join([str(ROOT), *sys.path])}
-    done = subprocess.run(command, cwd=folder, env=variables, capture_output=True, text=True, timeout=900, check=False)
+    done = subprocess.run(command, env=variables, capture_output=True, text=True, timeout=900, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
+    return folders
+
+
+def iterations_done(run_dir: Path) -> int:
+    return int(max((run_dir / "checkpoints").iterdir()).name.removeprefix("iteration-"))
 
 
 def records(run_dir: Path) -> list[dict[str, Any]]:
@@ -54,15 +62,17 @@ def shape(checkpoint: Path) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("archive", ARCHIVES, ids=release_of)
-def test_a_run_of_an_earlier_release_is_resumed_and_finishes(archive: Path, tmp_path: Path) -> None:
-    run_dir = unpack(archive, tmp_path) / "run"
-    before = records(run_dir)
-    newest = max((run_dir / "checkpoints").iterdir())
-    done, used = int(newest.name.removeprefix("iteration-")), RunDirectory(run_dir).read_job().spec
+def test_a_run_of_an_earlier_release_is_resumed_and_finishes(
+    archive: Path, resumed: dict[Path, Path], tmp_path: Path
+) -> None:
+    left = unpack(archive, tmp_path) / "run"
+    before, done, used = records(left), iterations_done(left), RunDirectory(left).read_job().spec
+    newest = left / f"checkpoints/iteration-{done:06}"
     has_this_format = json.loads((newest / "loop.json").read_text()).get("format") == FORMAT
     recorded = shape(newest) if archive == NEWEST and has_this_format else None
-    resume(tmp_path, max_iterations=done + 3)
 
+    folder, run_dir = resumed[archive], resumed[archive] / "run"
+    assert (folder / "code.txt").read_text() == "0", (folder / "output.txt").read_text()
     after = records(run_dir)
     assert [line["iteration"] for line in after] == list(range(done + 4)), "each iteration stands once"
     assert after[:done] == before[:done]
