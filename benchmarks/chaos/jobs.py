@@ -34,6 +34,17 @@ _SCHEDULES: dict[str, Spec] = {
         "allocation": {"policy": "gvm", "cost": "total", "samplesPerPrompt": 0.5},
         "learner": {"zeroStage": 0},
     },
+    # The run decides to sample in groups. Not with vLLM, whose prefix cache holds no prompts as short as these.
+    "costly_prefill": {
+        "algorithm": {"name": "raftpp", "promptsPerIteration": 64},
+        "allocation": {
+            "policy": "gvm",
+            "cost": "total",
+            "samplesPerPrompt": 0.5,
+            "prices": {"prefilled": 20.0, "trained": 1.0},
+        },
+        "learner": {"zeroStage": 0},
+    },
     # A baseline that is fitted on earlier iterations, and skips rejected responses at random.
     "fitted_baseline": {
         "algorithm": {"name": "grpo", "baseline": "weighted", "promptsPerIteration": 64},
@@ -94,6 +105,7 @@ def _on_fast_servers(folder: Path) -> Spec:
         "reward": {"type": "regex", "pattern": "{answer}", "timeoutSeconds": 60},
         "rollout": {
             "maxResponseTokens": 8,
+            "engineArgs": {"block-size": 1},
             "podTemplate": {"spec": {"containers": [{"name": "vllm", "command": command}]}},
         },
         "evaluation": _evaluation(prompts),

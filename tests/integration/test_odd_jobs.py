@@ -1,7 +1,8 @@
 """Jobs at the edge of what makes sense run to their end, on the product's own loop, allocator and learner.
 
 One prompt only · prompts that are all alike · no sample accepted, in either schedule · every sample accepted ·
-a tokenizer without padding · control characters in ids and prompts · fitted baselines, also across a resume.
+a tokenizer without padding · control characters in ids and prompts · fitted baselines · groups that share a prefill.
+The last two also across a resume.
 """
 
 import json
@@ -27,7 +28,8 @@ CASES: dict[str, tuple[str, dict[str, dict[str, Any]], list[tuple[str, str]]]] =
     "all-accepted": ("sequential", {"reward": {"pattern": ""}}, []),
     "one-prompt-by-token": ("sequential", {"algorithm": ONE | TOKEN}, [("a", "1+2")]),
     "all-accepted-weighted": ("sequential", {"algorithm": WEIGHTED, "reward": {"pattern": ""}}, []),
-    "whole": ("sequential", {"algorithm": TOKEN | {"replay": {"responsesPerIteration": 4}}}, []),
+    "replaying": ("sequential", {"algorithm": TOKEN | {"replay": {"responsesPerIteration": 4}}}, []),
+    "groups": ("costly_prefill", {"algorithm": {"maxIterations": 3}}, []),
     "no-padding": ("sequential", {}, []),
     "control-characters": ("sequential", {}, [(f"{STRANGE}{i}", f"1+2{STRANGE}{i}") for i in range(16)]),
 }
@@ -55,14 +57,18 @@ def write_case(folder: Path, name: str) -> None:
     (folder / f"{name}.yaml").write_text(yaml.safe_dump(job))
 
 
-def write_resumed(folder: Path) -> None:
-    """The case `whole` once more, in two runs that share a directory."""
-    job = yaml.safe_load((folder / "whole.yaml").read_text())
-    (folder / "resumed-2.yaml").write_text(yaml.safe_dump(job))
-    job["spec"]["algorithm"]["maxIterations"] = 1
-    (folder / "resumed-1.yaml").write_text(yaml.safe_dump(job))
-    (folder / "resumed-1").mkdir()
-    (folder / "resumed-2").symlink_to("resumed-1")
+def write_resumed(folder: Path, name: str) -> None:
+    """A case once more, in two runs that share a directory. The second does the last iteration."""
+    job = yaml.safe_load((folder / f"{name}.yaml").read_text())
+    (folder / f"{name}-2.yaml").write_text(yaml.safe_dump(job))
+    job["spec"]["algorithm"]["maxIterations"] -= 1
+    (folder / f"{name}-1.yaml").write_text(yaml.safe_dump(job))
+    (folder / f"{name}-1").mkdir()
+    (folder / f"{name}-2").symlink_to(f"{name}-1")
+
+
+def final_weights(run_dir: Path) -> bytes:
+    return (run_dir / "checkpoints/final/model.safetensors").read_bytes()
 
 
 @pytest.fixture(scope="module")
@@ -75,7 +81,8 @@ def runs(folder: Path) -> dict[str, list[dict[str, Any]]]:
     """The lines of each case's metrics.jsonl."""
     for name in CASES:
         write_case(folder, name)
-    write_resumed(folder)
+    for name in ("replaying", "groups"):
+        write_resumed(folder, name)
     command = [sys.executable, str(ROOT / "tests/integration/lab_program.py"), str(folder)]
     variables = {**os.environ, "OMP_NUM_THREADS": "1", "PYTHONPATH": os.pathsep.join([str(ROOT), *sys.path])}
     done = subprocess.run(command, cwd=ROOT, env=variables, capture_output=True, text=True, timeout=600, check=True)
@@ -87,7 +94,7 @@ def runs(folder: Path) -> dict[str, list[dict[str, Any]]]:
 @pytest.mark.parametrize("name", CASES)
 def test_an_odd_job_runs_to_its_end(runs: dict[str, list[dict[str, Any]]], name: str) -> None:
     lines = runs[name]
-    assert [line["iteration"] for line in lines] == [0, 1, 2]
+    assert [line["iteration"] for line in lines] == list(range(4 if name == "groups" else 3))
     assert all(line["num_samples_main"] > 0 for line in lines[1:])
     if name.startswith("none-accepted"):
         assert [line["step"] for line in lines[1:]] == [0, 0], "there is nothing to train on"
@@ -100,6 +107,10 @@ def test_an_odd_job_runs_to_its_end(runs: dict[str, list[dict[str, Any]]], name:
 def test_a_run_with_a_fitted_baseline_and_replay_resumes_to_the_bit(
     folder: Path, runs: dict[str, list[dict[str, Any]]]
 ) -> None:
-    assert runs["whole"][2]["decisions"]["baseline"]["measured"]["explained_in_fit"] > 0
-    whole, resumed = (folder / name / "checkpoints/final/model.safetensors" for name in ("whole", "resumed-2"))
-    assert whole.read_bytes() == resumed.read_bytes()
+    assert runs["replaying"][2]["decisions"]["baseline"]["measured"]["explained_in_fit"] > 0
+    assert final_weights(folder / "replaying") == final_weights(folder / "replaying-2")
+
+
+def test_a_run_that_samples_in_groups_resumes_to_the_bit(folder: Path, runs: dict[str, list[dict[str, Any]]]) -> None:
+    assert [line["decisions"]["width"]["value"] for line in runs["groups"][2:]] == [2, 2]
+    assert final_weights(folder / "groups") == final_weights(folder / "groups-2")
