@@ -30,6 +30,7 @@ CASES: dict[str, tuple[str, dict[str, dict[str, Any]], list[tuple[str, str]]]] =
     "all-accepted-weighted": ("sequential", {"algorithm": WEIGHTED, "reward": {"pattern": ""}}, []),
     "replaying": ("sequential", {"algorithm": TOKEN | {"replay": {"responsesPerIteration": 4}}}, []),
     "groups": ("costly_prefill", {"algorithm": {"maxIterations": 3}}, []),
+    "groups-weighted": ("costly_prefill", {"algorithm": WEIGHTED | {"maxIterations": 3}}, []),
     "no-padding": ("sequential", {}, []),
     "control-characters": ("sequential", {}, [(f"{STRANGE}{i}", f"1+2{STRANGE}{i}") for i in range(16)]),
 }
@@ -81,7 +82,7 @@ def runs(folder: Path) -> dict[str, list[dict[str, Any]]]:
     """The lines of each case's metrics.jsonl."""
     for name in CASES:
         write_case(folder, name)
-    for name in ("replaying", "groups"):
+    for name in ("replaying", "groups", "groups-weighted"):
         write_resumed(folder, name)
     command = [sys.executable, str(ROOT / "tests/integration/lab_program.py"), str(folder)]
     variables = {**os.environ, "OMP_NUM_THREADS": "1", "PYTHONPATH": os.pathsep.join([str(ROOT), *sys.path])}
@@ -94,12 +95,12 @@ def runs(folder: Path) -> dict[str, list[dict[str, Any]]]:
 @pytest.mark.parametrize("name", CASES)
 def test_an_odd_job_runs_to_its_end(runs: dict[str, list[dict[str, Any]]], name: str) -> None:
     lines = runs[name]
-    assert [line["iteration"] for line in lines] == list(range(4 if name == "groups" else 3))
+    assert [line["iteration"] for line in lines] == list(range(4 if name.startswith("groups") else 3))
     assert all(line["num_samples_main"] > 0 for line in lines[1:])
     if name.startswith("none-accepted"):
         assert [line["step"] for line in lines[1:]] == [0, 0], "there is nothing to train on"
     if name.endswith(("token", "weighted")):
-        assert [line["decisions"]["baseline"]["value"] for line in lines[1:]] == ["rate", name.rpartition("-")[2]]
+        assert [line["decisions"]["baseline"]["value"] for line in lines[1:3]] == ["rate", name.rpartition("-")[2]]
     if name == "all-accepted":
         assert [line["accept_rate"] for line in lines[1:]] == [1.0, 1.0]
 
@@ -111,6 +112,7 @@ def test_a_run_with_a_fitted_baseline_and_replay_resumes_to_the_bit(
     assert final_weights(folder / "replaying") == final_weights(folder / "replaying-2")
 
 
-def test_a_run_that_samples_in_groups_resumes_to_the_bit(folder: Path, runs: dict[str, list[dict[str, Any]]]) -> None:
-    assert [line["decisions"]["width"]["value"] for line in runs["groups"][2:]] == [2, 2]
-    assert final_weights(folder / "groups") == final_weights(folder / "groups-2")
+@pytest.mark.parametrize("name", ["groups", "groups-weighted"])
+def test_a_run_that_samples_in_groups_resumes_to_the_bit(folder, runs, name) -> None:
+    assert [line["decisions"]["width"]["value"] for line in runs[name][2:]] == [2, 2]
+    assert final_weights(folder / name) == final_weights(folder / f"{name}-2")

@@ -230,6 +230,11 @@ class PlanFigures:
     decisions: dict[str, Decision] = field(default_factory=dict)
     """What was chosen for each lever of the plan, and why."""
 
+    @property
+    def width(self) -> int:
+        """How many samples were asked for in place of a single one, so that they share a prefill."""
+        return int(self.decisions["width"].value or 1) if "width" in self.decisions else 1
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class SampledBatch:

@@ -1,6 +1,7 @@
 """Training in one iteration: divides its prompts among the updates, on new rollouts and on stored ones."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 import numpy as np
 
@@ -47,7 +48,7 @@ class Updater:
         with self._reporter.timed("train"):
             decision = self._replay_size(groups)
             replayed = self._replayed(batch.iteration, groups, decision)
-            done = await self._updates(batch.iteration, groups, replayed)
+            done = await self._updates(batch.iteration, groups, replayed, batch.plan.width)
             sketches: Sketches = {}
             agreed = Agreement()
             for samples, stats in done:
@@ -124,13 +125,13 @@ class Updater:
         )
 
     async def _updates(
-        self, iteration: int, groups: Sequence[Group], replayed: Sequence[StoredResponse]
+        self, iteration: int, groups: Sequence[Group], replayed: Sequence[StoredResponse], width: int
     ) -> list[tuple[list[TrainingSample], UpdateStats]]:
         """One optimiser step for each mini-batch that has something to train on."""
         num, done = self._spec.algorithm.updates_per_iteration, []
         shares = (np.array_split(np.arange(len(each)), num) for each in (groups, replayed))
         for number, (new, stored) in enumerate(zip(*shares, strict=True)):
-            if samples := self._mini_batch([groups[i] for i in new], [replayed[i] for i in stored]):
+            if samples := self._mini_batch([groups[i] for i in new], [replayed[i] for i in stored], width):
                 position = (iteration - 1) * num + number
                 done.append((samples, await self._collective.call(self._collective.engine.update, samples, position)))
             self._reporter.fraction("train", (number + 1) / num)
@@ -141,11 +142,18 @@ class Updater:
             raise InvalidInputError(fault)
         return done
 
-    def _mini_batch(self, groups: Sequence[Group], stored: Sequence[StoredResponse]) -> list[TrainingSample]:
+    def _mini_batch(
+        self, groups: Sequence[Group], stored: Sequence[StoredResponse], width: int
+    ) -> list[TrainingSample]:
         estimator = self._estimator
         averaged = unfiltered(groups, estimator.advantage)
+        samples = training_samples(averaged, estimator)
+        if estimator.baseline is not None:
+            # A group stands for `width` prompts with a sample each. If it counted as one, the gradient would shrink
+            # with the width, and Adam, which remembers earlier gradients, would take smaller steps.
+            samples = [replace(sample, weight=width * sample.weight) for sample in samples]
         return with_replay(
-            training_samples(averaged, estimator),
+            samples,
             stored,
             num_prompts=len(averaged),
             response_length=estimator.response_length,

@@ -964,9 +964,9 @@ spec:
                   cost:
                     type: string
                     description: 'What policy gvm economises. generated: only the tokens of responses. total: also prefill
-                      and training, at `prices`. The predictor then reads only as many prompts as pay for it, samples of raft
-                      and raftpp share a prefill if that pays, and unless algorithm.replay.responsesPerIteration is set, responses
-                      are only replayed while that pays. The budget still counts samples or generated tokens.'
+                      and training, at `prices`. The predictor then reads only as many prompts as pay for it, samples share
+                      a prefill if that pays, and unless algorithm.replay.responsesPerIteration is set, responses are only
+                      replayed while that pays. The budget still counts samples or generated tokens.'
                     enum:
                     - generated
                     - total

@@ -79,9 +79,9 @@ class AllocationSpec(SpecPart):
 
     cost: Literal["generated", "total"] = "generated"
     """What policy gvm economises. generated: only the tokens of responses. total: also prefill and training, at
-    `prices`. The predictor then reads only as many prompts as pay for it, samples of raft and raftpp share a prefill if
-    that pays, and unless algorithm.replay.responsesPerIteration is set, responses are only replayed while that pays.
-    The budget still counts samples or generated tokens."""
+    `prices`. The predictor then reads only as many prompts as pay for it, samples share a prefill if that pays, and
+    unless algorithm.replay.responsesPerIteration is set, responses are only replayed while that pays. The budget still
+    counts samples or generated tokens."""
 
     prices: PricesSpec | None = Field(default=None, exclude_if=lambda value: value is None)
     """What tokens cost, for `cost: total` and for the cost that every run reports. Unset: calculated from the model's

@@ -6,9 +6,11 @@ from contextlib import nullcontext
 from types import SimpleNamespace
 from typing import Any, cast
 
+import numpy as np
 import pytest
 from drawn_samples import rollout_of
 
+from gvm_api.iteration import Decision
 from gvm_api.spec import JobSpec
 from gvm_trainer.engine.engine import UpdateStats
 from gvm_trainer.estimator.choice import estimator_of
@@ -24,7 +26,7 @@ def group(name: str, verdicts: str, *, filters: bool) -> Group:
         for index, verdict in enumerate(verdicts)
     )
     prompt = Prompt(id=name, text=name, token_ids=(1, 2), answer="")
-    return Group(prompt=prompt, rollouts=samples, needs_both_verdicts=filters)
+    return Group(prompt=prompt, rollouts=samples, needs_both_verdicts=filters, accept_rate=0.5)
 
 
 class Updates:
@@ -41,14 +43,23 @@ class Updates:
         assert position == 1, "the first iteration counts, although it made no update"
         self.batches.append(samples)
         means = dict.fromkeys(LossStats.__dataclass_fields__, 0.0)
-        return UpdateStats(loss=0.0, grad_norm=0.0, learning_rate=0.0, num_samples=len(samples), means=means)
+        return UpdateStats(
+            loss=0.0,
+            grad_norm=0.0,
+            learning_rate=0.0,
+            num_samples=len(samples),
+            means=means,
+            for_baseline=np.ones(len(samples)),
+        )
 
     def _score(self, sequences: Sequence[TokenSequence], *_: Any) -> tuple[list[SequenceScore], list[float]]:
         assert not self.batches, "old logprobs are those of before the first update"
         return [SequenceScore(logprobs=(-0.25, -0.25), grad_norm=None) for _ in sequences], []
 
 
-def trained_on(groups: Sequence[Group], stored: Sequence[Group] = (), **algorithm: Any) -> list[TrainingSample]:
+def trained_on(
+    groups: Sequence[Group], stored: Sequence[Group] = (), width: int = 1, **algorithm: Any
+) -> list[TrainingSample]:
     """The one mini-batch of an iteration."""
     updates = Updates()
     spec = JobSpec.model_validate(
@@ -62,7 +73,11 @@ def trained_on(groups: Sequence[Group], stored: Sequence[Group] = (), **algorith
                 "replay": {"responsesPerIteration": 8},
                 **algorithm,
             },
-            "allocation": {"policy": "dapo_filter", "samplesPerPrompt": 2, "groupSize": 2},
+            "allocation": {
+                "policy": "gvm" if "baseline" in algorithm else "dapo_filter",
+                "samplesPerPrompt": 2,
+                "groupSize": 2,
+            },
             "rollout": {"maxResponseTokens": 10},
         }
     )
@@ -71,9 +86,8 @@ def trained_on(groups: Sequence[Group], stored: Sequence[Group] = (), **algorith
         spec, estimator_of(spec), collective=cast(Any, updates), allocator=cast(Any, None), reporter=listener
     )
     updater.replay.add(1, stored)
-    batch = SampledBatch(
-        iteration=2, policy_version=1, groups=list(groups), plan=PlanFigures(policy="uniform"), sampling_seconds=1.0
-    )
+    plan = PlanFigures(policy="uniform", decisions={"width": Decision(value=width)})
+    batch = SampledBatch(iteration=2, policy_version=1, groups=list(groups), plan=plan, sampling_seconds=1.0)
     asyncio.run(updater.run(batch))
     return updates.batches[0] if updates.batches else []
 
@@ -99,6 +113,17 @@ def test_without_a_filter_all_are_averaged_over() -> None:
     stored = [group("stored", "+", filters=False)]
     expected = {"mixed": 1 / 50, "solved": 1 / 100, "stored": 1 / 50}
     assert weights(trained_on(groups, stored)) == pytest.approx(expected)
+
+
+def test_with_a_fitted_baseline_samples_count_the_same_whether_or_not_they_share_a_prefill() -> None:
+    def terms(verdicts, width):
+        groups = [group(str(at), each, filters=False) for at, each in enumerate(verdicts)]
+        samples = trained_on(groups, [group("stored", "+", filters=False)], width, name="rloo", baseline="weighted")
+        return [sample.weight * sample.advantages[0] for sample in samples]
+
+    expected = np.array([8 / 9, -1 / 9, -1 / 9, 8 / 9, 1]) / 50  # the first baseline is 1/9
+    assert terms("+--+", 1) == pytest.approx(expected)
+    assert terms(["+--+", "", "", ""], 4) == pytest.approx(expected)
 
 
 def test_a_mini_batch_of_which_nothing_is_left_is_no_update() -> None:

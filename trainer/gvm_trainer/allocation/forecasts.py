@@ -195,9 +195,9 @@ class ReadsWhatPays:
         self._alike = load_arrays(directory / _ALIKE_FILE, "alike").get("alike", self._alike)
 
     def _chosen_width(self, market: Market) -> Decision | None:
-        """None unless a sampled prompt would get a single sample, of which only an accepted one is trained on."""
+        """None unless a sampled prompt would get a single sample."""
         allocation, (alike, num_accepted) = self._spec.allocation, self._alike.tolist()
-        if allocation.policy != "gvm" or market.estimator != "raft" or market.num_samples > FEW * market.rates.size:
+        if allocation.policy != "gvm" or market.estimator == "rloo" or market.num_samples > FEW * market.rates.size:
             return None
         return choose_width(market, self._spec, alike=alike / num_accepted if num_accepted else 1.0)
 

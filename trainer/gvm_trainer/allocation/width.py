@@ -1,8 +1,8 @@
 """Decides how many samples a prompt gets where one would do, so that they share its prefill. Pure.
 
-A second sample of a prompt needs no prefill, but teaches less than the first of another prompt: RAFT averages a
-prompt's accepted responses, and they have part of their gradient in common. The width with the most squared signal per
-noise and total cost wins. That is 1 unless prompts are long in comparison with responses.
+A second sample of a prompt needs no prefill, but teaches less than the first of another prompt, because a prompt's
+accepted responses have part of their gradient in common. The width with the most squared signal per noise and total
+cost wins. That is 1 unless prompts are long in comparison with responses.
 """
 
 from dataclasses import replace
@@ -12,6 +12,7 @@ import numpy as np
 
 from gvm_api.iteration import Decision
 from gvm_api.spec import JobSpec
+from gvm_api.spec.policies import EstimatorKind
 from gvm_api.spec.roles import RolloutSpec
 from gvm_trainer.allocation.alikeness import shared
 from gvm_trainer.allocation.market import STRENGTH, Market
@@ -49,9 +50,9 @@ def choose_width(market: Market, spec: JobSpec, *, alike: float) -> Decision:
 
 
 def _saving(market: Market, width: int, alike: float) -> float:
-    taught = information(market.rates, width, shared(alike)) / information(market.rates, 1, shared(alike))
+    grouped, single = (information(market.rates, each, shared(alike), market.estimator) for each in (width, 1))
     # Groups give hard prompts more weight, which can look like a gain. The choice of prompts has that gain already.
-    return min(taught, 1.0) * market.cost / replace(market, width=width).cost
+    return min(grouped / single, 1.0) * market.cost / replace(market, width=width).cost
 
 
 def _cached_share(prompt_tokens: FloatArray, rollout: RolloutSpec) -> float:
@@ -64,10 +65,11 @@ def _cached_share(prompt_tokens: FloatArray, rollout: RolloutSpec) -> float:
     return float((prompt_tokens // block * block).sum() / prompt_tokens.sum())
 
 
-def information(rates: FloatArray, width: int, common: float) -> float:
-    """Squared signal per noise and sample, if each prompt's accepted responses among `width` are averaged.
+def information(rates: FloatArray, width: int, common: float, estimator: EstimatorKind) -> float:
+    """Squared signal per noise and sample, if each prompt gets `width` samples.
 
-    With k ≥ 1 accepted, the signal is q and the noise q² + σ²/k, in units of ‖δ‖².
+    The mean of k ≥ 1 accepted responses has the signal q and the noise q² + σ²/k, in units of ‖δ‖². RAFT takes that
+    mean, and a fitted baseline k times it. The noise that the baseline itself removes is left out.
 
     Args:
         rates: predictions between 0 and 1, around which the true rates vary, shape (m,).
@@ -81,7 +83,9 @@ def information(rates: FloatArray, width: int, common: float) -> float:
         return float((np.prod(above, axis=0) / np.prod(STRENGTH + np.arange(of_p + of_q))).mean())
 
     variance = mean(1, 2) / mean(1, 0) * (1.0 / common - 1.0)
-    ways = {k: comb(width, k) for k in range(1, width + 1)}
-    signal = sum(num * mean(k, width - k + 1) for k, num in ways.items())
-    noise = sum(num * (mean(k, width - k + 2) + mean(k, width - k) * variance / k) for k, num in ways.items())
+    signal = noise = 0.0
+    for k in range(1, width + 1):
+        weight = 1 if estimator == "raft" else k
+        signal += comb(width, k) * weight * mean(k, width - k + 1)
+        noise += comb(width, k) * weight**2 * (mean(k, width - k + 2) + mean(k, width - k) * variance / k)
     return signal**2 / noise / width

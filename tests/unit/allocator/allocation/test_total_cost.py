@@ -70,9 +70,10 @@ def test_with_costs_the_same_budget_buys_as_much_for_less() -> None:
 
 
 @pytest.mark.parametrize(("most", "size"), [(64, 4), (3, 3)])
-def test_a_width_gives_fewer_prompts_one_larger_round_for_the_same_budget(most, size) -> None:
+@pytest.mark.parametrize("estimator", [{}, {"family": "rloo", "fits_baseline": True}], ids=["raft", "baseline"])
+def test_a_width_gives_fewer_prompts_one_larger_round_for_the_same_budget(most, size, estimator) -> None:
     costs = SampleCosts(prefilled=0.62, trained=3.1, prompt_tokens=(60,) * M, width=4)
-    rules = rules_of(allocator_with(max_samples=most), costs=costs)
+    rules = rules_of(allocator_with(max_samples=most), costs=costs, **estimator)
     assert set(rules.first_rounds) == set(rules.expected_sizes) == {0, size}
     assert not any(rules.limits)
     assert sum(rules.first_rounds) == pytest.approx(M / 4, rel=0.1)

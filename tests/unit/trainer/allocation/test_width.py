@@ -13,28 +13,29 @@ SMALL_BLOCKS = {"block-size": 32}
 
 @pytest.mark.parametrize("width", [1, 2, 8])
 @pytest.mark.parametrize("common", [0.15, 1.0])
-def test_information_is_that_of_averaged_accepted_responses(width, common) -> None:
+@pytest.mark.parametrize("estimator", ["raft", "baseline"])
+def test_information_is_that_of_simulated_gradients(width, common, estimator) -> None:
     draw, predicted = np.random.default_rng(0), np.array([0.1, 0.6])
     rates = np.tile(predicted, 200_000)
     p = draw.beta(STRENGTH * rates, STRENGTH * (1 - rates))
     is_accepted = draw.random((width, p.size)) < p
     spread = np.sqrt(np.average((1 - p) ** 2, weights=p) * (1 / common - 1))
     scores = 1 - p + spread * draw.choice([-1, 1], is_accepted.shape)
-    counts = np.maximum(is_accepted.sum(axis=0), 1)
+    counts = np.maximum(is_accepted.sum(axis=0), 1) if estimator == "raft" else width
     gradients = (is_accepted * scores).sum(axis=0) / counts
     drawn = gradients.mean() ** 2 / (gradients**2).mean() / width
-    assert information(predicted, width, common) == pytest.approx(drawn, rel=0.04)
+    assert information(predicted, width, common, estimator) == pytest.approx(drawn, rel=0.04)
 
 
-def chosen(*, rate=0.1, prompt=60, response=50, alike=0.0, most=64, num_samples=256, engine=SMALL_BLOCKS):
+def chosen(*, rate=0.1, prompt=60, response=50, alike=0.0, most=64, num_samples=256, engine=SMALL_BLOCKS, kept=0.0):
     market = Market(
         rates=np.full(1024, rate),
         prompt_tokens=np.resize(prompt, 1024).astype(float),
         accepted_tokens=response,
         rejected_tokens=response,
         num_samples=num_samples,
-        estimator="raft",
-        rejected_share=0.0,
+        estimator="baseline" if kept else "raft",
+        rejected_share=kept,
         prices=GPU_LIKE,
     )
     parts = {"algorithm": {"updatesPerIteration": 4}, "allocation": {"maxSamples": most}}
@@ -47,6 +48,10 @@ def test_short_varied_responses_share_a_prefill_and_the_saving_is_no_more_than_t
     assert decision.value == 4
     sample = 50 + 0.1 * 3.1 * 110
     assert 1.1 < decision.measured["expected_saving"] <= (sample + 0.62 * 60) / (sample + 0.62 * 60 / 4)
+
+
+def test_a_fitted_baseline_has_groups_unless_training_on_rejected_responses_is_most_of_the_cost() -> None:
+    assert (chosen(kept=0.02).value, chosen(kept=1.0).value) == (4, 1)
 
 
 @pytest.mark.parametrize(
