@@ -66,6 +66,7 @@ def job_text(model: str, dataset: str, config: str, plan: DataPlan, *, reward: s
   rollout:
     replicas: 1                     # vLLM servers
     maxResponseTokens: {response_tokens}
+    engineArgs: {{block-size: 32}}    # lets the samples of short prompts share a prefill
   learner:
     learningRate: 1.0e-5
     adamEpsilon: 1.0e-15            # the default of 1e-8 is close to the gradients
