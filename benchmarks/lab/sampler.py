@@ -65,7 +65,12 @@ class Sampler:
         going, cache = torch.arange(len(rows)), None
         for step in range(max_tokens):
             output = self.model(
-                input_ids=ids, attention_mask=mask, position_ids=positions, past_key_values=cache, use_cache=True
+                input_ids=ids,
+                attention_mask=mask,
+                position_ids=positions,
+                past_key_values=cache,
+                use_cache=True,
+                logits_to_keep=1,
             )
             cache = output.past_key_values
             logits = output.logits[:, -1].float()

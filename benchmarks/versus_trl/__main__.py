@@ -11,7 +11,8 @@ the job file as it is, and Dr. GRPO with as many samples per prompt as TRL. Thei
 Ratios are TRL's cost divided by ours: smallest, median and largest of neighbouring repetitions, or of seeds. On a busy
 machine, processor time is more reliable than the clock. `--iterations 0` skips the runs.
 
-With `--job examples/calculator.yaml` both train with the job's tools, and only whole runs are compared.
+With `--job examples/calculator.yaml` both train with the job's tools. With tools or an adapter, only whole runs are
+compared.
 """
 
 import argparse
@@ -34,6 +35,7 @@ def main() -> None:
     parser.add_argument("--repeats", type=int, default=5, help="of an iteration's updates on the same samples")
     parser.add_argument("--iterations", type=int, default=16, help="of whole runs; 0 leaves them out")
     parser.add_argument("--every", type=int, default=2, help="iterations between evaluations")
+    parser.add_argument("--micro-batches", type=int, default=1, help="of TRL in each update of a whole run")
     parser.add_argument("--seeds", type=int, nargs="+", default=[0])
     parser.add_argument("--folder", type=Path, default=Path("runs/versus_trl"), help="where the runs are kept")
     parser.add_argument("--json", action="store_true", help="print one JSON object")
@@ -41,7 +43,7 @@ def main() -> None:
     options.folder.mkdir(parents=True, exist_ok=True)
     job = yaml.safe_load(options.job.read_text())
     result: dict[str, Any] = {"benchmark": "versus_trl", "trl": version("trl")}
-    if "environment" not in job["spec"]:
+    if "environment" not in job["spec"] and "lora" not in job["spec"]["model"]:
         file = written(dr_grpo(job, options.samples), options.folder / "updates.yaml", 0, options)
         result["updates"] = compare_updates(options, file)
     if options.iterations:

@@ -55,7 +55,7 @@ def compare_runs(options: argparse.Namespace, job: dict[str, Any]) -> dict[str, 
 def trl_run(options: argparse.Namespace, file: Path) -> tuple[list[Times], Curve]:
     """Duration of each iteration of TRL, and its curve. Neither includes evaluations."""
     arguments = ("--iterations", str(options.iterations), "--every", str(options.every))
-    with trl(file, *arguments) as process:
+    with trl(file, *arguments, "--micro-batches", str(options.micro_batches)) as process:
         *times, last = lines(process)
     unknown = [np.nan, np.nan]  # price and greedy accuracy
     curve = Curve(*np.array([point + unknown for point in last["curve"]], dtype=float).T)

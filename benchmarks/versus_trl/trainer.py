@@ -24,13 +24,15 @@ from benchmarks.lab.sampler import Sampler
 from benchmarks.lab.server import SamplerServer
 from benchmarks.versus_trl.job import reward_of
 from datasets import Dataset
+from peft import LoraConfig, PeftModel
 from transformers import AutoTokenizer, TrainerCallback
 from trl import GRPOConfig, GRPOTrainer
 from trl.trainer import grpo_trainer
 
 from gvm_api.load import load_job
-from gvm_api.spec import JobSpec
+from gvm_api.spec import JobSpec, LoraSpec
 from gvm_api.stopping import StoppingRule
+from gvm_trainer.engine import adapter
 from gvm_trainer.environments.choice import open_environment
 from gvm_trainer.prompts.prompt_set import PromptSet, load_prompts
 from gvm_trainer.rewards import Verifier
@@ -104,22 +106,34 @@ class Recorder(TrainerCallback):
 
 
 def copied(model: torch.nn.Module) -> dict[str, torch.Tensor]:
-    """A model's weights, each once."""
-    return {name: parameter.detach().clone() for name, parameter in model.named_parameters()}
+    """A model's weights, each once, with its adapter merged into them."""
+    inner = model.get_base_model() if isinstance(model, PeftModel) else model
+    return {weight.name: weight.read().clone() for weight in adapter.weights(inner)}
 
 
-def settings(spec: JobSpec, folder: str, iterations: int) -> GRPOConfig:
+def peft_config(lora: LoraSpec | None) -> LoraConfig | None:
+    """The job's adapter by its names in PEFT."""
+    if lora is None:
+        return None
+    layers = list(lora.target_modules) or "all-linear"
+    return LoraConfig(r=lora.rank, lora_alpha=lora.alpha, target_modules=layers, task_type="CAUSAL_LM")
+
+
+def settings(spec: JobSpec, folder: str, iterations: int, micro_batches: int) -> GRPOConfig:
     """The job's hyperparameters by their names in TRL."""
     algorithm, learner, updates = spec.algorithm, spec.learner, spec.algorithm.updates_per_iteration
     width = round(spec.allocation.samples_per_prompt)
+    is_bfloat16 = spec.model.dtype == "bfloat16"
     return GRPOConfig(
         output_dir=folder,
         use_cpu=True,
-        bf16=False,
+        bf16=is_bfloat16,
+        model_init_kwargs={"dtype": "bfloat16" if is_bfloat16 else "float32"},
         max_steps=iterations * updates,
-        per_device_train_batch_size=algorithm.prompts_per_iteration * width // updates,
+        per_device_train_batch_size=algorithm.prompts_per_iteration * width // updates // micro_batches,
+        gradient_accumulation_steps=micro_batches,
         num_generations=width,
-        steps_per_generation=updates,
+        steps_per_generation=updates * micro_batches,
         max_completion_length=spec.rollout.max_response_tokens,
         max_tool_calling_iterations=spec.environment and spec.environment.max_turns - 1,
         loss_type="dr_grpo",
@@ -154,7 +168,7 @@ async def accuracies(spec: JobSpec, held_out: PromptSet, policies: list[dict[str
             max_tokens=spec.rollout.max_response_tokens,
             temperature=data.temperature,
             concurrency=100_000,
-            timeout_seconds=600,
+            timeout_seconds=3600,
             retries=0,
             transport=httpx.ASGITransport(server.app),
         )
@@ -176,6 +190,7 @@ def main() -> None:
     parser.add_argument("job", type=Path)
     parser.add_argument("--iterations", type=int, required=True)
     parser.add_argument("--every", type=int, default=0, help="iterations between evaluations, which take no time")
+    parser.add_argument("--micro-batches", type=int, default=1, help="per update")
     parser.add_argument("--samples", type=Path)
     options = parser.parse_args()
     spec = load_job(options.job).spec
@@ -186,11 +201,14 @@ def main() -> None:
     rows = [{"prompt": list(p.messages) if tools else p.text, "answer": p.answer} for p in training.prompts]
     given = json.loads(options.samples.read_text()) if options.samples else []
 
-    def verdicts(completions: list[Any], answer: list[str], **_: Any) -> list[float]:
+    def verdicts(completions: list[Any], completion_ids: list[list[int]], answer: list[str], **_: Any) -> list[float]:
         if given:
             return [sample["reward"] for sample in given]
         texts = [each[-1]["content"] for each in completions] if tools else completions
-        return [reward(text, right) for text, right in zip(texts, answer, strict=True)]
+        return [
+            0.0 if spec.reward.require_finished and ids[-1] != tokenizer.eos_token_id else reward(text, right)
+            for text, ids, right in zip(texts, completion_ids, answer, strict=True)
+        ]
 
     def on_request(_prompts: Any, _trainer: Any) -> dict[str, Any]:
         sys.stdin.readline()
@@ -203,7 +221,8 @@ def main() -> None:
         recorder.trainer = TimedTrainer(
             model=spec.model.path,
             reward_funcs=verdicts,
-            args=settings(spec, folder, options.iterations),
+            args=settings(spec, folder, options.iterations, options.micro_batches),
+            peft_config=peft_config(spec.model.lora),
             train_dataset=Dataset.from_list(rows),
             processing_class=tokenizer,
             callbacks=[recorder],
