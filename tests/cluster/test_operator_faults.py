@@ -150,6 +150,7 @@ def test_a_job_that_no_operator_has_seen_does_not_look_ready(bench) -> None:
     assert bench.status("a") == {"observedGeneration": -1}
 
 
+@pytest.mark.slow
 def test_a_hundred_jobs_at_once_are_all_served(bench, operator, wait) -> None:
     names = [f"j{number:03}" for number in range(100)]
     for start in range(0, 100, 20):  # kubectl creates them one by one anyway, and has a deadline for each call

@@ -1,8 +1,8 @@
 """Run by torchrun from test_engine: takes one gang through every case and saves what came of each.
 
-Usage: torchrun … engine_program.py train=OUT resume=OTHER, or one of them. `train` reads the policy OUT/policy and
-writes OUT/results.pt and the states and models of the cases. `resume` goes on from the states that another number of
-ranks left in OTHER, on another ZeRO stage each, and writes OTHER/resumed.pt.
+Usage: torchrun … engine_program.py train|resume OUT. `train` reads the policy OUT/policy and writes OUT/results.pt and
+the states and models of the cases. `resume` goes on from the states that another number of ranks left there, on another
+ZeRO stage each, and writes OUT/resumed.pt.
 """
 
 import gc
@@ -35,12 +35,10 @@ STAGES = {"zero0-64": 3, "zero2-64": 0, "zero3-64": 2, "lora2": 3}
 """The states that other ranks go on from, and on which stage."""
 
 
-def main(steps: list[str]) -> None:
+def main(step: str, out: Path) -> None:
     gc.freeze()  # DeepSpeed and the cases collect garbage some fifty times, and would look at all modules each time
     gang = Gang(collective_timeout_seconds=120.0)
-    for step in steps:
-        name, _, out = step.partition("=")
-        {"train": run_cases, "resume": resume_cases}[name](Path(out), gang)
+    {"train": run_cases, "resume": resume_cases}[step](out, gang)
     gang.close()
 
 
@@ -76,8 +74,7 @@ def run_cases(out: Path, gang: Gang) -> None:
     cases |= {f"prefetching{stage}": prefetching_case(policy, stage, gang) for stage in (2, 3)}
     cases |= {f"token{stage}": baseline_case(policy, "token", stage, gang) for stage in (2, 3)}
     cases["weighted"] = baseline_case(policy, "weighted", 2, gang)
-    if gang.size == 1:  # the same on every rank
-        cases |= {f"accumulation-{stage}": accumulation_case(policy, stage, gang) for stage in (0, 2, 3)}
+    cases |= {f"accumulation-{stage}": accumulation_case(policy, stage, gang) for stage in (0, 2, 3)}
     if gang.is_leader:
         torch.save({"cases": cases, **shape}, out / "results.pt")
 
@@ -179,6 +176,10 @@ def whole_case(spec: JobSpec, gang: Gang, directory: Path) -> dict[str, Any]:
     engine = Engine(spec, gang)
     result = case(engine)
     engine.save_model(str(directory / "model"))
+    if spec.model.lora:
+        model = spec.model.model_copy(update={"lora": spec.model.lora.model_copy(update={"export": "adapter"})})
+        engine.spec = spec.model_copy(update={"model": model})
+        engine.save_model(str(directory / "adapter"))
     for seed in (random.seed, np.random.seed, torch.manual_seed):
         seed(100 + gang.rank)  # a state that no start of an engine gives
     engine.save_state(str(directory)).result()
@@ -251,4 +252,4 @@ def accumulation_case(policy: Path, stage: int, gang: Gang) -> tuple[float, ...]
 
 
 if __name__ == "__main__":
-    main(sys.argv[1:])
+    main(sys.argv[1], Path(sys.argv[2]))

@@ -18,6 +18,7 @@ from typing import Any, cast
 import numpy as np
 import pytest
 import torch
+from peft import PeftModel
 from safetensors.torch import load_file
 from torch import Tensor, nn
 from torch.nn.utils.parametrize import register_parametrization
@@ -45,22 +46,15 @@ OFFLOAD = ["offload", "offload-all"]
 Results = dict[str, Any]
 
 
-@pytest.fixture(scope="module")
-def folders(tmp_path_factory: pytest.TempPathFactory) -> dict[int, Path]:
-    """What came of the cases, by the number of ranks. Each gang's states are resumed by a gang of the other size."""
-    one, two = (tmp_path_factory.mktemp("engine") for _ in range(2))
-    for out in (one, two):
-        save_policy(out / "policy")
-    torchrun(1, f"train={one}")
-    torchrun(2, f"train={two}", f"resume={one}")
-    torchrun(1, f"resume={two}")
-    return {1: one, 2: two}
-
-
-@pytest.fixture(scope="module", params=[1, 2], ids=["one_rank", "two_ranks"])
-def run(request: pytest.FixtureRequest, folders: dict[int, Path]) -> tuple[Path, Results]:
-    """Every case of one gang: the folder and what came of it."""
-    out = folders[request.param]
+@pytest.fixture(
+    scope="module", params=[pytest.param(1, id="one_rank", marks=pytest.mark.slow), pytest.param(2, id="two_ranks")]
+)
+def run(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, Results]:
+    """Every case of one gang: the folder and what came of it. A gang of the other size resumes its states."""
+    out = tmp_path_factory.mktemp("engine")
+    save_policy(out / "policy")
+    torchrun(request.param, "train", str(out))
+    torchrun(3 - request.param, "resume", str(out))
     return out, torch.load(out / "results.pt", weights_only=False)
 
 
@@ -165,6 +159,10 @@ class PlainTraining:
 
 def load(path: Path) -> PreTrainedModel:
     return cast(PreTrainedModel, AutoModelForCausalLM.from_pretrained(path, dtype=torch.float32))
+
+
+def with_adapter(out: Path, case: str) -> PeftModel:
+    return PeftModel.from_pretrained(load(out / "policy"), out / case / "adapter")
 
 
 def head(model: PreTrainedModel) -> Tensor:
@@ -361,6 +359,10 @@ def test_an_update_after_loading_a_state_is_the_uninterrupted_one_to_the_bit(
 def test_a_saved_model_is_a_plain_folder_that_scores_as_the_engine_does(run: tuple[Path, Results], case: str) -> None:
     model = load(run[0] / case / "model")
     assert head(model) is model.get_input_embeddings().weight
+    if case in LORA:  # (W + B A) x rounds differently from W x + B A x, and how much depends on the processor
+        merged = with_adapter(run[0], case).merge_and_unload()
+        torch.testing.assert_close(model.state_dict(), merged.state_dict(), rtol=0.0, atol=2e-7)
+        model = with_adapter(run[0], case)
     with torch.no_grad():
         for sample, logprobs in zip(run[1]["samples"], run[1]["cases"][case]["logprobs_after"], strict=True):
             assert token_logprobs(model, sample).tolist() == pytest.approx(logprobs, abs=2e-5)
@@ -398,10 +400,9 @@ def test_bfloat16_takes_the_same_steps_on_every_zero_stage(run: tuple[Path, Resu
             assert update["loss"] == pytest.approx(expected["loss"], rel=1e-6)
 
 
-@pytest.mark.parametrize("run", [1], indirect=True, ids=["one_rank"])
 @pytest.mark.parametrize("stage", [0, 2, 3])
 def test_bfloat16_gradients_of_many_micro_batches_add_up_in_float32(run: tuple[Path, Results], stage: int) -> None:
-    """A sum in bfloat16 would lose all that is below a 512th of it, here 4 % in one of the two orders."""
+    """A sum in bfloat16 would lose all that is below a 512th of it, on one rank 4 % in one of the two orders."""
     one, *many = run[1]["cases"][f"accumulation-{stage}"]
     assert many == pytest.approx([1040 * one] * 2, rel=0.01)
 

@@ -81,6 +81,7 @@ def test_a_reward_that_always_raises_exits_2_in_its_own_words_and_is_not_restart
     assert processes_of(run_dir) == []
 
 
+@pytest.mark.slow
 def test_grpo_on_two_ranks_and_two_servers_with_filesystem_sync(tmp_path: Path) -> None:
     run_dir = tmp_path / "run"
     file = short_job(
