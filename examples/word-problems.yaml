@@ -19,18 +19,20 @@ spec:
   algorithm:
     name: raftpp
     maxIterations: 8
-    promptsPerIteration: 128
+    promptsPerIteration: 512                # considered; most get no sample
     updatesPerIteration: 4
   allocation:
     policy: gvm
-    samplesPerPrompt: 1                     # on average
+    cost: total                             # predict and replay only as much as pays
+    samplesPerPrompt: 0.25                  # on average
   rollout:
     resources: {requests: {cpu: 500m, memory: 4Gi}, limits: {memory: 8Gi}}
     maxResponseTokens: 96
+    engineArgs: {block-size: 32}            # with the CPU default of 128, no two samples would share a prefill
   learner:
     resources: {requests: {cpu: 500m, memory: 8Gi}, limits: {memory: 12Gi}}
     learningRate: 2.0e-5
-    microBatchTokens: 4096
+    microBatchTokens: 1024
   allocator:
     resources: {requests: {cpu: 100m, memory: 256Mi}, limits: {memory: 1Gi}}
   evaluation:

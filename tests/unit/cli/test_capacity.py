@@ -363,6 +363,7 @@ SMOLLM2 = {
 
 def word_problems(**changes: dict[str, Any]) -> Any:
     job = yaml.safe_load((ROOT / "examples/word-problems.yaml").read_text())
+    job["spec"]["learner"]["microBatchTokens"] = 4096  # as in the runs that were measured
     for part, fields in changes.items():
         job["spec"][part] |= fields
     return validate_job(job).spec
