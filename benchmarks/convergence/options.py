@@ -125,6 +125,6 @@ def _narrowed(study: Study, options: argparse.Namespace, default_designs: list[s
     if not designs:
         raise ValueError("--designs is empty; name a design, or add one with --variant")
     changes = {"designs": designs, "seeds": options.seeds or study.seeds, "lab": options.lab or study.lab}
-    narrowed = study.model_copy(update=changes)
+    narrowed = study.model_copy(update=changes | ({"fewer_seeds": {}} if options.seeds else {}))
     narrowed.check()
     return narrowed

@@ -78,7 +78,7 @@ def _price(line: Mapping[str, Any]) -> float:
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """The runs of one design, in the order of the study's seeds."""
+    """The runs of one design, in the order of the study's seeds. Comparisons use the seeds that both designs have."""
 
     learning_rate: float
     curves: Sequence[Curve]
@@ -99,12 +99,18 @@ class Result:
 
     def lead_over(self, other: "Result", tokens: float) -> Interval:
         """How much more accurate this design is after `tokens`, with a paired t interval."""
-        return difference_interval(self.accuracy_at(tokens), other.accuracy_at(tokens), is_paired=True)
+        ours, theirs = (each.accuracy_at(tokens) for each in self._paired_with(other))
+        return difference_interval(ours, theirs, is_paired=True)
 
     def saving_over(self, other: "Result", cost: Cost = "tokens", decoding: Decoding = "accuracy") -> Ratio:
         """See `reach_ratio`. It has no interval if there are too few seeds to rely on one."""
-        ratio = reach_ratio(self._by(cost, decoding), other._by(cost, decoding), is_paired=True)
+        ours, theirs = (each._by(cost, decoding) for each in self._paired_with(other))
+        ratio = reach_ratio(ours, theirs, is_paired=True)
         return ratio if ratio.num_seeds >= ENOUGH_SEEDS else replace(ratio, low=np.nan, high=np.nan)
+
+    def _paired_with(self, other: "Result") -> list["Result"]:
+        num_seeds = min(len(self.curves), len(other.curves))
+        return [replace(each, curves=each.curves[:num_seeds]) for each in (self, other)]
 
     def _by(self, cost: Cost, decoding: Decoding) -> Curves:
         stacked = Curve(*np.stack(self.curves, axis=1))

@@ -6,7 +6,7 @@ from typing import Any, Literal, NamedTuple
 
 import yaml
 from benchmarks.job_files import Settings, read_job, set_fields
-from pydantic import BaseModel
+from pydantic import BaseModel, PositiveInt
 
 from gvm_allocator.allocation.policies import check_policy
 from gvm_api.load import validate_job
@@ -59,6 +59,9 @@ class Study(BaseModel, frozen=True, extra="forbid"):
 
     designs: dict[str, Settings]
     seeds: list[int]
+    fewer_seeds: dict[str, PositiveInt] = {}
+    """Designs that only run with the first so many seeds, and are compared with others on these."""
+
     evaluation_samples: int | None = None
     """Per held-out prompt. By default those of the job file."""
 
@@ -92,7 +95,7 @@ class Study(BaseModel, frozen=True, extra="forbid"):
         seeds = self.seeds + (self.tuning.seeds if self.tuning else [])
         if repeated := sorted({seed for seed in seeds if seeds.count(seed) > 1}):
             raise ValueError(f"--seeds and --tuning-seeds contain {repeated} more than once; use each seed once")
-        if self.start and not (self.start[0] in self.designs and self.start[1] in self.seeds):
+        if self.start and not (self.start[0] in self.designs and self.start[1] in self._seeds_of(self.start[0])):
             raise ValueError(
                 f"only {self.start[0]} with seed {self.start[1]} evaluates the initial model; include it in --designs "
                 "and --seeds, with --reuse if it need not run again"
@@ -127,7 +130,12 @@ class Study(BaseModel, frozen=True, extra="forbid"):
     def trials(self, scores: Scores) -> list[Trial]:
         """The runs to report. Designs take turns, so that a machine whose speed drifts favours none of them."""
         rates = {design: self._learning_rate(design, scores.get(design, {})) for design in self.designs}
-        return [Trial(design, seed, rate) for seed in self.seeds for design, rate in rates.items()]
+        return [
+            Trial(design, seed, rate)
+            for seed in self.seeds
+            for design, rate in rates.items()
+            if seed in self._seeds_of(design)
+        ]
 
     def for_tuning(self, tuning: Tuning) -> "Study":
         """The same designs for the tuning's iterations, and with no other evaluation than the tuning needs.
@@ -141,8 +149,11 @@ class Study(BaseModel, frozen=True, extra="forbid"):
             "evaluation.datasets": [self._tuning_set(tuning)] if tuning.by == "evaluation" else [],
         }
         designs = {name: settings | changes for name, settings in self.designs.items()}
-        plain = {"tuning": None, "greedy": False, "start": None}
+        plain: dict[str, Any] = {"tuning": None, "greedy": False, "start": None, "fewer_seeds": {}}
         return self.model_copy(update={"designs": designs, "seeds": tuning.seeds, "lab": tuning.lab, **plain})
+
+    def _seeds_of(self, design: str) -> list[int]:
+        return self.seeds[: self.fewer_seeds.get(design)]
 
     def _tuning_set(self, tuning: Tuning) -> Settings:
         held_out = read_job(self.job)["spec"]["evaluation"]["datasets"][0]

@@ -247,7 +247,11 @@ word-problems:
   job: examples/word-problems.yaml
   seeds: [70]
   evaluation_samples: 2
-  settings: {algorithm.maxIterations: 8, evaluation.everyIterations: 4, algorithm.replay.responsesPerIteration: 128}
+  settings:                                 # without a price for the predictor
+    algorithm.replay.responsesPerIteration: 128
+    allocation.cost: generated
+    rollout.engineArgs: {}
+    learner.microBatchTokens: 4096
   designs:
     gvm: {algorithm.promptsPerIteration: 512, allocation.samplesPerPrompt: 0.25}
     uniform: {algorithm.promptsPerIteration: 128, allocation: {policy: uniform, samplesPerPrompt: 1}}
@@ -321,7 +325,8 @@ cost-calculator-same-rate:
 # A pretrained model; these need --data.
 pretrained:
   job: benchmarks/word-problems.yaml
-  seeds: [300, 301, 302]
+  seeds: [300, 301, 302, 303, 304]
+  fewer_seeds: {uniform-4-replay: 3}
   greedy: true
   start: [gvm-weighted, 300]
   settings: {allocation.cost: total, allocation.prices: *gpu-like}

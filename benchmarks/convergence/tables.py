@@ -38,13 +38,14 @@ def cost_table(results: Results) -> str:
     rows = [
         [
             design,
+            str(len(result.curves)),
             _rate(result.learning_rate),
             *(_with_spread(_ends(result, each), digits=3).replace("0.", ".") for each in decodings),
             *(_tokens(_ends(result, cost).mean()) for cost in costs),
         ]
         for design, result in results.items()
     ]
-    return table(["design", "rate", *(_DECODINGS[each] for each in decodings), *costs], rows)
+    return table(["design", "seeds", "rate", *(_DECODINGS[each] for each in decodings), *costs], rows)
 
 
 def saving_table(results: Results, pairs: Sequence[tuple[str, str]]) -> str:

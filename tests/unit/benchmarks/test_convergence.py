@@ -49,10 +49,22 @@ def test_a_design_that_needs_half_of_the_tokens_and_twice_the_time() -> None:
 
 def test_a_saving_is_given_for_each_cost_and_for_greedy_accuracy() -> None:
     results = {"ours": straight([0.9], 100, 60, price=800), "theirs": straight([0.7], 100, 30, price=200)}
-    assert cells(tables.cost_table(results), "ours") == ["1e-4", ".900", ".700", "100", "800", "60"]
+    assert cells(tables.cost_table(results), "ours") == ["1", "1e-4", ".900", ".700", "100", "800", "60"]
     sampled, greedy = tables.saving_table(results, [("ours", "theirs")]).splitlines()[2:]
     assert cells(sampled, "ours") == ["theirs", "sampled", "2.0×", "0.5×", "1.0×"]
     assert cells(greedy, "ours") == ["theirs", "greedy", "1.0×", "0.2×", "0.5×"]
+
+
+def test_designs_with_different_numbers_of_seeds_are_compared_on_those_that_both_have() -> None:
+    more, fewer = straight([0.9, 0.9, 0.5], 100, 1), straight([0.7, 0.7], 100, 1)
+    assert (more.saving_over(fewer).estimate, more.lead_over(fewer, 100).mean) == pytest.approx((2.0, 0.2))
+    assert fewer.lead_over(more, 100).mean == pytest.approx(-0.2)
+
+
+def test_a_design_with_fewer_seeds_runs_with_the_first_ones() -> None:
+    study = STUDIES["pretrained"].model_copy(update={"seeds": [300, 7, 5, 6], "fewer_seeds": {"grpo-4": 3}})
+    seeds = {name: [each.seed for each in study.trials({}) if each.design == name] for name in ("gvm", "grpo-4")}
+    assert seeds == {"gvm": [300, 7, 5, 6], "grpo-4": [300, 7, 5]}
 
 
 def test_the_price_counts_the_predictor_and_stored_responses() -> None:
@@ -165,8 +177,9 @@ def test_one_run_evaluates_the_initial_model_for_all() -> None:
         lines = [{"iteration": 0, "step": 0, "eval": before if is_evaluated else {}}]
         curves[trial] = curve_of([*lines, {"iteration": 1, "step": 2, "eval": after, "tokens_total": trial.seed}])
     assert sum(np.isfinite(curve.accuracy[0]) for curve in curves.values()) == 1
-    for result in by_design(curves).values():
-        assert [curve.tokens.tolist() for curve in result.curves] == [[0, seed] for seed in study.seeds]
+    for design, result in by_design(curves).items():
+        seeds = [trial.seed for trial in curves if trial.design == design]
+        assert [curve.tokens.tolist() for curve in result.curves] == [[0, seed] for seed in seeds]
         assert [*result.mean.accuracy, *result.mean.greedy] == pytest.approx([0.1, 0.3, 0.2, 0.6])
 
 

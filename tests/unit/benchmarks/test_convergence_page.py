@@ -53,7 +53,7 @@ def test_every_study_has_a_table_and_every_record_belongs_to_a_study() -> None:
     studies = load_studies()
     assert set(re.findall(r"<!-- (?:tokens|costs): (\S+) -->", FULL_TABLES.read_text())) == set(studies)
     for name, study in studies.items():
-        assert set(published.published_runs(name)) == {f"{each}-{n}" for each in study.designs for n in study.seeds}
+        assert set(published.published_runs(name)) == {f"{each.design}-{each.seed}" for each in study.trials({})}
 
 
 @pytest.mark.parametrize("page", PAGES, ids=["readme", "summary", "full"])
