@@ -123,6 +123,9 @@ def settings(spec: JobSpec, folder: str, iterations: int, micro_batches: int) ->
     """The job's hyperparameters by their names in TRL."""
     algorithm, learner, updates = spec.algorithm, spec.learner, spec.algorithm.updates_per_iteration
     width = round(spec.allocation.samples_per_prompt)
+    mini_batch = algorithm.prompts_per_iteration * width // updates
+    if micro_batches < 1 or mini_batch % micro_batches:
+        sys.exit(f"--micro-batches is {micro_batches}; use a divisor of the {mini_batch} samples of an update")
     is_bfloat16 = spec.model.dtype == "bfloat16"
     return GRPOConfig(
         output_dir=folder,
@@ -130,7 +133,7 @@ def settings(spec: JobSpec, folder: str, iterations: int, micro_batches: int) ->
         bf16=is_bfloat16,
         model_init_kwargs={"dtype": "bfloat16" if is_bfloat16 else "float32"},
         max_steps=iterations * updates,
-        per_device_train_batch_size=algorithm.prompts_per_iteration * width // updates // micro_batches,
+        per_device_train_batch_size=mini_batch // micro_batches,
         gradient_accumulation_steps=micro_batches,
         num_generations=width,
         steps_per_generation=updates * micro_batches,
