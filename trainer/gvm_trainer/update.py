@@ -17,7 +17,7 @@ from gvm_trainer.engine.scoring import scored
 from gvm_trainer.engine.update_watch import UpdateWatch, skipped_message
 from gvm_trainer.estimator.gradient_signal import Agreement, agreement
 from gvm_trainer.estimator.replay import ReplayBuffer, StoredResponse, with_replay
-from gvm_trainer.estimator.weighting import Estimator, to_replay, trained_on, training_samples, unfiltered
+from gvm_trainer.estimator.weighting import Estimator, to_replay, training_samples, unfiltered
 from gvm_trainer.records.iteration_metrics import Trained, replay_metrics, update_metrics
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.work import training_work
@@ -84,17 +84,19 @@ class Updater:
 
     async def _with_old_logprobs(self, groups: list[Group]) -> list[Group]:
         """Compute the learner's log-probabilities before the first update, if they are needed and not known yet."""
-        unscored = [r for r in trained_on(groups, self._estimator.advantage) if r.score is None]
         if self._estimator.old_logprobs == "rollout":
             return groups
-        if (baseline := self._estimator.baseline) is not None:  # it may skip some
-            rates = {group.prompt.id: group.accept_rate for group in groups}
-            unscored = [r for r in unscored if baseline.factor(r, rates[r.prompt_id])]
+        needed = {sample.key for sample in self._new_samples(groups)}
+        unscored = [r for group in groups for r in group.rollouts if r.key in needed and r.score is None]
         if not unscored:
             return groups
         with self._reporter.timed("score"):
             groups, _ = await scored(self._collective, groups, unscored)
         return groups
+
+    def _new_samples(self, groups: Sequence[Group]) -> list[TrainingSample]:
+        """The iteration's rollouts that will be trained on. Their weights still depend on the mini-batches."""
+        return training_samples(unfiltered(groups, self._estimator.advantage), self._estimator)
 
     def _replay_size(self, groups: Sequence[Group]) -> Decision | None:
         """How many stored responses pay. None unless the job economises its total cost and leaves the number open."""
@@ -103,8 +105,7 @@ class Updater:
             return None
         if not len(self.replay):
             return Decision(value=0, reason="no response is stored yet") if spec.replays else None
-        estimator = self._estimator
-        new = training_samples(unfiltered(groups, estimator.advantage), estimator)
+        new = self._new_samples(groups)
         return replay_size(
             groups,
             most=min(self._usual_replay_size(groups), self.replay.num_prompts),

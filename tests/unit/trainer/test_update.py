@@ -34,6 +34,7 @@ class Updates:
 
     def __init__(self) -> None:
         self.batches: list[list[TrainingSample]] = []
+        self.num_scored = 0
         self.engine = SimpleNamespace(update=self._update, score=self._score, num_updates=0)
 
     async def call(self, function: Callable[..., Any], *arguments: Any) -> Any:
@@ -54,14 +55,15 @@ class Updates:
 
     def _score(self, sequences: Sequence[TokenSequence], *_: Any) -> tuple[list[SequenceScore], list[float]]:
         assert not self.batches, "old logprobs are those of before the first update"
+        self.num_scored += len(sequences)
         return [SequenceScore(logprobs=(-0.25, -0.25), grad_norm=None) for _ in sequences], []
 
 
 def trained_on(
-    groups: Sequence[Group], stored: Sequence[Group] = (), width: int = 1, **algorithm: Any
+    groups: Sequence[Group], stored: Sequence[Group] = (), width: int = 1, updates=None, **algorithm: Any
 ) -> list[TrainingSample]:
     """The one mini-batch of an iteration."""
-    updates = Updates()
+    updates = updates or Updates()
     spec = JobSpec.model_validate(
         {
             "model": {"path": "m"},
@@ -134,3 +136,21 @@ def test_a_mini_batch_of_which_nothing_is_left_is_no_update() -> None:
 def test_weights_lead_from_the_server_that_drew_a_sample_to_the_policy_before_updates(whose: str, old: float) -> None:
     (sample,) = trained_on([group("a", "+-", filters=False)], oldLogprobs=whose)
     assert (tuple(sample.old_logprobs), tuple(sample.rollout_logprobs)) == ((old, old), (-0.5, -0.5))
+
+
+@pytest.mark.parametrize(
+    ("algorithm", "filters", "num_trained"),
+    [
+        ({"name": "grpo"}, False, 2),
+        ({"name": "grpo", "klCoefficient": 0.1}, False, 6),
+        ({"name": "grpo", "klCoefficient": 0.1}, True, 2),
+        ({"name": "raftpp"}, False, 3),
+        ({"name": "raftpp"}, True, 1),
+        ({"name": "rloo", "baseline": "weighted"}, False, 6),
+    ],
+)
+def test_the_learner_scores_exactly_the_samples_that_it_trains_on(algorithm, filters, num_trained):
+    updates, groups = Updates(), [group(name, verdicts, filters=filters) for name, verdicts in VERDICTS.items()]
+    samples = trained_on(groups, updates=updates, oldLogprobs="learner", **algorithm)
+    assert [tuple(sample.old_logprobs) for sample in samples] == [(-0.25, -0.25)] * num_trained
+    assert updates.num_scored == num_trained

@@ -99,12 +99,6 @@ def training_samples(groups: Sequence[Group], estimator: Estimator) -> list[Trai
     ]
 
 
-def trained_on(groups: Sequence[Group], advantage: Advantage) -> list[Rollout]:
-    """The rollouts that can be trained on: accepted ones, and rejected ones if the advantage compares the two."""
-    with_rejected = advantage.trains_on_rejected
-    return [r for group in groups for r in group.rollouts if r.is_accepted or (with_rejected and r.is_judged)]
-
-
 def to_replay(groups: Sequence[Group], estimator: Estimator) -> Sequence[Group]:
     """The groups with the rollouts that may be stored for replay if they are accepted.
 

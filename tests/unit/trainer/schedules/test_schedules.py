@@ -211,7 +211,7 @@ def test_groups_gather_both_stages_what_was_planned_and_every_score() -> None:
     for sample in batch.rollouts:
         expected = SequenceScore(logprobs=(-2.0,) * len(sample.token_ids), grad_norm=float(len(sample.token_ids)))
         assert plain(sample.score) == plain(expected if sample.is_accepted else None)
-    assert engine.num_scored == [2, 5], "the pilot's accepted samples, then all that are trained on"
+    assert engine.num_scored == [2, 5], "the pilot's accepted samples, then all accepted ones"
     (asked,) = allocator.asked
     assert (asked.budget, asked.pooled_sizes) == (3 * 4 - 6, (3, 0, 3))
     assert batch.realised is not None
@@ -230,11 +230,11 @@ def test_the_allocator_hears_of_each_stage_with_its_norms() -> None:
     ]
 
 
-def test_algorithms_that_train_on_rejected_samples_have_them_scored() -> None:
+def test_rejected_samples_are_not_measured_even_if_they_are_trained_on() -> None:
     for name in ("grpo", "dr_grpo", "rloo", "maxrl"):
         batch, _, engine, _ = run(name=name)
-        assert engine.num_scored == [2, 12]
-        assert all(sample.score is not None for sample in batch.rollouts)
+        assert engine.num_scored == [2, 5]
+        assert all((sample.score is not None) == sample.is_accepted for sample in batch.rollouts)
 
 
 SEQUENTIAL = {"samplesPerPrompt": 4}

@@ -9,8 +9,7 @@ import numpy as np
 from gvm_api import wire
 from gvm_api.stopping import StoppingRule
 from gvm_trainer.engine.scoring import scored
-from gvm_trainer.estimator.algorithms import ALGORITHMS
-from gvm_trainer.estimator.weighting import Strata, trained_on
+from gvm_trainer.estimator.weighting import Strata
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.samples import Group, PlanFigures, SampledBatch
 from gvm_trainer.schedules.base import SamplingPlan, Schedule
@@ -66,9 +65,9 @@ class TwoStage(Schedule):
         return Pilot.of(self.spec).strata(group)
 
     async def _measure(self, batch: SampledBatch) -> SampledBatch:
-        """One pass over all rollouts to train on: gradient norms, old log-probabilities, variance of the gradient."""
+        """One pass for gradient norms and the variance of the gradient. Neither depends on rejected rollouts."""
         spec = self.spec
-        chosen = trained_on(batch.groups, ALGORITHMS[spec.algorithm.name].advantage)
+        chosen = [rollout for rollout in batch.rollouts if rollout.is_accepted]
         if not chosen or not spec.allocation.measures_grad_norms:
             return batch
         coefficients = None
