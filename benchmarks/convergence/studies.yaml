@@ -261,7 +261,7 @@ word-problems:
 cost-arithmetic: &cost
   job: examples/arithmetic.yaml
   lab: true
-  seeds: [200, 201, 202]
+  seeds: [220, 221, 222, 223, 224]
   greedy: true
   settings: &priced
     algorithm.maxIterations: 12
@@ -269,6 +269,7 @@ cost-arithmetic: &cost
     storage.checkpointEveryIterations: 12
     allocation.cost: total
     allocation.prices: &gpu-like {prefilled: 0.62, trained: 3.1}
+  tuning: &short-tuning {learning_rates: [1.0e-4, 2.0e-4, 4.0e-4], seeds: [209], iterations: 6}
   designs: &raftpp-by-cost
     gvm: {}
     uniform-1: &one-each
@@ -281,11 +282,45 @@ cost-arithmetic: &cost
       algorithm.maxIterations: 6
       evaluation.everyIterations: 3
 
-cost-nine:
+# A saving below 1 can only be measured if gvm runs until it has cost more than its baselines.
+cost-countdown: &longer
+  <<: *cost
+  job: examples/countdown.yaml
+  designs: {<<: *raftpp-by-cost, gvm: {algorithm.maxIterations: 20}}
+
+cost-sorting: &lower-rates
+  <<: *longer
+  job: examples/sorting.yaml
+  tuning: {<<: *short-tuning, learning_rates: [5.0e-5, 1.0e-4, 2.0e-4]}
+
+cost-nine: {<<: *lower-rates, job: examples/nine.yaml}
+
+# Tuning gave gvm a quarter of the rate of replay, by a difference within the noise. Here both have the higher one.
+cost-nine-same-rate:
   <<: *cost
   job: examples/nine.yaml
+  tuning: null
+  designs: {gvm: {algorithm.maxIterations: 20}, uniform-replay: *with-replay}
+
+cost-calculator: &calculator
+  <<: *cost
+  job: examples/calculator.yaml
+  lab: false
+  seeds: [210, 211, 212, 213, 214]
+
+# Tuning could not tell the rates apart for replay, so it also runs at the rate of gvm.
+cost-calculator-same-rate:
+  <<: *calculator
+  tuning: null
+  designs: {gvm: {}, uniform-replay: *with-replay}
+
+baselines-nine: &fitted
+  job: examples/nine.yaml
+  lab: true
+  seeds: [200, 201, 202]
+  greedy: true
+  settings: *priced
   designs:
-    <<: *raftpp-by-cost
     gvm-weighted: {algorithm.name: grpo, algorithm.baseline: weighted}
     gvm-token: {algorithm.name: grpo, algorithm.baseline: token}
     grpo-4: &groups-of-4
@@ -296,37 +331,22 @@ cost-nine:
     # At the job's rate, groups end below the initial model.
     grpo-4-half: {<<: *groups-of-4, learner.learningRate: 1.0e-4}
     grpo-4-quarter: {<<: *groups-of-4, learner.learningRate: 5.0e-5}
-  comparisons: [[gvm, uniform-1], [gvm, uniform-replay], [gvm-weighted, grpo-4-quarter], [gvm-token, grpo-4-quarter]]
+  comparisons: [[gvm-weighted, grpo-4-quarter], [gvm-token, grpo-4-quarter]]
 
-cost-sorting:
-  <<: *cost
+baselines-sorting:
+  <<: *fitted
   job: examples/sorting.yaml
   designs:
-    <<: *raftpp-by-cost
     gvm-weighted: {algorithm.name: grpo, algorithm.baseline: weighted, learner.learningRate: 1.0e-4}
     gvm-token: {algorithm.name: grpo, algorithm.baseline: token, learner.learningRate: 1.0e-4}
     grpo-4: {<<: *groups-of-4, learner.learningRate: 1.0e-4}
-  comparisons: [[gvm, uniform-1], [gvm, uniform-replay], [gvm-weighted, grpo-4], [gvm-token, grpo-4]]
-
-cost-countdown: {<<: *cost, job: examples/countdown.yaml}
-cost-calculator: &calculator
-  <<: *cost
-  job: examples/calculator.yaml
-  lab: false
-  seeds: [210, 211, 212, 213, 214]
-  tuning: {learning_rates: [1.0e-4, 2.0e-4, 4.0e-4], seeds: [209], iterations: 6}
-
-# Tuning could not tell the rates apart for replay, so it also runs at the rate of gvm.
-cost-calculator-same-rate:
-  <<: *calculator
-  tuning: null
-  designs: {gvm: {}, uniform-replay: *with-replay}
+  comparisons: [[gvm-weighted, grpo-4], [gvm-token, grpo-4]]
 
 # A pretrained model; these need --data.
 pretrained:
   job: benchmarks/word-problems.yaml
   seeds: [300, 301, 302, 303, 304]
-  fewer_seeds: {uniform-4-replay: 3}
+  fewer_seeds: {grpo-8: 3, paper: 3, paper-grpo: 1}
   greedy: true
   start: [gvm-weighted, 300]
   settings: {allocation.cost: total, allocation.prices: *gpu-like}
@@ -339,15 +359,30 @@ pretrained:
     uniform-8: {algorithm.promptsPerIteration: 8, allocation.samplesPerPrompt: 8, evaluation.everyIterations: 8}
     uniform-4-replay:
       algorithm.promptsPerIteration: 16
-      algorithm.replay.responsesPerIteration: 8     # about as many as an iteration accepts
       allocation.samplesPerPrompt: 4
       learner.microBatchTokens: 512
       evaluation.everyIterations: 8
+      algorithm.replay.responsesPerIteration: 8     # about as many as an iteration accepts
     gvm-weighted: {<<: *chosen, algorithm.name: grpo, algorithm.baseline: weighted}
-    grpo-4:
+    grpo-4: &groups
       algorithm.name: grpo
       algorithm.promptsPerIteration: 16
       allocation.samplesPerPrompt: 4
       learner.microBatchTokens: 512         # it trains on more tokens, and would need more memory
       evaluation.everyIterations: 8
-  comparisons: [[gvm, uniform-8], [gvm, uniform-4-replay], [gvm-weighted, grpo-4], [gvm, grpo-4]]
+    grpo-8: {<<: *groups, algorithm.promptsPerIteration: 8, allocation.samplesPerPrompt: 8}
+    paper: &with-pilot
+      algorithm.promptsPerIteration: 8
+      allocation:
+        {policy: gvm_paper, schedule: two_stage, samplesPerPrompt: 8, pilotSamples: 4, gradNorm: {source: current}}
+      learner.microBatchTokens: 512
+      evaluation.everyIterations: 8
+    paper-grpo: {<<: *with-pilot, algorithm.name: grpo, allocation.minSamples: 2}
+  comparisons:
+  - [gvm, uniform-8]
+  - [gvm, uniform-4-replay]
+  - [gvm-weighted, grpo-4]
+  - [gvm-weighted, grpo-8]
+  - [gvm, grpo-4]
+  - [paper, uniform-8]
+  - [paper-grpo, grpo-8]
