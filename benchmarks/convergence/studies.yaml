@@ -346,7 +346,7 @@ baselines-sorting:
 pretrained:
   job: benchmarks/word-problems.yaml
   seeds: [300, 301, 302, 303, 304]
-  fewer_seeds: {grpo-8: 3, paper: 3, paper-grpo: 1}
+  fewer_seeds: {grpo-8: 4, paper: 3, paper-grpo: 3}
   greedy: true
   start: [gvm-weighted, 300]
   settings: {allocation.cost: total, allocation.prices: *gpu-like}
@@ -383,6 +383,6 @@ pretrained:
   - [gvm, uniform-4-replay]
   - [gvm-weighted, grpo-4]
   - [gvm-weighted, grpo-8]
-  - [gvm, grpo-4]
+  - [gvm, grpo-8]
   - [paper, uniform-8]
   - [paper-grpo, grpo-8]
