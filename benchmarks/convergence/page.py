@@ -13,6 +13,7 @@ from benchmarks.convergence.published import RECORDS, published_run, published_s
 from benchmarks.convergence.results import Cost, Results, by_design, shared_tokens
 from benchmarks.convergence.studies import load_studies
 from benchmarks.pool.tables import RECORD, levers_table
+from benchmarks.versus_trl import record as trl
 
 ROOT = RECORDS.parents[1]
 README, SUMMARY, FULL_TABLES = PAGES = ROOT / "README.md", ROOT / "docs/convergence.md", RECORDS / "README.md"
@@ -74,6 +75,9 @@ def _table(kind: str, name: str) -> str:
         case "levers":
             pool, _, prices = name.partition(" ")
             return levers_table(json.loads(RECORD.read_text())[pool], [prices])
+        case "trl":
+            runs = json.loads(trl.RECORD.read_text())
+            return trl.trl_tables(trl.beside_trl(runs, published_results(name), load_studies()[name].seeds))
         case "times":
             return tables.time_table(published_results(name))
         case "tuning":

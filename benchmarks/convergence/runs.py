@@ -53,7 +53,7 @@ def run_trials(
     run_dirs = {trial: folder / str(trial) for trial in trials}
     for trial, run_dir in run_dirs.items():
         _write_job(study, trial, run_dir)
-    unfinished = [run_dir for run_dir in run_dirs.values() if not _has_succeeded(run_dir)]
+    unfinished = [run_dir for run_dir in run_dirs.values() if not has_succeeded(run_dir)]
     if num_done := len(trials) - len(unfinished):
         tqdm.write(
             f"{folder}: {num_done} of {len(trials)} runs are done; remove them if the code has changed", file=sys.stderr
@@ -96,7 +96,8 @@ def _write_job(study: Study, trial: Trial, run_dir: Path) -> None:
     file.write_text(yaml_format.dump(job))
 
 
-def _has_succeeded(run_dir: Path) -> bool:
+def has_succeeded(run_dir: Path) -> bool:
+    """Whether the run in this directory is finished."""
     status = run_dir / "status.json"
     return status.exists() and json.loads(status.read_text())["phase"] == "Succeeded"
 

@@ -2,9 +2,9 @@
 
     python -m benchmarks.versus_trl.trainer JOB.yaml --iterations N [--samples FILE]
 
-Settings are those that are faster here than TRL's defaults. An iteration generates once with transformers, which is
-faster than a vLLM server for such a small model, and makes one optimiser step per mini-batch. Prints a JSON line for
-each iteration. With `--samples` it trains on the samples in that file whenever it receives a line on its input.
+Settings are those that are faster here than TRL's defaults. It generates with transformers, which is faster than a
+vLLM server for the examples' small models, and makes one optimiser step per mini-batch. Prints a JSON line for each
+iteration. With `--samples` it trains on the samples in that file whenever it receives a line on its input.
 """
 
 import argparse
@@ -61,15 +61,17 @@ class Instant(NamedTuple):
 
 
 class TimedTrainer(GRPOTrainer):  # type: ignore[misc]  # TRL is not installed when types are checked
-    """TRL's trainer, which records when an iteration began, had its samples, and ended."""
+    """TRL's trainer, which records when an iteration began, and when it last drew samples."""
 
-    began = drawn = Instant(0.0, 0.0)
+    began: Instant | None = None
+    drawn = Instant(0.0, 0.0)
     losses: list[float]
     num_generated = 0
     """Tokens that the policy has written so far."""
 
     def _generate_and_score_completions(self, inputs: Any) -> Any:
-        self.began, self.losses = Instant.now(), []
+        if self.began is None:
+            self.began, self.losses = Instant.now(), []
         found = super()._generate_and_score_completions(inputs)
         self.drawn = Instant.now()
         self.num_generated += int((found["completion_mask"] * found.get("tool_mask", 1)).sum())
@@ -97,8 +99,9 @@ class Recorder(TrainerCallback):
             return
         trainer, now = self.trainer, Instant.now()
         assert trainer is not None
-        took = now.since(trainer.began)
-        line = {**took, "updates": now.since(trainer.drawn), "losses": trainer.losses}
+        assert trainer.began is not None
+        took, trainer.began = now.since(trainer.began), None
+        line = {**took, "updates": now.since(trainer.drawn), "losses": trainer.losses, "tokens": trainer.num_generated}
         print(json.dumps(line), flush=True)
         self.spent += took["seconds"]
         if self.every and state.global_step // self.updates % self.every == 0:
@@ -119,8 +122,13 @@ def peft_config(lora: LoraSpec | None) -> LoraConfig | None:
     return LoraConfig(r=lora.rank, lora_alpha=lora.alpha, target_modules=layers, task_type="CAUSAL_LM")
 
 
-def settings(spec: JobSpec, folder: str, iterations: int, micro_batches: int) -> GRPOConfig:
-    """The job's hyperparameters by their names in TRL."""
+def settings(spec: JobSpec, folder: str, iterations: int, micro_batches: int, *, on_policy: bool) -> GRPOConfig:
+    """The job's hyperparameters by their names in TRL. Its loss is Dr. GRPO's if the job's is, or else TRL's default.
+
+    Args:
+        on_policy: generate before each update, and not once per iteration. The batches are then smaller, but TRL needs
+            no pass for the old log-probabilities.
+    """
     algorithm, learner, updates = spec.algorithm, spec.learner, spec.algorithm.updates_per_iteration
     width = round(spec.allocation.samples_per_prompt)
     mini_batch = algorithm.prompts_per_iteration * width // updates
@@ -136,11 +144,10 @@ def settings(spec: JobSpec, folder: str, iterations: int, micro_batches: int) ->
         per_device_train_batch_size=mini_batch // micro_batches,
         gradient_accumulation_steps=micro_batches,
         num_generations=width,
-        steps_per_generation=updates * micro_batches,
+        steps_per_generation=micro_batches if on_policy else updates * micro_batches,
         max_completion_length=spec.rollout.max_response_tokens,
         max_tool_calling_iterations=spec.environment and spec.environment.max_turns - 1,
-        loss_type="dr_grpo",
-        scale_rewards="none",
+        **({"loss_type": "dr_grpo", "scale_rewards": "none"} if algorithm.name == "dr_grpo" else {}),
         beta=0.0,
         epsilon=algorithm.clip_low,
         epsilon_high=algorithm.clip_high,
@@ -194,7 +201,9 @@ def main() -> None:
     parser.add_argument("--iterations", type=int, required=True)
     parser.add_argument("--every", type=int, default=0, help="iterations between evaluations, which take no time")
     parser.add_argument("--micro-batches", type=int, default=1, help="per update")
+    parser.add_argument("--on-policy", action="store_true", help="generate before each update")
     parser.add_argument("--samples", type=Path)
+    parser.add_argument("--save", type=Path, help="folder for the trained model, with its adapter merged")
     options = parser.parse_args()
     spec = load_job(options.job).spec
     tokenizer = AutoTokenizer.from_pretrained(spec.model.path)
@@ -224,7 +233,7 @@ def main() -> None:
         recorder.trainer = TimedTrainer(
             model=spec.model.path,
             reward_funcs=verdicts,
-            args=settings(spec, folder, options.iterations, options.micro_batches),
+            args=settings(spec, folder, options.iterations, options.micro_batches, on_policy=options.on_policy),
             peft_config=peft_config(spec.model.lora),
             train_dataset=Dataset.from_list(rows),
             processing_class=tokenizer,
@@ -233,8 +242,13 @@ def main() -> None:
             tools=[resolve(path, field="tools") for path in tools.tools] if tools else None,
             environment_factory=resolve(tools.class_, field="class") if tools and tools.class_ else None,
         )
-        recorder.kept.append((copied(recorder.trainer.model), 0, 0.0, 0))
+        if options.every:
+            recorder.kept.append((copied(recorder.trainer.model), 0, 0.0, 0))
         recorder.trainer.train()
+    if options.save:
+        model = recorder.trainer.model
+        (model.merge_and_unload() if isinstance(model, PeftModel) else model).save_pretrained(options.save)
+        tokenizer.save_pretrained(options.save)
     if options.every:
         found = asyncio.run(accuracies(spec, next(iter(held_out.values())), [each[0] for each in recorder.kept]))
         curve = [[accuracy, *costs] for accuracy, (_, *costs) in zip(found, recorder.kept, strict=True)]
