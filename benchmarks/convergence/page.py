@@ -16,7 +16,8 @@ from benchmarks.pool.tables import RECORD, levers_table
 from benchmarks.versus_trl import record as trl
 
 ROOT = RECORDS.parents[1]
-README, SUMMARY, FULL_TABLES = PAGES = ROOT / "README.md", ROOT / "docs/convergence.md", RECORDS / "README.md"
+README, SUMMARY, FULL_TABLES = ROOT / "README.md", ROOT / "docs/convergence.md", RECORDS / "README.md"
+PAGES = README, SUMMARY, FULL_TABLES, ROOT / "docs/results.md"
 _TABLE = re.compile(r"(<!-- (\w+): ([\w -]+) -->).*?(<!-- end -->)", re.DOTALL)
 _PICTURES: dict[str, list[Cost]] = {
     "arithmetic": ["tokens"],

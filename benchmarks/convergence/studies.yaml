@@ -293,14 +293,12 @@ cost-sorting: &lower-rates
   job: examples/sorting.yaml
   tuning: {<<: *short-tuning, learning_rates: [5.0e-5, 1.0e-4, 2.0e-4]}
 
-cost-nine: {<<: *lower-rates, job: examples/nine.yaml}
-
-# Tuning gave gvm a quarter of the rate of replay, by a difference within the noise. Here both have the higher one.
-cost-nine-same-rate:
-  <<: *cost
+# Seeds differ by more than designs or rates do here, so there are more of them.
+cost-nine:
+  <<: *lower-rates
   job: examples/nine.yaml
-  tuning: null
-  designs: {gvm: {algorithm.maxIterations: 20}, uniform-replay: *with-replay}
+  seeds: [220, 221, 222, 223, 224, 225, 226, 227, 228, 229]
+  tuning: {learning_rates: [5.0e-5, 1.0e-4, 2.0e-4], seeds: [205, 206, 207, 208, 209], iterations: 6}
 
 cost-calculator: &calculator
   <<: *cost
@@ -346,7 +344,7 @@ baselines-sorting:
 pretrained:
   job: benchmarks/word-problems.yaml
   seeds: [300, 301, 302, 303, 304]
-  fewer_seeds: {paper: 3, paper-grpo: 3}
+  fewer_seeds: {uniform-4: 1, paper: 3, paper-grpo: 3}
   greedy: true
   start: [gvm-weighted, 300]
   settings: {allocation.cost: total, allocation.prices: *gpu-like}
@@ -357,12 +355,12 @@ pretrained:
       learner.microBatchTokens: 512
       evaluation.everyIterations: 8
     uniform-8: {algorithm.promptsPerIteration: 8, allocation.samplesPerPrompt: 8, evaluation.everyIterations: 8}
-    uniform-4-replay:
+    uniform-4: &broader
       algorithm.promptsPerIteration: 16
       allocation.samplesPerPrompt: 4
       learner.microBatchTokens: 512
       evaluation.everyIterations: 8
-      algorithm.replay.responsesPerIteration: 8     # about as many as an iteration accepts
+    uniform-4-replay: {<<: *broader, algorithm.replay.responsesPerIteration: 8}     # about as many as an iteration accepts
     gvm-weighted: {<<: *chosen, algorithm.name: grpo, algorithm.baseline: weighted}
     grpo-4: &groups
       algorithm.name: grpo
@@ -380,7 +378,10 @@ pretrained:
     paper-grpo: {<<: *with-pilot, algorithm.name: grpo, allocation.minSamples: 2}
   comparisons:
   - [gvm, uniform-8]
+  - [gvm, uniform-4]
   - [gvm, uniform-4-replay]
+  - [uniform-4, uniform-8]
+  - [uniform-4-replay, uniform-4]
   - [gvm-weighted, grpo-4]
   - [gvm-weighted, grpo-8]
   - [gvm, grpo-8]

@@ -56,7 +56,7 @@ def test_every_study_has_a_table_and_every_record_belongs_to_a_study() -> None:
         assert set(published.published_runs(name)) == {f"{each.design}-{each.seed}" for each in study.trials({})}
 
 
-@pytest.mark.parametrize("page", PAGES, ids=["readme", "summary", "full"])
+@pytest.mark.parametrize("page", PAGES, ids=["readme", "summary", "full", "performance"])
 def test_the_tables_are_up_to_date(page: Path) -> None:
     assert "<!-- end -->" in page.read_text()
     assert with_tables(page.read_text()) == page.read_text(), "run python -m benchmarks.convergence.page"
