@@ -348,7 +348,14 @@ pretrained:
   greedy: true
   start: [gvm-weighted, 300]
   settings: {allocation.cost: total, allocation.prices: *gpu-like}
-  tuning: {learning_rates: [6.0e-4, 1.2e-3], seeds: [298], iterations: 8, by: training, lab: false, designs: [grpo-4]}
+  tuning:
+    learning_rates: [6.0e-4, 1.2e-3]
+    seeds: [298]
+    iterations: 8
+    by: training
+    margin: 0.03                            # about a standard error of 256 samples
+    lab: false
+    designs: [grpo-4]
   designs:
     gvm:
       <<: &chosen {algorithm.promptsPerIteration: 256, allocation.policy: gvm, allocation.samplesPerPrompt: 0.25}
@@ -360,7 +367,8 @@ pretrained:
       allocation.samplesPerPrompt: 4
       learner.microBatchTokens: 512
       evaluation.everyIterations: 8
-    uniform-4-replay: {<<: *broader, algorithm.replay.responsesPerIteration: 8}     # about as many as an iteration accepts
+    # It replays about as many responses as an iteration accepts.
+    uniform-4-replay: {<<: *broader, algorithm.replay.responsesPerIteration: 8}
     gvm-weighted: {<<: *chosen, algorithm.name: grpo, algorithm.baseline: weighted}
     grpo-4: &groups
       algorithm.name: grpo
