@@ -6,14 +6,17 @@ In a page, a table stands between `<!-- KIND: STUDY … -->` and `<!-- end -->`.
 import json
 import re
 from functools import cache
+from typing import get_args
 
 from benchmarks.convergence import tables
 from benchmarks.convergence.plots import draw
-from benchmarks.convergence.published import RECORDS, published_run, published_scores
-from benchmarks.convergence.results import Cost, Results, by_design, shared_tokens
+from benchmarks.convergence.published import RECORDS, published_run, published_runs, published_scores
+from benchmarks.convergence.results import Cost, Decoding, Results, by_design, shared_tokens
 from benchmarks.convergence.studies import load_studies
 from benchmarks.pool.tables import RECORD, levers_table
 from benchmarks.versus_trl import record as trl
+
+from gvm_cli.compare.seed_statistics import Ratio
 
 ROOT = RECORDS.parents[1]
 README, SUMMARY, FULL_TABLES = ROOT / "README.md", ROOT / "docs/convergence.md", RECORDS / "README.md"
@@ -37,6 +40,12 @@ _LABELS = {
     "uniform-4": "uniform, 128 prompts × 4 samples",
     "uniform-8": "uniform, 64 prompts × 8 samples",
 }
+_CLAIMS = {
+    ("gvm", "uniform-8"): ("RAFT++", "RAFT++, 8 samples per prompt"),
+    ("gvm", "uniform-4"): ("RAFT++", "RAFT++, 4 samples per prompt"),
+    ("gvm-weighted", "grpo-8"): ("GRPO, fitted baseline", "GRPO, 8 samples per prompt"),
+}
+"""The README's comparisons on the pretrained model."""
 _TIMED = {"arithmetic": "wall-time", "countdown": "wall-time-countdown", "sorting": "wall-time-sorting"}
 """The study that times a task."""
 
@@ -77,8 +86,11 @@ def _table(kind: str, name: str) -> str:
             pool, _, prices = name.partition(" ")
             return levers_table(json.loads(RECORD.read_text())[pool], [prices])
         case "trl":
-            runs = json.loads(trl.RECORD.read_text())
-            return trl.trl_tables(trl.beside_trl(runs, published_results(name), load_studies()[name].seeds))
+            return trl.trl_tables(_beside_trl(name))
+        case "ceilings":
+            return trl.ceiling_table(_beside_trl(name), published_runs(name), [run["seed"] for run in _trl_runs()])
+        case "claims":
+            return _claims(published_results(name))
         case "times":
             return tables.time_table(published_results(name))
         case "tuning":
@@ -91,6 +103,26 @@ def _table(kind: str, name: str) -> str:
             columns = [rows, *(_headline(each) for each in name.split())]
             return tables.table(["saving in", *name.split()], list(zip(*columns, strict=True)))
     raise ValueError(f"a page asks for a table of kind {kind!r}, which benchmarks.convergence.page does not know")
+
+
+def _trl_runs() -> list[trl.Run]:
+    return list(json.loads(trl.RECORD.read_text()))
+
+
+def _beside_trl(name: str) -> Results:
+    return trl.beside_trl(_trl_runs(), published_results(name), load_studies()[name].seeds)
+
+
+def _claims(results: Results) -> str:
+    rows = [
+        [*labels, *(_or_none(results[ours].saving_over(results[theirs], "price", each)) for each in get_args(Decoding))]
+        for (ours, theirs), labels in _CLAIMS.items()
+    ]
+    return tables.table(["gvm with", "against uniform", "at temperature 1", "greedily"], rows)
+
+
+def _or_none(ratio: Ratio) -> str:
+    return tables.saving(ratio) if ratio.estimate else "none"
 
 
 def _best_width(results: Results) -> str:
@@ -120,7 +152,7 @@ def _headline(name: str) -> list[str]:
         results["gvm"].saving_over(results["uniform-replay"]),
         timed["gvm"].saving_over(timed[_best_width(timed)], "seconds"),
     ]
-    return [tables.saving(ratio) if ratio.estimate else "none" for ratio in ratios]
+    return [_or_none(ratio) for ratio in ratios]
 
 
 def main() -> None:

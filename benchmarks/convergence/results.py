@@ -50,13 +50,15 @@ def read_metrics(run_dir: Path) -> list[dict[str, Any]]:
     return [json.loads(line) for line in (run_dir / "metrics.jsonl").read_text().splitlines()]
 
 
-def curve_of(metrics: Sequence[Mapping[str, Any]]) -> Curve:
-    """The curve of the first evaluation set in these lines of metrics.jsonl. It starts with NaN if the run does."""
+def curve_of(metrics: Sequence[Mapping[str, Any]], stages: Sequence[str] = ()) -> Curve:
+    """The curve of the first evaluation set in these lines of metrics.jsonl. It starts with NaN if the run does.
+
+    With `stages`, only these count towards its seconds.
+    """
     seconds, points = 0.0, []
     for line in metrics:
         if line["iteration"]:
-            stages = line.get("seconds")
-            seconds += stages["total"] - stages["evaluate"] - stages["checkpoint"] if stages else np.nan
+            seconds += _seconds(line["seconds"], stages) if line.get("seconds") else np.nan
         accuracies = {name: score["accuracy"] for name, score in (line.get("eval") or {}).items()}
         if accuracies or not line["iteration"]:
             first, greedy = next(iter(accuracies.values()), np.nan), accuracies.get(GREEDY, np.nan)
@@ -68,6 +70,10 @@ def late_accept_rate(run_dir: Path) -> float:
     """The mean acceptance rate of a run's samples in the second half of its iterations."""
     _, *trained = read_metrics(run_dir)
     return float(np.mean([line["accept_rate"] for line in trained[len(trained) // 2 :]]))
+
+
+def _seconds(taken: Mapping[str, float], stages: Sequence[str]) -> float:
+    return sum(taken[stage] for stage in stages) if stages else taken["total"] - taken["evaluate"] - taken["checkpoint"]
 
 
 def _price(line: Mapping[str, Any]) -> float:
