@@ -344,7 +344,7 @@ baselines-sorting:
 pretrained:
   job: benchmarks/word-problems.yaml
   seeds: [300, 301, 302, 303, 304]
-  fewer_seeds: {uniform-4: 3, paper: 3, paper-grpo: 3}
+  fewer_seeds: {paper: 3, paper-grpo: 3}
   greedy: true
   start: [gvm-weighted, 300]
   settings: {allocation.cost: total, allocation.prices: *gpu-like}
