@@ -2,6 +2,7 @@
 
 import copy
 from collections.abc import Sequence
+from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
@@ -13,7 +14,12 @@ Settings = dict[str, Any]
 
 def read_job(file: Path) -> dict[str, Any]:
     """A job file as `gvm` reads it, but without validation or defaults."""
-    job: dict[str, Any] = yaml_format.load_all(file.read_text())[0]
+    return copy.deepcopy(_parse(file.read_text()))
+
+
+@lru_cache  # a study reads its job for every trial
+def _parse(text: str) -> dict[str, Any]:
+    job: dict[str, Any] = yaml_format.load_all(text)[0]
     return job
 
 

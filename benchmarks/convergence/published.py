@@ -17,7 +17,8 @@ from benchmarks.job_files import read_job
 from pydantic import TypeAdapter
 
 from gvm_api import names, yaml_format
-from gvm_api.load import parse_job, validate_job
+from gvm_api.load import validate_job
+from gvm_api.recorded import upgraded_job
 
 RECORDS = Path(__file__).parents[1] / "results"
 _EXACT = (
@@ -94,7 +95,7 @@ def published_run(name: str, study: Study, trial: Trial) -> Record | None:
     record = published_runs(name).get(f"{trial.design}-{trial.seed}")
     if record is None:
         return None
-    recorded = parse_job(json.dumps(record.job), source=f"{_file(name)}: {record.name}", is_recorded=True)
+    recorded = validate_job(upgraded_job(record.job), is_recorded=True)
     then, now = (
         job.spec.model_dump(exclude=_WITHOUT_EFFECT) for job in (recorded, validate_job(study.manifest(trial)))
     )

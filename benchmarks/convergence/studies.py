@@ -1,6 +1,7 @@
 """What a comparison consists of, and the job of each of its runs."""
 
 from collections.abc import Mapping
+from functools import cache
 from pathlib import Path
 from typing import Any, Literal, NamedTuple
 
@@ -182,7 +183,8 @@ class Study(BaseModel, frozen=True, extra="forbid"):
         return own if own in scores and scores[best] - scores[own] <= self.tuning.margin else best
 
 
-def load_studies() -> dict[str, Study]:
+@cache
+def load_studies() -> Mapping[str, Study]:
     """The studies of docs/convergence.md, by name."""
     studies = yaml.safe_load(Path(__file__).with_suffix(".yaml").read_text())
     return {name: Study.model_validate(study) for name, study in studies.items()}

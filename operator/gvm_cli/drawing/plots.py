@@ -145,7 +145,7 @@ def finished(*drafts: tuple[str, str, str, Figure | None]) -> list[Plot]:
         if figure is not None:
             svg = to_svg(figure)
             # Keep the layout, because calculating it again would take as long as drawing.
-            figure.set_layout_engine("none")
+            figure.set_layout_engine(None)  # with "none", savefig would still draw twice
             plots.append(Plot(name=name, title=title, caption=caption, svg=svg, png=to_png(figure)))
     return plots
 
