@@ -355,7 +355,7 @@ pretrained:
     by: training
     margin: 0.03                            # about a standard error of 256 samples
     lab: false
-    designs: [grpo-4]
+    designs: [gvm, uniform-8, grpo-4]
   designs:
     gvm:
       <<: &chosen {algorithm.promptsPerIteration: 256, allocation.policy: gvm, allocation.samplesPerPrompt: 0.25}
