@@ -300,6 +300,21 @@ cost-nine:
   seeds: [220, 221, 222, 223, 224, 225, 226, 227, 228, 229]
   tuning: {learning_rates: [5.0e-5, 1.0e-4, 2.0e-4], seeds: [205, 206, 207, 208, 209], iterations: 6}
 
+# Much of that spread is the evaluation's. This has the rates that were chosen there, new seeds, and four times the
+# samples in fewer evaluations.
+cost-nine-precise:
+  <<: *cost
+  job: examples/nine.yaml
+  seeds: [230, 231, 232, 233, 234, 235, 236, 237, 238, 239, 240, 241]
+  evaluation_samples: 8
+  start: [gvm, 230]
+  settings: {<<: *priced, evaluation.everyIterations: 12, learner.learningRate: 1.0e-4}
+  tuning: null
+  designs:
+    gvm: {algorithm.maxIterations: 16}
+    uniform-1: *one-each
+    uniform-replay: {<<: *with-replay, evaluation.everyIterations: 6, learner.learningRate: 2.0e-4}
+
 cost-calculator: &calculator
   <<: *cost
   job: examples/calculator.yaml
