@@ -147,11 +147,16 @@ class Bench:
         return found[0] if found else {}
 
     def until_condition(self, name: str, kind: str, **wanted: str) -> Manifest:
+        """The condition as it was when it matched. It may have changed again since."""
+        seen: Manifest = {}
+
         def check() -> bool:
-            return wanted.items() <= self.condition(name, kind).items()
+            nonlocal seen
+            seen = self.condition(name, kind)
+            return wanted.items() <= seen.items()
 
         eventually(check, what=f"{name} {kind} {wanted}")
-        return self.condition(name, kind)
+        return seen
 
     def children(self, name: str, *kinds: str) -> list[str]:
         """Kind/name of all that carries the job's label, in order."""
