@@ -148,7 +148,6 @@ class Study(BaseModel, frozen=True, extra="forbid"):
             "algorithm.maxIterations": tuning.iterations,
             "evaluation.everyIterations": tuning.iterations,
             "evaluation.datasets": [self._tuning_set(tuning)] if tuning.by == "evaluation" else [],
-            "weightSync.paritySamples": 1,  # the default takes a tenth of an iteration with a pretrained model
         }
         designs = {name: settings | changes for name, settings in self.designs.items()}
         plain: dict[str, Any] = {"tuning": None, "greedy": False, "start": None, "fewer_seeds": {}}
