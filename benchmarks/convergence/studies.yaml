@@ -314,6 +314,13 @@ cost-nine-precise:
     gvm: {algorithm.maxIterations: 16}
     uniform-1: *one-each
     uniform-replay: {<<: *with-replay, evaluation.everyIterations: 6, learner.learningRate: 2.0e-4}
+    # What gvm would do if it decided on replay as the better baseline does.
+    gvm-replay:
+      algorithm.replay.responsesPerIteration: 128
+      algorithm.maxIterations: 8
+      evaluation.everyIterations: 6
+      learner.learningRate: 2.0e-4
+  comparisons: [[gvm, uniform-1], [gvm, uniform-replay], [gvm-replay, uniform-replay]]
 
 cost-calculator: &calculator
   <<: *cost
@@ -370,7 +377,7 @@ pretrained:
     by: training
     margin: 0.03                            # about a standard error of 256 samples
     lab: false
-    designs: [gvm, uniform-8, grpo-4]
+    designs: [gvm, uniform-8, uniform-4-tuned, grpo-4]
   designs:
     gvm:
       <<: &chosen {algorithm.promptsPerIteration: 256, allocation.policy: gvm, allocation.samplesPerPrompt: 0.25}
@@ -382,6 +389,8 @@ pretrained:
       allocation.samplesPerPrompt: 4
       learner.microBatchTokens: 512
       evaluation.everyIterations: 8
+    # Tuning chooses the higher rate, which ends lower. To compare with that alone would flatter gvm.
+    uniform-4-tuned: *broader
     # It replays about as many responses as an iteration accepts.
     uniform-4-replay: {<<: *broader, algorithm.replay.responsesPerIteration: 8}
     gvm-weighted: {<<: *chosen, algorithm.name: grpo, algorithm.baseline: weighted}
@@ -402,6 +411,7 @@ pretrained:
   comparisons:
   - [gvm, uniform-8]
   - [gvm, uniform-4]
+  - [gvm, uniform-4-tuned]
   - [gvm, uniform-4-replay]
   - [uniform-4, uniform-8]
   - [uniform-4-replay, uniform-4]
