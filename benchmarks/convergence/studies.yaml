@@ -366,7 +366,7 @@ baselines-sorting:
 pretrained:
   job: benchmarks/word-problems.yaml
   seeds: [300, 301, 302, 303, 304]
-  fewer_seeds: {paper: 3, paper-grpo: 3}
+  fewer_seeds: {gvm-weighted-tuned: 4, paper: 3, paper-grpo: 3}
   greedy: true
   start: [gvm-weighted, 300]
   settings: {allocation.cost: total, allocation.prices: *gpu-like}
@@ -377,7 +377,7 @@ pretrained:
     by: training
     margin: 0.03                            # about a standard error of 256 samples
     lab: false
-    designs: [gvm, uniform-8, uniform-4-tuned, grpo-4]
+    designs: [gvm, uniform-8, uniform-4-tuned, gvm-weighted-tuned, grpo-4, grpo-8]
   designs:
     gvm:
       <<: &chosen {algorithm.promptsPerIteration: 256, allocation.policy: gvm, allocation.samplesPerPrompt: 0.25}
@@ -393,7 +393,8 @@ pretrained:
     uniform-4-tuned: *broader
     # It replays about as many responses as an iteration accepts.
     uniform-4-replay: {<<: *broader, algorithm.replay.responsesPerIteration: 8}
-    gvm-weighted: {<<: *chosen, algorithm.name: grpo, algorithm.baseline: weighted}
+    gvm-weighted: &weighted {<<: *chosen, algorithm.name: grpo, algorithm.baseline: weighted}
+    gvm-weighted-tuned: {<<: *weighted, evaluation.everyIterations: 8}
     grpo-4: &groups
       algorithm.name: grpo
       algorithm.promptsPerIteration: 16
@@ -417,6 +418,7 @@ pretrained:
   - [uniform-4-replay, uniform-4]
   - [gvm-weighted, grpo-4]
   - [gvm-weighted, grpo-8]
+  - [gvm-weighted-tuned, grpo-8]
   - [gvm, grpo-8]
   - [paper, uniform-8]
   - [paper-grpo, grpo-8]
