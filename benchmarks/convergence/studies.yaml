@@ -389,7 +389,7 @@ pretrained:
       allocation.samplesPerPrompt: 4
       learner.microBatchTokens: 512
       evaluation.everyIterations: 8
-    # Tuning chooses the higher rate, which ends lower. To compare with that alone would flatter gvm.
+    # Tuning chooses the higher rate, which ends lower. A saving over it would flatter gvm.
     uniform-4-tuned: *broader
     # It replays about as many responses as an iteration accepts.
     uniform-4-replay: {<<: *broader, algorithm.replay.responsesPerIteration: 8}
@@ -412,7 +412,6 @@ pretrained:
   comparisons:
   - [gvm, uniform-8]
   - [gvm, uniform-4]
-  - [gvm, uniform-4-tuned]
   - [gvm, uniform-4-replay]
   - [uniform-4, uniform-8]
   - [uniform-4-replay, uniform-4]
