@@ -1,5 +1,6 @@
 """Local runs whose containers are tiny programs."""
 
+import contextlib
 import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -84,4 +85,6 @@ def wait_for(condition: Callable[[], Any], seconds: float = 60.0) -> Any:
 
 
 def is_gone(pid: int) -> bool:
-    return not psutil.pid_exists(pid) or not processes.is_running(psutil.Process(pid))
+    with contextlib.suppress(psutil.NoSuchProcess):
+        return not processes.is_running(psutil.Process(pid))
+    return True

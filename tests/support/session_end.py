@@ -36,6 +36,7 @@ def pytest_sessionfinish(session: pytest.Session) -> None:
         session.exitstatus = pytest.ExitCode.TESTS_FAILED
 
 
+@pytest.hookimpl(trylast=True)  # after the slowest tests, so that the end of a log says why the session failed
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
     skipped = terminalreporter.stats.get("skipped", [])
     reasons = Counter(str(report.longrepr[2]).removeprefix("Skipped: ") for report in skipped)
@@ -61,5 +62,6 @@ def _started_by(mark: str) -> Iterator[psutil.Process]:
 
 def _describe(process: psutil.Process) -> str:
     with contextlib.suppress(psutil.Error):
-        return f"{process.pid} {' '.join(process.cmdline())}"
+        test = process.environ().get("PYTEST_CURRENT_TEST", "an unknown test")
+        return f"{process.pid} {' '.join(process.cmdline())}, from {test}"
     return str(process.pid)

@@ -16,6 +16,7 @@ import typer
 
 from gvm_api import names
 from gvm_api.load import one_line
+from gvm_api.parent_end import end_with_this_process
 from gvm_api.tokens import read_token
 
 _ANSWER_SECONDS = 30.0
@@ -91,7 +92,9 @@ def _forward(name: str, namespace: str | None, port: int, token: str) -> tuple[i
     """Forward the port once. Returns the local port and kubectl's last line of output."""
     command = [*_kubectl(namespace), "port-forward", f"service/{names.child(name, names.ALLOCATOR)}", f"{port}:8000"]
     words = ""
-    process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    process = subprocess.Popen(
+        command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, preexec_fn=end_with_this_process()
+    )
     try:
         assert process.stdout is not None
         for line in process.stdout:

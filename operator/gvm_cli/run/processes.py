@@ -17,7 +17,7 @@ from pathlib import Path
 import psutil
 from pydantic import BaseModel, ValidationError
 
-from gvm_api.parent_end import signal_at_parent_end
+from gvm_api.parent_end import end_with_this_process
 from gvm_api.root_cause import is_consequence, last_line, root_cause
 from gvm_api.run_directory import replace_file
 from gvm_cli.run import shared_memory
@@ -144,7 +144,7 @@ def start(name: str, command: Sequence[str], env: Mapping[str, str], *, log: Pat
             stderr=subprocess.STDOUT,
             start_new_session=True,
             # A killed runner must not leave servers behind that use memory and ports.
-            preexec_fn=signal_at_parent_end(signal.SIGTERM),
+            preexec_fn=end_with_this_process(),
         )
     return Process(name=name, popen=popen, log=log, log_start=log_start)
 

@@ -22,6 +22,7 @@ def run_pytest(folder: Path, code: str) -> subprocess.CompletedProcess[str]:
         "no:cacheprovider",
         "-q",
         "-rfEX",
+        "--durations=1",
         str(folder),
     ]
     environment = {**os.environ, "PYTHONPATH": str(SUPPORT)}
@@ -65,7 +66,11 @@ def test_a_process_that_outlives_its_test_fails_the_session_and_is_killed(tmp_pa
     pid = int((tmp_path / "pid").read_text())
     assert done.returncode == 1
     (line,) = [line for line in done.stdout.splitlines() if "left behind" in line]
-    assert line == (f"left behind by a test, and killed: {pid} {sys.executable} -c import time; time.sleep(3600)")
+    assert line == done.stdout.splitlines()[-2]
+    assert line == (
+        f"left behind by a test, and killed: {pid} {sys.executable} -c import time; time.sleep(3600), "
+        "from test_inner.py::test_a (call)"
+    )
     assert not psutil.pid_exists(pid) or psutil.Process(pid).status() == psutil.STATUS_ZOMBIE
 
 

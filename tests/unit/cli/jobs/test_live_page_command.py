@@ -10,6 +10,7 @@ from pathlib import Path
 
 import psutil
 import pytest
+from local_runs import is_gone, wait_for
 
 from gvm_api.tokens import read_token
 
@@ -104,3 +105,12 @@ def test_ending_the_command_ends_kubectl(environment: dict[str, str], tmp_path: 
     process.communicate(timeout=30)
     assert process.returncode == 0
     assert not kubectl.is_running(), "the command has ended it, and waited for it"
+
+
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
+def test_killing_the_command_ends_kubectl(environment, tmp_path, number):
+    (tmp_path / "broke").touch()
+    with gvm_page(environment, "math") as process:
+        process.stdout.readline()
+        process.send_signal(number)
+    wait_for(lambda: is_gone(int((tmp_path / "pid").read_text())))

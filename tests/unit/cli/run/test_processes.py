@@ -4,7 +4,6 @@ Cases of `stop`: obeys SIGTERM · ignores it · a grandchild in a session of its
 gone already · an interrupt while waiting. Cases of what is not touched: recycled numbers, ourselves.
 """
 
-import contextlib
 import json
 import os
 import signal
@@ -14,10 +13,10 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
 
 import psutil
 import pytest
+from local_runs import is_gone, wait_for
 
 from gvm_cli.run import processes
 from gvm_cli.run.processes import Process
@@ -30,21 +29,6 @@ GRANDCHILD = (
     "child = subprocess.Popen([sys.executable, '-c', code], start_new_session=True)\n"
     "print(child.pid, flush=True)\n"
 )
-
-
-def wait_for(condition: Callable[[], Any], seconds: float = 30.0) -> Any:
-    deadline = time.monotonic() + seconds
-    while time.monotonic() < deadline:
-        if found := condition():
-            return found
-        time.sleep(0.02)
-    raise AssertionError(f"{condition} did not come true in {seconds} s")
-
-
-def is_gone(pid: int) -> bool:
-    with contextlib.suppress(psutil.NoSuchProcess):
-        return not processes.is_running(psutil.Process(pid))
-    return True
 
 
 def pids_in(log: Path, count: int = 1) -> list[int]:
@@ -382,4 +366,30 @@ def test_children_end_when_their_runner_is_killed(tmp_path: Path) -> None:
     finally:
         runner.kill()
         runner.wait()
+    wait_for(lambda: is_gone(child))
+
+
+DIES_WHILE_STARTING = """
+import os, signal, time
+from gvm_api import parent_end
+
+def kill_runner(runner=os.getpid()):
+    print(os.getpid(), flush=True)
+    os.kill(runner, signal.SIGKILL)
+    while os.getppid() == runner:
+        time.sleep(0.01)
+
+signal.signal(signal.SIGTERM, lambda *_: None)
+ask = parent_end.signal_at_parent_end(signal.SIGTERM)
+parent_end.signal_at_parent_end = lambda _: lambda: ({steps})
+"""
+
+
+@pytest.mark.parametrize("steps", ["kill_runner(), ask()", "ask(), kill_runner()"])
+def test_a_child_ends_when_its_runner_is_killed_between_fork_and_exec(tmp_path, steps):
+    log = tmp_path / "child.log"
+    code = DIES_WHILE_STARTING.format(steps=steps) + RUNNER
+    runner = subprocess.run([sys.executable, "-c", code, FOREVER, str(log)], check=False, timeout=60)
+    assert runner.returncode == -signal.SIGKILL
+    (child,) = pids_in(log)
     wait_for(lambda: is_gone(child))
