@@ -43,7 +43,7 @@ _LABELS = {
 _CLAIMS = {
     ("gvm", "uniform-8"): ("RAFT++", "RAFT++, 8 samples per prompt"),
     ("gvm", "uniform-4"): ("RAFT++", "RAFT++, 4 samples per prompt"),
-    ("gvm-weighted", "grpo-8"): ("GRPO, fitted baseline", "GRPO, 8 samples per prompt"),
+    ("gvm-weighted-tuned", "grpo-8"): ("GRPO, fitted baseline", "GRPO, 8 samples per prompt"),
 }
 """The README's comparisons on the pretrained model."""
 _TIMED = {"arithmetic": "wall-time", "countdown": "wall-time-countdown", "sorting": "wall-time-sorting"}

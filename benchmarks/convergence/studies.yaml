@@ -366,7 +366,7 @@ baselines-sorting:
 pretrained:
   job: benchmarks/word-problems.yaml
   seeds: [300, 301, 302, 303, 304]
-  fewer_seeds: {gvm-weighted-tuned: 4, paper: 3, paper-grpo: 3}
+  fewer_seeds: {paper: 3, paper-grpo: 3}
   greedy: true
   start: [gvm-weighted, 300]
   settings: {allocation.cost: total, allocation.prices: *gpu-like}
