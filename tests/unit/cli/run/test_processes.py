@@ -11,12 +11,14 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 
+import local_runs
 import psutil
 import pytest
-from local_runs import is_gone, wait_for
+from local_runs import is_gone
 
 from gvm_cli.run import processes
 from gvm_cli.run.processes import Process
@@ -29,6 +31,8 @@ GRANDCHILD = (
     "child = subprocess.Popen([sys.executable, '-c', code], start_new_session=True)\n"
     "print(child.pid, flush=True)\n"
 )
+
+wait_for = partial(local_runs.wait_for, seconds=30.0)
 
 
 def pids_in(log: Path, count: int = 1) -> list[int]:
