@@ -377,7 +377,7 @@ pretrained:
     by: training
     margin: 0.03                            # about a standard error of 256 samples
     lab: false
-    designs: [gvm, uniform-8, uniform-4-tuned, gvm-weighted-tuned, grpo-4, grpo-8]
+    designs: [gvm, uniform-8, uniform-4-tuned, gvm-weighted-tuned, grpo-4, grpo-8, paper, paper-grpo]
   designs:
     gvm:
       <<: &chosen {algorithm.promptsPerIteration: 256, allocation.policy: gvm, allocation.samplesPerPrompt: 0.25}
