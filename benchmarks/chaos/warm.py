@@ -28,6 +28,7 @@ from gvm_api import env
 
 _HEAVY = (
     "deepspeed",
+    "deepspeed.runtime.zero.muon.muon_optimizer",
     "gvm_allocator.app",
     "gvm_cli.main",
     "gvm_trainer.train",

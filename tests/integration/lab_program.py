@@ -8,6 +8,7 @@ from pathlib import Path
 
 def main() -> None:
     # Here, since verifier processes import this module.
+    import deepspeed.runtime.zero.muon.muon_optimizer  # noqa: F401  # every engine imports it, which takes seconds
     import transformers.models.llama.modeling_llama  # noqa: F401
     from benchmarks.lab.run import run
 

@@ -50,8 +50,8 @@ def install(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Install
         (info / "entry_points.txt").write_text(f"[gvm.policies]\n{points}")
 
     yield put
-    for module in [name for name in sys.modules if name in {path.stem for path in site.glob("*.py")}]:
-        del sys.modules[module]
+    for path in site.glob("*.py"):
+        sys.modules.pop(path.stem, None)
 
 
 def example(install: Install) -> None:
