@@ -320,7 +320,13 @@ cost-nine-precise:
       algorithm.maxIterations: 8
       evaluation.everyIterations: 6
       learner.learningRate: 2.0e-4
-  comparisons: [[gvm, uniform-1], [gvm, uniform-replay], [gvm-replay, uniform-replay]]
+    # Between the two: about as many stored responses as an iteration accepts.
+    gvm-less-replay: {algorithm.replay.responsesPerIteration: 48, evaluation.everyIterations: 8}
+  comparisons:
+  - [gvm, uniform-1]
+  - [gvm, uniform-replay]
+  - [gvm-less-replay, uniform-replay]
+  - [gvm-replay, uniform-replay]
 
 cost-calculator: &calculator
   <<: *cost
