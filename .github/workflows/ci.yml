@@ -18,4 +18,4 @@ jobs:
     - uses: actions/setup-python@5fda3b95a4ea91299a34e894583c3862153e4b97 # v7.0.0
       with: {python-version: "3.11"}
     - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends prometheus
-    - run: bash .ci/run
+    - run: PYTHON=python3.11 bash .ci/run
