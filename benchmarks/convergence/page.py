@@ -89,6 +89,9 @@ def _table(kind: str, name: str) -> str:
             return trl.trl_tables(_beside_trl(name))
         case "ceilings":
             return trl.ceiling_table(_beside_trl(name), published_runs(name), [run["seed"] for run in _trl_runs()])
+        case "paces":
+            paces = [trl.Pace(**pace) for pace in json.loads(trl.PACES.read_text())]
+            return trl.pace_table(_beside_trl(name), _trl_runs(), published_runs(name), paces)
         case "claims":
             return _claims(published_results(name))
         case "times":

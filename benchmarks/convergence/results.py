@@ -58,7 +58,7 @@ def curve_of(metrics: Sequence[Mapping[str, Any]], stages: Sequence[str] = ()) -
     seconds, points = 0.0, []
     for line in metrics:
         if line["iteration"]:
-            seconds += _seconds(line["seconds"], stages) if line.get("seconds") else np.nan
+            seconds += counted_seconds(line["seconds"], stages) if line.get("seconds") else np.nan
         accuracies = {name: score["accuracy"] for name, score in (line.get("eval") or {}).items()}
         if accuracies or not line["iteration"]:
             first, greedy = next(iter(accuracies.values()), np.nan), accuracies.get(GREEDY, np.nan)
@@ -72,7 +72,8 @@ def late_accept_rate(run_dir: Path) -> float:
     return float(np.mean([line["accept_rate"] for line in trained[len(trained) // 2 :]]))
 
 
-def _seconds(taken: Mapping[str, float], stages: Sequence[str]) -> float:
+def counted_seconds(taken: Mapping[str, float], stages: Sequence[str] = ()) -> float:
+    """What an iteration spent on these stages, or by default on everything but evaluation and checkpoint."""
     return sum(taken[stage] for stage in stages) if stages else taken["total"] - taken["evaluate"] - taken["checkpoint"]
 
 

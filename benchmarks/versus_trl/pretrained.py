@@ -3,8 +3,8 @@
     OMP_NUM_THREADS=1 python -m benchmarks.versus_trl.pretrained --data FOLDER [--seeds 302 303 304] [--publish]
 
 TRL trains with the job of the study's best GRPO design. `gvm run` then evaluates its model, so that both sides have the
-same sampler and verifier. A seed takes about an hour, and a second call keeps what is finished. Seconds can only be
-compared if the study's records are from the same machine.
+same sampler and verifier. A seed takes about an hour, and a second call keeps what is finished. The study's records
+may be from another machine; `benchmarks.versus_trl.pace` corrects for that.
 """
 
 import argparse
@@ -25,6 +25,9 @@ from benchmarks.versus_trl.record import DESIGN, RECORD, STUDY, Run, beside_trl,
 
 from gvm_api import yaml_format
 
+ARGUMENTS = ("--micro-batches", "8", "--on-policy")
+"""How `benchmarks.versus_trl.trainer` runs this job."""
+
 _ONLY_EVALUATES = {
     "algorithm.maxIterations": 1,
     "algorithm.promptsPerIteration": 2,
@@ -41,7 +44,7 @@ def trained(job: Path) -> dict[str, Any]:
     if not file.exists():
         iterations = str(read_job(job)["spec"]["algorithm"]["maxIterations"])
         model = str(job.with_name("model"))
-        with trl(job, "--iterations", iterations, "--micro-batches", "8", "--on-policy", "--save", model) as process:
+        with trl(job, "--iterations", iterations, *ARGUMENTS, "--save", model) as process:
             each = list(lines(process))
         seconds = [round(line["seconds"], 1) for line in each]
         file.write_text(json.dumps({"trl": version("trl"), "seconds": seconds, "tokens": each[-1]["tokens"]}))

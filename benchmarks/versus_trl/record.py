@@ -2,14 +2,15 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 from benchmarks.convergence import tables
 from benchmarks.convergence.published import RECORDS, Record
-from benchmarks.convergence.results import Curve, Result, Results, curve_of
+from benchmarks.convergence.results import Curve, Result, Results, counted_seconds, curve_of
 
 RECORD = RECORDS / "versus-trl.json"
+PACES = RECORDS / "versus-trl-paces.json"
 STUDY, DESIGN = "pretrained", "grpo-8"
 """TRL trains with this design's job."""
 _OURS = ("gvm", "gvm-weighted", DESIGN)
@@ -18,6 +19,15 @@ _CEILINGS = {"only sampling and updates": ("main", "train"), "only sampling": ("
 
 Run = dict[str, Any]
 """The `seed`, the `seconds` of each iteration, the generated `tokens`, and the final `accuracy` and `greedy`."""
+
+
+class Pace(NamedTuple):
+    """The first iteration of a published run, repeated in one call with those of the others."""
+
+    design: str
+    seed: int
+    seconds: float
+    tokens: int
 
 
 def beside_trl(runs: Sequence[Run], results: Results, seeds: Sequence[int]) -> Results:
@@ -45,6 +55,28 @@ def ceiling_table(results: Results, records: Mapping[str, Record], seeds: Sequen
 
     rows = [[name, *(saving(name, stages) for stages in _CEILINGS.values())] for name in _OURS]
     return tables.table(["design", *_CEILINGS], rows)
+
+
+def pace_table(results: Results, runs: Sequence[Run], records: Mapping[str, Record], paces: Sequence[Pace]) -> str:
+    """The saving of gvm in seconds if each run of `beside_trl` had the pace of its repeated first iteration."""
+    then = {
+        "TRL": [run["seconds"][0] for run in runs],
+        "gvm": [counted_seconds(records[f"gvm-{run['seed']}"].metrics[1]["seconds"]) for run in runs],
+    }
+    repeated = {(pace.design, pace.seed): pace.seconds for pace in paces}
+    now = {name: [repeated[name, run["seed"]] for run in runs] for name in then}
+
+    def scaled(name: str, seconds: Sequence[float]) -> Result:
+        pairs = zip(results[name].curves, np.divide(seconds, then[name]), strict=True)
+        return replace(results[name], curves=[curve._replace(seconds=curve.seconds * by) for curve, by in pairs])
+
+    def row(label: str, seconds: Mapping[str, Sequence[float]]) -> list[str]:
+        times = (f"{np.mean(each):.0f} s ({min(each):.0f} to {max(each):.0f})" for each in seconds.values())
+        saving = scaled("gvm", seconds["gvm"]).saving_over(scaled("TRL", seconds["TRL"]), "seconds")
+        return [label, *times, tables.saving(saving)]
+
+    head = ["first iteration", *then, "saving at that pace"]
+    return tables.table(head, [row("in the runs above", then), row("repeated in turns", now)])
 
 
 def _curve(run: Run, like: Curve) -> Curve:
