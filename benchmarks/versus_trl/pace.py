@@ -3,7 +3,7 @@
     OMP_NUM_THREADS=1 python -m benchmarks.versus_trl.pace --data FOLDER [--publish]
 
 A seed repeats the same work, so this shows how much of a published saving is due to the machines that its runs had.
-It takes about 40 minutes, and keeps no runs: only times from one call can be compared.
+It takes about 50 minutes, and keeps no runs: only times from one call can be compared.
 """
 
 import argparse
