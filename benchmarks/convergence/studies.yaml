@@ -383,7 +383,7 @@ pretrained:
     by: training
     margin: 0.03                            # about a standard error of 256 samples
     lab: false
-    designs: [gvm, uniform-8, uniform-4-tuned, gvm-weighted-tuned, grpo-4, grpo-8, paper, paper-grpo]
+    designs: [gvm, uniform-8, uniform-4-tuned, uniform-4-replay-tuned, gvm-weighted-tuned, grpo-4, grpo-8, paper, paper-grpo]
   designs:
     gvm:
       <<: &chosen {algorithm.promptsPerIteration: 256, allocation.policy: gvm, allocation.samplesPerPrompt: 0.25}
@@ -398,7 +398,8 @@ pretrained:
     # Tuning chooses the higher rate, which ends lower. A saving over it would flatter gvm.
     uniform-4-tuned: *broader
     # It replays about as many responses as an iteration accepts.
-    uniform-4-replay: {<<: *broader, algorithm.replay.responsesPerIteration: 8}
+    uniform-4-replay: &replaying {<<: *broader, algorithm.replay.responsesPerIteration: 8}
+    uniform-4-replay-tuned: *replaying
     gvm-weighted: &weighted {<<: *chosen, algorithm.name: grpo, algorithm.baseline: weighted}
     gvm-weighted-tuned: {<<: *weighted, evaluation.everyIterations: 8}
     grpo-4: &groups
@@ -419,6 +420,7 @@ pretrained:
   - [gvm, uniform-8]
   - [gvm, uniform-4]
   - [gvm, uniform-4-replay]
+  - [gvm, uniform-4-replay-tuned]
   - [uniform-4, uniform-8]
   - [uniform-4-replay, uniform-4]
   - [gvm-weighted, grpo-4]
