@@ -119,6 +119,7 @@ def _load(file: Path) -> Any:
     rebuild = np.empty(0).__reduce__()[0]
     allowed: list[Any] = [np.ndarray, np.dtype, type(np.dtype(np.uint32))]  # of NumPy's random state
     allowed += [(rebuild, f"numpy.{core}.multiarray._reconstruct") for core in ("core", "_core")]
+    allowed += [(_Ignored, "builtins.getattr")]  # early Python 3.11, as in Debian 12, pickles DeepSpeed's enums with it
     try:
         named = torch.serialization.get_unsafe_globals_in_checkpoint(file)
         with torch.serialization.safe_globals(allowed + [(_Ignored, n) for n in named if n.startswith("deepspeed.")]):

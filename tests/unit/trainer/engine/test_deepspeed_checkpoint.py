@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 import torch
+from deepspeed.runtime.zero.config import ZeroStageEnum
 from earlier_releases import FIRST, unpack
 from safetensors.torch import load_file
 
@@ -89,3 +90,21 @@ def test_code_in_a_checkpoint_is_not_run(states: Path, tmp_path: Path) -> None:
     with pytest.raises(InvalidInputError, match=r"ranks\.pt is missing, damaged, or not what release 0\.1\.0 wrote"):
         read_ranks(checkpoint)
     assert not (tmp_path / "made").exists()
+
+
+class Attribute:
+    """Pickled as Python 3.11.2 pickles a member of an enum."""
+
+    def __init__(self, owner, name):
+        self.arguments = owner, name
+
+    def __reduce__(self):
+        return getattr, self.arguments
+
+
+def test_an_enum_that_was_pickled_by_name_is_read_without_looking_up_any_attribute(tmp_path: Path) -> None:
+    saved = {"num_updates": 2, "stage": Attribute(ZeroStageEnum, "gradients"), "other": Attribute(3, "real")}
+    torch.save([saved], tmp_path / "ranks.pt")
+    (found,) = read_ranks(tmp_path)
+    assert found["num_updates"] == 2
+    assert found["other"] != 3
