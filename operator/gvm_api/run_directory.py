@@ -45,8 +45,10 @@ class RunDirectory:
         self.plans = path / "plans"
         self.samples = path / "samples"
         self.latest_samples = path / "latest_samples.json"
+        self.evaluations = path / "evaluations"
         self.checkpoints = path / "checkpoints"
         self.final_model = self.checkpoints / "final"
+        self.best_model = self.checkpoints / "best"
         self.database = path / "allocator.sqlite"
         self.tensorboard = path / "tensorboard"
         self.report = path / "report.html"
@@ -66,6 +68,14 @@ class RunDirectory:
         """All samples of an iteration."""
         return self.samples / f"{iteration:06}.parquet"
 
+    def evaluation_file(self, iteration: int) -> Path:
+        """All responses of the evaluation after an iteration, with the columns of samples."""
+        return self.evaluations / f"{iteration:06}.parquet"
+
+    def evaluation_results(self, iteration: int) -> Path:
+        """Each prompt's accuracy in the evaluation after an iteration, and a few responses."""
+        return self.evaluations / f"{iteration:06}.json"
+
     def checkpoint(self, iteration: int) -> Path:
         """The state after an iteration."""
         return self.checkpoints / f"iteration-{iteration:06}"
@@ -81,6 +91,14 @@ class RunDirectory:
     def find_samples(self) -> dict[int, Path]:
         """The sample files that exist, by ascending iteration."""
         return _numbered(self.samples, r"([0-9]+)\.parquet")
+
+    def find_evaluations(self) -> dict[int, Path]:
+        """The files with evaluations' responses that exist, by ascending iteration."""
+        return _numbered(self.evaluations, r"([0-9]+)\.parquet")
+
+    def find_evaluation_results(self) -> dict[int, Path]:
+        """The files with evaluations' results that exist, by ascending iteration."""
+        return _numbered(self.evaluations, r"([0-9]+)\.json")
 
     def find_checkpoints(self) -> dict[int, Path]:
         """The committed checkpoints, by ascending iteration."""

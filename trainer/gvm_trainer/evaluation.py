@@ -12,6 +12,7 @@ from gvm_api.stopping import StoppingRule
 from gvm_trainer.environments.base import Environment
 from gvm_trainer.prompts.prompt_set import PromptSet
 from gvm_trainer.records.reporter import Reporter
+from gvm_trainer.records.run_directory import Records
 from gvm_trainer.rewards.watch import unjudged_message
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.rollouts.messages import SamplingParams
@@ -27,20 +28,24 @@ class Evaluator:
     client: RolloutClient
     environment: Environment
     reporter: Reporter
+    records: Records
     held_out: Mapping[str, PromptSet]
 
-    async def run(self) -> dict[str, EvaluationScore]:
-        """The scores of all held-out sets, by name."""
+    async def run(self, iteration: int) -> dict[str, EvaluationScore]:
+        """The scores of all held-out sets, by name. Their responses are recorded as those after `iteration`."""
         datasets = self.spec.evaluation.datasets
         scores: dict[str, EvaluationScore] = {}
+        sets: dict[str, list[Group]] = {}
 
         def report(fraction: float) -> None:
             self.reporter.fraction("evaluate", (len(scores) + fraction) / len(datasets))
 
         with self.reporter.timed("evaluate"):
             for dataset in datasets:
-                groups = await self._sample(dataset, report)
+                groups = sets[dataset.name] = await self._sample(dataset, report)
                 scores[dataset.name] = score(groups, samples=dataset.samples, pass_at=dataset.pass_at)
+            if sets:
+                await asyncio.to_thread(self.records.write_evaluation, iteration, sets)
         return scores
 
     async def _sample(self, dataset: EvaluationDataset, on_progress: Callable[[float], None]) -> list[Group]:

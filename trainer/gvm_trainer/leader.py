@@ -153,7 +153,7 @@ async def lead(
             updater=updater,
             policy_sync=policy_sync,
             evaluator=Evaluator(
-                spec=spec, client=client, environment=environment, reporter=reporter, held_out=held_out
+                spec=spec, client=client, environment=environment, reporter=reporter, records=records, held_out=held_out
             ),
             checkpointer=Checkpointer(
                 spec=spec,

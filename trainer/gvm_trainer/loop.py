@@ -51,7 +51,7 @@ class TrainingLoop:
         with self.reporter.timed("sync", shown_as="sync" if state.iteration else "first sync"):
             await self.sync(state)
         if state.iteration == 0:
-            scores = await self.evaluator.run() if self.spec.evaluation.before_training else {}
+            scores = await self.evaluator.run(0) if self.spec.evaluation.before_training else {}
             self.schedule.first_score = next(iter(scores.values()), self.schedule.first_score)
             self.reporter.write(self.reporter.stamped(IterationRecord(iteration=0, step=0, eval=scores), state), [])
         self.reporter.running(remarks(self.training, self.evaluator.held_out))
@@ -81,7 +81,7 @@ class TrainingLoop:
         if spec.syncs_after(state.iteration):
             with reporter.timed("sync"):
                 synced = await self.sync(state, batch.groups)
-        scores = await self.evaluator.run() if spec.evaluates_after(state.iteration) else None
+        scores = await self.evaluator.run(state.iteration) if spec.evaluates_after(state.iteration) else None
         state.note_scores(scores)
         line = reporter.record(state, batch, trained, synced, scores, num_dropped=self.training.num_dropped)
         if (

@@ -4,16 +4,22 @@ import asyncio
 from collections.abc import AsyncIterator
 from concurrent.futures import Future
 from contextlib import asynccontextmanager, nullcontext
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from types import SimpleNamespace
 from typing import cast
 
+import pyarrow.parquet as pq
 import pytest
 from drawn_samples import Names, completion_of, named, rollout_of, single_turn
 
+from gvm_api.figures.evaluations import read_results
 from gvm_api.iteration import EvaluationScore
+from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import EvaluationDataset, JobSpec
 from gvm_trainer.evaluation import Evaluator, score
 from gvm_trainer.prompts.prompt_set import PromptSet
+from gvm_trainer.records.run_directory import Records
 from gvm_trainer.rewards import Verdict
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.rollouts.messages import Completion, SampleRequest, SamplingParams
@@ -57,7 +63,11 @@ class RuleVerifier:
 
 
 def run(
-    client: EchoClient, datasets: list[EvaluationDataset], *, progress: list[float] | None = None
+    client: EchoClient,
+    datasets: list[EvaluationDataset],
+    *,
+    progress: list[float] | None = None,
+    records: Records | None = None,
 ) -> dict[str, EvaluationScore]:
     spec = JobSpec.model_validate(
         {
@@ -69,14 +79,31 @@ def run(
         }
     )
     fractions = [] if progress is None else progress
-    evaluator = Evaluator(
-        spec=spec,
-        client=cast(RolloutClient, client),
-        environment=single_turn(RuleVerifier()),
-        reporter=SimpleNamespace(timed=nullcontext, fraction=lambda _, fraction: fractions.append(fraction)),
-        held_out={dataset.name: PromptSet(prompts=PROMPTS, num_dropped=0) for dataset in datasets},
-    )
-    return asyncio.run(evaluator.run())
+    with TemporaryDirectory() as folder:
+        evaluator = Evaluator(
+            spec=spec,
+            client=cast(RolloutClient, client),
+            environment=single_turn(RuleVerifier()),
+            reporter=SimpleNamespace(timed=nullcontext, fraction=lambda _, fraction: fractions.append(fraction)),
+            records=records or Records(Path(folder), saves_samples=False),
+            held_out={dataset.name: PromptSet(prompts=PROMPTS, num_dropped=0) for dataset in datasets},
+        )
+        return asyncio.run(evaluator.run(5))
+
+
+@pytest.mark.parametrize("saves_samples", [True, False])
+def test_each_prompt_s_accuracy_is_recorded_and_responses_if_samples_are(tmp_path: Path, saves_samples: bool) -> None:
+    records, files = Records(tmp_path, saves_samples=saves_samples), RunDirectory(tmp_path)
+    run(EchoClient(), [GREEDY, SAMPLED], records=records)
+    found = read_results(files, 5)
+    assert found["greedy"].accuracies == {"0": 1, "1": 1, "2": 0, "3": 0}
+    assert found["sampled"].accuracies == {"0": 1, "1": 1 / 3, "2": 0, "3": 0}
+    assert [row["completion"] for row in found["sampled"].preview] == ["00", "10", "20", "30"] * saves_samples
+    assert [pq.read_table(path).num_rows for path in files.find_evaluations().values()] == [4 + 12] * saves_samples
+    records.remove_samples(after_iteration=5)
+    assert read_results(files, 5) == found
+    records.remove_samples(after_iteration=4)
+    assert not list(files.evaluations.iterdir())
 
 
 def test_greedy_accuracy_is_the_share_of_prompts_that_are_right() -> None:

@@ -10,7 +10,7 @@ OWNER = ".owner"
 """A file with a random ID. Only a run whose directory has the same ID as the mirror may write to it."""
 
 _RECORD = re.compile(
-    r"job\.yaml|metrics\.jsonl|latest_samples\.json|[^./][^/]*-id|(plans|samples|tensorboard)(/[^./][^/]*)+"
+    r"job\.yaml|metrics\.jsonl|latest_samples\.json|[^./][^/]*-id|(plans|samples|evaluations|tensorboard)(/[^./][^/]*)+"
 )
 _COMPLETE = re.compile(rf"checkpoints/iteration-([0-9]{{6}})/{SUMS}")
 _OF_CHECKPOINT = re.compile(r"checkpoints/iteration-([0-9]{6})/.+")
@@ -23,7 +23,7 @@ def is_record(key: str) -> bool:
 
 def records(run_dir: Path) -> dict[str, Path]:
     """The records in a run directory, by key."""
-    folders = (run_dir / name for name in ("plans", "samples", "tensorboard"))
+    folders = (run_dir / name for name in ("plans", "samples", "evaluations", "tensorboard"))
     paths = [*run_dir.iterdir(), *(path for folder in folders for path in folder.rglob("*"))]
     by_key = {path.relative_to(run_dir).as_posix(): path for path in paths}
     return {key: path for key, path in sorted(by_key.items()) if is_record(key) and path.is_file()}

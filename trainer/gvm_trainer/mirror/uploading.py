@@ -145,7 +145,7 @@ class Uploader:
             if self._is_sent(key, version):
                 continue
             path = self._run.path / key
-            if path.is_relative_to(self._run.samples):
+            if path.suffix == ".parquet":
                 await self._bucket.upload(key, path)
             else:  # it may grow meanwhile
                 await self._bucket.write(key, await asyncio.to_thread(path.read_bytes))

@@ -1,4 +1,4 @@
-"""The run directory as the learner writes it: job.yaml, metrics.jsonl, plans/, samples/.
+"""The run directory as the learner writes it: job.yaml, metrics.jsonl, plans/, samples/, evaluations/.
 
 docs/run-directory.md describes the formats. Writing an iteration again replaces its earlier records, so a resumed run
 leaves no duplicates.
@@ -6,17 +6,18 @@ leaves no duplicates.
 
 import json
 import logging
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 from gvm_api import yaml_format
+from gvm_api.figures.evaluations import SetResults
 from gvm_api.iteration import IterationRecord, with_nulls
 from gvm_api.load import InvalidJobError, load_job
 from gvm_api.recorded import is_of_first_release, resuming
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
-from gvm_trainer.records.sample_rows import preview_rows, write_parquet
+from gvm_trainer.records.sample_rows import evaluation_preview, preview_rows, write_parquet
 from gvm_trainer.samples import Group, PlanFigures
 from gvm_trainer.storage import replace_text, writing
 
@@ -78,7 +79,8 @@ class Records:
 
     def remove_samples(self, *, after_iteration: int) -> None:
         """Remove the samples of iterations that will be repeated, so that nobody takes them for the run's own."""
-        for iteration, path in self._run.find_samples().items():
+        found = (self._run.find_samples(), self._run.find_evaluations(), self._run.find_evaluation_results())
+        for iteration, path in (each for files in found for each in files.items()):
             if iteration > after_iteration:
                 with writing(path):
                     path.unlink(missing_ok=True)
@@ -125,6 +127,19 @@ class Records:
         with writing(path):
             write_parquet(path, iteration, groups)
         replace_text(self.latest, _strict_json({"iteration": iteration, "samples": preview_rows(groups)}))
+
+    def write_evaluation(self, iteration: int, sets: Mapping[str, Sequence[Group]]) -> None:
+        """Write each prompt's accuracy and, with saveSamples, all responses. `sets` has the groups by set."""
+        path, results = self._run.evaluation_file(iteration), {}
+        with writing(path):
+            path.parent.mkdir(exist_ok=True)
+            if self.saves_samples:
+                write_parquet(path, iteration, [group for groups in sets.values() for group in groups])
+        for name, groups in sets.items():
+            accuracies = {group.prompt.id: group.num_accepted / len(group.rollouts) for group in groups}
+            preview = evaluation_preview(groups) if self.saves_samples else []
+            results[name] = SetResults(accuracies=accuracies, preview=preview).model_dump()
+        replace_text(self._run.evaluation_results(iteration), _strict_json({"iteration": iteration, "sets": results}))
 
 
 def _strict_json(value: Any) -> str:

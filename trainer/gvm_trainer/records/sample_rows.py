@@ -78,10 +78,18 @@ def preview_rows(groups: Sequence[Group]) -> list[Row]:
     Long texts are shortened, token IDs omitted, and the messages of an episode become its `transcript`.
     """
     groups = sorted((group for group in groups if group.rollouts), key=lambda group: group.accept_rate)
-    places = range(min(len(groups), _PREVIEW_PROMPTS))
-    chosen = [groups[place * (len(groups) - 1) // max(len(places) - 1, 1)] for place in places]
     num = _PREVIEW_ROWS // _PREVIEW_PROMPTS
-    return [_preview(row) for group in chosen for row in _varied(sample_rows(0, [group]))[:num]]
+    return [_preview(row) for group in _spread(groups) for row in _varied(sample_rows(0, [group]))[:num]]
+
+
+def evaluation_preview(groups: Sequence[Group]) -> list[Row]:
+    """The first response to each of 16 prompts, as in `preview_rows`. Results play no part in the choice."""
+    return [_preview(sample_rows(0, [group])[0]) for group in _spread(groups)]
+
+
+def _spread(groups: Sequence[Group]) -> list[Group]:
+    places = range(min(len(groups), _PREVIEW_PROMPTS))
+    return [groups[place * (len(groups) - 1) // max(len(places) - 1, 1)] for place in places]
 
 
 def _varied(own: Sequence[Row]) -> list[Row]:

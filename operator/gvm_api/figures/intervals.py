@@ -1,0 +1,80 @@
+"""95 % intervals of an accuracy, and of the difference between two. Pure.
+
+Each prompt is one independent observation: the share of its responses that were accepted. So an interval covers the
+choice of prompts and the sampling, but not what another training seed would do.
+
+Mean ± 1.96 standard errors is much too narrow if few prompts are wrong, or if few have changed. So about two
+observations are added at each end of the range of an accuracy (Agresti and Coull, 1998), and about one at each end of
+that of a paired difference (Bonett and Price, 2012). With several responses per prompt this errs on the wide side.
+"""
+
+import math
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from statistics import NormalDist, fmean
+
+LEVEL = 0.95
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Estimate:
+    """A mean over `num_prompts` prompts, with its interval."""
+
+    value: float
+    low: float
+    high: float
+    num_prompts: int
+
+    @property
+    def excludes_zero(self) -> bool:
+        """Whether a difference is measurable."""
+        return self.low > 0 or self.high < 0
+
+    def text(self, form: str = ".3f") -> str:
+        """For example 0.444 (0.245 to 0.663). Differences have the form +.3f."""
+        return f"{self.value:{form}} ({self.low:{form}} to {self.high:{form}})"
+
+
+def accuracy_estimate(accuracies: Sequence[float]) -> Estimate:
+    """The accuracy on a set, from that of each prompt."""
+    return _adjusted(fmean(accuracies), fmean(x * x for x in accuracies), len(accuracies), lowest=0.0, z=_z(1))
+
+
+def paired_difference(before: Mapping[str, float], after: Mapping[str, float], *, best_of: int = 1) -> Estimate | None:
+    """After minus before, on the prompts that both have. None if there are none.
+
+    Args:
+        before: accuracy by prompt ID.
+        after: the same for the other model.
+        best_of: the number of candidates among which `after` was chosen for its result on these prompts. The interval
+            then holds for all of them at once (Bonferroni), but the value is still too high on average.
+    """
+    changes = [after[prompt] - before[prompt] for prompt in before if prompt in after]
+    if not changes:
+        return None
+    return _adjusted(fmean(changes), fmean(x * x for x in changes), len(changes), lowest=-1.0, z=_z(best_of))
+
+
+def unpaired_difference(before: float, after: float, *, num_prompts: int, best_of: int = 1) -> Estimate:
+    """After minus before, if only the accuracies on the whole set are known (Newcombe, 1998). Usually wider."""
+    old, new = (_adjusted(mean, mean, num_prompts, lowest=0.0, z=_z(best_of)) for mean in (before, after))
+    return Estimate(
+        value=after - before,
+        low=after - before - math.hypot(after - new.low, old.high - before),
+        high=after - before + math.hypot(new.high - after, before - old.low),
+        num_prompts=num_prompts,
+    )
+
+
+def _z(num_intervals: int) -> float:
+    return NormalDist().inv_cdf(1 - (1 - LEVEL) / 2 / num_intervals)
+
+
+def _adjusted(mean: float, mean_square: float, num: int, *, lowest: float, z: float) -> Estimate:
+    """The interval of a mean of values between `lowest` and 1."""
+    added = z * z / 2 / (1 - lowest)
+    total = num + 2 * added
+    centre = (num * mean + added * (lowest + 1)) / total
+    variance = (num * mean_square + added * (lowest**2 + 1)) / total - centre**2
+    half = z * math.sqrt(variance / total)
+    return Estimate(value=mean, low=max(lowest, centre - half), high=min(1.0, centre + half), num_prompts=num)
