@@ -34,7 +34,7 @@ def with_code(job: GVMTrainingJob) -> GVMTrainingJob:
     """Let this process and those that it starts import the user's modules.
 
     Returns:
-        The job, whose data sets in `code.path` have the paths at which a pod finds them.
+        The job, whose data sets and logs in `code.path` have the paths at which a pod finds them.
 
     Raises:
         ValueError: the folder does not exist.
@@ -49,7 +49,7 @@ def with_code(job: GVMTrainingJob) -> GVMTrainingJob:
     if not os.environ.get(env.CODE_DIR):
         return job
     written = Path(os.path.normpath(spec.code.path))
-    data = {name: _moved(getattr(spec, name), written, folder) for name in ("dataset", "evaluation")}
+    data = {name: _moved(getattr(spec, name), written, folder) for name in ("dataset", "evaluation", "allocation")}
     return job.model_copy(update={"spec": spec.model_copy(update=data)})
 
 

@@ -305,6 +305,7 @@ BAD: list[tuple[Changes, str, str]] = [
     ({"spec/environment": {"maxTurns": 2}}, "spec.environment", "tools or class or agent is needed"),
     ({"spec/environment": {"agent": "own:Agent", "class": "own:Tools"}}, "spec.environment", "calls its own tools"),
     ({"spec/environment": {"agent": "own:Agent", "tools": ["own:add"]}}, "spec.environment", "calls its own tools"),
+    ({"spec/allocation/knownRates": {}}, "spec.allocation.knownRates", "exactly one of column and path"),
     ({"spec/code": {"configMap": "task", "volume": {"nfs": {}}}}, "spec.code", "configMap cannot be combined"),
     (
         {"spec/storage/mirror": {"url": "s3://a"}, "spec/learner/env": [{"name": "AWS_SESSION_TOKEN", "value": "x"}]},

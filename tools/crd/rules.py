@@ -44,6 +44,7 @@ def rules() -> dict[str, tuple[Rule, ...]]:
         "spec.reward.parts[]": _JUDGE,
         "spec.algorithm": _ALGORITHM,
         "spec.allocation": _ALLOCATION,
+        "spec.allocation.knownRates": _KNOWN_RATES,
         "spec.rollout": _ROLLOUT,
         "spec.learner": _LEARNER,
         "spec.evaluation.datasets[]": _EVALUATION_DATASET,
@@ -475,6 +476,10 @@ _HAS_TOOLS = "(has(self.class) || size(self.tools) > 0)"
 _ENVIRONMENT = (
     Rule(f"has(self.agent) || {_HAS_TOOLS}", "tools or class or agent is needed; add tools: [package.module:function]"),
     Rule(f"!has(self.agent) || !{_HAS_TOOLS}", "agent calls its own tools; remove `tools` and `class`, or `agent`"),
+)
+
+_KNOWN_RATES = (
+    Rule("has(self.column) != has(self.path)", "needs exactly one of column and path; write e.g. column: pass_rate"),
 )
 
 _CODE = (

@@ -3,6 +3,7 @@
 from gvm_api.spec.allocation import AllocationSpec, GradNormSpec, PriorSpec
 from gvm_api.spec.data import DatasetSpec, DataSpec, EvaluationDataset, EvaluationSpec
 from gvm_api.spec.job import API_VERSION, KIND, OPERATOR, GVMTrainingJob, JobSpec, Metadata
+from gvm_api.spec.known_rates import KnownRatesSpec
 from gvm_api.spec.model import LoraSpec, ModelSpec
 from gvm_api.spec.policies import BUILT_IN, Family, PolicyFacts
 from gvm_api.spec.reward import RewardSpec
@@ -34,6 +35,7 @@ __all__ = [
     "GVMTrainingJob",
     "GradNormSpec",
     "JobSpec",
+    "KnownRatesSpec",
     "LearnerSpec",
     "LoraSpec",
     "Metadata",

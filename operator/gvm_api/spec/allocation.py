@@ -5,6 +5,7 @@ from typing import Annotated, Literal
 from pydantic import Field
 
 from gvm_api.base import SpecPart, rule
+from gvm_api.spec.known_rates import KnownRatesSpec
 from gvm_api.spec.policies import BUILT_IN, POLICY_NAME, PolicyFacts, usual_size
 from gvm_api.spec.values import Fraction, Positive
 
@@ -122,6 +123,10 @@ class AllocationSpec(SpecPart):
 
     prior: PriorSpec = PriorSpec()
     """Prior on the acceptance rate of prompts that have not been sampled yet."""
+
+    known_rates: KnownRatesSpec | None = Field(default=None, exclude_if=lambda value: value is None)
+    """Acceptance rates that are known before the run. They may be those of another model: the run learns how far to
+    trust them. Unset: nothing is known about a prompt until it is sampled."""
 
     discount: Fraction = 0.98
     """Each iteration multiplies the weight of earlier results by this factor. Lower it if the model changes quickly."""

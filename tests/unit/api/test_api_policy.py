@@ -16,6 +16,7 @@ from gvm_api.load import load_job
 GOLDEN = Path(__file__).parents[2] / "golden" / "job.v1alpha1.yaml"
 ELSEWHERE = {
     *(f"reward.{name}" for name in ("arguments", "url", "headers", "retries", "parts", "acceptBy")),
+    *(f"allocation.knownRates.{name}" for name in ("column", "path", "samples")),
     "code.volume",
     "dataset.sources",
     "environment.agent",
