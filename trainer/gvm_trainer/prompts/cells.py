@@ -21,6 +21,9 @@ Row = Mapping[str, Any]
 Message = dict[str, Any]
 """A chat message with at least `role` and `content`, which are text."""
 
+Tool = dict[str, Any]
+"""The JSON schema of a function."""
+
 _WRITTEN_MESSAGES = re.compile(r"""\s*\[\s*\{\s*["'](?:role|content)["']\s*:.*\}\s*\]\s*""", re.DOTALL)
 
 
@@ -39,6 +42,12 @@ class WrittenFloat(str):
     def of(cls, number: str) -> Self:
         """12.0 is 12, because pandas turns whole numbers into floats if one is missing."""
         return cls(number.removesuffix(".0"))
+
+
+class Padded(list[Any]):
+    """A list from Parquet or Arrow. At any depth, its objects have a null for each entry that only others have."""
+
+    __slots__ = ()
 
 
 def folded(name: str) -> str:
@@ -114,6 +123,36 @@ def plain(value: Any) -> Any:
     return str(value) if isinstance(value, datetime.date | datetime.time) else value
 
 
+def as_written(value: Any, *, is_padded: bool = False) -> Any:
+    """`plain`, without the nulls that a column's common type has added."""
+    if isinstance(value, dict):
+        kept = {key: item for key, item in value.items() if item is not None or not is_padded}
+        return {str(key): as_written(item, is_padded=is_padded) for key, item in kept.items()}
+    if isinstance(value, list):
+        return [as_written(item, is_padded=is_padded or isinstance(value, Padded)) for item in value]
+    return plain(value)
+
+
+def as_tools(value: Any) -> tuple[Tool, ...]:
+    """The schemas of functions in a list, which may be JSON text. Empty if the cell contains anything else."""
+    listed = as_written(as_listed(value))
+    tools = tuple(map(_decoded, listed)) if isinstance(listed, list) else ()
+    return tools if all(map(tool_name, tools)) else ()
+
+
+def tool_name(tool: Any) -> str:
+    """The name in the schema of a function, with or without OpenAI's wrapper. "" if it is no such schema."""
+    function = tool.get("function", tool) if isinstance(tool, dict) else None
+    is_schema = isinstance(function, dict) and (function is not tool or "parameters" in function)
+    return str(function.get("name") or "") if function and is_schema else ""
+
+
+def _decoded(value: Any) -> Any:
+    with suppress(ValueError):
+        return parse_json(value) if isinstance(value, str) else value
+    return value
+
+
 def as_question(value: Any) -> str | list[Message]:
     """Text or chat messages. A table contains messages as JSON, or as Python prints them, as pandas does."""
     if isinstance(value, str) and _WRITTEN_MESSAGES.fullmatch(value):
@@ -166,6 +205,8 @@ def _messages(values: list[Any]) -> list[Message]:
 def _message(value: Any) -> Message:
     # Tables add every key to every message, with None for missing values.
     message = {key: item for key, item in value.items() if item is not None} if isinstance(value, dict) else {}
+    if message.get("tool_calls"):
+        message.setdefault("content", "")  # OpenAI writes null
     if isinstance(message.get("content"), list):
         message["content"] = "\n".join(map(_text_of_part, message["content"]))  # as vLLM joins them
     if not isinstance(message.get("role"), str) or not isinstance(message.get("content"), str):

@@ -99,8 +99,8 @@ def _num_bytes(text: str) -> int:
 def _shape(problem: Problem) -> str:
     """Everything that the chat template sees of a problem, except for its texts."""
     if isinstance(problem.question, str):
-        return repr(problem.variables)
-    return repr(([{**message, "content": ""} for message in problem.question], problem.variables))
+        return repr((problem.variables, problem.tools))
+    return repr(([{**message, "content": ""} for message in problem.question], problem.variables, problem.tools))
 
 
 def _with_text(problem: Problem, text: str) -> Problem:

@@ -8,13 +8,15 @@ from typing import Any, NamedTuple
 
 from gvm_api.spec import DatasetSpec, DataSpec, EvaluationDataset, JobSpec
 from gvm_api.spec.reward import RewardPart
-from gvm_trainer.prompts.cells import Message, as_answer, as_variables, folded
+from gvm_trainer.prompts.cells import Message, Tool, as_answer, as_tools, as_variables, folded, tool_name
+from gvm_trainer.prompts.damage import damaged_command
 from gvm_trainer.prompts.mixture import shares
 from gvm_trainer.prompts.prefill import is_solution, without_prefill
 from gvm_trainer.prompts.rows import Rows, open_rows, training_by_field
 from gvm_trainer.prompts.template import Placeholder, find_placeholders, remarks_on_template
 
 VARIABLES_COLUMN = "chat_template_kwargs"
+TOOLS_COLUMN = "tools"
 
 
 class Problem(NamedTuple):
@@ -35,6 +37,8 @@ class Problem(NamedTuple):
     """The row's own variables for the chat template."""
     texts: tuple[str, ...]
     """Everything from the row that the model reads, as often as it does. Equal texts are the same problem."""
+    tools: tuple[Tool, ...] = ()
+    """The row's functions, for the chat template to describe. Empty if its texts do that already."""
 
 
 @dataclass(kw_only=True)
@@ -64,9 +68,13 @@ class Problems:
 
     first_prefill: int = field(default=0, init=False)
     """The first row that ends with an assistant message. 0: none."""
+    first_damage: tuple[int, str] | None = field(default=None, init=False)
+    """The first row with a TeX command that has lost its backslash, and that command."""
 
     def __post_init__(self) -> None:
         self._has_variables = VARIABLES_COLUMN in self.rows.columns
+        used = {self.data.answer_field, *(each.column for each in self.placeholders)}
+        self._has_tools = TOOLS_COLUMN in self.rows.columns and TOOLS_COLUMN not in used
         self._answer_header = folded(self.data.answer_field)
         self._uses_of_question = self.template.count("{prompt}")
         self._uses_of_values = [
@@ -95,6 +103,10 @@ class Problems:
             )
 
     def _note(self, problem: Problem) -> None:
+        if self.first_damage is None:
+            answers = problem.answer if isinstance(problem.answer, list) else [problem.answer]
+            if command := damaged_command(" ".join([*problem.texts, *map(str, answers)])):
+                self.first_damage = problem.number, command
         if not isinstance(problem.question, str) and problem.question[-1]["role"] == "assistant":
             self.first_prefill = self.first_prefill or problem.number
         if not isinstance(problem.answer, str):
@@ -128,7 +140,10 @@ class Problems:
         row_id = str(number) if data.id_field is None else rows.text(number, data.id_field)
         row_id = f"{self.source}/{row_id}" if self.source else row_id
         variables = rows.cell(number, VARIABLES_COLUMN, as_variables) if self._has_variables else {}
-        return Problem(number, row_id, question, values, answer, variables, texts)
+        tools = rows.cell(number, TOOLS_COLUMN, as_tools) if self._has_tools else ()
+        if tools and _are_described(tools, question, texts):
+            tools = ()
+        return Problem(number, row_id, question, values, answer, variables, texts, tools)
 
     def require_text(self, problems: Iterable[Problem]) -> None:
         """Raise ValueError if one of these problems has chat messages. For jobs without a chat template."""
@@ -170,6 +185,13 @@ class Problems:
                 f"{self.field_name}.path: {self.rows.where(self.first_prefill)} ends with an assistant message, which "
                 "the model reads and continues; remove such messages if they are solutions"
             )
+        if self.first_damage:
+            number, command = self.first_damage
+            yield (
+                f"{self.field_name}.path: {self.rows.where(number)} has a control character in place of the "
+                f"{command[:2]} of {command}, because its backslash was read as an escape; write \\{command} in JSON, "
+                "and check the other rows"
+            )
         if "enable_thinking" in self.rows.columns:
             yield (
                 f"{self.field_name}.path: the column enable_thinking has no effect; set spec.model.chatTemplateKwargs, "
@@ -206,6 +228,13 @@ class JobProblems:
                     f"entries, like {each.data.answer_field}.NAME, or set spec.reward.type: python"
                 )
         return list(dict.fromkeys(found))
+
+
+def _are_described(tools: Sequence[Tool], question: str | list[Message], texts: Sequence[str]) -> bool:
+    """Whether the system message names all of them, or another text does so in quotes."""
+    has_system = not isinstance(question, str) and question[0]["role"] in ("system", "developer")
+    system, whole = texts[0] if has_system and texts else "", " ".join(texts).replace("'", '"')
+    return all(name in system or f'"{name}"' in whole for name in map(tool_name, tools))
 
 
 def _parts_for(problems: Problems, spec: JobSpec) -> list[RewardPart]:

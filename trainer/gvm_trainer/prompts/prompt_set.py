@@ -111,7 +111,12 @@ def prompts_of(problems: JobProblems, tokenizer: PreTrainedTokenizerBase) -> tup
             at = data.source_in(spec.dataset) if spec.dataset.sources else 0
             renderer = renderer_of(spec.dataset, held_out) if at is None else renderers[at]
             evaluation[data.name] = _prompt_set(held_out, renderer, limit=limit, source=data.name)
-    warnings = (*problems.remarks(), *renderers[0].remarks(next(iter(problems.training[0])).variables))
+    omitted = (warning for each in (*sources, *evaluation.values()) for warning in each.warnings)
+    warnings = (
+        *problems.remarks(),
+        *dict.fromkeys(omitted),
+        *renderers[0].remarks(next(iter(problems.training[0])).variables),
+    )
     return replace(_joined(sources) if spec.dataset.sources else sources[0], warnings=warnings), evaluation
 
 
@@ -260,7 +265,9 @@ def _prompt_set(problems: Problems, renderer: PromptRenderer, *, limit: int, sou
     numbers, fingerprints = array("q"), array("q")
     answers, questions = hashlib.sha256(), hashlib.sha256(b"[")
     num_dropped, markup = 0, ""
+    warnings: dict[str, str] = {}
     for batch in _checked_batches(problems, renderer):
+        warnings = _check_conversations(batch, problems, renderer) | warnings
         kept = list(itertools.compress(batch, lengths.fit(batch)))
         num_dropped += len(batch) - len(kept)
         # In parts, the JSON of a list with one entry for each prompt.
@@ -284,6 +291,7 @@ def _prompt_set(problems: Problems, renderer: PromptRenderer, *, limit: int, sou
         fingerprints=fingerprints,
         is_typed=format_of(Path(problems.data.path)) in (None, ".parquet"),
         markup=markup,
+        warnings=tuple(warnings.values()),
     )
 
 
@@ -296,6 +304,27 @@ def _checked_batches(problems: Problems, renderer: PromptRenderer) -> Iterator[l
             renderer.check_chat_template(batch[0])
             is_first = False
         yield batch
+
+
+def _check_conversations(batch: Sequence[Problem], problems: Problems, renderer: PromptRenderer) -> dict[str, str]:
+    """Raise ValueError if the chat template loses a part of a row. If it may mean to, returns a warning by its fix."""
+    warnings: dict[str, str] = {}
+    for problem in batch:
+        if isinstance(problem.question, str) and not problem.tools:
+            continue
+        try:
+            omissions = renderer.omissions(problem)
+        except ValueError as error:
+            raise ValueError(f"{error} ({problems.rows.where(problem.number)})") from error
+        for each in omissions:
+            said = (
+                f"{problems.field_name}.path: {problems.rows.where(problem.number)}: the chat template leaves out "
+                f"{each.what}; {each.fix}, or set another spec.model.chatTemplate"
+            )
+            if not each.may_be_meant:
+                raise ValueError(said)
+            warnings.setdefault(each.fix, said)
+    return warnings
 
 
 def _ids_and_answers(prompts: Iterable[Prompt | Problem]) -> bytes:

@@ -5,7 +5,7 @@ special tokens; text in a row that looks like one stays text (`special_text`).
 """
 
 import inspect
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import datetime
 from typing import Any
 
@@ -13,7 +13,8 @@ from jinja2 import TemplateError
 from transformers import PreTrainedTokenizerBase
 
 from gvm_api.spec import JobSpec
-from gvm_trainer.prompts.cells import Message
+from gvm_trainer.prompts.cells import Message, Tool, tool_name
+from gvm_trainer.prompts.conversation import Dialect, Omission
 from gvm_trainer.prompts.prefill import without_prefill
 from gvm_trainer.prompts.problems import VARIABLES_COLUMN, Problem
 from gvm_trainer.prompts.special_text import SpecialText
@@ -22,6 +23,7 @@ from gvm_trainer.prompts.template import Placeholder, substitute
 _ARGUMENTS = {"messages", *inspect.signature(PreTrainedTokenizerBase.apply_chat_template).parameters}
 _RESERVED = _ARGUMENTS - {"tools", "documents"}
 """Names that would change what `apply_chat_template` does, instead of reaching the template."""
+_MOST_SHAPES = 10_000
 
 
 class PromptRenderer:
@@ -39,6 +41,9 @@ class PromptRenderer:
         self._strftime = datetime.now().strftime
         self.has_chat_template = self._chat_template is not None or tokenizer.chat_template is not None
         self.is_chat = spec.dataset.use_chat_template and self.has_chat_template
+        self._has_own_tools = spec.environment is not None or "tools" in self._variables
+        self._dialect = Dialect(lambda messages, tools: self._apply_chat_template(messages, {}, tools))
+        self._checked: set[object] = set()
         # Not all that the tokenizer adds: an EOS would tell the model that the text has ended.
         self._before = [] if self.is_chat else self.special.added_before("x")
         self.num_repeated = self._remove_repeated_bos()
@@ -52,12 +57,12 @@ class PromptRenderer:
         """
         messages = self._conversation(problem)
         if self.is_chat:
-            return self._apply_chat_template(messages, problem.variables)
+            return self._apply_chat_template(messages, problem.variables, self._tools(problem))
         return "\n\n".join(message["content"] for message in messages)
 
     def messages(self, problem: Problem) -> list[Message]:
         """The conversation before the chat template is applied, without marks."""
-        return [{**each, "content": self.special.unmarked(each["content"])} for each in self._conversation(problem)]
+        return [_with_texts(each, self.special.unmarked) for each in self._conversation(problem)]
 
     def token_ids(self, texts: Sequence[str]) -> list[list[int]]:
         """The token IDs of rendered texts, with one BOS if the model has one."""
@@ -84,6 +89,20 @@ class PromptRenderer:
                 "spec.dataset.promptTemplate, or set spec.model.chatTemplate"
             )
 
+    def omissions(self, problem: Problem) -> list[Omission]:
+        """What the chat template leaves out, if this is the first problem with its sequence of roles.
+
+        Raises:
+            ValueError: the template rejects the problem.
+        """
+        messages = () if isinstance(problem.question, str) else problem.question
+        shape = (bool(problem.tools), *((each["role"], bool(each["content"]), *each) for each in messages))
+        if not self.is_chat or shape in self._checked or len(self._checked) > _MOST_SHAPES:
+            return []
+        self._checked.add(shape)
+        dialect = Dialect(lambda messages, tools: self._apply_chat_template(messages, problem.variables, tools))
+        return list(dialect.omissions(without_prefill(self._conversation(problem))[0], self._tools(problem)))
+
     def remarks(self, row_variables: Mapping[str, Any]) -> Iterator[str]:
         """Names the variables of the job and of a row that the chat template does not know."""
         template = str(self._chat_template or self._tokenizer.chat_template) if self.is_chat else ""
@@ -98,7 +117,8 @@ class PromptRenderer:
         """Chat messages. The template applies to the question. The spec's system message is added if none is there."""
         marked, question = self.special.marked, problem.question
         messages = [{"role": "user", "content": question}] if isinstance(question, str) else question
-        (*before, last), prefill = without_prefill([{**each, "content": marked(each["content"])} for each in messages])
+        messages = [_with_texts(self._dialect.message(each), marked) for each in messages]
+        (*before, last), prefill = without_prefill(messages)
         values = dict(zip(self._names, map(marked, problem.values), strict=True))
         content = substitute(self._template, {**values, "prompt": last["content"]})
         messages = [*before, {**last, "content": content}, *prefill]
@@ -106,8 +126,17 @@ class PromptRenderer:
             return messages
         return [{"role": "system", "content": self._system}, *messages]
 
-    def _apply_chat_template(self, messages: list[Message], row_variables: Mapping[str, Any]) -> str:
-        variables: dict[str, Any] = {"strftime_now": self._strftime, **self._variables, **row_variables}
+    def _tools(self, problem: Problem) -> list[Tool]:
+        """The row's tools, unless the job has or describes them itself."""
+        if self._has_own_tools or all(tool_name(each) in (self._system or "") for each in problem.tools):
+            return []
+        return [_with_texts(each, self.special.marked) for each in problem.tools]
+
+    def _apply_chat_template(
+        self, messages: list[Message], row_variables: Mapping[str, Any], tools: Sequence[Tool] = ()
+    ) -> str:
+        variables: dict[str, Any] = {"strftime_now": self._strftime, **({"tools": tools} if tools else {})}
+        variables |= {**self._variables, **row_variables}
         if reserved := sorted(_RESERVED.intersection(variables)):
             place = f"column {VARIABLES_COLUMN}" if reserved[0] in row_variables else self._field
             raise ValueError(f"{place}: {reserved[0]} is not a variable of chat templates that can be set; remove it")
@@ -117,7 +146,7 @@ class PromptRenderer:
             text = self._tokenizer.apply_chat_template(
                 messages, chat_template=self._chat_template, tokenize=False, **variables
             )
-        except TemplateError as error:
+        except (TemplateError, TypeError, LookupError) as error:  # a template is a program
             raise ValueError(
                 f"spec.model.chatTemplate: the chat template rejects the messages ({error}); check their "
                 "roles and spec.dataset.systemPrompt, or use another template"
@@ -147,3 +176,12 @@ class PromptRenderer:
         if self.is_chat or self._system is not None:
             self._template = self._template.removeprefix(bos)
         return in_system + in_template
+
+
+def _with_texts(value: Any, change: Callable[[str], str]) -> Any:
+    """JSON data in which each text is changed."""
+    if isinstance(value, dict):
+        return {key: _with_texts(item, change) for key, item in value.items()}
+    if isinstance(value, list):
+        return [_with_texts(item, change) for item in value]
+    return change(value) if isinstance(value, str) else value

@@ -16,13 +16,13 @@ from gvm_api.spec import DatasetSpec, DataSpec, JobSpec
 from gvm_trainer.prompts.cells import Message, Row, as_question, as_text, folded, value_of
 from gvm_trainer.prompts.files.arrow import batch_rows, label_name
 from gvm_trainer.prompts.files.folders import Split, find_split, listed
-from gvm_trainer.prompts.files.formats import FORMATS, format_of, one_line, read_file
+from gvm_trainer.prompts.files.formats import FOR_TESTS, FORMATS, format_of, missing_shards, one_line, read_file
 from gvm_trainer.prompts.packed import PackedRows
 
 logger = logging.getLogger(__name__)
 
 T = TypeVar("T")
-_FOR_TESTS = re.compile(r"(?!.*[Tt]rain).*((?<![A-Za-z])(test|eval|valid)|Test|Eval|Valid)")
+_MOST_DOUBTS = 5
 _PART_OF_SPLIT = re.compile(r"\s*([^\[\]]+?)(?:\[(-?\d+%?)?:(-?\d+%?)?\])?\s*")
 
 
@@ -41,6 +41,8 @@ class Rows:
     """Each file that was read, with the number that its own first row has or would have here."""
     left_out: Sequence[Path] = ()
     """The other files of the folder."""
+    doubts: Sequence[str] = ()
+    """Signs that the files are damaged or incomplete."""
 
     @property
     def numbers(self) -> range:
@@ -107,8 +109,9 @@ class Rows:
         return f"{file}: row {number - first + 1}"
 
     def remarks_on_files(self, *, field: str, known: Collection[Path] = ()) -> list[str]:
-        """Names the files of the folder that are left out, unless they are `known`, and any that perhaps should be."""
-        folder, found = Path(self.source).expanduser(), []
+        """Names files that seem damaged, those that are left out and not `known`, and any that perhaps should be."""
+        folder = Path(self.source).expanduser()
+        found = [f"{field}.path: {doubt}" for doubt in list(dict.fromkeys(self.doubts))[:_MOST_DOUBTS]]
         if left_out := [file for file in self.left_out if file.resolve() not in known]:
             first = self.files[0][0]
             is_related = any(format_of(file) and file.name.startswith(first.stem) for file in left_out)
@@ -117,7 +120,7 @@ class Rows:
                 f"{field}.path: files of {self.source!r} that are left out: {listed(left_out, folder)}"
                 + (fix if is_related and len(self.files) == 1 and first.stem.isalpha() else "")
             )
-        for_tests = [file for file, _ in self.files if _FOR_TESTS.match(str(file.relative_to(folder)))]
+        for_tests = [file for file, _ in self.files if FOR_TESTS.match(str(file.relative_to(folder)))]
         if 0 < len(for_tests) < len(self.files):
             found.append(
                 f"{field}.path: {listed(for_tests, folder)} is read with the other files of {self.source!r}; if it is "
@@ -172,7 +175,14 @@ def open_rows(data: DataSpec, *, field: str, columns: Collection[str] = ()) -> R
         raise ValueError(f"{field}.path: {error}") from error
     if not rows:
         raise ValueError(f"{field}.path: {data.path!r} has no rows; use a data set with at least one")
-    return Rows(source=data.path, columns=rows.columns, rows=rows, files=local.files, left_out=local.left_out)
+    return Rows(
+        source=data.path,
+        columns=rows.columns,
+        rows=rows,
+        files=local.files,
+        left_out=local.left_out,
+        doubts=local.doubts,
+    )
 
 
 def check_path(data: DataSpec, *, field: str) -> None:
@@ -222,16 +232,19 @@ class _LocalRows:
         self._num_rows = 0
         self.files: list[tuple[Path, int]] = []
         self.left_out: list[Path] = []
+        self.doubts: list[str] = []
 
     def __iter__(self) -> Iterator[Row]:
         # As in `datasets`, a split may be a sum of parts: train[:90%]+validation.
         parts = [self._part(text) for text in self._data.split.split("+")]
         self.left_out = sorted(set.intersection(*(set(split.left_out) for split, _ in parts)))
         for split, part in parts:
+            if self._path.is_dir():
+                self.doubts += [f"{self._path}: {each}" for each in missing_shards(split.files)]
             skipped = 0
             for file in split.files:
                 self.files.append((file, self._num_rows + 1 - max(part.start - skipped, 0)))
-                for row in read_file(file, columns=self._columns):
+                for row in read_file(file, columns=self._columns, remark=self.doubts.append):
                     if skipped in part:
                         self._num_rows += 1
                         yield _with_label_names(row, split.labels) if split.labels else row

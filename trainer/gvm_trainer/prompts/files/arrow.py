@@ -10,11 +10,13 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from gvm_api.limits import parse_json
-from gvm_trainer.prompts.cells import Row
+from gvm_trainer.prompts.cells import Padded, Row
 from gvm_trainer.prompts.files.text import Opener
 
 Convert = Callable[[Any], Any]
 _BATCH_ROWS = 1024
+_FOR_TEMPLATES = ("tool_calls", "tools")
+"""Lists of objects that a chat template writes out whole."""
 
 
 def read_parquet(opener: Opener) -> Iterator[Row]:
@@ -66,6 +68,9 @@ def _converter(kind: pa.DataType, feature: Any) -> Convert | None:
         if declared.get("_type") == "Sequence":  # before version 4, `datasets` stored it as an object of lists
             declared = {name: [each] for name, each in declared["feature"].items()}
         entries = {field.name: _converter(field.type, declared.get(field.name)) for field in kind}
+        for name in entries.keys() & _FOR_TEMPLATES:
+            if pa.types.is_struct(getattr(kind[name].type, "value_type", pa.null())):
+                entries[name] = partial(_padded, entries[name])
         needed = {name: convert for name, convert in entries.items() if convert}
         return partial(_convert_entries, needed) if needed else None
     if pa.types.is_map(kind):
@@ -75,6 +80,10 @@ def _converter(kind: pa.DataType, feature: Any) -> Convert | None:
         each = _converter(kind.value_type, feature[0] if isinstance(feature, list) else declared.get("feature"))
         return (lambda values: [None if value is None else each(value) for value in values]) if each else None
     return None
+
+
+def _padded(convert: Convert | None, values: list[Any]) -> Padded:
+    return Padded(convert(values) if convert else values)
 
 
 def _convert_entries(converters: Mapping[str, Convert], entries: dict[str, Any]) -> dict[str, Any]:

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from gvm_trainer.prompts.cells import folded
 from gvm_trainer.prompts.files.card import Config, read_card
-from gvm_trainer.prompts.files.formats import FORMATS, format_of, read_file, stem_of
+from gvm_trainer.prompts.files.formats import FORMATS, NOT_DATA, format_of, read_file, stem_of
 
 _KEYWORDS = {
     "train": ("train", "training"),
@@ -21,9 +21,6 @@ _GAP = "[-._ 0-9=]"
 _IN_FOLDER_NAME = ("{}/.*", "{}" + _GAP + "[^/]*/.*", "[^/]*" + _GAP + "{}/.*", f"[^/]*{_GAP}{{}}{_GAP}[^/]*/.*")
 _IN_FILE_NAME = ("{}" + _GAP + "[^/]*", f"[^/]*{_GAP}{{}}{_GAP}[^/]*")
 _SHARD = re.compile(r"data/(\w[\w.]*)-\d{5}-of-\d{5}[^/]*")
-_NOT_DATA = re.compile(
-    r"(readme|licen[cs]e)(\.md|\.txt)?|(config|state|dataset_(infos?|dict))\.json|_success", re.IGNORECASE
-)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -74,7 +71,7 @@ def _files_below(folder: Path) -> list[Path]:
     for parent, folders, files in os.walk(folder):
         folders[:] = [name for name in folders if not name.startswith((".", "__"))]
         names = [*files, *(name for name in folders if Path(parent, name).is_symlink())]
-        found += [Path(parent, name) for name in names if not name.startswith(".") and not _NOT_DATA.fullmatch(name)]
+        found += [Path(parent, name) for name in names if not name.startswith(".") and not NOT_DATA.fullmatch(name)]
     return sorted(found, key=str)
 
 

@@ -3,10 +3,13 @@
 import bz2
 import gzip
 import io
+import itertools
 import lzma
+import re
 import zipfile
 import zlib
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections import Counter
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import partial
 from pathlib import Path, PurePath
 from typing import Any
@@ -22,6 +25,17 @@ from gvm_trainer.prompts.files.text import Opener
 FORMATS = (".jsonl", ".json", ".csv", ".tsv", ".parquet", ".ndjson", ".arrow")
 """Extensions, in lower case. If a folder has the same file in several formats, the first is read."""
 
+NOT_DATA = re.compile(
+    r"(readme|licen[cs]e)(\.md|\.txt)?|(config|state|dataset_(infos?|dict))\.json|_success", re.IGNORECASE
+)
+"""Names of files that describe a data set."""
+FOR_TESTS = re.compile(r"(?!.*[Tt]rain).*((?<![A-Za-z])(test|eval|valid)|Test|Eval|Valid)")
+"""Paths that suggest a split which is not for training."""
+
+Remark = Callable[[str], None]
+"""Is told of what can be read, but is probably not what its author meant."""
+
+_SHARD = re.compile(r"(.*?)(\d{1,9})[-_]of[-_](\d{1,9})(?!\d)")
 _COMPRESSIONS: Mapping[str, Callable[[Path], Any]] = {
     ".gz": gzip.open,
     ".bz2": bz2.open,
@@ -43,18 +57,19 @@ def stem_of(path: Path) -> Path:
     return (path.with_suffix("") if path.suffix.lower() in _COMPRESSIONS else path).with_suffix("")
 
 
-def read_file(path: Path, *, columns: Collection[str]) -> Iterator[Row]:
+def read_file(path: Path, *, columns: Collection[str], remark: Remark = lambda _: None) -> Iterator[Row]:
     """The rows of a data file. The header of a table is recognised by the `columns` that are expected.
 
     Raises:
         ValueError: the file cannot be read. The message names it, and the line if it has lines.
     """
+    remark = partial(_about, path, remark)
     try:
         if path.suffix.lower() == ".zip":
-            yield from _read_archive(path, columns)
+            yield from _read_archive(path, columns, remark)
         else:
             opener = _COMPRESSIONS.get(path.suffix.lower(), partial(Path.open, mode="rb"))
-            yield from _read(partial(opener, path), format_of(path), columns)
+            yield from _read(partial(opener, path), format_of(path), columns, remark)
     except _DAMAGED as error:
         raise ValueError(f"{str(path)!r} cannot be read: {one_line(error)}") from error
 
@@ -64,18 +79,63 @@ def one_line(error: BaseException) -> str:
     return " ".join(str(error).split()) or type(error).__name__
 
 
-def _read_archive(path: Path, columns: Collection[str]) -> Iterator[Row]:
+def missing_shards(files: Iterable[PurePath]) -> Iterator[str]:
+    """A remark for each series like train-00000-of-00003 of which these files are only a part."""
+    series: dict[tuple[PurePath, int], set[int]] = {}
+    for file in files:
+        if found := _SHARD.match(file.name):
+            series.setdefault((file.parent / f"{found[1]}*", int(found[3])), set()).add(int(found[2]))
+    for (name, total), numbers in series.items():
+        if len(numbers) < total:
+            first = int(total in numbers)  # they may be counted from 1
+            missing = next(number for number in itertools.count(first) if number not in numbers)
+            which = f", first number {missing}" if first or 0 in numbers else ""
+            verb = "is" if total - len(numbers) == 1 else "are"
+            yield f"{total - len(numbers)} of the {total} shards {name.name} {verb} missing{which}; fetch all of them"
+
+
+def _read_archive(path: Path, columns: Collection[str], remark: Remark) -> Iterator[Row]:
     with zipfile.ZipFile(path) as archive:
-        members = [PurePath(name) for name in sorted(archive.namelist())]
-        found = [each for each in members if each.suffix.lower() in FORMATS and not each.name.startswith(".")]
-        if len(found) != 1:
-            raise ValueError(f"it contains {len(found)} data files instead of one; unpack it into a folder")
-        yield from _read(partial(archive.open, str(found[0])), format_of(found[0]), columns)
+        names = {PurePath(name): name for name in archive.namelist() if not name.endswith("/")}
+        for member in _data_members(names, remark):
+            opener = partial(archive.open, names[member])
+            try:
+                yield from _read(opener, format_of(member), columns, partial(_about, member, remark))
+            except _DAMAGED as error:
+                raise ValueError(f"{member}: {one_line(error)}") from error
 
 
-def _read(opener: Opener, extension: str | None, columns: Collection[str]) -> Iterator[Row]:
+def _data_members(names: Iterable[PurePath], remark: Remark) -> list[PurePath]:
+    """The files of an archive in its most common format, in the order of `datasets`."""
+    members = sorted(names, key=lambda each: (each.parent.parts, each.name))
+    visible = [each for each in members if not each.name.startswith(".") and "__MACOSX" not in each.parts]
+    found = [each for each in visible if each.suffix.lower() in FORMATS]
+    found = [each for each in found if not NOT_DATA.fullmatch(each.name)] or found
+    if not found:
+        raise ValueError(f"it contains no file that ends with {', '.join(FORMATS)}; unpack it into a folder")
+    counts = Counter(map(_family, found))
+    usual = max(counts, key=lambda extension: (counts[extension], -FORMATS.index(extension)))
+    read = [each for each in found if _family(each) == usual]
+    if others := [str(each) for each in found if _family(each) != usual]:
+        remark(f"{others[0]} is left out, because it is not a {usual} file like the others; convert or remove it")
+    if 0 < len(for_tests := [each for each in read if FOR_TESTS.match(str(each))]) < len(read):
+        remark(f"{for_tests[0]} is read with the archive's other files; if it is another split, unpack the archive")
+    for missing in missing_shards(read):
+        remark(missing)
+    return read
+
+
+def _family(member: PurePath) -> str:
+    return ".jsonl" if member.suffix.lower() in (".json", ".ndjson") else member.suffix.lower()
+
+
+def _about(file: PurePath, remark: Remark, text: str) -> None:
+    remark(f"{file}: {text}")
+
+
+def _read(opener: Opener, extension: str | None, columns: Collection[str], remark: Remark) -> Iterator[Row]:
     if extension == ".parquet":
         return read_parquet(opener)
     if extension == ".arrow":
         return read_arrow(opener)
-    return read_table(opener, columns) if extension in (".csv", ".tsv") else read_json(opener)
+    return read_table(opener, columns, remark) if extension in (".csv", ".tsv") else read_json(opener)

@@ -5,7 +5,7 @@ import io
 import itertools
 import re
 from collections import Counter
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
@@ -28,8 +28,10 @@ class _Layout:
     has_quoting: bool = True
 
 
-def read_table(opener: Opener, columns: Collection[str]) -> Iterator[Row]:
+def read_table(opener: Opener, columns: Collection[str], remark: Callable[[str], None]) -> Iterator[Row]:
     """The rows below the header, which is recognised by `columns`. Titles above it and empty rows are skipped.
+
+    `remark` is told of the first row that has another number of cells than those before it.
 
     Raises:
         ValueError: the table is malformed. The message names the line or the row.
@@ -44,12 +46,21 @@ def read_table(opener: Opener, columns: Collection[str]) -> Iterator[Row]:
     repeated = next((name for name, count in Counter(names).items() if name and count > 1), None)
     if repeated is not None:
         raise ValueError(f"its header has two columns {repeated!r}; rename or remove one")
+    widths: list[int] = []
     for number, cells in enumerate(records, start=1):
         if any(map(str.strip, cells[len(names) :])):
             raise ValueError(
                 f"row {number} has {len(cells)} cells, but the header has {len(names)}; put cells that contain "
                 f"{layout.separator!r} in quotes"
             )
+        if len(widths) < 2 and len(cells) not in widths:
+            widths.append(len(cells))
+            if number > 1:
+                remark(
+                    f"row {number - 1} has {widths[0]} cells, row {number} has {len(cells)}, and the header has "
+                    f"{len(names)}, so values may be in the wrong columns; put cells that contain {layout.separator!r} "
+                    "in quotes, and give all rows the same number"
+                )
         yield dict(itertools.zip_longest(names, cells[: len(names)]))
 
 

@@ -1,0 +1,92 @@
+"""Gives the messages and tools of a row the form that the chat template takes, and finds what it leaves out."""
+
+import json
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from functools import cached_property
+from typing import Any, NamedTuple
+
+from gvm_api.limits import parse_json
+from gvm_trainer.prompts.cells import Message, Tool, as_written
+
+Render = Callable[[list[Message], Sequence[Tool]], str]
+"""Applies the chat template to messages and tools. Raises ValueError if it rejects them."""
+
+_PRUNED = ("system", "user", "assistant")
+"""Roles that every template knows, so that one which leaves them out means to."""
+_PROBE = "seventeen"
+_QUESTION: Message = {"role": "user", "content": "x"}
+
+
+class Omission(NamedTuple):
+    """A part of a conversation that does not reach the model."""
+
+    what: str
+    fix: str
+    may_be_meant: bool = False
+
+
+class Dialect:
+    """What a chat template expects, which is found out by trying it."""
+
+    def __init__(self, render: Render) -> None:
+        self._render = render
+
+    def message(self, message: Message) -> Message:
+        """A row's message for this template. As in vLLM, arguments become objects, and a developer the system."""
+        if len(message) > 2:
+            message = {**as_written(message), "content": message["content"]}
+        if message["role"] == "developer" and not self._knows_developer:
+            message = {**message, "role": "system"}
+        if isinstance(calls := message.get("tool_calls"), list):
+            message = {**message, "tool_calls": list(map(self._call, calls))}
+        return message
+
+    def omissions(self, messages: list[Message], tools: Sequence[Tool]) -> Iterator[Omission]:
+        """Each part that the text does not depend on. Templates may trim a message, so its own text is not sought."""
+        marked = [
+            {**each, "content": f"{each['content']} {_PROBE}{at}x"} if each["content"].strip() else each
+            for at, each in enumerate(messages)
+        ]
+        text = self._render(marked, tools)
+        for at, each in enumerate(messages):
+            role = each["role"]
+            if each["content"].strip() and f"{_PROBE}{at}x" not in text:
+                fix = "move its text into another message" if role in _PRUNED else "use a role that the template knows"
+                yield Omission(f"message {at + 1}, with the role {role!r}", fix, may_be_meant=role in _PRUNED)
+            for key in filter(each.get, ("tool_calls", "function_call")):
+                without = {name: value for name, value in marked[at].items() if name != key}
+                if self._tried([*marked[:at], without, *marked[at + 1 :]], tools) == text:
+                    yield Omission(f"the {key} of message {at + 1}, with the role {role!r}", "write them into its text")
+        if tools and self._tried(marked, ()) == text:
+            yield Omission("the column tools", "describe them in the question", may_be_meant=True)
+
+    def _call(self, call: Any) -> Any:
+        if not isinstance(call, dict):
+            return call
+        if isinstance(call.get("function"), dict):
+            return {**call, "function": self._call(call["function"])}
+        if isinstance(call.get("arguments"), str) and not self._takes_encoded_arguments:
+            with suppress(ValueError):  # then it is what the caller wrote
+                return {**call, "arguments": parse_json(call["arguments"] or "{}")}
+        return call
+
+    @cached_property
+    def _knows_developer(self) -> bool:
+        return _PROBE in self._tried([{"role": "developer", "content": _PROBE}, _QUESTION], ())
+
+    @cached_property
+    def _takes_encoded_arguments(self) -> bool:
+        arguments = json.dumps({"a": _PROBE})
+        call = {"id": "123456789", "type": "function", "function": {"name": "f", "arguments": arguments}}
+        result = {"role": "tool", "content": "x", "name": "f", "tool_call_id": call["id"]}
+        return arguments in self._tried(
+            [_QUESTION, {"role": "assistant", "content": "", "tool_calls": [call]}, result], ()
+        )
+
+    def _tried(self, messages: list[Message], tools: Sequence[Tool]) -> str:
+        """The text, or "" if the template rejects the messages."""
+        try:
+            return self._render(messages, tools)
+        except ValueError:
+            return ""
