@@ -109,6 +109,7 @@ def _run(run_dir: Path, *, lab: bool) -> None:
         code = subprocess.run(command, check=False, stdout=log, stderr=log).returncode
     if code:
         raise ChildProcessError(f"{run_dir.name} exited with code {code}; see {log.name}, then repeat the command")
+    (run_dir / "checkpoints/best").unlink(missing_ok=True)
     for checkpoint in run_dir.glob("checkpoints/iteration-*"):  # gigabytes per run; the final model stays
         shutil.rmtree(checkpoint)
     curve = read_curve(run_dir)

@@ -13,6 +13,7 @@ from pydantic import BaseModel, ValidationError
 
 from gvm_api import earlier_releases, limits, recorded, yaml_format
 from gvm_api.base import IS_RECORDED
+from gvm_api.job_file.overrides import overridden
 from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob
 from gvm_api.unused_fields import unused_fields
 
@@ -60,15 +61,27 @@ def parse_job(text: str, *, source: str, is_recorded: bool = False, skips_unknow
         raise InvalidJobError([f"{source}: {problem}" for problem in error.problems]) from error
 
 
-def load_with_warnings(path: Path) -> tuple[GVMTrainingJob, list[str]]:
-    """The job in a file that a user wrote, and its `job_warnings`.
+def load_with_warnings(path: Path, overrides: Sequence[str] = ()) -> tuple[GVMTrainingJob, list[str]]:
+    """The job in a file that a user wrote, with the changes of `--set`, and its `job_warnings`.
 
     Raises:
         InvalidJobError: as for `load_job`.
     """
-    manifest = _manifest(_text(path), source=str(path), is_recorded=False)
+    manifest = with_overrides(_manifest(_text(path), source=str(path), is_recorded=False), overrides)
     job = validate_job(manifest)
     return job, job_warnings(job, manifest)
+
+
+def with_overrides(manifest: dict[str, Any], overrides: Sequence[str]) -> dict[str, Any]:
+    """The manifest with the changes of `--set`.
+
+    Raises:
+        InvalidJobError: a change cannot be applied.
+    """
+    try:
+        return overridden(manifest, overrides)
+    except ValueError as error:
+        raise InvalidJobError([one_line(str(error))]) from error
 
 
 def _text(path: Path) -> str:

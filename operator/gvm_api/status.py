@@ -81,6 +81,12 @@ class JobProgress(Contract):
     accuracy: float | None = None
     """Latest accuracy on the first evaluation set."""
 
+    best_iteration: int | None = None
+    """The iteration with the highest accuracy on the first evaluation set, if storage.keepBest has kept it."""
+
+    best_checkpoint: str | None = None
+    """The model of that iteration in the run directory: checkpoints/best."""
+
     accept_rate: float | None = None
     """Share of the last iteration's samples that were accepted."""
 
@@ -107,7 +113,8 @@ class JobProgress(Contract):
         summary = f"{changed.iteration}/{changed.max_iterations}" if changed.max_iterations else ""
         reduction = changed.realised_variance_reduction
         ratio = None if reduction is None else round(1 - reduction, 4)
-        return changed.model_copy(update={"summary": summary, "variance_ratio": ratio})
+        best = None if changed.best_iteration is None else "checkpoints/best"
+        return changed.model_copy(update={"summary": summary, "variance_ratio": ratio, "best_checkpoint": best})
 
 
 FLAT_FIGURES = ("iteration", "maxIterations", "step", "accuracy", "acceptRate", "samplesPerSecond", "varianceReduction")

@@ -530,6 +530,9 @@ class Progress(Contract):
     max_iterations: Count = 0
     step: Count = 0
     accuracy: float | None = None
+    best_iteration: Count | None = Field(default=None, exclude_if=lambda iteration: iteration is None)
+    """The iteration of checkpoints/best, once there is one."""
+
     accept_rate: float | None = None
     samples_per_second: float | None = None
     variance_reduction: float | None = None

@@ -1,5 +1,6 @@
 """The job file argument of commands."""
 
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated
 
@@ -10,15 +11,23 @@ from gvm_api.load import InvalidJobError, load_with_warnings
 from gvm_api.spec import GVMTrainingJob
 
 JobFile = Annotated[Path, typer.Argument(help="A job file, e.g. arithmetic.yaml.")]
+Overrides = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--set",
+        metavar="FIELD=VALUE",
+        help="Change a field, e.g. algorithm.maxIterations=40; null unsets it. Repeatable.",
+    ),
+]
 
 
-def read_here(file: Path) -> tuple[GVMTrainingJob, list[str]]:
+def read_here(file: Path, overrides: Sequence[str] | None = None) -> tuple[GVMTrainingJob, list[str]]:
     """Read a job and the warnings about its file, and check that its policy is installed on this machine.
 
     Raises:
         InvalidJobError: the job is invalid.
     """
-    job, warnings = load_with_warnings(file)
+    job, warnings = load_with_warnings(file, overrides or ())
     try:
         check_policy(job.spec.allocation, job.spec.algorithm.family)
     except ValueError as error:

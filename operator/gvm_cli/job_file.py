@@ -7,7 +7,7 @@ import typer
 
 from gvm_api import yaml_format
 from gvm_api.load import InvalidJobError, load_with_warnings
-from gvm_cli.job_argument import JobFile, read_here
+from gvm_cli.job_argument import JobFile, Overrides, read_here
 from gvm_cli.job_checks import check_job, warn
 from gvm_operator.children import manifests
 from gvm_operator.children.site import cluster_site
@@ -16,7 +16,7 @@ from gvm_operator.decision.queueing import queue_of
 from gvm_operator.settings import read_settings
 
 
-def validate(file: JobFile) -> None:
+def validate(file: JobFile, overrides: Overrides = None) -> None:
     """Check a job file.
 
     Prints OK, or one line per problem with the field, its value and how to fix it.
@@ -25,7 +25,7 @@ def validate(file: JobFile) -> None:
 
     Example: gvm validate arithmetic.yaml
     """
-    job, warnings = read_here(file)
+    job, warnings = read_here(file, overrides)
     warn([*warnings, *check_job(job, runs_here=False)])
     typer.echo(f"{file}: OK ({job.metadata.name})")
 
@@ -35,6 +35,7 @@ def render(
     rollout_image: Annotated[str | None, typer.Option(help="Default image for the servers.")] = None,
     allocator_image: Annotated[str | None, typer.Option(help="Default image for the allocator.")] = None,
     learner_image: Annotated[str | None, typer.Option(help="Default image for the learner.")] = None,
+    overrides: Overrides = None,
 ) -> None:
     """Print the Kubernetes objects of a job.
 
@@ -44,7 +45,7 @@ def render(
 
     Example: gvm render arithmetic.yaml
     """
-    job, warnings = load_with_warnings(file)
+    job, warnings = load_with_warnings(file, overrides or ())
     warn(warnings)
     try:
         settings = read_settings()

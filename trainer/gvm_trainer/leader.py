@@ -126,6 +126,7 @@ async def lead(
             trackers=trackers,
             prices=prices,
         )
+        reporter.best_iteration = lambda: checkpoints.linked
         if damaged:
             reporter.warn(damaged)
         text = ResponseText(tokenizer, spec.reward, spec.rollout.stop)

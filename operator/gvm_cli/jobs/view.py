@@ -87,13 +87,18 @@ class _Jobs:
 def detail(job: Manifest, events: Sequence[Manifest], now: datetime) -> View:
     """One job with roles, conditions, events, checkpoints and next steps."""
     status, recent = read_status(job), sorted(events, key=_last_seen)[-_NUM_EVENTS:]
-    steps = list(next_steps(job, status, now))
+    steps, best = list(next_steps(job, status, now)), status.progress
     shown = Group(
         *_head(job, status, now),
         _roles(status),
         *([_conditions(status, now)] if status.conditions else []),
         *([_events(recent, now)] if recent else []),
         *([Text(f"\ncheckpoints  {status.checkpoints}")] if status.checkpoints else []),
+        *(
+            [Text(f"best         {best.best_checkpoint}, iteration {best.best_iteration}")]
+            if best.best_checkpoint
+            else []
+        ),
         *([Text("\nnext", style="bold")] if steps else []),
         *(Text(f"  {step}") for step in steps),
     )

@@ -76,17 +76,33 @@ def choose(base: Path, *, job: GVMTrainingJob, fresh: bool, is_named: bool = Fal
         return Choice(path=beside, resumes=False, why=f", next to {newest} (--new)")
     phase = read_status(newest).phase
     if phase == "Succeeded":
-        if is_named and 1 in own and _unfinished([base]) and not _changes(job, _recorded_job(base)):
+        if is_named and 1 in own and _unfinished([base]) and not changes(job, _recorded_job(base)):
             return Choice(path=base, resumes=True, why=", which was interrupted")
         left = _unfinished([_numbered(base, n) for n in reversed(own)])
-        remark = f" (to resume {left}, which did not, use --run-dir {left})" if left else ""
+        remark = f" (to train it further, use --resume --run-dir {newest})"
+        remark += f" (to resume {left}, which did not succeed, use --run-dir {left})" if left else ""
         return Choice(path=beside, resumes=False, why=f", next to {newest}, which succeeded{remark}")
-    if not _has_trained(newest) and (changed := _changes(job, _recorded_job(newest))):
+    if not _has_trained(newest) and (changed := changes(job, _recorded_job(newest))):
         lock(newest).close()
         fields = ", ".join(f"spec.{key}" for key in changed)
         why = f", next to {newest}, which had no iteration yet, because the job file changed ({one_line(fields, 200)})"
         return Choice(path=beside, resumes=False, why=why)
     return Choice(path=newest, resumes=True, why=f", which {'failed' if phase == 'Failed' else 'was interrupted'}")
+
+
+def choose_to_resume(base: Path, *, job: GVMTrainingJob, is_named: bool) -> Choice:
+    """The run for `--resume`, in any phase: that in `base` if the user has named it, else the newest with a checkpoint.
+
+    Raises:
+        InvalidJobError: there is none.
+    """
+    run_dirs = [base] if is_named else [_numbered(base, number) for number in reversed(_numbers(base))]
+    for path in run_dirs:
+        if _job_name(path) == job.metadata.name and RunDirectory(path).find_checkpoints():
+            how = {"Succeeded": "succeeded", "Failed": "failed"}.get(read_status(path).phase, "was interrupted")
+            return Choice(path=path, resumes=True, why=f", which {how}")
+    fault = f"{base} has no run of job {job.metadata.name} with a checkpoint"
+    raise InvalidJobError([f"--resume: {fault}; name the run with --run-dir, or leave out --resume to start one"])
 
 
 def _unfinished(run_dirs: Sequence[Path]) -> Path | None:
@@ -173,7 +189,7 @@ def check_same_job(job: GVMTrainingJob, run_dir: Path) -> GVMTrainingJob:
             f"spec.{key}: {now!r} differs from {before!r} in {run_dir}, which would be "
             "resumed; change it back, or start a new run with --new"
         )
-        for key, (before, now) in _changes(job, recorded).items()
+        for key, (before, now) in changes(job, recorded).items()
     ]
     if problems:
         raise InvalidJobError(problems)
@@ -188,7 +204,7 @@ def _recorded_job(run_dir: Path) -> GVMTrainingJob:
         raise InvalidJobError([f"{problem}; {fix}" for problem in error.problems]) from error
 
 
-def _changes(job: GVMTrainingJob, recorded: GVMTrainingJob) -> dict[str, tuple[object, object]]:
+def changes(job: GVMTrainingJob, recorded: GVMTrainingJob) -> dict[str, tuple[object, object]]:
     """Previous and current values of fields that must not change while a run continues."""
     before = by_path(recorded.spec.model_dump(mode="json"))
     now = by_path(resuming(job, recorded).spec.model_dump(mode="json"))

@@ -12,7 +12,7 @@ from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.spec.mirror import MirrorSpec
 from gvm_api.summary import unchanged_message
-from gvm_cli.job_argument import JobFile, read_here
+from gvm_cli.job_argument import JobFile, Overrides, read_here
 from gvm_cli.job_checks import check_job, warn
 from gvm_cli.packages import exit_unless_installed
 from gvm_cli.records import run_directory
@@ -21,6 +21,8 @@ from gvm_cli.run.baseline import baseline_facts
 from gvm_cli.run.display import Display, final_table
 from gvm_cli.run.gpus import visible_gpus
 from gvm_cli.run.local import LocalRun, RunFailedError
+from gvm_cli.run.results import change_facts, model_facts
+from gvm_cli.run.resuming import check_goes_on, schedule_warnings
 from gvm_cli.run.signals import end_on_signals
 from gvm_cli.terminal import new_console, printable
 
@@ -29,6 +31,10 @@ def run(
     file: JobFile,
     run_dir: Annotated[Path | None, typer.Option(help="Directory for the run. Default: runs/NAME.")] = None,
     new: Annotated[bool, typer.Option("--new", help="Start a new run instead of resuming.")] = False,
+    resume: Annotated[
+        bool, typer.Option("--resume", help="Continue the run even if it succeeded, to a higher maxIterations.")
+    ] = False,
+    overrides: Overrides = None,
     quiet: Annotated[bool, typer.Option("--quiet", "-q", help="Print only the final table.")] = False,
     as_json: Annotated[
         bool, typer.Option("--json", help="Print each iteration as a JSON line, and everything else to standard error.")
@@ -47,12 +53,21 @@ def run(
     it was started with nohup.
 
     Example: gvm run arithmetic.yaml
+
+    Train a run that succeeded further, with its optimiser, estimates and curves:
+
+    Example: gvm run arithmetic.yaml --resume --set algorithm.maxIterations=40
     """
-    job, warnings = read_here(file)
+    if new and resume:
+        raise InvalidJobError(["--resume: cannot be combined with --new; remove one of them"])
+    job, warnings = read_here(file, overrides)
     remarks = check_job(job, runs_here=True)
     exit_unless_installed(job.spec, has_gpus=bool(visible_gpus()))
     base = run_dir or Path("runs") / job.metadata.name
-    chosen = run_directory.choose(base, job=job, fresh=new, is_named=run_dir is not None)
+    if resume:
+        chosen = run_directory.choose_to_resume(base, job=job, is_named=run_dir is not None)
+    else:
+        chosen = run_directory.choose(base, job=job, fresh=new, is_named=run_dir is not None)
     if not chosen.resumes:
         _check_mirror(job, beside=chosen.path)
     if new and job.spec.storage.mirror is not None:
@@ -65,6 +80,7 @@ def run(
             _check_checkpoints(job, chosen.path)
             if is_of_first_release(job):  # the warnings are about what the file would mean for a new run
                 warnings = [_first_release_warning(job, chosen.path)]
+            warnings += _check_length(job, RunDirectory(chosen.path))
         warn([*warnings, *remarks])
         _execute(job, chosen, quiet=quiet, as_json=as_json)
 
@@ -98,6 +114,14 @@ def _check_checkpoints(job: GVMTrainingJob, run_dir: Path) -> None:
         raise InvalidJobError([str(error)]) from error
 
 
+def _check_length(job: GVMTrainingJob, run: RunDirectory) -> list[str]:
+    """Check that a run that succeeded can go on, and return the warnings about its new length."""
+    if run_directory.read_status(run.path).phase == "Succeeded":
+        check_goes_on(job.spec, run)
+    found = run.find_checkpoints()
+    return schedule_warnings(job.spec, run.read_job().spec, iteration=max(found)) if found else []
+
+
 def _first_release_warning(job: GVMTrainingJob, run_dir: Path) -> str:
     allocation = job.spec.allocation
     return (
@@ -124,13 +148,14 @@ def _execute(job: GVMTrainingJob, chosen: run_directory.Choice, *, quiet: bool, 
     except KeyboardInterrupt as error:
         typer.echo("gvm: interrupted; run the same command to resume", err=True)
         raise typer.Exit(130) from error
+    lines = files.read_metrics().records
     facts = {
         "peak memory": f"{local.peak_memory_bytes / 2**30:.1f} GiB",
-        "checkpoint": str(files.final_model),
         "report": _write_report(run_dir),
+        **model_facts(files, job.spec, lines),
     }
-    lines = files.read_metrics().records
-    console.print(final_table(lines, {**baseline_facts(job, lines), **facts}))
+    changes = change_facts(files, job.spec, lines)
+    console.print(final_table(lines, {**baseline_facts(job, lines), **facts}, changes=changes))
     if unchanged := unchanged_message(lines):
         console.print(unchanged, style="yellow", soft_wrap=False)
     if stopped := recorded_stop_message(job.spec, lines):

@@ -222,13 +222,17 @@ def _loading(spec: JobSpec) -> str:
     return f"loading {spec.model.path} into the learner and {servers}\nreading prompts from {spec.dataset.paths}"
 
 
-def final_table(lines: Sequence[IterationRecord], facts: Mapping[str, str]) -> Table:
-    """The results and cost of a run. `facts` are additional rows, e.g. the path of the checkpoint."""
+def final_table(
+    lines: Sequence[IterationRecord], facts: Mapping[str, str], *, changes: Mapping[str, str] = {}
+) -> Table:
+    """The results and cost of a run. The rows `changes` follow the accuracies, and `facts` come last."""
     table = Table(show_header=False, title="run")
     table.add_column(overflow="fold")
     table.add_column(overflow="fold")
     trained = [line for line in lines if line.iteration > 0]
-    for name, value in (_accuracies(lines) | (_training(trained) if trained else {}) | dict(facts)).items():
+    for name, value in (
+        _accuracies(lines) | dict(changes) | (_training(trained) if trained else {}) | dict(facts)
+    ).items():
         table.add_row(Text(printable(name)), Text(printable(value)))  # brackets in them are not markup
     return table
 

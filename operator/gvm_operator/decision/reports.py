@@ -18,6 +18,7 @@ _FIGURES = (
     "iteration",
     "step",
     "accuracy",
+    "best_iteration",
     "accept_rate",
     "samples_per_second",
     "realised_variance_reduction",

@@ -8,6 +8,7 @@ import hashlib
 import json
 import math
 import re
+import shutil
 from collections.abc import Callable
 from pathlib import Path
 
@@ -51,7 +52,7 @@ def write(directory: Path) -> None:
 
 
 def names(run_dir: Path) -> list[str]:
-    return sorted(path.name for path in (run_dir / "checkpoints").iterdir())
+    return sorted(path.name for path in (run_dir / "checkpoints").iterdir() if path.name != "best")
 
 
 def checkpoints(run_dir: Path, *, keep_last: int = 2, keep_best: bool = True) -> Checkpoints:
@@ -84,6 +85,23 @@ def test_samples_that_were_drawn_ahead_come_back_to_the_last_bit(tmp_path: Path)
     found = store.load(store.save(loop_state(10).model_copy(update={"ahead": ahead}), write)).ahead
     assert plain(found) == plain(ahead)
     assert repr(found) == repr(ahead), "numbers of the same types"
+
+
+def test_best_is_the_model_of_the_best_checkpoint_also_in_a_copy_of_the_run(tmp_path: Path) -> None:
+    def write_model(directory: Path) -> None:
+        (directory / "model").mkdir()
+        (directory / "model" / "name").write_text(directory.name[-1])
+
+    store = checkpoints(tmp_path / "run", keep_last=1)
+    for iteration, best in enumerate((1, 2, 2), start=1):
+        store.save(loop_state(iteration, best=best), write_model)
+        assert ((store.root / "best/name").read_text(), store.linked) == (str(best), best)
+    for has_links in (True, False):
+        copy = checkpoints(shutil.copytree(tmp_path / "run", tmp_path / str(has_links), symlinks=has_links))
+        copy.save(loop_state(4, best=4), write_model)
+        assert (copy.root / "best/name").read_text() == "4"
+    checkpoints(tmp_path / "run", keep_last=1, keep_best=False).prune(best=2)
+    assert [path.name for path in store.root.iterdir()] == ["iteration-000003"]
 
 
 def test_a_run_without_checkpoints_has_no_latest(tmp_path: Path) -> None:

@@ -6,6 +6,7 @@ docs/run-directory.md describes its files.
 """
 
 import asyncio
+import logging
 import shutil
 import threading
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
@@ -23,6 +24,8 @@ from gvm_trainer.checkpoints.saved_batch import SavedBatch
 from gvm_trainer.checksums import Sums, damage, write_sums
 from gvm_trainer.storage import folder_bytes, writing
 from gvm_trainer.termination import InvalidInputError
+
+logger = logging.getLogger(__name__)
 
 FORMAT = 3
 """Version of a checkpoint's files, kept in loop.json. Raise it with every change to them, and let the functions that
@@ -71,6 +74,8 @@ class Checkpoints:
         self.root = self._run.checkpoints
         self.keep_last, self.keep_best = keep_last, keep_best
         self.best: int | None = None
+        self.linked: int | None = None
+        """The iteration whose model checkpoints/best is."""
         self._held: set[int] = set()
         self._pruning = threading.Lock()
 
@@ -178,8 +183,26 @@ class Checkpoints:
         self.best = best
         with self._pruning:
             found = self._iterations()
+            self._link(best if self.keep_best and best in found else None)
             for iteration in set(found) - self.kept(found) - self._held:
                 _delete(self._run.checkpoint(iteration))
+
+    def _link(self, best: int | None) -> None:
+        """Make checkpoints/best a relative link to this iteration's model, so that the run directory can be moved."""
+        link = self._run.best_model
+        temporary, self.linked = link.with_name(".linking-best"), None
+        try:
+            if link.is_dir() and not link.is_symlink():  # the user's own, or a copy of the run has followed the link
+                link.rename(link.with_name("best.earlier"))
+            temporary.unlink(missing_ok=True)
+            if best is None:
+                link.unlink(missing_ok=True)
+            else:
+                temporary.symlink_to(Path(self._run.checkpoint(best).name, "model"))
+                temporary.replace(link)
+            self.linked = best
+        except OSError as error:  # some volumes have no links
+            logger.warning("%s cannot be written (%s); the best checkpoint is that of iteration %s", link, error, best)
 
     def kept(self, iterations: Sequence[int]) -> set[int]:
         """Those of ascending iterations whose checkpoints the job wants to keep."""

@@ -71,6 +71,8 @@ class Reporter:
         """Measures the current iteration."""
         self.mirror: Callable[[], Mirror | None] = lambda: None
         """Reads the state of `storage.mirror`."""
+        self.best_iteration: Callable[[], int | None] = lambda: None
+        """Reads the iteration of checkpoints/best, which is written in the background."""
 
     @asynccontextmanager
     async def reporting(self) -> AsyncIterator[None]:
@@ -80,7 +82,8 @@ class Reporter:
             while True:
                 self._count_retries()
                 with suppress(AllocatorError):  # only progress; a lasting failure stops the loop's own requests
-                    await self._allocator.progress(self._progress.model_copy(update={"waiting": self._client.waiting}))
+                    now = {"waiting": self._client.waiting, "best_iteration": self.best_iteration()}
+                    await self._allocator.progress(self._progress.model_copy(update=now))
                 await asyncio.sleep(_EVERY_SECONDS)
 
         async with in_background(report()):
@@ -103,7 +106,9 @@ class Reporter:
             message := unchanged_message(self._records.newest(self._progress.iteration + 1))
         ):
             self.warn(message)
-        last = self._progress.model_copy(update={"phase": "Succeeded", "stage": ""})
+        last = self._progress.model_copy(
+            update={"phase": "Succeeded", "stage": "", "best_iteration": self.best_iteration()}
+        )
         leave_result(last)
         with suppress(AllocatorError):
             await self._allocator.progress(last)

@@ -72,16 +72,16 @@ def test_which_of_the_two_happens_is_said(tmp_path: Path) -> None:
     run_directory.write_status(base, JobStatus(phase="Failed"))
     assert why(base) == ", which failed"
     run_directory.write_status(base, JobStatus(phase="Succeeded"))
-    assert why(base) == f", next to {base}, which succeeded"
+    assert why(base) == f", next to {base}, which succeeded (to train it further, use --resume --run-dir {base})"
 
 
 def test_an_older_run_that_was_interrupted_is_named_and_resumed_by_its_directory(tmp_path: Path) -> None:
     base = tmp_path / "a"
     make_run(base, "Running")
     make_run(tmp_path / "a-2", "Succeeded")
-    assert why(base) == f", next to {tmp_path / 'a-2'}, which succeeded", "nothing to resume"
+    assert why(base).endswith(f"--resume --run-dir {tmp_path / 'a-2'})"), "nothing to resume"
     (base / "checkpoints" / "iteration-000001").mkdir(parents=True)
-    assert why(base).endswith(f"which succeeded (to resume {base}, which did not, use --run-dir {base})")
+    assert why(base).endswith(f"(to resume {base}, which did not succeed, use --run-dir {base})")
     assert run_directory.choose(base, job=job_with(), fresh=False, is_named=True).resumes
     assert not run_directory.choose(base, job=job_with(), fresh=True, is_named=True).resumes
     changed = job_with(dataset={"path": "other.jsonl"})

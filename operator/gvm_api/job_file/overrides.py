@@ -1,0 +1,110 @@
+r"""`--set FIELD=VALUE`: changes to a job's manifest before it is validated. Pure.
+
+A path starts below `spec`, unless it starts with `metadata`. An entry of a list is named by its index or its name, and
+a dot in a key is escaped. A value is YAML, except that text fields take it literally. `null` unsets a field.
+
+Example:
+    algorithm.maxIterations=40
+    evaluation.datasets[0].limit=100 or evaluation.datasets.test.limit=100
+    learner.resources.limits.nvidia\.com/gpu=2
+"""
+
+import re
+from collections.abc import Sequence
+from types import NoneType, UnionType
+from typing import Annotated, Any, Literal, Union, get_args, get_origin
+
+from pydantic import BaseModel
+
+from gvm_api import limits, yaml_format
+from gvm_api.spec import GVMTrainingJob
+
+_KEY = r"(?:\\\.|[^.\[\]\s])+"
+_PATH = re.compile(rf"{_KEY}(?:\.{_KEY}|\[[0-9]{{1,6}}\])*")
+
+
+def overridden(manifest: dict[str, Any], overrides: Sequence[str]) -> dict[str, Any]:
+    """A copy of the manifest with these changes, in their order.
+
+    Raises:
+        ValueError: one is malformed, or its path leads nowhere. Unknown fields and wrong values are left to validation.
+    """
+    for override in overrides:
+        path, has_value, text = override.partition("=")
+        try:
+            keys = [key.replace("\\.", ".") for key in re.findall(_KEY, path)]
+            if not has_value or not _PATH.fullmatch(path) or len(keys) > limits.MAX_DEPTH:
+                raise ValueError("is not FIELD=VALUE; write, for example, algorithm.maxIterations=40")
+            keys = keys if keys[0] in ("metadata", "spec") else ["spec", *keys]
+            manifest = _with(manifest, keys, text, _alternatives(GVMTrainingJob), path="")
+        except ValueError as error:
+            raise ValueError(f"--set {override}: {error}") from error
+    return manifest
+
+
+def _with(part: Any, keys: Sequence[str], text: str, types: Sequence[Any], *, path: str) -> Any:
+    """`part`, which has one of `types`, with the value at `keys`. Copied, because a YAML alias may share it."""
+    if not keys:
+        return _value(text, types)
+    key, *rest = keys
+    inner, below = [each for kind in types for each in _inner(kind, key)], f"{path}.{key}".lstrip(".")
+    if part is None:
+        if text == "null":  # a section that is only created for this would switch its feature on
+            return None
+        part = [] if any(get_origin(kind) is tuple for kind in types) else {}
+    if isinstance(part, list):
+        at = _index(part, key, path)
+        entry = _with(part[at] if at < len(part) else None, rest, text, inner, path=below)
+        return [*part[:at], *([] if entry is None else [entry]), *part[at + 1 :]]
+    if not isinstance(part, dict):
+        raise ValueError(f"{path} is {part!r}, which has no field {key}; set {path} itself")
+    value = _with(part.get(key), rest, text, inner, path=below)
+    if value is None and (key in part or inner):  # an unknown field stays, so that validation names it
+        return {name: each for name, each in part.items() if name != key}
+    return {**part, key: value}
+
+
+def _index(entries: Sequence[Any], key: str, path: str) -> int:
+    names = [entry.get("name") if isinstance(entry, dict) else None for entry in entries]
+    if key.isdecimal() and int(key) <= len(entries):  # the last adds an entry
+        return int(key)
+    if key in names:
+        return names.index(key)
+    named = "".join(f", or {name}" for name in names if name)
+    raise ValueError(f"{path} is a list without an entry {key}; use an index up to [{len(entries)}]{named}")
+
+
+def _value(text: str, types: Sequence[Any]) -> Any:
+    if text == "null":
+        return None
+    if types and all(kind is str for kind in types):
+        return text
+    try:
+        (value,) = yaml_format.load_all(text) or [text]
+    except ValueError as error:
+        raise ValueError(
+            f"the value is not YAML ({error}); write a list as [a, b] and an object as {{a: 1}}"
+        ) from error
+    is_plain_text = isinstance(value, str) and not text.startswith(("'", '"'))
+    return text if is_plain_text else value  # YAML would drop what follows a #
+
+
+def _inner(kind: Any, key: str) -> list[Any]:
+    """The types that an entry or a field may have. Empty if there is no such field."""
+    if isinstance(kind, type) and issubclass(kind, BaseModel):
+        fields = [field for field in kind.model_fields.values() if field.alias == key]
+        return _alternatives(fields[0].annotation) if fields else []
+    if get_origin(kind) in (tuple, dict):
+        return _alternatives(get_args(kind)[get_origin(kind) is dict])
+    return [Any] if kind is Any else []
+
+
+def _alternatives(annotation: Any) -> list[Any]:
+    origin, arguments = get_origin(annotation), get_args(annotation)
+    if origin is Annotated:
+        return _alternatives(arguments[0])
+    if origin in (Union, UnionType):
+        return [each for argument in arguments for each in _alternatives(argument)]
+    if origin is Literal:
+        return [type(argument) for argument in arguments]
+    return [] if annotation is NoneType else [annotation]

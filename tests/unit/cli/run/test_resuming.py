@@ -1,0 +1,97 @@
+"""`gvm run --resume` of a run that succeeded, and what the closing table says about a run's result."""
+
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+from earlier_releases import NEWEST, unpack
+from typer.testing import CliRunner
+
+from gvm_api.iteration import EvaluationScore, IterationRecord
+from gvm_api.run_directory import RunDirectory
+from gvm_api.spec import JobSpec
+from gvm_api.status import JobStatus
+from gvm_cli.main import app
+from gvm_cli.records import run_directory
+from gvm_cli.run import command
+from gvm_cli.run.results import change_facts, model_facts
+from gvm_cli.run.resuming import schedule_warnings
+
+SPEC = {"model": {"path": "m"}, "dataset": {"path": "d"}, "evaluation": {"datasets": [{"name": "test", "path": "t"}]}}
+
+
+@pytest.fixture
+def started(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, bool, int]]:
+    """What `gvm run` starts next to `run`, which has succeeded after 4 iterations."""
+    monkeypatch.chdir(unpack(NEWEST, tmp_path))
+    run_directory.write_status(Path("run"), JobStatus(phase="Succeeded"))
+    found = []
+
+    def note(job, chosen, **_) -> None:
+        found.append((str(chosen.path), chosen.resumes, job.spec.algorithm.max_iterations))
+
+    monkeypatch.setattr(command, "_execute", note)
+    monkeypatch.setattr(command, "check_job", lambda *_, **__: [])
+    return found
+
+
+def gvm_run(*arguments: str, most: int = 9):
+    return CliRunner().invoke(
+        app, ["run", "job.yaml", "--run-dir", "run", "--set", f"algorithm.maxIterations={most}", *arguments]
+    )
+
+
+def test_a_run_that_succeeded_only_continues_with_resume(started: list) -> None:
+    assert (gvm_run().exit_code, gvm_run("--resume").exit_code) == (0, 0)
+    assert started == [("run-2", False, 9), ("run", True, 9)]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        (["--set", "algorithm.maxIterations=4"], "is 4, and run has done 4; raise it"),
+        (["--set", "learner.learningRate=0.5"], "spec.learner.learningRate: 0.5 differs"),
+        (["--set", "evaluation.stop.atAccuracy=0.001"], "would end run at once, because accuracy has reached 0.001;"),
+        (["--set", "metadata.name=other"], "run has no run of job other with a checkpoint"),
+        (["--new"], "cannot be combined with --new"),
+    ],
+)
+def test_resume_is_refused_if_nothing_would_be_trained(started: list, arguments: list[str], message: str) -> None:
+    result = gvm_run("--resume", *arguments)
+    assert (result.exit_code, started) == (2, [])
+    assert message in result.stderr
+
+
+def test_resume_never_starts_over_in_a_run_whose_checkpoints_were_deleted(started: list) -> None:
+    shutil.rmtree("run/checkpoints")
+    assert (gvm_run("--resume").exit_code, started) == (2, [])
+
+
+@pytest.mark.parametrize(
+    ("schedule", "jump"), [("constant", []), ("linear", ["0 to 0.75"]), ("cosine", ["0 to 0.854"])]
+)
+def test_a_decaying_learning_rate_is_said_to_jump(schedule: str, jump: list[str]) -> None:
+    learner = {"learningRate": 1.0, "learningRateSchedule": schedule, "warmupSteps": 0}
+    old, new = (JobSpec(**SPEC, learner=learner, algorithm={"maxIterations": most}) for most in (10, 40))
+    assert [
+        each.partition("jumps from ")[2].partition(";")[0] for each in schedule_warnings(new, old, iteration=10)
+    ] == jump
+    assert schedule_warnings(old, old, iteration=5) == []
+
+
+@pytest.mark.parametrize(
+    ("accuracies", "said"),
+    [((8, 7, 6), "no higher than before training (0.444)"), ((8, 10, 9), "the highest of 2 evaluations is probably")],
+)
+def test_the_closing_table_does_not_flatter(tmp_path: Path, accuracies: tuple[int, ...], said: str) -> None:
+    run, spec = RunDirectory(tmp_path), JobSpec.model_validate_json(json.dumps(SPEC))
+    scores = [EvaluationScore(accuracy=num / 18, num_prompts=18) for num in accuracies]
+    lines = [IterationRecord(iteration=at, eval={"test": score}) for at, score in enumerate(scores)]
+    assert change_facts(run, spec, lines)["change test"].endswith("no measurable change on 18 prompts")
+    assert "best checkpoint" not in model_facts(run, spec, lines), "it was not kept"
+    (run.checkpoint(1) / "model").mkdir(parents=True)
+    run.best_model.symlink_to(run.checkpoint(1) / "model")
+    path, where, *remarks = model_facts(run, spec, lines)["best checkpoint"].splitlines()
+    assert (path, where) == (str(run.best_model), f"iteration 1, accuracy {accuracies[1] / 18:.3f} on test")
+    assert remarks[-1].startswith(said)
