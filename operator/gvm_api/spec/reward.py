@@ -18,6 +18,7 @@ Label = Annotated[str, Field(min_length=1, max_length=40, pattern=r"^[a-z0-9]([a
 """A name in metrics and reports."""
 Seconds = Annotated[float, Field(gt=0)]
 Concurrency = Annotated[int, Field(ge=1, le=4096)]
+Signature = Literal["plain", "trl", "trl_chat", "verl"]
 
 
 class Judge(SpecPart):
@@ -36,6 +37,10 @@ class Judge(SpecPart):
     function: Name | None = None
     """Function for the type python, as `package.module:function`, plain or async. It takes (completion, answer) and
     returns a number or a bool, or has the signature of a reward for TRL or verl."""
+
+    signature: Signature | None = Field(default=None, exclude_if=lambda value: value is None)
+    """How `function` is called. plain: with the response and the answer, by position. trl, verl: as by that trainer.
+    trl_chat: with messages even if the rows are plain text. Unset: the names of its parameters decide."""
 
     arguments: dict[str, Any] = Field(default_factory=dict)
     """python: further keyword arguments. A function or class that takes just these is called once, and has to return

@@ -21,6 +21,7 @@ ELSEWHERE = {
     "dataset.sources",
     "environment.agent",
     "reward.function",
+    "reward.signature",
     "storage.volume",
     "runPolicy.suspend",
 }

@@ -1,31 +1,33 @@
 """The `python` reward: a user's function with our signature, TRL's or verl's, plain or async."""
 
-import functools
+import asyncio
 import inspect
+import logging
 import reprlib
-from collections.abc import Callable, Mapping
+from collections.abc import Coroutine, Mapping
+from contextlib import suppress
 from types import SimpleNamespace
-from typing import Any, Literal
+from typing import Any
 
+from gvm_api.spec.reward import Signature
 from gvm_trainer.rewards import thinking
+from gvm_trainer.rewards.chat_probe import ProbeText
 from gvm_trainer.rewards.context import NO_CONTEXT, Context
 from gvm_trainer.rewards.score import Score, as_metrics, as_score
+from gvm_trainer.rewards.signature import Parameters, is_async
 from gvm_trainer.workers import imports
 from gvm_trainer.workers.text import CallError, raised
 
-Signature = Literal["own", "trl", "verl"]
-
-_OF_TRL = {"prompts", "completions", "completion_ids", "environments"}
-_OF_VERL = {"data_source", "solution_str", "ground_truth", "extra_info"}
+logger = logging.getLogger(__name__)
 
 
 class PythonReward:
-    """Calls a function in the way that its parameters ask for. The result of an async function is to be awaited.
+    """Calls a function in the way that `signature` or its parameters ask for. For an async one, await the result.
 
     A class or function that takes just `arguments` is a factory, and what it returns is the reward.
 
     Raises:
-        ValueError: the path cannot be imported, or names nothing that can be called in one of these ways.
+        ValueError: the path cannot be imported, or it is unclear how to call what it names.
     """
 
     def __init__(
@@ -34,25 +36,25 @@ class PythonReward:
         include_thinking: bool = True,
         arguments: Mapping[str, Any] | None = None,
         field: str = "reward",
+        signature: Signature | None = None,
     ) -> None:
-        self._path, self._include_thinking, self._arguments = path, include_thinking, dict(arguments or {})
-        self._function = imports.resolve(path, field=f"{field}.function")
-        signature = _signature_of(self._function, self._arguments)
-        if signature is None and _binds(self._function, **self._arguments):
+        self._path, self._field, self._include_thinking = path, field, include_thinking
+        self._function, self._arguments = imports.resolve(path, field=f"{field}.function"), dict(arguments or {})
+        self._parameters = Parameters(self._function, self._arguments)
+        convention = self._parameters.convention(signature)
+        if (convention is None or inspect.isclass(self._function)) and self._parameters.binds():
             try:
                 made = self._function(**self._arguments)
             except (Exception, SystemExit) as error:  # a user's function may raise anything
                 raise ValueError(f"{field}.function: {path!r} {raised(error)}; correct it, or its arguments") from error
             if callable(made):
-                self._function, self._arguments, signature = made, {}, _signature_of(made, {})
-        if signature is None:
-            raise ValueError(f"{field}.function: {path!r} {_why_not(self._function, path, self._arguments)}")
-        self.signature: Signature = signature
-        self.is_async = _is_async(self._function)
-        self._names = set(parameters := _parameters(self._function))
-        self._takes_any = any(each.kind is each.VAR_KEYWORD for each in parameters.values())
-        self._required = _required(self._function) - set(self._arguments)
-        self._wants_messages = False
+                self._function, self._arguments, self._parameters = made, {}, Parameters(made)
+                convention = self._parameters.convention(signature)
+        if convention is None:
+            raise ValueError(f"{field}.function: {path!r} {self._why_not(signature)}")
+        self.convention, self.is_async = convention, is_async(self._function)
+        self._is_inferred, self._reads_chat, self._is_probed = signature is None, signature == "trl_chat", False
+        self._may_be_verl = self._is_inferred and self._parameters.names[:2] == ["solution_str", "ground_truth"]
 
     def checksum(self) -> str:
         """Changes if the user edits the function's files."""
@@ -60,55 +62,116 @@ class PythonReward:
 
     def __call__(self, completion: str, answer: Any, context: Context = NO_CONTEXT) -> Any:
         """Score one completion."""
-        if self.signature == "own":
-            return self._function(self._shown(completion), answer, **self._arguments)
-        if self.signature == "verl":
+        steps = self._score(completion, answer, context)
+        return steps if self.is_async else _without_loop(steps)
+
+    async def _score(self, completion: str, answer: Any, context: Context) -> Any:
+        if self.convention.kind == "trl":
+            return await self._trl(self._shown(completion), context)
+        if self.convention.kind == "verl":
             text = completion if context.ending is None else context.ending.transcript
-            return self._by_keywords(_for_verl(self._shown(text), answer, context))
+            return await self._finished(self._by_keywords(_for_verl(self._shown(text), answer, context)))
+        return await self._finished(self._plain(self._shown(completion), answer, context))
+
+    async def _finished(self, result: Any) -> Any:
+        if self.is_async:
+            return await result
+        return asyncio.run(result) if inspect.iscoroutine(result) else result
+
+    def _plain(self, text: str, answer: Any, context: Context) -> Any:
+        of_verl = _for_verl(text, answer, context)
+        if self._may_be_verl and of_verl["ground_truth"] is not answer:
+            self._may_be_verl = False
+            logger.warning(
+                "%s gets the number %s as text; set %s.signature: verl for numbers, or plain for text",
+                *(self._path, answer, self._field),
+            )
+        values = of_verl | {"response": text, "answer": answer, "prompt": context.question}
+        keywords = {name: values[role] for name, role in self.convention.roles.items()}
+        if self.convention.is_positional:
+            return self._function(text, answer, **keywords | self._arguments)
+        return self._function(**(context.row if self._parameters.takes_any else {}) | keywords | self._arguments)
+
+    async def _trl(self, text: str, context: Context) -> Score:
+        """Plain rows reach the function as text, as in TRL, unless it is seen to read them as messages."""
+        if self._reads_chat or not self._is_inferred or context.ending or not isinstance(context.question, str):
+            return await self._trl_once(text, context.question, context, as_chat=self._reads_chat)
+        try:
+            score = await self._trl_once(text, context.question, context, as_chat=False)
+        except (TypeError, AttributeError, IndexError):
+            await self._probe(text, context)
+            if not self._reads_chat:
+                raise
+        else:
+            if not self._is_probed and (score.value or 0.0) <= 0.0:  # it may have caught its own error
+                await self._probe(text, context)
+            if not self._reads_chat:
+                return score
+        return await self._trl_once(text, context.question, context, as_chat=True)
+
+    async def _probe(self, text: str, context: Context) -> None:
+        self._is_probed = True
+        completion, prompt = ProbeText(text or " "), ProbeText(context.question or " ")
+        with suppress(Exception):  # only what the function does with the texts counts
+            await self._trl_once(completion, prompt, context, as_chat=False)
+        self._reads_chat |= completion.is_read_as_chat or prompt.is_read_as_chat
+
+    async def _trl_once(self, text: str, prompt: Any, context: Context, *, as_chat: bool) -> Score:
+        if isinstance(prompt, str) and (as_chat or context.ending):
+            prompt = [{"role": "user", "content": prompt}]
         metrics: dict[str, Any] = {}
-        keywords = _for_trl(self._shown(completion), context, metrics, as_messages=self._wants_messages)
-        if missing := self._required - set(keywords):
+        keywords = _for_trl(text, prompt, context, metrics)
+        if missing := self._parameters.required - set(keywords):
             raise CallError(f"needs the column {min(missing)!r}, but the row has {', '.join(context.row) or 'none'}")
-        result = self._by_keywords(keywords)
-
-        async def awaited() -> Score:
-            return _from_trl(await result, metrics)
-
-        return awaited() if inspect.isawaitable(result) else _from_trl(result, metrics)
-
-    def learns_from(self, error: TypeError) -> bool:
-        """Whether a call is worth repeating, because the function reads messages although the rows are plain text."""
-        wants_messages = self.signature == "trl" and str(error).startswith("string indices")
-        self._wants_messages |= wants_messages
-        return wants_messages
+        return _from_trl(await self._finished(self._by_keywords(keywords)), metrics)
 
     def _shown(self, text: str) -> str:
         return text if self._include_thinking else thinking.reply(text) or ""
 
     def _by_keywords(self, keywords: Mapping[str, Any]) -> Any:
-        taken = {name: value for name, value in keywords.items() if self._takes_any or name in self._names}
+        parameters = self._parameters
+        taken = {name: value for name, value in keywords.items() if parameters.takes_any or name in parameters.names}
         return self._function(**taken | self._arguments)
+
+    def _why_not(self, signature: Signature | None) -> str:
+        name = self._path.partition(":")[2]
+        given = f" and is given the arguments ({', '.join(self._arguments)})" if self._arguments else ""
+        fault = f"does not fit {self._field}.signature {signature}" if signature else "leaves unclear what it is to get"
+        return (
+            f"takes ({self._parameters}){given}; that {fault}; write def {name}(completion, answer), TRL's "
+            f"{name}(completions, **kwargs) or verl's {name}(data_source, solution_str, ground_truth, extra_info), or "
+            f"set {self._field}.signature, and give other parameters a default or a value in `arguments`"
+        )
+
+
+def _without_loop(steps: Coroutine[Any, Any, Any]) -> Any:
+    """The result of a coroutine that never waits. A plain function must be free to start an event loop of its own."""
+    try:
+        steps.send(None)
+    except StopIteration as end:
+        return end.value
+    raise AssertionError("only async functions are awaited")
 
 
 def _for_verl(text: str, answer: Any, context: Context) -> dict[str, Any]:
     row, ending = context.row, context.ending
     in_row = row["reward_model"].get("ground_truth") if isinstance(row.get("reward_model"), dict) else None
-    is_number = isinstance(in_row, int | float) and answer in (str(in_row), str(in_row).removesuffix(".0"))
+    with suppress(ValueError):  # our answers are text, but verl passes the row's number
+        if isinstance(in_row, int | float) and isinstance(answer, str) and type(in_row)(answer) == in_row:
+            answer = in_row
     extra_info = row.get("extra_info") or {}
     if isinstance(extra_info, dict):
         extra_info = {"num_turns": 1 + (len(ending.messages) if ending else 1)} | extra_info
     return {
-        "data_source": row.get("data_source") or context.source,
+        "data_source": row.get("data_source", context.source),
         "solution_str": text,
-        "ground_truth": in_row if is_number else answer,  # our answers are text, but verl passes the row's number
+        "ground_truth": answer,
         "extra_info": extra_info,
     }
 
 
-def _for_trl(text: str, context: Context, metrics: dict[str, Any], *, as_messages: bool) -> dict[str, Any]:
-    prompt, ending = context.question, context.ending
-    if isinstance(prompt, str) and (as_messages or ending):
-        prompt = [{"role": "user", "content": prompt}]
+def _for_trl(text: str, prompt: Any, context: Context, metrics: dict[str, Any]) -> dict[str, Any]:
+    ending = context.ending
     completion = text if isinstance(prompt, str) else [{"role": "assistant", "content": text}]
     columns = {name: [value] for name, value in context.row.items() if name not in ("prompt", "completion")}
     return columns | {
@@ -128,65 +191,3 @@ def _from_trl(result: Any, metrics: Mapping[str, Any]) -> Score:
         raise CallError(f"returned {reprlib.repr(result)} for one completion; return a list with one reward for each")
     score = Score(None) if values[0] is None else as_score(values[0])
     return Score(score.value, as_metrics({**score.metrics, **metrics}))
-
-
-def _signature_of(function: Callable[..., Any], arguments: Mapping[str, Any]) -> Signature | None:
-    parameters = _parameters(function)
-    names = set(parameters)
-    takes_any = any(each.kind is each.VAR_KEYWORD for each in parameters.values())
-    takes_two = _binds(function, "", "", **arguments)
-    takes_arguments = takes_any or names >= set(arguments)
-    if "solution_str" in names and (names & {"data_source", "extra_info"} or not takes_two):
-        if takes_arguments and _required(function) <= _OF_VERL | set(arguments):
-            return "verl"
-        takes_two &= "data_source" not in names
-    if names & _OF_TRL and (takes_any or not takes_two or {"prompts", "completions"} <= names):
-        return "trl" if takes_arguments else None
-    return "own" if takes_two else None
-
-
-def _why_not(function: Callable[..., Any], path: str, arguments: Mapping[str, Any]) -> str:
-    parameters = _parameters(function)
-    shown = ", ".join(str(each.replace(annotation=each.empty, default=each.empty)) for each in parameters.values())
-    name = path.partition(":")[2]
-    given = f" and is given the arguments ({', '.join(arguments)})" if arguments else ""
-    return (
-        f"takes ({shown}){given}; "
-        f"write def {name}(completion, answer), TRL's {name}(completions, **kwargs) or verl's {name}(data_source, "
-        "solution_str, ground_truth, extra_info), and give other parameters a default or a value in `arguments`"
-    )
-
-
-def _parameters(function: Callable[..., Any]) -> Mapping[str, inspect.Parameter]:
-    try:
-        outer = inspect.signature(function, follow_wrapped=False).parameters
-        is_open = all(each.kind in (each.VAR_POSITIONAL, each.VAR_KEYWORD) for each in outer.values())
-        return inspect.signature(function).parameters if is_open else outer  # behind a decorator
-    except (TypeError, ValueError):  # some functions written in C do not tell
-        return {}
-
-
-def _required(function: Callable[..., Any]) -> set[str]:
-    named = (
-        each for each in _parameters(function).values() if each.kind not in (each.VAR_POSITIONAL, each.VAR_KEYWORD)
-    )
-    return {each.name for each in named if each.default is each.empty}
-
-
-def _binds(function: Callable[..., Any], /, *arguments: Any, **keywords: Any) -> bool:
-    try:
-        signature = inspect.signature(function, follow_wrapped=False)  # a decorator may add arguments
-    except (TypeError, ValueError):
-        return True
-    try:
-        signature.bind(*arguments, **keywords)
-    except TypeError:
-        return False
-    return True
-
-
-def _is_async(function: Any) -> bool:
-    """A plain decorator around an async function does not count, because it may call asyncio.run."""
-    if isinstance(function, functools.partial):
-        return _is_async(function.func)
-    return inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(type(function).__call__)

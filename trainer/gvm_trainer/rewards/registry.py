@@ -30,6 +30,6 @@ def build_reward(spec: Judge, field: str = "reward") -> Reward:
         case "regex":
             return RegexReward(spec.pattern, include_thinking=include_thinking)
         case "python":
-            return PythonReward(spec.function or "", include_thinking, spec.arguments, field)
+            return PythonReward(spec.function or "", include_thinking, spec.arguments, field, spec.signature)
         case _:
             raise ValueError(f"{field}.type: {spec.type} is no function of a response and its answer; use a Verifier")

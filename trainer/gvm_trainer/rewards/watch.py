@@ -2,12 +2,14 @@
 
 import shlex
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from gvm_api.spec import JobSpec
+from gvm_api.spec.reward import RewardPart
 from gvm_trainer.rewards.diagnosis import JudgedResponse, diagnose
 from gvm_trainer.rewards.response_text import ResponseText
+from gvm_trainer.rewards.scale import constant_values, lenient_threshold
 from gvm_trainer.samples import Group, Rollout, SampledBatch
 
 _TOO_MANY = 0.5
@@ -48,6 +50,7 @@ class RewardWatch:
         self._spec, self._reward, self._text, self._run_dir = spec, spec.reward, text, run_dir
         self._needs_positive_rewards = needs_positive_rewards
         self._num_poor = 0
+        self._too_lenient: set[str] = set()
 
     def fault(self, batch: SampledBatch) -> str | None:
         """What is wrong with the reward after an iteration, and how to fix it. None if it works."""
@@ -57,15 +60,14 @@ class RewardWatch:
         return fault
 
     def remarks(self, batch: SampledBatch) -> list[str]:
-        """What the user should know about the first iteration's rewards, although the run can go on."""
+        """What the user should know about the rewards, although the run can go on. Nothing is said twice."""
+        found = [
+            f"reward part {part.name}: {remark}" if self._reward.parts else remark
+            for index, part in enumerate(self._reward.resolved_parts)
+            for remark in self._remarks_on(part, f"reward.parts[{index}]" if self._reward.parts else "reward", batch)
+        ]
         if batch.iteration != 1:
-            return []
-        found = []
-        for part in self._reward.resolved_parts:
-            groups = [g for g in batch.groups if (g.prompt.rewards or self._reward.deciding_first)[0] == part.name]
-            responses = (self._judged(group, rollout, part.name) for group in groups for rollout in group.rollouts)
-            if remark := diagnose(responses, part, self._run_dir):
-                found.append(f"reward part {part.name}: {remark}" if self._reward.parts else remark)
+            return found
         algorithm = self._spec.algorithm
         is_discarded = algorithm.family == "rloo" and _is_ruled(batch) and not self._spec.counts_rewards
         if is_discarded and has_partial_credit(batch.rollouts):
@@ -75,6 +77,24 @@ class RewardWatch:
                 f"{self._spec.allocation.policy} only the outcome counts; set {fix} to train on the rewards themselves"
             )
         return found
+
+    def _remarks_on(self, part: RewardPart, field: str, batch: SampledBatch) -> Iterator[str]:
+        asked = [(group, group.prompt.rewards or self._reward.deciding_first) for group in batch.groups]
+        decided = [(group, rollout) for group, names in asked if names[0] == part.name for rollout in group.rollouts]
+        if part.name not in self._too_lenient:  # the best value may first occur in a later iteration
+            accepted = [self._value(rollout, part) or 0.0 for _, rollout in decided if rollout.is_accepted]
+            if remark := lenient_threshold(accepted, part, field):
+                self._too_lenient.add(part.name)
+                yield remark
+        if batch.iteration == 1:
+            judged = [each for group, names in asked if part.name in names for each in group.rollouts if each.is_judged]
+            responses = (self._judged(group, rollout, part.name) for group, rollout in decided)
+            values = [self._value(rollout, part) for rollout in judged]
+            if remark := diagnose(responses, part, self._run_dir) or constant_values(values, part):
+                yield remark
+
+    def _value(self, rollout: Rollout, part: RewardPart) -> float | None:
+        return rollout.reward_parts.get(part.name) if self._reward.parts else rollout.reward
 
     def _judged(self, group: Group, rollout: Rollout, part: str) -> JudgedResponse:
         is_cut_off = rollout.finish_reason != "stop"

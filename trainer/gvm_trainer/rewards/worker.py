@@ -1,7 +1,5 @@
 """Loads a part of the reward inside a worker process."""
 
-import asyncio
-import inspect
 import resource
 from collections.abc import Callable
 from functools import partial
@@ -40,7 +38,7 @@ def load(part: RewardPart, field: str, has_threads: bool) -> tuple[Callable[...,
         return ask, About(needs_answer=False)
     reward = build_reward(part, field)
     if isinstance(reward, PythonReward):
-        about = About(reward.checksum(), needs_answer=reward.signature != "trl")
+        about = About(reward.checksum(), needs_answer=reward.convention.needs_answer)
         if reward.is_async:
             return partial(_await_function, reward), about
         call = partial(_call_function, reward)
@@ -52,22 +50,8 @@ def load(part: RewardPart, field: str, has_threads: bool) -> tuple[Callable[...,
 
 
 def _call_function(reward: PythonReward, completion: str, answer: Any, context: Context) -> Score:
-    def call() -> Score:
-        result = reward(completion, answer, context)
-        return as_score(asyncio.run(result) if inspect.iscoroutine(result) else result)
-
-    try:
-        return call()
-    except TypeError as error:
-        if not reward.learns_from(error):
-            raise
-    return call()
+    return as_score(reward(completion, answer, context))
 
 
 async def _await_function(reward: PythonReward, completion: str, answer: Any, context: Context) -> Score:
-    try:
-        return as_score(await reward(completion, answer, context))
-    except TypeError as error:
-        if not reward.learns_from(error):
-            raise
     return as_score(await reward(completion, answer, context))

@@ -118,3 +118,28 @@ def test_partial_credit_that_is_not_trained_on_is_remarked_upon() -> None:
     (remark,) = watch_of(algorithm="grpo").remarks(batch(1, graded, rule))
     assert "with allocation.policy gvm only the outcome counts" in remark
     assert watch_of(algorithm="grpo").remarks(batch(1, graded)) == []
+
+
+def graded(*rewards: float, **parts: float) -> list[Rollout]:
+    return [
+        rollout_of("accepted" if each >= 1 else "rejected", "a", i, reward=each, reward_parts={"right": each, **parts})
+        for i, each in enumerate(rewards)
+    ]
+
+
+def test_near_misses_that_are_accepted_are_remarked_once_when_the_best_value_has_occurred() -> None:
+    watch = watch_of()
+    assert watch.remarks(batch(1, graded(2, 2, -1, -2))) == []
+    (remark,) = watch.remarks(batch(2, graded(5, 2, 2, -1)))
+    assert "2 of 3 accepted responses got as little as 2, while the best got 5" in remark
+    assert "set reward.acceptThreshold" in remark
+    assert watch.remarks(batch(3, graded(5, 2, 2, -1))) == []
+    assert watch_of().remarks(batch(1, graded(1.2, 1, 0.2, 0))) == []
+
+
+def test_a_part_that_is_constant_is_remarked() -> None:
+    parts = [{"name": name, "type": "python", "function": "a:b"} for name in ("right", "shorter", "never")]
+    watch = watch_of(RewardSpec.model_validate({"parts": parts, "acceptBy": "right"}))
+    shorter, never = watch.remarks(batch(1, graded(1, 0, 1, 0, shorter=0.0)))
+    assert shorter.startswith("reward part shorter: all 4 responses got the value 0")
+    assert never.startswith("reward part never: all 4 responses got no value")

@@ -160,9 +160,8 @@ def trl_with_two(completions, answer, **kwargs):
 @functools.wraps(verl)
 def decorated(*args, **kwargs):
     return verl(*args, **kwargs)
-def one(completion): ...
-def three(completion, answer, prompt): ...
-def keyword(completion, *, answer): ...
+def three(completion, answer, level): ...
+def keyword(completion, *, level): ...
 
 def other_names(solution_str, ground_truth, method="strict"): return 1
 def plural(completions, answers): return 1
@@ -188,7 +187,7 @@ def test_a_function_for_another_trainer_is_called_in_its_way(name: str) -> None:
 
 
 @pytest.mark.usefixtures("signatures")
-@pytest.mark.parametrize("name", ["one", "three", "keyword"])
+@pytest.mark.parametrize("name", ["three", "keyword"])
 def test_a_function_that_takes_other_arguments_is_refused(name: str) -> None:
     with pytest.raises(
         ValueError, match=rf"reward\.function: .* takes \(completion.*write def {name}\(completion, answer"

@@ -1,7 +1,9 @@
 """Functions that were written for TRL or verl, called as they are."""
 
 import asyncio
+import json
 import sys
+from fractions import Fraction
 
 import pytest
 from tests.support.judging import part_of
@@ -9,6 +11,7 @@ from tests.support.judging import part_of
 from gvm_trainer.rewards.context import Context, Ending
 from gvm_trainer.rewards.python import PythonReward
 from gvm_trainer.rewards.score import Score
+from gvm_trainer.rewards.snapshot import Restored, snapshot_of
 from gvm_trainer.rewards.worker import load
 from gvm_trainer.workers.text import CallError
 
@@ -52,6 +55,30 @@ class Judge:
 @functools.wraps(logs)
 def decorated(*args, **kwargs): return logs(*args, **kwargs)
 def broken_factory(size): return 1 / size
+
+def guarded(completions, **kwargs):
+    try:
+        return [float(each[0]["content"] == "42") for each in completions]
+    except Exception:
+        return [0.0]
+async def guarded_later(completions, **kwargs): return guarded(completions)
+def with_get(completions, **kwargs): return [sum(each.get("content") == "42" for each in completions[0][-1:])]
+def reads_prompt(prompts, **kwargs): return [prompts[0][-1]["content"] == "plain text"]
+def own_bug(completions, **kwargs):
+    seen.append(type(completions[0]))
+    return ["some other text".upper()["content"]]
+
+class Maze:
+    solved = False
+    def __init__(self):
+        import collections, fractions, threading
+        self.position, self.seen, self.keys = (2, 0), {2: True}, {fractions.Fraction(1, 3)}
+        self.visits, self.lock = collections.defaultdict(lambda: 0, {(0, 0): 2}), threading.Lock()
+    @property
+    def is_locked(self): return self.lock.locked()
+    @functools.cached_property
+    def size(self): return 9
+    def _is_at(self, place): return self.position == place
 """
 VERL = Context(row={"data_source": "openai/gsm8k", "reward_model": {"ground_truth": 72}, "extra_info": {"index": 7}})
 CHAT = Context(question=[{"role": "user", "content": "6 times 7?"}], row={"solution": "42"}, token_ids=[5, 6, 5, 6, 2])
@@ -85,7 +112,8 @@ def test_a_function_for_verl_gets_only_what_it_takes():
 def test_a_function_for_trl_gets_lists_of_one():
     context = Context(question="q", row={"prompt": "q", "level": 3}, token_ids=[4, 2], policy_version=5)
     assert scored("everything", "a", context) == Score(None)
-    (seen,) = sys.modules["brought"].seen
+    seen = sys.modules["brought"].seen[0]
+    assert type(seen["completions"][0]) is str
     assert seen.pop("trainer_state").global_step == 5
     assert {name: value for name, value in seen.items() if not callable(value)} == {
         "prompts": ["q"],
@@ -147,3 +175,105 @@ def test_anything_but_a_list_with_one_number_is_refused(value):
 def test_arguments_that_do_not_fit_are_refused(function, arguments, words):
     with pytest.raises(ValueError, match=rf"^reward\.parts\[1\]\.function: .*{words}"):
         PythonReward(f"brought:{function}", True, arguments, "reward.parts[1]")
+
+
+@pytest.fixture
+def received(tmp_path):
+    """What a function with these parameters gets for the response "R" to the prompt "P", whose answer is 72."""
+
+    def call(parameters, signature=None):
+        (tmp_path / "shaped.py").write_text(
+            f"def f({parameters}):\n    seen.update(locals())\n    return [1]\nseen = {{}}"
+        )
+        PythonReward("shaped:f", signature=signature)("R", "72", Context(question="P", row=VERL.row))
+        return list(sys.modules["shaped"].seen.values())
+
+    yield call
+    sys.modules.pop("shaped", None)
+
+
+INFO = {"num_turns": 2, "index": 7}
+OF_VERL = {"data_source": "openai/gsm8k", "extra_info": INFO}
+
+
+@pytest.mark.parametrize(
+    ("parameters", "values"),
+    [
+        ("solution_str, ground_truth, **kwargs", ["R", 72, OF_VERL]),
+        ("ground_truth, solution_str, **kwargs", [72, "R", OF_VERL]),
+        ("ground_truth, solution_str", [72, "R"]),
+        ("solution_str, **kwargs", ["R", OF_VERL | {"ground_truth": 72}]),
+        ("solution_str, method='strict', ground_truth=None", ["R", "strict", 72]),
+        ("prompt, completion, **kwargs", ["P", "R", VERL.row]),
+        ("prompt, response, label", ["P", "R", "72"]),
+        ("answer, completion", ["72", "R"]),
+        ("reference, prediction", ["72", "R"]),
+        ("completion, prompt", ["R", "P"]),
+        ("completion", ["R"]),
+        ("completion, *, answer", ["R", "72"]),
+        ("completion, answer, prompt", ["R", "72", "P"]),
+        ("text, right, extra_info=None", ["R", "72", INFO]),
+        ("completion, answer, prompt='Grade it.'", ["R", "72", "Grade it."]),
+        ("a, b, /", ["R", "72"]),
+        ("answer, reference", ["R", "72"]),
+        ("query, answer", ["R", "72"]),
+        ("completion, response", ["R", "72"]),
+        ("completion, answer, **kwargs", ["R", "72", {}]),
+    ],
+)
+def test_arguments_go_by_name_and_by_position_only_where_no_name_says_otherwise(received, parameters, values):
+    assert received(parameters) == values
+
+
+@pytest.mark.parametrize("parameters", ["prompt, text", "ground_truth, text", "text, completion", "question, answer"])
+def test_names_that_leave_it_unclear_are_refused_until_the_job_says(received, parameters):
+    with pytest.raises(ValueError, match=r"leaves unclear what it is to get; .* set reward\.signature"):
+        received(parameters)
+    assert received(parameters, "plain") == ["R", "72"]
+
+
+@pytest.mark.parametrize(
+    ("parameters", "signature", "values"),
+    [
+        ("solution_str, ground_truth", "verl", ["R", 72]),
+        ("**kwargs", "verl", [OF_VERL | {"solution_str": "R", "ground_truth": 72}]),
+        ("completions, data_source", "trl", [["R"], ["openai/gsm8k"]]),
+        ("completions", "trl_chat", [[[{"role": "assistant", "content": "R"}]]]),
+    ],
+)
+def test_the_job_can_set_the_convention(received, parameters, signature, values):
+    assert received(parameters, signature) == values
+
+
+def test_a_signature_that_does_not_fit_is_refused(received):
+    with pytest.raises(ValueError, match=r"does not fit reward\.signature verl"):
+        received("completion, answer", "verl")
+
+
+def test_two_arguments_with_verls_names_get_text_and_a_warning(received, caplog):
+    assert received("solution_str, ground_truth") == ["R", "72"]
+    assert "gets the number 72 as text; set reward.signature: verl" in caplog.text
+
+
+@pytest.mark.parametrize("function", ["guarded", "guarded_later", "with_get", "reads_prompt"])
+def test_reading_messages_is_noticed_whatever_the_function_raises_or_catches(function):
+    assert scored(function, "42", Context(question="plain text")).value == 1
+
+
+def test_an_error_that_only_sounds_like_reading_messages_is_reported():
+    with pytest.raises(TypeError, match="string indices"):
+        scored("own_bug", "42", Context(question="plain text"))
+    assert list not in sys.modules["brought"].seen
+
+
+def test_a_reward_gets_an_environments_values_unchanged_or_an_error_that_names_one():
+    from brought import Maze
+
+    maze = Restored(json.loads(json.dumps(snapshot_of(Maze()))))
+    assert (maze.position, maze.seen, maze.keys, maze.visits) == ((2, 0), {2: True}, {Fraction(1, 3)}, {(0, 0): 2})
+    assert (maze.solved, maze.is_locked, maze.size, maze._is_at((2, 0))) == (False, False, 9, True)
+    assert isinstance(maze, Maze)
+    assert vars(maze)["position"] == (2, 0)
+    assert not hasattr(maze, "exit")
+    with pytest.raises(CallError, match=r"needs the environment's lock, which \(lock\) cannot leave its process"):
+        getattr(maze, "lock", None)
