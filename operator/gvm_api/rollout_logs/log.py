@@ -1,0 +1,165 @@
+"""A log as results per prompt and visit, and how they are collected. It knows no file format."""
+
+import hashlib
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Any, Literal
+
+import numpy as np
+from numpy.typing import NDArray
+
+Kind = Literal["verl", "TRL", "gvm", "table"]
+
+VISIT = np.dtype(
+    [("key", "u8"), ("step", "i8"), ("samples", "i4"), ("accepted", "i4"), ("prompt_tokens", "f4"), ("tokens", "f4")]
+)
+"""The judged samples of one prompt in one step. `tokens` is the sum over its responses. Unknown lengths are 0."""
+
+MAX_VISITS = 2**21
+"""Visits that are kept, 64 MiB. Sorting them takes several times as much."""
+
+_MAX_OPEN = 2**16
+
+
+def key_of(name: str) -> int:
+    """What stands for a prompt's text or ID, so that neither has to be kept."""
+    return int.from_bytes(hashlib.blake2b(name.encode(errors="surrogatepass"), digest_size=8).digest())
+
+
+@dataclass(frozen=True, kw_only=True)
+class RolloutLog:
+    """The results of a recorded run."""
+
+    kind: Kind
+    visits: NDArray[Any]
+    """Of the type VISIT, ordered by prompt and then by step."""
+
+    num_samples: int
+    """Judged samples in the whole log, also of visits that were not kept."""
+
+    kept_share: float
+    """Share of the prompts that were kept, at random. Below 1 only with more than MAX_VISITS."""
+
+    has_steps: bool
+    """Whether `step` is the run's time. Otherwise it only orders the visits of one prompt."""
+
+    notes: tuple[str, ...]
+    """How the log was read, e.g. what counts as accepted."""
+
+    warnings: tuple[str, ...]
+
+    @cached_property
+    def starts(self) -> NDArray[np.int64]:
+        """Index of each prompt's first visit."""
+        return _starts(self.visits["key"])
+
+    @cached_property
+    def prompts(self) -> NDArray[np.int64]:
+        """Index of each visit's prompt."""
+        return np.repeat(np.arange(self.starts.size), np.diff(self.starts, append=self.visits.size))
+
+    @property
+    def keys(self) -> NDArray[np.uint64]:
+        """`key_of` each prompt, ascending."""
+        keys: NDArray[np.uint64] = self.visits["key"][self.starts]
+        return keys
+
+    def total(self, column: str) -> NDArray[np.float64]:
+        """The sum of a column over each prompt's visits."""
+        return np.bincount(self.prompts, self.visits[column]).astype(np.float64)
+
+
+class Tally:
+    """Collects visits from rows in any order.
+
+    Args:
+        latest: keep only each prompt's latest visits, until they have this many samples. None: keep all visits, and
+            leave out random prompts if there are too many.
+        on_prompt: gets the key and the text of prompts, each at least once.
+    """
+
+    def __init__(self, *, latest: int | None, on_prompt: Callable[[int, str], None] | None) -> None:
+        self._latest, self._on_prompt = latest, on_prompt
+        self._open: dict[tuple[int, int], list[float]] = {}
+        self._parts: list[NDArray[Any]] = []
+        self._size, self._limit, self._halvings = 0, MAX_VISITS, 0
+        self.num_samples = 0
+        self.has_steps = True
+        self.notes: list[str] = []
+        self.warnings: list[str] = []
+
+    def add(
+        self, key: int, step: int, samples: int, accepted: int, prompt_tokens: float, tokens: float, text: str = ""
+    ) -> None:
+        """Add results to a prompt's visit."""
+        self.num_samples += samples
+        if (visit := self._open.get((key, step))) is not None:
+            visit[0] += samples
+            visit[1] += accepted
+            visit[3] += tokens
+            return
+        if self._on_prompt and text:
+            self._on_prompt(key, text)
+        self._open[key, step] = [samples, accepted, prompt_tokens, tokens]
+        if len(self._open) >= _MAX_OPEN:
+            self._close()
+
+    def has_recent(self, key: int, step: int) -> bool:
+        """Whether this visit is among the last ones that were added."""
+        return (key, step) in self._open
+
+    def log(self, kind: Kind) -> RolloutLog:
+        """What has been added."""
+        self._close()
+        return RolloutLog(
+            kind=kind,
+            visits=self._merged(),
+            num_samples=self.num_samples,
+            kept_share=0.5**self._halvings,
+            has_steps=self.has_steps,
+            notes=tuple(self.notes),
+            warnings=tuple(self.warnings),
+        )
+
+    def _close(self) -> None:
+        self._parts.append(self._kept(np.array([(*at, *sums) for at, sums in self._open.items()], dtype=VISIT)))
+        self._open.clear()
+        self._size += self._parts[-1].size
+        if self._size <= self._limit:
+            return
+        visits = self._merged()
+        while self._latest is None and visits.size > 0.9 * MAX_VISITS and _starts(visits["key"]).size > 1:
+            self._halvings += 1
+            visits = self._kept(visits)
+        self._parts, self._size, self._limit = [visits], visits.size, max(MAX_VISITS, visits.size * 5 // 4)
+
+    def _kept(self, visits: NDArray[Any]) -> NDArray[Any]:
+        kept: NDArray[Any] = visits[visits["key"] % np.uint64(2**self._halvings) == 0]
+        return kept
+
+    def _merged(self) -> NDArray[Any]:
+        rows = np.concatenate(self._parts)
+        self._parts = []
+        if not rows.size:
+            return rows
+        rows = rows[np.lexsort((rows["step"], rows["key"]))]
+        starts = _starts(rows["key"], rows["step"])
+        visits = rows[starts]
+        for column in ("samples", "accepted", "tokens"):
+            visits[column] = np.add.reduceat(rows[column], starts)
+        return visits if self._latest is None else latest_visits(visits, self._latest)
+
+
+def latest_visits(visits: NDArray[Any], num_samples: int) -> NDArray[Any]:
+    """Of ordered visits, the fewest last ones of each prompt that have `num_samples` samples, or all of them."""
+    starts, so_far = _starts(visits["key"]), np.cumsum(visits["samples"], dtype=np.int64)
+    counts = np.diff(starts, append=visits.size)
+    later = np.repeat(so_far[starts + counts - 1], counts) - so_far
+    latest: NDArray[Any] = visits[later < num_samples]
+    return latest
+
+
+def _starts(*columns: NDArray[Any]) -> NDArray[np.int64]:
+    """Where a new run of equal rows begins."""
+    return np.flatnonzero(np.r_[True, np.any([each[1:] != each[:-1] for each in columns], axis=0)])

@@ -1,0 +1,185 @@
+"""Reads the logs of verl and TRL, which have one row per response, and decides which responses count as accepted."""
+
+import hashlib
+import json
+import math
+import re
+import reprlib
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from functools import lru_cache
+from pathlib import Path
+from typing import Any, Literal, Self
+
+from gvm_api.rollout_logs.log import Tally, key_of
+from gvm_api.rollout_logs.records import Row, cell, whole_number
+from gvm_api.spec import RewardSpec
+
+VERL_COLUMNS = frozenset({"input", "output", "score"})
+TRL_COLUMNS = frozenset({"step", "prompt", "completion"})
+
+CHARACTERS_PER_TOKEN = 3.5
+"""Neither log counts tokens. English has about 4 characters per token, and mathematics about 3."""
+
+_CORRECTNESS = re.compile(r"(?!.*(format|length|tag)).*((?<![a-z])acc(?![a-z])|accura|correct|verif|exact)", re.I)
+_MAX_VALUES = 6
+_ROUNDING = 1e-6
+"""Rewards are logged as float32, in which 0.1 + 0.9 may be less than 1."""
+
+_Response = tuple[str, int, float, str]
+"""Prompt, step, reward and text."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Acceptance:
+    """What makes a logged response accepted: a reward of at least `threshold`, or the higher of only two values."""
+
+    column: str | None = None
+    """The reward's column. None: verl's acc or else its score; TRL's only reward, or the one for correctness."""
+
+    threshold: float = 1.0
+    names: tuple[str, ...] = ()
+    """Names of the job's own reward. A column with one of them is preferred."""
+
+    column_fix: str = "name the job's reward function, or the part in reward.acceptBy, like the one for correctness"
+    threshold_fix: str = "set reward.acceptThreshold"
+
+    @classmethod
+    def of(cls, reward: RewardSpec) -> Self:
+        """As the job judges its own responses."""
+        part = reward.deciding
+        names = (reward.accept_by, part.function and part.function.partition(":")[2])
+        return cls(threshold=part.threshold, names=tuple(filter(None, names)))
+
+
+class ResponseReader:
+    """Adds responses to a tally. Those with the same text and step are a visit, wherever their rows are."""
+
+    def __init__(self, tally: Tally, kind: Literal["verl", "TRL"], first: Row, acceptance: Acceptance) -> None:
+        self._tally, self._kind, self._acceptance = tally, kind, acceptance
+        self._prompt, self._response = ("input", "output") if kind == "verl" else ("prompt", "completion")
+        self._column = _reward_column(kind, first, acceptance)
+        self._values: set[float] = set()
+        self._lowest, self._highest = math.inf, -math.inf
+        self._num_unjudged = self._num_repeated = 0
+        self._last_batch = b""
+        self._key = lru_cache(maxsize=256)(key_of)
+
+    def read(self, rows: Iterable[Row], path: Path) -> None:
+        """Add the responses of one file."""
+        named = path.name.partition(".")[0]
+        responses = self._judged(rows, int(named) if named.isdecimal() else None)
+        for prompt, step, reward, text in responses if self._kind == "verl" else self._unless_repeated(responses):
+            is_accepted = reward >= self._acceptance.threshold - _ROUNDING
+            lengths = len(prompt) / CHARACTERS_PER_TOKEN, max(1.0, len(text) / CHARACTERS_PER_TOKEN)
+            self._tally.add(self._key(prompt), step, 1, is_accepted, *lengths, prompt)
+
+    @property
+    def better_threshold(self) -> float | None:
+        """The higher value of a reward that has only two, if the threshold does not tell them apart."""
+        return self._highest if len(self._values) == 2 and not self._separates else None
+
+    @property
+    def _separates(self) -> bool:
+        return self._lowest < self._acceptance.threshold - _ROUNDING <= self._highest
+
+    def finish(self) -> None:
+        """Say how responses were judged. Raises ValueError if all of them got the same verdict."""
+        column, threshold, tally = self._column, self._acceptance.threshold, self._tally
+        if not self._values:
+            raise ValueError(f"{column} is empty or NaN in every row; {self._acceptance.column_fix}")
+        is_few = len(self._values) <= _MAX_VALUES
+        listed = ", ".join(f"{value:g}" for value in sorted(self._values))
+        values = f"has the values {listed}" if is_few else f"ranges from {self._lowest:g} to {self._highest:g}"
+        if not self._separates:
+            verdict = "every" if self._lowest >= threshold - _ROUNDING else "no"
+            fix = self._acceptance.threshold_fix if len(self._values) > 1 else "give a log in which it varies"
+            raise ValueError(f"{column} {values}, so {verdict} response would count as accepted; {fix}")
+        tally.notes.append(f"a response counts as accepted if its {column} is at least {threshold:g}")
+        if len(self._values) > 2:
+            tally.warnings.append(
+                f"{column} {values}, and only {threshold:g} or more counts as accepted; if that is not what a correct "
+                f"answer gets, {self._acceptance.threshold_fix}"
+            )
+        if self._num_unjudged:
+            tally.warnings.append(f"responses whose {column} is empty or NaN are left out: {self._num_unjudged:,}")
+        if self._num_repeated:
+            tally.notes.append(f"files that repeat the batch before them are left out: {self._num_repeated:,}")
+        if self._kind == "TRL":
+            tally.notes.append("TRL logs only the last batch of each logging step")
+
+    def _judged(self, rows: Iterable[Row], step_of_file: int | None) -> Iterator[_Response]:
+        for row in rows:
+            step = whole_number(row, "step") if step_of_file is None or "step" in row else step_of_file
+            prompt, reward = _text(cell(row, self._prompt)), self._reward(row)
+            if math.isnan(reward):
+                self._num_unjudged += 1
+                continue
+            if len(self._values) <= _MAX_VALUES:
+                self._values.add(round(reward, 6))
+            self._lowest, self._highest = min(self._lowest, reward), max(self._highest, reward)
+            yield prompt, step, reward, _text(row.get(self._response), has_roles=False)
+
+    def _reward(self, row: Row) -> float:
+        if self._column not in row:
+            raise ValueError(f"{self._column}: is missing, although earlier rows have it; correct or remove the line")
+        value = row[self._column]
+        if isinstance(value, str):  # verl writes NumPy's numbers and booleans as text
+            value = {"true": 1.0, "false": 0.0, "none": None}.get(value.lower(), value)
+        try:
+            return math.nan if value is None else float(value)
+        except (TypeError, ValueError, OverflowError) as error:
+            raise ValueError(f"{self._column}: {reprlib.repr(value)} is not a number; correct the line") from error
+
+    def _unless_repeated(self, responses: Iterator[_Response]) -> Iterator[_Response]:
+        """TRL logs a batch again for each step that trains on it. Only files of a batch's size are compared."""
+        held, digest, size = [], hashlib.blake2b(), 0
+        for response in responses:
+            prompt, _, reward, text = response
+            held.append(response)
+            digest.update(repr((self._key(prompt), reward, hash(text))).encode())
+            if (size := size + len(prompt) + len(text) + 200) > 2**26:
+                yield from held
+                yield from responses
+                return
+        if held and digest.digest() == self._last_batch:
+            self._num_repeated += 1
+            return
+        self._last_batch = digest.digest()
+        yield from held
+
+
+def _reward_column(kind: str, first: Row, acceptance: Acceptance) -> str:
+    others = {"step", "advantage", "input", "output", "gts", *TRL_COLUMNS}
+    columns = [name for name in first if name not in others]
+    if acceptance.column is not None:
+        if acceptance.column not in columns:
+            raise ValueError(f"has no reward {acceptance.column!r}; choose one of {', '.join(columns)}")
+        return acceptance.column
+    if named := [name for name in acceptance.names if name in columns]:
+        return named[0]
+    if kind == "verl":
+        return "acc" if "acc" in first else "score"
+    rewards = [name for name in columns if first[name] is None or isinstance(first[name], int | float)]
+    for candidates in (rewards, list(filter(_CORRECTNESS.match, rewards))):
+        if len(candidates) == 1:
+            return candidates[0]
+    if not rewards:
+        raise ValueError("has no column with a reward; give a log that TRL wrote with log_completions")
+    raise ValueError(
+        f"has the rewards {', '.join(rewards)}, and it is not clear which says that an answer is right; "
+        + acceptance.column_fix
+    )
+
+
+def _text(value: Any, *, has_roles: bool = True) -> str:
+    """Text as it is, and chat messages as a template without special tokens would show them."""
+    if isinstance(value, str):
+        return value
+    if isinstance(value, list):
+        return "\n".join(_text(each, has_roles=has_roles) for each in value)
+    if not isinstance(value, dict):
+        return "" if value is None else str(value)
+    calls = json.dumps(value["tool_calls"], default=str) if value.get("tool_calls") else None
+    parts = [value.get("role") if has_roles else None, value.get("reasoning_content"), value.get("content")]
+    return _text([part for part in (*parts, value.get("text"), calls) if part], has_roles=has_roles)

@@ -1,0 +1,52 @@
+"""Reads a table with one row per visit: prompt, samples and accepted, and optionally its time and lengths."""
+
+import math
+import reprlib
+from collections.abc import Iterable
+
+from gvm_api.rollout_logs.log import Tally, key_of
+from gvm_api.rollout_logs.records import Row, cell, whole_number
+
+COLUMNS = frozenset({"prompt", "samples", "accepted"})
+_TIMES = ("step", "iteration", "visit")
+_MAX_SAMPLES = 2**20
+
+
+class TableReader:
+    """Adds the rows of tables to a tally. Without a column for the time, rows are in the order of their visits."""
+
+    def __init__(self, tally: Tally, first: Row) -> None:
+        self._tally, self._num_rows = tally, 0
+        self._time = next((name for name in _TIMES if name in first), None)
+        tally.has_steps = self._time in ("step", "iteration")
+
+    def read(self, rows: Iterable[Row]) -> None:
+        """Add the rows of one file."""
+        for row in rows:
+            self._num_rows += 1
+            samples = whole_number(row, "samples", most=_MAX_SAMPLES)
+            accepted = whole_number(row, "accepted", most=samples)
+            step = whole_number(row, self._time) if self._time else self._num_rows
+            lengths = _length(row, "prompt_tokens"), samples * _length(row, "response_tokens")
+            prompt = cell(row, "prompt")
+            name = repr(prompt).removesuffix(".0") if isinstance(prompt, float) else str(prompt).strip()
+            key = key_of(name)
+            if self._time == "visit" and self._tally.has_recent(key, step):
+                raise ValueError(f"repeats visit {step} of the prompt {reprlib.repr(name)}; remove or renumber it")
+            if samples:
+                self._tally.add(key, step, samples, accepted, *lengths)
+
+
+def _length(row: Row, column: str) -> float:
+    """A mean number of tokens. 0 if it is not given."""
+    value = row.get(column)
+    if value is None or not (text := str(value).strip()):
+        return 0.0
+    whole, comma, decimals = text.partition(",")
+    try:  # 1,234 may be a thousand times 1,23
+        length = float(f"{whole}.{decimals}" if comma and len(decimals) != 3 else text)
+    except ValueError:
+        length = math.nan
+    if not 0 <= length <= 1e7:
+        raise ValueError(f"{column}: {reprlib.repr(value)} is not valid; write a number of tokens, like 1234")
+    return length
