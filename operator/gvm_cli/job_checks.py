@@ -17,7 +17,7 @@ from gvm_api.training_warnings import training_warnings
 from gvm_api.user_code import code_folder
 from gvm_cli.job_inputs import check_reward, learner_variables
 from gvm_cli.model_configuration import configuration_here
-from gvm_cli.terminal import printable
+from gvm_cli.terminal import printable, progress
 from gvm_operator.children.pods import is_for_one_node
 
 _GENERATION = re.compile(r"\{%-?\s*(end)?generation\s*-?%\}")
@@ -132,8 +132,23 @@ def _data(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
             elif is_missing(data):
                 yield _not_here(f"{field}.path", data.path)
         yield from check_files(job.spec, renders=not runs_here)
+        yield from _known_rates(job.spec, runs_here=runs_here)
     except ModuleNotFoundError as error:
         yield _not_installed("the data sets were", error)
+
+
+def _known_rates(spec: JobSpec, *, runs_here: bool) -> Iterator[str]:
+    if (known := spec.allocation.known_rates) is None:
+        return
+    from gvm_trainer.allocation.known_rates import FIELD, check_known_rates
+
+    if known.path is not None and not runs_here and not Path(known.path).expanduser().exists():
+        yield _not_here(f"{FIELD}.path", known.path)
+        return
+    with progress(f"reading {known.path}") as on_progress:
+        warnings = check_known_rates(spec, on_progress)
+    if not runs_here:  # otherwise the learner gives them
+        yield from warnings
 
 
 def _function(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:

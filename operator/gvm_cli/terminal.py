@@ -6,15 +6,19 @@ output, or fill a log file with escape sequences.
 
 import re
 import sys
+import time
 import unicodedata
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 
 import typer
 from rich.console import Console
+from rich.markup import escape
+from rich.progress import Progress
 from rich.table import Table
 
 _WIDE = 10_000  # columns: readers of a file want complete lines
+_PROGRESS_SECONDS = 3.0
 _UNSAFE = re.compile(r"[^\x20-\x7e\n\t]")
 _HIDDEN = ("Cc", "Cf", "Cs", "Zl", "Zp")
 """Unicode control characters, invisible formatting such as the writing direction, surrogates and line separators."""
@@ -44,6 +48,25 @@ def new_console(*, stderr: bool = False) -> Console:
         highlight=False,
         emoji=False,
     )
+
+
+@contextmanager
+def progress(what: str) -> Iterator[Callable[[int, int], None]]:
+    """A function that shows how much of a total is done: as a bar, or without a terminal as a line now and then."""
+    console, due = new_console(stderr=True), time.monotonic() + _PROGRESS_SECONDS
+
+    def write(done: int, total: int) -> None:
+        nonlocal due
+        if time.monotonic() >= due:
+            due = time.monotonic() + _PROGRESS_SECONDS
+            console.print(f"gvm: {printable(what)}: {done / max(total, 1):.0%}")
+
+    if not console.is_terminal:
+        yield write
+        return
+    with Progress(console=console, transient=True) as bar:
+        task = bar.add_task(escape(printable(what)), total=None)
+        yield lambda done, total: bar.update(task, completed=done, total=total)
 
 
 def print_table(console: Console, title: str, rows: Sequence[Sequence[str]]) -> None:

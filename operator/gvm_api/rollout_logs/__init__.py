@@ -1,7 +1,7 @@
 """Reads the log of a training run into results per prompt and visit: of verl, of TRL, of gvm, or a table.
 
 `records` streams the rows of a file. `responses` (verl and TRL), `gvm_run` and `table` turn them into visits, which
-`log` collects in bounded memory. `reading` recognises the kind. Unlike the rest of gvm_api, this needs numpy and pyarrow.
+`log` collects in bounded memory. `reading` recognises the kind. Only this part of gvm_api needs numpy and pyarrow.
 """
 
 from gvm_api.rollout_logs.log import RolloutLog, key_of

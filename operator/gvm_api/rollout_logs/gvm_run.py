@@ -39,7 +39,9 @@ def _read_plan(tally: Tally, iteration: int, path: Path) -> bool:
         plan = json.loads(path.read_bytes())
         if plan.get("first_judged") is None:
             return False
-        for name, judged, accepted in zip(plan["prompt_ids"], plan["first_judged"], plan["first_accepted"], strict=True):
+        for name, judged, accepted in zip(
+            plan["prompt_ids"], plan["first_judged"], plan["first_accepted"], strict=True
+        ):
             if not 0 <= accepted <= judged:
                 raise ValueError(f"{accepted} of {judged} samples are accepted")
             if judged:

@@ -24,6 +24,7 @@ _NUM_COMPARED = 200
 """Prompts of an earlier gvm run whose text is compared, because IDs may be row numbers of another data set."""
 
 Floats = NDArray[np.float64]
+Progress = Callable[[int, int], None]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -63,7 +64,7 @@ class KnownRates:
         return hashlib.sha256(self.keys.astype("<u8").tobytes() + self.results.astype("<f8").tobytes()).hexdigest()
 
 
-def load_known_rates(spec: JobSpec, on_progress: Callable[[int, int], None] = lambda _, __: None) -> KnownRates | None:
+def load_known_rates(spec: JobSpec, on_progress: Progress = lambda _, __: None) -> KnownRates | None:
     """Read the job's known rates, if it has any. `on_progress` is that of `read_log`.
 
     Raises:
@@ -92,6 +93,27 @@ def load_known_rates(spec: JobSpec, on_progress: Callable[[int, int], None] = la
         summary=f"{num_known:,} of {keys.size:,} prompts start from {source}",
         warnings=tuple(f"{field}: {doubt}" for doubt in doubts),
     )
+
+
+def check_known_rates(spec: JobSpec, on_progress: Progress) -> Sequence[str]:
+    """The warnings of `load_known_rates`, and its errors. Data sets on the hub are not downloaded for this."""
+    if has_data_here(spec):
+        loaded = load_known_rates(spec, on_progress)
+        return loaded.warnings if loaded else ()
+    if (known := spec.allocation.known_rates) is None or known.path is None:
+        return [f"{FIELD}.column was not checked, because the data set is not on this machine"] if known else []
+    try:
+        log = read_log(Path(known.path).expanduser(), Acceptance.of(spec.reward), on_progress=on_progress)
+    except ValueError as error:
+        raise ValueError(f"{FIELD}.path: {error}") from error
+    unmatched = "its prompts were not matched, because the data set is not on this machine"
+    return [f"{FIELD}.path: {each}" for each in (*log.warnings, unmatched)]
+
+
+def has_data_here(spec: JobSpec) -> bool:
+    """Whether `training_sets` needs no download."""
+    held_out = [each for each in spec.evaluation.datasets if each.hold_out is not None]
+    return all(Path(each.path).expanduser().exists() for each in (*spec.dataset.sets, *held_out))
 
 
 def training_sets(spec: JobSpec) -> Sequence[Problems]:
@@ -159,9 +181,7 @@ def _of_column(sets: Sequence[Problems], column: str, worth: int) -> Floats:
     return np.fromiter(results, np.dtype((np.float64, 2)))
 
 
-def _of_log(
-    spec: JobSpec, sets: Sequence[Problems], on_progress: Callable[[int, int], None]
-) -> tuple[Floats, str, list[str]]:
+def _of_log(spec: JobSpec, sets: Sequence[Problems], on_progress: Progress) -> tuple[Floats, str, list[str]]:
     """Each problem's results, where they are from in words, and warnings."""
     known, matcher = spec.allocation.known_rates, LogMatcher(sets)
     assert known is not None

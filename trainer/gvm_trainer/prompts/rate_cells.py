@@ -17,7 +17,7 @@ _FORMS = "write a rate from 0 to 1, a percentage like 25%, or counts like 2/8"
 
 
 def as_results(value: Any, *, worth: int) -> tuple[float, float]:
-    """Accepted and all samples. A rate is `worth` samples, a verdict or a list of them one each, and no value (0, 0)."""
+    """Accepted and all samples. A rate is `worth` samples, each verdict one, and an empty cell none."""
     value = as_listed(value)
     if is_empty(value):
         return 0.0, 0.0
