@@ -117,6 +117,38 @@ class JobProgress(Contract):
         return changed.model_copy(update={"summary": summary, "variance_ratio": ratio, "best_checkpoint": best})
 
 
+class LearnerFailure(Contract):
+    """How an attempt of the learner ended."""
+
+    attempt: int
+    """Its number, from 0."""
+
+    time: str
+    """When the operator first saw this."""
+
+    reason: str
+    """The cause in one word, e.g. OOMKilled."""
+
+    message: str = ""
+    """The cause in a sentence."""
+
+    node: str = ""
+    """The node, if it may be the cause."""
+
+    disruption: bool = False
+    """Whether it is exempt from backoffLimit."""
+
+
+class Startup(Contract):
+    """The last progress of a learner that is starting."""
+
+    stage: str
+    """What it does or waits for."""
+
+    since: str
+    """When that last changed. The startup deadline counts from then."""
+
+
 FLAT_FIGURES = ("iteration", "maxIterations", "step", "accuracy", "acceptRate", "samplesPerSecond", "varianceReduction")
 """Fields of `progress` that release 0.1.0 had at the top of the status, next to one field for each role."""
 
@@ -156,7 +188,16 @@ class JobStatus(Contract):
     """How often the learner has been restarted."""
 
     disruptions: int = 0
-    """Restarts that do not count towards backoffLimit, because a pod was deleted or removed from its node."""
+    """Restarts that do not count towards backoffLimit, because a pod was deleted or lost its node."""
+
+    last_failure: LearnerFailure | None = Field(default=None, exclude_if=lambda value: value is None)
+    """The learner's latest failure in a cluster."""
+
+    failed_nodes: tuple[str, ...] = Field(default=(), exclude_if=lambda value: not value)
+    """Nodes on which the learner has failed, the latest last. Restarts prefer other nodes."""
+
+    startup: Startup | None = Field(default=None, exclude_if=lambda value: value is None)
+    """In a cluster, the last progress of a learner that does not train yet."""
 
     allocator_image: str = ""
     """The allocator's image, with which `gvm report` reads the volume after the job has ended."""

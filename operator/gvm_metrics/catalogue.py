@@ -468,6 +468,7 @@ OPERATOR = (
         "Held-out accuracy according to the job's status; absent before the first evaluation.",
     ),
     _job("gvm_job_restarts", "gauge", "1", "How often the learner has been restarted."),
+    _job("gvm_job_learner_silent", "gauge", "1", "1 if the learner runs but has not reported for two minutes, else 0."),
     _job("gvm_job_start_time_seconds", "gauge", "seconds", "Unix time at which the job started; absent before."),
     _job("gvm_job_completion_time_seconds", "gauge", "seconds", "Unix time at which the job finished; absent before."),
     _job(

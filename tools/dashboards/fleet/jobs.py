@@ -147,11 +147,13 @@ def restarts() -> panels.Lines:
     return lines(
         Frame(
             "Restarts",
-            "Restarts of each job's learner so far. A job fails above runPolicy.backoffLimit. Normal: flat.",
+            "Restarts of each job's learner so far. A job fails above runPolicy.backoffLimit. A second line is 1 while "
+            "a learner is silent. Normal: flat.",
             panels.COUNT,
             none=NO_OPERATOR,
         ),
         Query(JOBS.newest("gvm_job_restarts", *EACH_JOB), JOB_NAME),
+        Query(f"{JOBS.newest('gvm_job_learner_silent', *EACH_JOB)} == 1", f"{JOB_NAME} is silent"),
         low=0,
     )
 
