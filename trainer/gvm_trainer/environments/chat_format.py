@@ -19,15 +19,17 @@ from trl import chat_template_utils as trl_templates
 
 from gvm_api.spec import JobSpec
 from gvm_trainer.environments.hosted import MOST_CHARACTERS_PER_TOKEN
+from gvm_trainer.environments.tool_calls import Tools as Tools
+from gvm_trainer.environments.tool_calls import family_of
 
 Message = dict[str, Any]
 """As chat templates take it: `content` is text, and the arguments of `tool_calls` are objects."""
-Tools = Sequence[dict[str, Any]]
-"""JSON schemas of functions."""
 
 _BREAK = "\ufdd0"
 """A noncharacter. The text on its two sides is encoded separately, so no token reaches across it."""
 _STAND_IN = "seventeen"
+_END_OF_CALL = "<|eom_id|>"
+"""Llama 3 ends a turn with it if it expects a tool's result."""
 
 
 class UnrenderableError(ValueError):
@@ -60,6 +62,13 @@ class ChatFormat:
         self._variables = {"strftime_now": datetime.now().strftime, **spec.model.template_variables}
         self._most_result_tokens = spec.environment.max_tool_result_tokens
         self._response_template = _loaded(tokenizer.response_template)
+        is_usual = tokenizer.response_template and not spec.model.response_template
+        self._family = family_of(tokenizer.response_template) if is_usual else None
+        if self._family is not None:
+            fields = {
+                name: each for name, each in tokenizer.response_template["fields"].items() if name != "tool_calls"
+            }
+            self._response_template = _loaded(tokenizer.response_template | {"fields": fields})
         added = tokenizer.added_tokens_decoder
         self._special = {number: token.content for number, token in added.items() if token.special}
         # Tags such as </tool_response>, and in some models those of the roles, are added tokens but not special ones.
@@ -108,14 +117,19 @@ class ChatFormat:
         calls = [call | {"function": call["function"] | {"arguments": {}}} for call in turn.get("tool_calls", ())]
         stand_in = {"role": "assistant", "content": "", "tool_calls": calls} if calls else _said("assistant")
         start = [_said("user"), self._as_text(stand_in, is_result=False)]
-        before = self._rendered_once(start, variables).rstrip()
+        try:
+            before = self._rendered_once(start, variables).rstrip()
+        except UnrenderableError:
+            if len(calls) < 2:
+                raise
+            return self.continuation(turn | {"tool_calls": calls[:1]}, last_token, messages, variables)  # as Llama 3's
         safe = [self._as_text(each, is_result=True) for each in messages]
         whole = self._render([*start, *safe], {**variables, "add_generation_prompt": True})
         if not whole.startswith(before):
             return None
         text = whole[len(before) :]
         last = self._special.get(last_token)
-        if not (last and before.endswith(last)):
+        if not (last and (before.endswith(last) or last == _END_OF_CALL)):
             # Some models stop on the next message's first token. Otherwise the turn was cut, and has to be ended.
             text = text.removeprefix(last) if last and text.startswith(last) else self._end_of_turn + text
         # Behind a special token, because some tokenizers put a space before the start of a text.
@@ -128,8 +142,7 @@ class ChatFormat:
         ending = self._special.get(token_ids[-1], "")
         if self._response_template is not None and tools:
             with suppress(ValueError, TypeError, LookupError, AttributeError, RecursionError):
-                parsed = self._tokenizer.parse_response(text, self._response_template, prefix=after, tools=list(tools))
-                return _checked(parsed, ending)
+                return _checked(self._parsed(text, ending, after, tools), ending)
         return {"role": "assistant", "content": text.removesuffix(ending)}
 
     def decode(self, token_ids: Sequence[int], *, is_plain: bool = False) -> str:
@@ -148,6 +161,19 @@ class ChatFormat:
         if begun == text and len(token_ids) <= most:
             return message
         return message | {"content": self.decode(token_ids[:most]).rstrip("\ufffd") + "…"}
+
+    def _parsed(self, text: str, ending: str, after: str, tools: Tools) -> Any:
+        template, parse = self._response_template, self._tokenizer.parse_response
+        prefill = template.truncate_past_last_anchor(after)
+        whole = (prefill + text).removesuffix(ending)
+        start = self._family and self._family.start.search(whole)
+        if not (self._family and start):
+            return parse(text, template, prefix=after, tools=list(tools))
+        calls = self._family.read(whole[start.start() :], tools)
+        if not calls:
+            raise ValueError("the turn has no call that can be read")
+        parsed: Any = parse(whole[: start.start()], template, prefix=after.removesuffix(prefill))
+        return parsed | {"tool_calls": [{"function": call} for call in calls]}
 
     def _as_text(self, message: Message, *, is_result: bool) -> Message:
         """The message, in which nothing becomes a special token. In a result, nothing becomes a template's tag."""

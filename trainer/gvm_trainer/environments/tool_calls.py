@@ -1,0 +1,140 @@
+"""Reads calls of tools as vLLM's parsers do when the model is served, for the families of Qwen, GLM and Llama 3.
+
+TRL's response templates for them strip white space from arguments, convert other types, and miss Llama's usual form.
+"""
+
+import json
+import math
+import re
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from typing import Any, NamedTuple
+
+from trl import chat_template_utils as trl_templates
+
+Tools = Sequence[dict[str, Any]]
+"""JSON schemas of functions."""
+Call = dict[str, Any]
+"""`name` and `arguments`."""
+
+_HERMES_CALL = re.compile(r"<tool_call>(.*?)(?:</tool_call>|\Z)", re.DOTALL)
+_XML_CALL = re.compile(r"<function=([^>]*)>(.*?)(?:</function>|\Z)", re.DOTALL)
+_XML_ARGUMENT = re.compile(
+    r"<\s*parameter\s*=\s*([^>]*)>(.*?)(?:<\s*/\s*parameter\s*>|(?=<\s*parameter\s*=))", re.DOTALL
+)
+_GLM_ARGUMENT = re.compile(r"<arg_key>(.*?)</arg_key>\s*<arg_value>(.*?)</arg_value>", re.DOTALL)
+_MARKERS = r"<\W?tool.calls?\b|<\W?tool.calls?.(?:begin|start)|<function=|<\|python_tag\|>|\[TOOL_CALLS]|to=functions\."
+_JSON_TYPES = {type(None): "null", bool: "boolean", int: "integer", float: "number", list: "array", dict: "object"}
+
+
+class Family(NamedTuple):
+    """How a family of models writes calls."""
+
+    start: re.Pattern[str]
+    """Where its calls begin. That also ends the thoughts."""
+    read: Callable[[str, Tools], list[Call]]
+    """Takes the rest of the turn. If a call is malformed, raises ValueError, LookupError or TypeError."""
+
+
+def family_of(response_template: Mapping[str, Any]) -> Family | None:
+    """None unless the template describes calls in the same way as one of TRL's for these families."""
+    known = [
+        (trl_templates.qwen3_template, r"\n?<tool_call>", _hermes),
+        (trl_templates.qwen3_5_template, "<tool_call>|<function=", _qwen3_xml),
+        (trl_templates.glm4moe_template, "<tool_call>", _glm),
+        (trl_templates.llama3_template, r"(?:<\|python_tag\|>\s*)?\{", _llama3_json),
+    ]
+    calls = response_template["fields"].get("tool_calls")
+    found = (Family(re.compile(start), read) for each, start, read in known if each["fields"]["tool_calls"] == calls)
+    return next(found, None)
+
+
+def looks_like_call(text: str, tools: Tools) -> bool:
+    """Whether a text has the marker of a call in any common format, or JSON that names one of the tools."""
+    names = "|".join(map(re.escape, parameters_by_name(tools))) or "(?!)"
+    return re.search(rf"""{_MARKERS}|["']name["']\s*:\s*["'](?:{names})["']""", text) is not None
+
+
+def fits_a_tool(call: Call, tools: Tools) -> bool:
+    """Whether the tool exists, and gets its required arguments and no others than it describes."""
+    schema, arguments = parameters_by_name(tools).get(call["name"]), call["arguments"]
+    if schema is None or not isinstance(arguments, dict):
+        return False
+    allowed = arguments if schema.get("additionalProperties") else _object(schema.get("properties", arguments))
+    return all(name in arguments for name in _list(schema.get("required"))) and set(arguments) <= set(allowed)
+
+
+def parameters_by_name(tools: Tools) -> dict[str, dict[str, Any]]:
+    """The JSON schema of each tool's arguments."""
+    functions = [_object(tool.get("function", tool)) for tool in tools]
+    return {str(each["name"]): _object(each.get("parameters")) for each in functions if "name" in each}
+
+
+def _hermes(text: str, _: Tools) -> list[Call]:
+    return [{"name": c["name"], "arguments": c["arguments"]} for c in map(json.loads, _HERMES_CALL.findall(text))]
+
+
+def _llama3_json(text: str, _: Tools) -> list[Call]:
+    calls, decoder, end = [], json.JSONDecoder(), 0
+    while (start := text.find("{", end)) >= 0:
+        call, end = decoder.raw_decode(text, start)
+        calls.append({"name": call["name"], "arguments": call["arguments" if "arguments" in call else "parameters"]})
+    return calls
+
+
+def _qwen3_xml(text: str, tools: Tools) -> list[Call]:
+    def arguments(body: str) -> dict[str, str]:
+        return {key: value.removeprefix("\n").removesuffix("\n") for key, value in _XML_ARGUMENT.findall(body)}
+
+    return [_typed_call(name.strip(), arguments(body), tools) for name, body in _XML_CALL.findall(text)]
+
+
+def _glm(text: str, tools: Tools) -> list[Call]:
+    calls = []
+    for body in _HERMES_CALL.findall(text):
+        name = body.partition("<arg_key>")[0].strip()
+        if name in parameters_by_name(tools):  # vLLM drops the others
+            calls.append(_typed_call(name, {key.strip(): value for key, value in _GLM_ARGUMENT.findall(body)}, tools))
+    return calls
+
+
+def _typed_call(name: str, texts: dict[str, str], tools: Tools) -> Call:
+    """These formats write 7 and "7" alike, so the tool's schema decides."""
+    properties = _object(parameters_by_name(tools).get(name, {}).get("properties"))
+    arguments = {key: _typed(text, _types(properties.get(key)) or {"string"}) for key, text in texts.items()}
+    return {"name": name, "arguments": arguments}
+
+
+def _typed(text: str, types: set[str]) -> Any:
+    word = text.strip().lower()
+    if "null" in types and text.lower() == "null":
+        return None
+    if types & {"integer", "number"}:
+        with suppress(ValueError):
+            return int(text)
+        with suppress(ValueError):
+            if math.isfinite(number := float(text)) and ("number" in types or "string" not in types):
+                return int(number) if number.is_integer() else number
+    if "boolean" in types and word in ("true", "1", "false", "0"):
+        return word in ("true", "1")
+    if types & {"object", "array"} or "string" not in types:
+        with suppress(ValueError):
+            json.dumps(value := json.loads(text), allow_nan=False)
+            return value
+    return text
+
+
+def _types(schema: Any) -> set[str]:
+    schema = _object(schema)
+    declared = schema.get("type")
+    types = {each for each in (_list(declared) or [declared]) if isinstance(each, str)}
+    types |= {_JSON_TYPES.get(type(each), "string") for each in _list(schema.get("enum"))}
+    return types.union(*(_types(each) for key in ("anyOf", "oneOf", "allOf") for each in _list(schema.get(key))))
+
+
+def _object(value: Any) -> dict[str, Any]:
+    return value if isinstance(value, dict) else {}  # an agent may send anything as a schema
+
+
+def _list(value: Any) -> list[Any]:
+    return value if isinstance(value, list) else []
