@@ -1,5 +1,7 @@
 """The rounds in which a prompt is sampled: the allocator makes its rules by them, and `gvm plan` counts them. Pure."""
 
+import math
+
 from gvm_api.spec import BUILT_IN, AllocationSpec, JobSpec, PolicyFacts
 from gvm_api.spec.policies import EstimatorKind, estimator_kind
 
@@ -21,6 +23,19 @@ The rounds of a prompt follow each other, each as long as its longest response, 
 iteration waits. Compared with deciding after every one of up to eight samples, five decisions lose 3 % of the benefit
 per sample, and four (1, 2, 4, 8) lose 7 %.
 """
+
+
+def selected_width(estimator: EstimatorKind, mean_size: float, allocation: AllocationSpec, *, asked: int = 1) -> int:
+    """Samples of each prompt that policy gvm_select chooses: as few as the algorithm and the budget allow.
+
+    Args:
+        estimator: groups need several samples.
+        mean_size: the budget per considered prompt.
+        allocation: its minSamples and maxSamples are the limits.
+        asked: the width at which sharing a prefill pays best.
+    """
+    needed = max(4 if estimator == "rloo" else 1, math.ceil(round(mean_size, 6)), allocation.min_samples, asked)
+    return min(needed, allocation.max_samples)
 
 
 def first_size(estimator: EstimatorKind, mean_size: float, allocation: AllocationSpec) -> int:

@@ -83,9 +83,11 @@ def _allocation(spec: JobSpec) -> Iterator[_Unused]:
             f"sequentially ({_budget(spec)})",
             "for two stages write policy: gvm_paper and schedule: two_stage",
         )
+    elif allocation.selects:
+        yield unused("prior discount discountPer memory", "with policy gvm_select, which fits these to the results")
     else:
-        yield unused("exploration", f"with policy {policy}, only with gvm")
-    weighs_costs = policy == "gvm" or spec.predicts_accept_rates or spec.algorithm.fits_baseline
+        yield unused("exploration", f"with policy {policy}, only with gvm_select and gvm")
+    weighs_costs = policy in ("gvm", "gvm_select") or spec.predicts_accept_rates or spec.algorithm.fits_baseline
     if allocation.cost == "total" and not weighs_costs:
         yield unused("cost", f"with policy {policy}, which has no price and predicts no acceptance rates here")
     if not facts.has_group:
@@ -93,7 +95,11 @@ def _allocation(spec: JobSpec) -> Iterator[_Unused]:
     if policy == "gvm_paper":
         yield from (unused(names, why) for names, why in _paper(spec))
     else:
-        used = {"pilotSamples": policy == "pilot_commit", "gradNorm": allocation.measures_grad_norms}
+        used = {
+            "pilotSamples": policy == "pilot_commit",
+            "minSamples": allocation.selects,
+            "gradNorm": allocation.measures_grad_norms,
+        }
         names = " ".join(name for name in _OF_TWO_STAGES.split() if not used.get(name))
         yield unused(names, f"with policy {policy}, only with gvm_paper")
     if not facts.uses_rates and policy != "gvm_paper":

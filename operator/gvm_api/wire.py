@@ -25,6 +25,9 @@ PromptId = Annotated[str, Field(min_length=1)]
 Prompts = Annotated[tuple[PromptId, ...], Field(min_length=1, max_length=MAX_PROMPTS)]
 PriorSource = Literal["fixed", "population", "predicted"]
 
+Known = Annotated[float, Field(ge=0, le=2**53)]
+"""A number of samples from before the run, which need not be whole."""
+
 Square = Annotated[float, Field(ge=0, le=1e200, allow_inf_nan=False)]
 Product = Annotated[float, Field(ge=-1e200, le=1e200, allow_inf_nan=False)]
 
@@ -40,6 +43,14 @@ def _check_one_each(num_prompts: int, **entries: Sized) -> None:
             raise ValueError(
                 f"{name} has {len(given)} entries for {num_prompts} prompts; give one for each prompt, or none at all"
             )
+
+
+def _check_known(prompt_id: str, accepted: float, samples: float) -> None:
+    if accepted > samples:
+        raise ValueError(
+            f"knownAccepted {accepted:g} of prompt {prompt_id!r} exceeds its knownSamples {samples:g}; give the number "
+            "of all its samples there"
+        )
 
 
 def _with_parity_of_first_release(allocation: Any) -> Any:
@@ -97,8 +108,14 @@ class PromptOutcome(Contract):
     source: str = _unless("")
     """Name of the prompt's source, if the data set is a mixture."""
 
+    known_accepted: Known = _unless(0.0)
+    """As in the request for the rules, so that the allocator learns how far to trust them."""
+
+    known_samples: Known = _unless(0.0)
+
     @model_validator(mode="after")
     def _counts_fit(self) -> Self:
+        _check_known(self.id, self.known_accepted, self.known_samples)
         judged = self.num_samples - self.num_unjudged
         if self.num_accepted > judged:
             raise ValueError(
@@ -186,9 +203,9 @@ class SampleCosts(Contract):
     """With a fitted baseline, the share of rejected responses that are trained on."""
 
     width: Annotated[int, Field(ge=1, le=4096, exclude_if=lambda value: value == 1)] = 1
-    """Policy gvm gives each prompt that it samples this many samples at once, which share their prefill. That needs a
-    first round of otherwise one sample, and a budget for at most half of the prompts. maxSamples and the budget limit
-    it."""
+    """Policies gvm_select and gvm give each prompt that they sample this many samples at once, which share their
+    prefill. gvm needs a first round of otherwise one sample for that, and a budget for at most half of the prompts.
+    maxSamples limits it."""
 
 
 class RulesRequest(Mutation):
@@ -224,6 +241,13 @@ class RulesRequest(Mutation):
     sources: tuple[str, ...] = _unless(())
     """Name of each prompt's source. Each source has its own prior, lengths and exploration. Empty: there is one."""
 
+    known_accepted: tuple[Known, ...] = _unless(())
+    """For policy gvm_select: how many of each prompt's `known_samples` were accepted."""
+
+    known_samples: tuple[Known, ...] = _unless(())
+    """Each prompt's number of samples from before the run, perhaps by another model; 0 if it has none. Empty: no prompt
+    has any."""
+
     @property
     def estimator(self) -> EstimatorKind:
         """The family together with its baseline."""
@@ -232,7 +256,14 @@ class RulesRequest(Mutation):
     @model_validator(mode="after")
     def _describes_each_prompt(self) -> Self:
         m = len(self.prompt_ids)
-        _check_one_each(m, predictedRates=self.predicted_rates, sources=self.sources)
+        _check_one_each(m, predictedRates=self.predicted_rates, sources=self.sources, knownSamples=self.known_samples)
+        if len(self.known_accepted) != len(self.known_samples):
+            raise ValueError(
+                f"knownAccepted has {len(self.known_accepted)} entries and knownSamples {len(self.known_samples)}; "
+                "give both for each prompt, or neither"
+            )
+        for known in zip(self.prompt_ids, self.known_accepted, self.known_samples, strict=False):
+            _check_known(*known)
         if self.costs is not None and len(self.costs.prompt_tokens) != m:
             raise ValueError(
                 f"costs.promptTokens has {len(self.costs.prompt_tokens)} entries for {m} prompts; give one for each"

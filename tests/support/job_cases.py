@@ -306,6 +306,17 @@ BAD: list[tuple[Changes, str, str]] = [
     ({"spec/environment": {"agent": "own:Agent", "class": "own:Tools"}}, "spec.environment", "calls its own tools"),
     ({"spec/environment": {"agent": "own:Agent", "tools": ["own:add"]}}, "spec.environment", "calls its own tools"),
     ({"spec/allocation/knownRates": {}}, "spec.allocation.knownRates", "exactly one of column and path"),
+    ({"spec/allocation/knownRates": {"column": "rate"}}, "spec.allocation", "set policy: gvm_select"),
+    (
+        {"spec/allocation": {"policy": "gvm_select", "minSamples": 4, "maxSamples": 2}},
+        "spec.allocation",
+        "is less than minSamples",
+    ),
+    (
+        {"spec/allocation": {"policy": "gvm_select", "maxSamples": 1}, "spec/algorithm/name": "grpo"},
+        "spec",
+        "nothing to compare a sample with",
+    ),
     ({"spec/code": {"configMap": "task", "volume": {"nfs": {}}}}, "spec.code", "configMap cannot be combined"),
     (
         {"spec/storage/mirror": {"url": "s3://a"}, "spec/learner/env": [{"name": "AWS_SESSION_TOKEN", "value": "x"}]},

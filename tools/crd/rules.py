@@ -152,6 +152,10 @@ _SPEC = (
         f"|| ({_IS_GVM_OF_0_1})",
         "allocation.maxSamples is too low: this algorithm starts with 4 samples per prompt; raise it to 4 or more",
     ),
+    Rule(
+        f"self.allocation.policy != 'gvm_select' || {_IS_RAFT} || {_FITS_BASELINE} || self.allocation.maxSamples >= 2",
+        "allocation.maxSamples 1 leaves this algorithm nothing to compare a sample with; raise it to 4",
+    ),
     *(
         Rule(
             f"!(self.allocation.policy {_in(policies)}) || {is_fit}",
@@ -364,6 +368,7 @@ _FREE = "self.policy != 'gvm_paper' || self.parity == 'reference'"
 
 _SIZE = (
     "(has(self.samplesPerPrompt) ? self.samplesPerPrompt "
+    f": self.policy == 'gvm_select' ? {usual_size('gvm_select')} "
     f": self.policy == 'gvm' ? {usual_size('gvm')} : {usual_size('uniform')})"
 )
 """`samplesPerPrompt`, or its default."""
@@ -389,6 +394,14 @@ _ALLOCATION = (
     Rule(
         "self.policy != 'gvm_paper' || self.schedule == 'two_stage'",
         "policy gvm_paper does not support schedule sequential; set schedule: two_stage",
+    ),
+    Rule(
+        "!has(self.knownRates) || self.policy == 'gvm_select'",
+        "knownRates does not work with this policy; set policy: gvm_select",
+    ),
+    Rule(
+        "self.policy != 'gvm_select' || self.maxSamples >= self.minSamples",
+        "maxSamples is less than minSamples; raise it",
     ),
     Rule(
         f"!(self.policy {_in(those_that('has_group'))}) || self.groupSize <= self.maxSamples",

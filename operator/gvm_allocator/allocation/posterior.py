@@ -17,6 +17,7 @@ from gvm_allocator.allocation.lengths import Lengths, lengths_of, usual_lengths
 from gvm_allocator.allocation.moments import PairSums, tenth
 from gvm_allocator.allocation.prior import Prior
 from gvm_allocator.allocation.prior_choice import prior_of
+from gvm_allocator.allocation.rate_model import History, RateModel, known_counts
 from gvm_allocator.allocation.rows import COLUMNS, Rows, source_numbers
 from gvm_allocator.allocation.visit_log import VisitLog
 from gvm_api.spec import AllocationSpec
@@ -96,12 +97,18 @@ class Posterior:
         self._position: dict[str, int] = {}
         self._rows = Rows.zeros(64)
         self.visit_log = VisitLog()
+        self._models: dict[int, RateModel] = {}
+        """Of policy gvm_select, by source."""
 
     @classmethod
     def from_rows(
-        cls, ids: Sequence[str], rows: Sequence[Sequence[Any]], visits: Sequence[Sequence[float]] = ()
+        cls,
+        ids: Sequence[str],
+        rows: Sequence[Sequence[Any]],
+        visits: Sequence[Sequence[float]] = (),
+        models: Sequence[Sequence[float]] = (),
     ) -> "Posterior":
-        """Restore the state from `ids`, `rows` and `visit_log.rows`.
+        """Restore the state from `ids`, `rows`, `visit_log.rows` and `models`.
 
         Raises:
             ValueError: IDs repeat, the number of IDs and rows differs, a row has the wrong length, or a number does not
@@ -109,6 +116,7 @@ class Posterior:
         """
         posterior = cls()
         posterior.visit_log = VisitLog(visits)
+        posterior._models = {int(row[0]): RateModel.from_numbers(row[1:]) for row in models if row}
         posterior._position = {prompt_id: at for at, prompt_id in enumerate(ids)}
         if not len(posterior._position) == len(ids) == len(rows):
             raise ValueError(f"{len(set(ids))} distinct ids of {len(ids)} for {len(rows)} rows; give one row an id")
@@ -144,16 +152,24 @@ class Posterior:
         """Their state as plain numbers, in the order of ROW's columns."""
         return self._gather(ids).tolist()
 
+    def models(self) -> list[list[float]]:
+        """For each source, its number and then those of its `RateModel`."""
+        return [[source, *model.numbers()] for source, model in self._models.items()]
+
     def observe(self, request: ObserveRequest, allocation: AllocationSpec) -> None:
         """Record results. A prompt may occur twice. Late results count towards the newest visit."""
         outcomes = request.outcomes
         at = self._place([outcome.id for outcome in outcomes])
-        self._begin_visits(np.unique(at), request, allocation)
         self._rows["source"][at] = source_numbers([outcome.source for outcome in outcomes])
         samples = np.array([outcome.num_samples for outcome in outcomes], dtype=np.int64)
         accepted = np.array([outcome.num_accepted for outcome in outcomes], dtype=np.int64)
         unjudged = np.array([outcome.num_unjudged for outcome in outcomes], dtype=np.int64)
-        self._log_visits(at, request, samples - unjudged, accepted)
+        if allocation.selects:
+            self._fit_and_forget(at, request, np.array([accepted, samples - accepted - unjudged], dtype=np.float64))
+        else:
+            self._discount_results(np.unique(at), request.policy_version, allocation)
+            self._log_visits(at, request, samples - unjudged, accepted)
+        self._begin_visits(np.unique(at), request, allocation)
         self._add("accepted", at, accepted)
         self._add("rejected", at, samples - accepted - unjudged)
         self._add("now_accepted", at, accepted)
@@ -243,6 +259,7 @@ class Posterior:
         predicted_rates: Sequence[float] = (),
         response_tokens: float = 1.0,
         sources: Sequence[str] = (),
+        known: FloatArray | None = None,
     ) -> BetaBelief:
         """Beta estimates for a visit at `policy_version`, from earlier visits alone. Nothing is changed.
 
@@ -250,11 +267,12 @@ class Posterior:
         their predictions have been more likely so far than the Beta distribution of all prompts. Otherwise it is that
         distribution (`prior.fit_prior`, fitted to the newest visits), or a fixed one if the source is fixed.
         `response_tokens` is the expected length until there are responses. With `sources`, one for each prompt, the
-        prior and the usual lengths are those of the prompt's source.
+        prior and the usual lengths are those of the prompt's source. Policy gvm_select has its `RateModel` instead of
+        such a prior, and only that uses `known` results.
         """
         rows = self._gather(ids)
         rows["source"][:] = source_numbers(sources) if sources else 0
-        a, b, prior = self._beta(rows, allocation, policy_version, predicted_rates)
+        a, b, prior = self._beta(rows, allocation, policy_version, predicted_rates, known)
         rates = _accept_rates(rows, allocation, policy_version)
         return BetaBelief(
             a=a,
@@ -295,13 +313,42 @@ class Posterior:
         return grad_norm
 
     def _beta(
-        self, rows: Rows, allocation: AllocationSpec, policy_version: int, predicted_rates: Sequence[float] = ()
+        self,
+        rows: Rows,
+        allocation: AllocationSpec,
+        policy_version: int,
+        predicted_rates: Sequence[float] = (),
+        known: FloatArray | None = None,
     ) -> tuple[FloatArray, FloatArray, Prior]:
         """a and b of `BetaBelief` for these rows, shape (m,) each, and the prior that they include."""
+        if allocation.selects:
+            return self._modelled(rows, _history(rows, policy_version, known))
         predicted = np.array(predicted_rates, dtype=np.float64)
         prior = prior_of(self.visit_log, allocation.prior, policy_version, predicted, rows["source"])
         worth = _worth(rows, allocation, policy_version)
         return prior.a + worth * rows["accepted"], prior.b + worth * rows["rejected"], prior
+
+    def _modelled(self, rows: Rows, history: History) -> tuple[FloatArray, FloatArray, Prior]:
+        counts, prior = np.empty((2, 2, len(rows)))
+        for source, some in _by_source(rows):
+            model = self._models.get(source, RateModel())
+            counts[:, some], prior[:, some] = model.forecast(history.of(some)), model.prior[:, None]
+        origin: PriorSource = "population" if self._models else "fixed"
+        strength = float(prior.sum()) / max(len(rows), 1)
+        return counts[0], counts[1], Prior(source=origin, a=prior[0], b=prior[1], strength=strength)
+
+    def _fit_and_forget(self, at: IntArray, request: ObserveRequest, results: FloatArray) -> None:
+        """Fit the models to new results, and let the earlier ones of these prompts fade as the models now say."""
+        rows, outcomes = self._rows.of(at), request.outcomes
+        known = known_counts([o.known_accepted for o in outcomes], [o.known_samples for o in outcomes], at.size)
+        history, left = _history(rows, request.policy_version, known), np.empty_like(results)
+        for source, some in _by_source(rows):
+            model = self._models.get(source, RateModel())
+            self._models[source] = model = model.after(history.of(some), results[:, some], request.policy_version)
+            left[:, some] = model.remembered(history.of(some))
+        share = (left.sum(axis=0) + 1e-9) / (history.own.sum(axis=0) + 1e-9)
+        self._rows["accepted"][at], self._rows["rejected"][at] = left
+        self._rows["samples"][at], self._rows["tokens"][at] = share * rows["samples"], share * rows["tokens"]
 
     def believe_pilot(self, ids: Sequence[str], iteration: int) -> Belief:
         """The reference's p̂ = accepted/N' and Ĝ = mean of norms (0 if there are none) of this iteration's pilot.
@@ -360,14 +407,18 @@ class Posterior:
             sources=self._rows["source"][at],
         )
 
-    def _begin_visits(self, at: IntArray, request: ObserveRequest, allocation: AllocationSpec) -> None:
-        """Discount results from older policy versions, and merge the last visit's norms into G²."""
+    def _discount_results(self, at: IntArray, policy_version: int, allocation: AllocationSpec) -> None:
+        """Discount results from older policy versions."""
         rows = self._rows
-        seen = rows["num_visits"][at] > 0
-        moved = at[seen & (rows["policy_version"][at] < request.policy_version)]
-        worth = _worth(rows.of(moved), allocation, request.policy_version)
+        moved = at[(rows["num_visits"][at] > 0) & (rows["policy_version"][at] < policy_version)]
+        worth = _worth(rows.of(moved), allocation, policy_version)
         for column in _DISCOUNTED:
             rows[column][moved] *= worth
+
+    def _begin_visits(self, at: IntArray, request: ObserveRequest, allocation: AllocationSpec) -> None:
+        """Count the visit, and merge the last one's norms into G²."""
+        rows = self._rows
+        seen = rows["num_visits"][at] > 0
         rows["policy_version"][at] = np.maximum(rows["policy_version"][at], request.policy_version)
         begun = at[~seen | (rows["visit"][at] < request.iteration)]
         squares, _ = _squares(rows.of(begun), allocation.grad_norm.smoothing, None)
@@ -400,6 +451,16 @@ class Posterior:
         for column in COLUMNS:
             rows[column][at < 0] = 0
         return rows
+
+
+def _history(rows: Rows, policy_version: int, known: FloatArray | None) -> History:
+    own = np.array([rows["accepted"], rows["rejected"]])
+    age = np.maximum(policy_version - rows["policy_version"], 0)
+    return History(own, age, np.zeros_like(own) if known is None else known)
+
+
+def _by_source(rows: Rows) -> list[tuple[int, IntArray]]:
+    return [(source, np.flatnonzero(rows["source"] == source)) for source in np.unique(rows["source"]).tolist()]
 
 
 def _worth(rows: Rows, allocation: AllocationSpec, policy_version: int) -> FloatArray:

@@ -27,6 +27,7 @@ class _State(BaseModel):
     ids: tuple[PromptId, ...] = ()
     rows: tuple[tuple[_Number, ...], ...] = ()
     visits: tuple[tuple[_Number, ...], ...] = ()
+    models: tuple[tuple[_Number, ...], ...] = ()
     entries: tuple[tuple[Kind, Count, Count, str, str, str], ...] = ()
     totals: LedgerTotals | None = Field(default=None)
 
@@ -42,6 +43,8 @@ def take_snapshot(state: JobState) -> Snapshot:
         "entries": [(*entry.identity, entry.digest, entry.answer) for entry in ledger.entries],
         "totals": ledger.totals.model_dump(),
     }
+    if models := posterior.models():
+        content["models"] = models
     return Snapshot(allocation=state.allocation, state=content)
 
 
@@ -65,5 +68,5 @@ def restore_snapshot(snapshot: Snapshot) -> JobState:
     # Counters that an earlier version did not have start at 0.
     rows = [[row[at[column]] if column in at else 0 for column in COLUMNS] for row in content.rows]
     entries = tuple(Entry(identity=Identity(*e[:4]), digest=e[4], answer=e[5]) for e in content.entries)
-    posterior = Posterior.from_rows(content.ids, rows, content.visits)
+    posterior = Posterior.from_rows(content.ids, rows, content.visits, content.models)
     return JobState(snapshot.allocation, posterior, Ledger(content.totals, entries))

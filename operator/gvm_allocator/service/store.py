@@ -26,7 +26,7 @@ from gvm_api.wire import LedgerTotals, Progress
 
 logger = logging.getLogger(__name__)
 
-FORMAT = 2
+FORMAT = 3
 """Version of the tables, kept in the file as `user_version`. Raise it with every change to them, and let
 `_update_columns` bring older files up to date."""
 
@@ -37,7 +37,7 @@ _DAMAGED = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
 _SCHEMA = f"""
 CREATE TABLE IF NOT EXISTS jobs (
     name TEXT PRIMARY KEY, allocation TEXT NOT NULL, totals TEXT NOT NULL, progress TEXT,
-    visits TEXT NOT NULL DEFAULT '[]'
+    visits TEXT NOT NULL DEFAULT '[]', models TEXT NOT NULL DEFAULT '[]'
 ) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS mutations (
     job TEXT NOT NULL, kind TEXT NOT NULL, iteration INTEGER NOT NULL, block INTEGER NOT NULL,
@@ -104,8 +104,8 @@ class Store:
 
     def load(self, name: str) -> JobState | None:
         """A job's state, or None if it is not registered."""
-        found = self._db.execute("SELECT allocation, totals, visits FROM jobs WHERE name = ?", [name]).fetchone()
-        if found is None:
+        query = "SELECT allocation, totals, visits, models FROM jobs WHERE name = ?"
+        if (found := self._db.execute(query, [name]).fetchone()) is None:
             return None
         prompts = self._db.execute(
             f"SELECT id, {', '.join(COLUMNS)} FROM prompts WHERE job = ? ORDER BY position", [name]
@@ -117,7 +117,7 @@ class Store:
         entries = tuple(Entry(identity=Identity(*m[:4]), digest=m[4], answer=m[5]) for m in mutations)
         return JobState(
             _allocation(found[0]),
-            Posterior.from_rows([row[0] for row in prompts], [row[1:] for row in prompts], json.loads(found[2])),
+            Posterior.from_rows([row[0] for row in prompts], [row[1:] for row in prompts], *map(json.loads, found[2:])),
             Ledger(LedgerTotals.model_validate_json(found[1]), entries),
         )
 
@@ -145,7 +145,7 @@ class Store:
             self._save_totals(name, state.ledger.totals)
             self._upsert_prompts(name, state.posterior, changed)
             if entry.identity.kind == "observation":  # nothing else adds visits
-                self._save_visits(name, state.posterior)
+                self._save_estimates(name, state.posterior)
 
     def replace(self, name: str, state: JobState) -> None:
         """Replace everything stored for the job except its progress, in one transaction."""
@@ -155,7 +155,7 @@ class Store:
             self.save_allocation(name, state.allocation, state.ledger.totals)
             self._insert_entries(name, state.ledger.entries)
             self._upsert_prompts(name, state.posterior, state.posterior.ids)
-            self._save_visits(name, state.posterior)
+            self._save_estimates(name, state.posterior)
 
     def delete(self, name: str) -> None:
         """Delete a job and everything stored for it, in one transaction."""
@@ -175,9 +175,9 @@ class Store:
     def _save_totals(self, name: str, totals: LedgerTotals) -> None:
         self._db.execute("UPDATE jobs SET totals = ? WHERE name = ?", [totals.model_dump_json(), name])
 
-    def _save_visits(self, name: str, posterior: Posterior) -> None:
-        rows = json.dumps(posterior.visit_log.rows())
-        self._db.execute("UPDATE jobs SET visits = ? WHERE name = ?", [rows, name])
+    def _save_estimates(self, name: str, posterior: Posterior) -> None:
+        visits, models = json.dumps(posterior.visit_log.rows()), json.dumps(posterior.models())
+        self._db.execute("UPDATE jobs SET visits = ?, models = ? WHERE name = ?", [visits, models, name])
 
     def _insert_entries(self, name: str, entries: list[Entry]) -> None:
         self._db.executemany(
@@ -219,9 +219,9 @@ class Store:
 
     def _update_columns(self) -> None:
         """Update a file written by an earlier release. New counters start at 0."""
-        for table, column in (*(("prompts", column) for column in COLUMNS), ("jobs", "visits")):
+        for table, column in (*(("prompts", column) for column in COLUMNS), ("jobs", "visits"), ("jobs", "models")):
             if column not in self._columns(table):
-                kind = "TEXT NOT NULL DEFAULT '[]'" if column == "visits" else "NOT NULL DEFAULT 0"
+                kind = "TEXT NOT NULL DEFAULT '[]'" if table == "jobs" else "NOT NULL DEFAULT 0"
                 self._db.execute(f"ALTER TABLE {table} ADD COLUMN {column} {kind}")
         for column in self._columns("prompts").intersection(RETIRED_COLUMNS):
             self._db.execute(f"ALTER TABLE prompts DROP COLUMN {column}")

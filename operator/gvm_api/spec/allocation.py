@@ -56,7 +56,8 @@ class AllocationSpec(SpecPart):
     """How the sampling budget is divided among the prompts. The budget is samplesPerPrompt × promptsPerIteration."""
 
     policy: Annotated[str, Field(pattern=POLICY_NAME, max_length=63)] = "gvm"
-    """gvm: sample where one more response is expected to reduce the gradient's error most for its cost. uniform: the
+    """gvm_select, which is recommended: choose the prompts that are worth most, and sample each a few times, in one
+    round. gvm: sample in rounds, for as long as one more response is worth its cost. uniform: the
     same number for every prompt, the baseline. gvm_paper: the allocation of arXiv 2505.02391, n ∝ G/√(p + α/p^(β−1));
     needs schedule two_stage. Also built in, from other papers: first_accept, dapo_filter, greso, cures, bernoulli,
     knapsack and pilot_commit. The name of a policy installed in the allocator's image works too (entry point group
@@ -69,20 +70,20 @@ class AllocationSpec(SpecPart):
     samples_per_prompt: Annotated[float, Field(gt=0, le=4096)] = Field(
         default_factory=lambda earlier: usual_size(earlier.get("policy", ""))
     )
-    """Average number of samples per considered prompt. Unset: 0.5 with policy gvm, otherwise 8. gvm learns most from a
-    sample if it can choose among at least twice as many prompts as it can sample. uniform and gvm_paper need a whole
-    number, which includes the pilot."""
+    """Average number of samples per considered prompt. Unset: 0.25 with policy gvm_select, 0.5 with gvm, otherwise
+    8. gvm_select does best if it can choose one prompt in eight: 0.125, or 0.5 with GRPO's groups of 4. uniform and
+    gvm_paper need a whole number, which includes the pilot."""
 
     tokens_per_prompt: Annotated[float, Field(gt=0)] | None = None
     """Budget as an average number of generated tokens per considered prompt, used instead of samplesPerPrompt. Prompts
-    with long responses then get fewer samples. Unset: the budget counts samples. Not for uniform, gvm_paper, cures,
-    bernoulli and knapsack."""
+    with long responses then get fewer samples. Unset: the budget counts samples. Not for gvm_select, uniform,
+    gvm_paper, cures, bernoulli and knapsack."""
 
     cost: Literal["generated", "total"] = "generated"
-    """What policy gvm economises. generated: only the tokens of responses. total: also prefill and training, at
-    `prices`. The predictor then reads only as many prompts as pay for it, samples share a prefill if that pays, and
-    unless algorithm.replay.responsesPerIteration is set, responses are only replayed while that pays. The budget still
-    counts samples or generated tokens."""
+    """What policies gvm_select and gvm economise. generated: only the tokens of responses. total: also prefill and
+    training, at `prices`. Samples then share a prefill if that pays, responses are only replayed while that pays
+    (unless algorithm.replay.responsesPerIteration is set), and gvm's predictor reads only as many prompts as pay for
+    it. The budget still counts samples or generated tokens."""
 
     prices: PricesSpec | None = Field(default=None, exclude_if=lambda value: value is None)
     """What tokens cost, for `cost: total` and for the cost that every run reports. Unset: calculated from the model's
@@ -94,8 +95,8 @@ class AllocationSpec(SpecPart):
     are sampled; they are chosen at random."""
 
     exploration: Annotated[float, Field(ge=0, lt=1)] = 0.1
-    """gvm: share of the budget for randomly chosen prompts that would otherwise be skipped, so that no prompt is
-    ignored for good."""
+    """Keeps prompts from being ignored for good. gvm_select: every prompt is sampled at least this share as often as
+    under a random choice. gvm: this share of the budget goes to random prompts that would otherwise be skipped."""
 
     pilot_samples: Annotated[int, Field(ge=0)] = 4
     """two_stage: samples that estimate the acceptance rate and gradient norm when a prompt is first visited; 0 relies
@@ -110,7 +111,8 @@ class AllocationSpec(SpecPart):
     first of these that is unbiased."""
 
     min_samples: Annotated[int, Field(ge=0)] = 1
-    """two_stage: minimum number of samples per prompt after the pilot."""
+    """gvm_select: minimum number of samples of a chosen prompt, which otherwise gets 1, or 4 with groups. two_stage:
+    minimum number of samples per prompt after the pilot."""
 
     max_samples: Positive = 64
     """Maximum number of samples per prompt in an iteration; with two_stage, after the pilot."""
@@ -126,7 +128,7 @@ class AllocationSpec(SpecPart):
 
     known_rates: KnownRatesSpec | None = Field(default=None, exclude_if=lambda value: value is None)
     """Acceptance rates that are known before the run. They may be those of another model: the run learns how far to
-    trust them. Unset: nothing is known about a prompt until it is sampled."""
+    trust them. Needs policy gvm_select. Unset: nothing is known about a prompt until it is sampled."""
 
     discount: Fraction = 0.98
     """Each iteration multiplies the weight of earlier results by this factor. Lower it if the model changes quickly."""
@@ -150,6 +152,11 @@ class AllocationSpec(SpecPart):
     parity: Literal["none", "reference"] = "none"
     """reference: reproduce the plans of the paper's code exactly (no prior, no minimum, its rounding). For comparisons
     only."""
+
+    @property
+    def selects(self) -> bool:
+        """Whether the policy is gvm_select, which has estimates and weights of its own."""
+        return self.policy == "gvm_select"
 
     @property
     def measures_grad_norms(self) -> bool:
@@ -188,6 +195,10 @@ class AllocationSpec(SpecPart):
             )
         if self.schedule == "sequential" and not facts.is_sequential:
             raise ValueError(f"policy {self.policy} does not support schedule sequential; set schedule: two_stage")
+        if self.known_rates is not None and not self.selects:
+            raise ValueError(f"knownRates does not work with policy {self.policy}; set policy: gvm_select")
+        if self.selects and self.max_samples < self.min_samples:
+            raise ValueError(f"maxSamples {self.max_samples} is less than minSamples {self.min_samples}; raise it")
         if facts.has_group:
             self._check_groups(facts)
         if self.policy == "gvm_paper" and self.parity != "reference":

@@ -123,6 +123,10 @@ class JobSpec(SpecPart):
                 f"allocation.maxSamples {self.allocation.max_samples} is too low: "
                 f"{self.algorithm.name} compares samples of the same prompt and starts with 4; raise it to 4 or more"
             )
+        if self.allocation.selects and self.algorithm.needs_groups and self.allocation.max_samples < 2:
+            raise ValueError(
+                f"allocation.maxSamples 1 leaves {self.algorithm.name} nothing to compare a sample with; raise it to 4"
+            )
         if self.algorithm.family not in policy.families:
             raise ValueError(
                 f"allocation.policy {self.allocation.policy} does not work with {self.algorithm.name}: "
@@ -290,7 +294,7 @@ class JobSpec(SpecPart):
         chosen = self.algorithm.replay.responses_per_iteration
         if chosen is not None:
             return chosen
-        if self.allocation.policy in BUILT_IN and self.allocation.policy != "gvm":
+        if self.allocation.policy in BUILT_IN.keys() - {"gvm", "gvm_select"}:
             return 0
         if self.algorithm.loss == "gspo":  # its narrow bounds would clip nearly every stored response
             return 0
@@ -298,13 +302,14 @@ class JobSpec(SpecPart):
 
     @property
     def predicts_accept_rates(self) -> bool:
-        """Whether acceptance rates are predicted: only if the policy allocates by them, or a baseline needs them."""
+        """Whether the learner predicts acceptance rates from the prompts, for the policy or for a baseline."""
         allocation = self.allocation
         uses_rates = BUILT_IN.get(allocation.policy, PolicyFacts()).uses_rates
         return (
             (uses_rates or self.algorithm.fits_baseline)
             and allocation.schedule == "sequential"
             and allocation.prior.source == "predicted"
+            and not allocation.selects
         )
 
     @property

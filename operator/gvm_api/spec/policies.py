@@ -68,6 +68,7 @@ _CONTRAST = "it is designed for algorithms that compare accepted with rejected s
 
 BUILT_IN: Final[Mapping[str, PolicyFacts]] = MappingProxyType(
     {
+        "gvm_select": PolicyFacts(is_settled=True, counts_tokens=False),
         "gvm": PolicyFacts(),
         "gvm_paper": PolicyFacts(
             is_two_stage=True, is_sequential=False, counts_tokens=False, gives_all_alike=True, uses_rates=False
@@ -95,7 +96,7 @@ BUILT_IN: Final[Mapping[str, PolicyFacts]] = MappingProxyType(
 
 def usual_size(policy: str) -> float:
     """The default of `allocation.samplesPerPrompt`."""
-    return 0.5 if policy == "gvm" else 8.0
+    return {"gvm_select": 0.25, "gvm": 0.5}.get(policy, 8.0)
 
 
 POLICY_NAME = r"^[A-Za-z][A-Za-z0-9_.-]*$"

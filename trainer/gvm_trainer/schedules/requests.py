@@ -1,6 +1,6 @@
 """The schedules' requests to the allocator. `gvm simulate` sends the same ones, so this must work without torch."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Literal
 
@@ -27,8 +27,9 @@ class Requests:
         response_tokens: float,
         costs: wire.SampleCosts | None = None,
         sources: Sequence[str] = (),
+        known: tuple[Iterable[float], Iterable[float]] = ((), ()),
     ) -> wire.RulesRequest:
-        """Asks for stopping rules that spend the iteration's budget."""
+        """Asks for stopping rules that spend the iteration's budget. `known` are accepted and all earlier samples."""
         return wire.RulesRequest(
             iteration=self.iteration,
             key="rules",
@@ -43,6 +44,8 @@ class Requests:
             fits_baseline=self.spec.algorithm.fits_baseline,
             costs=costs,
             sources=tuple(sources) if any(sources) else (),
+            known_accepted=tuple(map(float, known[0])),
+            known_samples=tuple(map(float, known[1])),
         )
 
     def plan(self, prompt_ids: Sequence[str], pilot_sizes: Sequence[int]) -> wire.PlanRequest:

@@ -16,6 +16,7 @@ from gvm_allocator.allocation.policies.dapo_filter import DapoFilter
 from gvm_allocator.allocation.policies.first_accept import FirstAccept
 from gvm_allocator.allocation.policies.greso import Greso
 from gvm_allocator.allocation.policies.gvm import Gvm
+from gvm_allocator.allocation.policies.gvm_select import GvmSelect
 from gvm_allocator.allocation.policies.knapsack import Knapsack
 from gvm_allocator.allocation.policies.pilot_commit import PilotCommit
 from gvm_allocator.allocation.policies.uniform import Uniform
@@ -25,6 +26,7 @@ GROUP = "gvm.policies"
 """The entry point group."""
 
 _ALL: tuple[type[Policy], ...] = (
+    GvmSelect,
     Gvm,
     Uniform,
     FirstAccept,

@@ -10,6 +10,7 @@ from gvm_allocator.allocation.moments import Population, PromptMoments
 from gvm_allocator.allocation.policies import Block, Decision, Policy, get_policy
 from gvm_allocator.allocation.policies.checking import decide
 from gvm_allocator.allocation.posterior import BetaBelief, Posterior
+from gvm_allocator.allocation.rate_model import known_counts
 from gvm_allocator.allocation.rows import source_numbers
 from gvm_allocator.allocation.sequential.errors import BatchErrors, alike, measured, moments_of
 from gvm_allocator.allocation.sequential.rules import Expected
@@ -47,6 +48,7 @@ def make_rules(allocation: AllocationSpec, posterior: Posterior, totals: LedgerT
         predicted_rates=request.predicted_rates,
         response_tokens=request.response_tokens,
         sources=request.sources,
+        known=known_counts(request.known_accepted, request.known_samples, len(request.prompt_ids)),
     )
     of_all = measured(posterior, allocation, policy_version=request.policy_version)
     spent = spent_budget(totals, allocation)

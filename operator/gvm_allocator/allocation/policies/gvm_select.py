@@ -1,0 +1,80 @@
+"""The recommended policy: choose the prompts that are worth most, and sample each a fixed few times, in one round.
+
+    value = E[p q (q + s·p)]        priority = value / (1 + n/4)^(2/3)        P(chosen) ∝ priority⁹
+
+p is the prompt's acceptance rate as `rate_model` estimates it, q = 1 − p, and n its number of samples so far. s is what
+rejected responses add: 0 with RAFT, 1 with groups, and in between with a fitted baseline. Dividing by n spreads
+training over the pool, and brings back prompts that were given up early. Lengths play no part, because prompts with
+short responses tend to be the solved ones. Our own method, following GVM (arXiv 2505.02391); see docs/algorithm.md.
+
+Sound for both families: the choice depends only on earlier results and on random numbers.
+"""
+
+import math
+
+import numpy as np
+
+from gvm_allocator.allocation.arrays import BoolArray, FloatArray
+from gvm_allocator.allocation.policies.base import Block, Decision, Policy
+from gvm_api.rounds import selected_width
+from gvm_api.spec.policies import BOTH, REJECTED_NOISE, estimator_kind
+
+SHARPNESS = 9.0
+"""Exponent of the priority."""
+
+DIMINISHING = 2 / 3
+"""Exponent with which a prompt's earlier samples lower its priority."""
+
+
+class GvmSelect(Policy):
+    """Chooses prompts by their estimated acceptance rates."""
+
+    name = "gvm_select"
+    families = BOTH
+    is_settled = True
+    counts_tokens = False
+
+    def decide(self, block: Block) -> Decision:
+        """The same number of samples for as many prompts as the budget pays for."""
+        estimator = estimator_kind(block.family, fits_baseline=block.fits_baseline)
+        asked = 1 if block.costs is None else block.costs.width
+        width = selected_width(estimator, block.asked / block.num_prompts, block.allocation, asked=asked)
+        share = min(max(block.budget / width, 1.0) / block.num_prompts, 1.0)
+        least = block.allocation.exploration * share
+        chances = probabilities(priorities(block), share, least=least)
+        is_chosen = _drawn(chances, block.generator())
+        return Decision(
+            first_rounds=width * is_chosen,
+            limits=np.zeros((block.num_prompts, 1), dtype=np.int64),
+            is_explored=is_chosen & (chances <= least),
+        )
+
+
+def priorities(block: Block) -> FloatArray:
+    """Of each prompt, above 0, shape (m,)."""
+    a, b = block.a, block.b
+    of_rejected = float(block.family == "rloo")
+    if block.fits_baseline:
+        of_rejected *= (1.0 if block.costs is None else block.costs.rejected_share) / REJECTED_NOISE
+    value = a * b * (b + 1.0 + of_rejected * (a + 1.0)) / ((a + b) * (a + b + 1.0) * (a + b + 2.0))
+    judged = 1.0 if block.judged_share is None else block.judged_share
+    priority: FloatArray = judged * value / (1.0 + block.num_observed / 4) ** DIMINISHING
+    return priority
+
+
+def probabilities(priority: FloatArray, share: float, *, least: float) -> FloatArray:
+    """Each prompt's probability of being chosen, from `least` to 1, with the mean `share`."""
+    logs = SHARPNESS * np.log(priority)
+    low, high = math.log(share) - logs.max(), -logs.min()
+    for _ in range(40):
+        middle = (low + high) / 2
+        is_short = np.maximum(np.exp(np.minimum(logs + middle, 0.0)), least).mean() < share
+        low, high = (middle, high) if is_short else (low, middle)
+    chances: FloatArray = np.maximum(np.exp(np.minimum(logs + high, 0.0)), least)
+    return chances
+
+
+def _drawn(chances: FloatArray, generator: np.random.Generator) -> BoolArray:
+    """Systematic sampling: each prompt has its own chance, and their number is the sum of the chances, rounded."""
+    is_drawn: BoolArray = np.diff(np.floor(np.cumsum(chances) + generator.random()), prepend=0.0) > 0
+    return is_drawn
