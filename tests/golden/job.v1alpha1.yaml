@@ -263,6 +263,7 @@ spec:
   runPolicy:
     backoffLimit: 10
     startupDeadlineSeconds: 3600
+    outageDeadlineSeconds: 900
     cleanupPolicy: Running
     activeDeadlineSeconds: 86400
     ttlSecondsAfterFinished: 3600

@@ -25,7 +25,9 @@ class _Handler(BaseHTTPRequestHandler):
                 return
             if order == "meet":
                 service.meeting.wait(60)
-            if order == "busy twice" and service.attempts[order] <= 2:
+            if service.is_down:
+                self._reply(503, "restarting")
+            elif order == "busy twice" and service.attempts[order] <= 2:
                 self._reply(429 if service.attempts[order] == 1 else 503, "wait")
             elif order.startswith("status "):
                 self._reply(int(order.split()[1]), f"refused {self.headers['Authorization']}")
@@ -46,6 +48,7 @@ class _Handler(BaseHTTPRequestHandler):
 
 class _Service(ThreadingHTTPServer):
     request_queue_size = 1024
+    is_down = False
 
 
 @contextmanager

@@ -6,18 +6,16 @@ The operator and the local runner show this message. If it names such an error, 
 import errno
 import logging
 import os
-import socket
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 from gvm_api import env
-from gvm_trainer.causes import with_causes
+from gvm_api.outages.errors import as_transient, with_causes
 
 logger = logging.getLogger(__name__)
 
-_PASSING_ERRNOS = (errno.EIO, errno.ESTALE, errno.ENETUNREACH, errno.EHOSTUNREACH)
-_PASSING_STATUSES = (429, *range(500, 600))
+_OF_SHARED_VOLUMES = (errno.EIO, errno.ESTALE)
 
 _LONGEST = 2000  # characters: the kubelet only keeps the last 4096 bytes, and the beginning matters most
 
@@ -61,12 +59,8 @@ def _may_pass(error: BaseException) -> bool:
     causes = list(with_causes(error))
     if any(isinstance(each, OfflineModeIsEnabled) for each in causes):
         return False
-    return any(
-        isinstance(each, ConnectionError | TimeoutError | socket.gaierror)
-        or (isinstance(each, OSError) and each.errno in _PASSING_ERRNOS)
-        or getattr(getattr(each, "response", None), "status_code", 0) in _PASSING_STATUSES
-        for each in causes
-    )
+    is_of_volume = any(isinstance(each, OSError) and each.errno in _OF_SHARED_VOLUMES for each in causes)
+    return is_of_volume or as_transient(error) is not None
 
 
 @contextmanager

@@ -11,8 +11,6 @@ from gvm_api.spec.values import Name, Positive, Template, refuse_escapes
 URL = r"https?://([^\s/@?#:\[\]]+|\[[0-9a-fA-F:]+\])(:[0-9]{1,5})?([/?]\S*)?"
 HEADER_NAME = r"[A-Za-z0-9_-]+"
 HEADER_VALUE = r"[ -~]*\$\{[A-Za-z_][A-Za-z0-9_]*\}[ -~]*"
-LONGEST_PAUSE_SECONDS = 30.0
-"""Between two requests to a service for the same response."""
 
 Label = Annotated[str, Field(min_length=1, max_length=40, pattern=r"^[a-z0-9]([a-z0-9_-]*[a-z0-9])?$")]
 """A name in metrics and reports."""
@@ -54,8 +52,8 @@ class Judge(SpecPart):
     """Headers for the type http, with variables of the learner in place of keys: {Authorization: "Bearer ${KEY}"}."""
 
     retries: Annotated[int, Field(ge=0, le=10)] = 3
-    """For the type http: further attempts after a timeout, a lost connection, or the status 408, 429 or 5xx. If all
-    fail, the response is not judged."""
+    """For the type http: further attempts for a response that gets a timeout, a lost connection, or the status 408, 429
+    or 5xx, while the service judges others. If all fail, it is not judged. Attempts during an outage do not count."""
 
     include_thinking: bool | None = None
     """Whether the reward sees a response's thoughts (`<think>...</think>`). If not, it gets what follows them, and
@@ -151,11 +149,6 @@ class RewardPart(Judge):
         """`timeout_seconds` of one of the `resolved_parts`."""
         assert self.timeout_seconds is not None
         return self.timeout_seconds
-
-    @property
-    def most_seconds(self) -> float:
-        """The time that one response can take, with all attempts."""
-        return (self.retries + 1) * (self.seconds + LONGEST_PAUSE_SECONDS) if self.type == "http" else self.seconds
 
 
 class RewardSpec(Judge):

@@ -5,6 +5,7 @@ from typing import Annotated, Literal
 from pydantic import Field
 
 from gvm_api.base import SpecPart, rule
+from gvm_api.outages import DEADLINE_SECONDS
 from gvm_api.spec.mirror import MirrorSpec
 from gvm_api.spec.roles import KubernetesObject, Quantity
 from gvm_api.spec.values import Name, Positive
@@ -113,6 +114,10 @@ class RunPolicySpec(SpecPart):
     """Seconds the job may spend without training (waiting for a node, pulling images, loading the model) before it
     fails. Time in a Kueue queue does not count."""
 
+    outage_deadline_seconds: Seconds | None = Field(default=None, exclude_if=lambda value: value is None)
+    """Seconds for which the learner waits for a judge, a tool, the mirror or the hub that has stopped working, before
+    it restarts. Unset: 1800, in which a judge that is itself a model can come back."""
+
     ttl_seconds_after_finished: Annotated[int, Field(ge=0, le=MAX_SECONDS)] | None = None
     """Seconds from the end of the job until it is deleted, along with its created claim unless claimRetentionPolicy is
     Retain. Unset: it is kept."""
@@ -120,3 +125,8 @@ class RunPolicySpec(SpecPart):
     cleanup_policy: Literal["Running", "All", "None"] = "Running"
     """What to delete when the job ends. Running: everything still running. All: everything except the claim. None: only
     a running learner; servers keep their GPUs."""
+
+    @property
+    def outage_seconds(self) -> int:
+        """`outage_deadline_seconds`, or its default."""
+        return self.outage_deadline_seconds or DEADLINE_SECONDS

@@ -38,8 +38,10 @@ class AgentRun:
             try:
                 await self._serve(run, requests, recorder)
                 reward = run.result()
+                recorder.note_call(str(self.spec.agent))
             except CallError as error:
                 if not recorder.has_hit_limit or error.is_timeout or isinstance(error, LostError):
+                    recorder.note_call(str(self.spec.agent), error)
                     raise named(str(self.spec.agent), error) from error
                 reward = 0.0
             finally:

@@ -7,10 +7,12 @@ from transformers import PreTrainedTokenizerBase
 
 from gvm_api.spec import JobSpec
 from gvm_trainer.environments.base import Environment
+from gvm_trainer.environments.repetition import Repeater
 from gvm_trainer.environments.single_turn import SingleTurn
 from gvm_trainer.environments.startup import start_workers
 from gvm_trainer.rewards.base import Reward
 from gvm_trainer.rewards.response_text import ResponseText
+from gvm_trainer.workers.services import Services
 
 
 class Opened(NamedTuple):
@@ -22,9 +24,14 @@ class Opened(NamedTuple):
 
 
 async def open_environment(
-    stack: AsyncExitStack, spec: JobSpec, tokenizer: PreTrainedTokenizerBase, text: ResponseText, reward: Reward
+    stack: AsyncExitStack,
+    spec: JobSpec,
+    tokenizer: PreTrainedTokenizerBase,
+    text: ResponseText,
+    reward: Reward,
+    services: Services | None = None,
 ) -> Opened:
-    """The job's environment, for as long as the stack is open.
+    """The job's environment, for as long as the stack is open. With `services`, episodes wait during outages.
 
     Raises:
         ValueError: the user's code or the model cannot be used. The message names the spec's field.
@@ -46,5 +53,10 @@ async def open_environment(
         entrance = ToolLoop(spec, about.tools)
     else:
         entrance = AgentRun(spec.environment, await stack.enter_async_context(Endpoint.serving()))
-    episodes = Episodes(spec=spec, chat=chat, workers=workers, entrance=entrance, text=text, reward=reward)
+    repeater = None if services is None else Repeater(services, concurrency=workers.size)
+    if repeater is not None:
+        stack.push_async_callback(repeater.close)
+    episodes = Episodes(
+        spec=spec, chat=chat, workers=workers, entrance=entrance, text=text, reward=reward, repeater=repeater
+    )
     return Opened(episodes, about.checksum)

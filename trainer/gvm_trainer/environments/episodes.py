@@ -1,12 +1,14 @@
 """What episodes with tools and with an agent have in common: a worker of their own, a recorder, and one verdict."""
 
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any, Protocol
 
 from gvm_api.spec import JobSpec
 from gvm_trainer.environments.base import Generate
 from gvm_trainer.environments.chat_format import ChatFormat, UnrenderableError
 from gvm_trainer.environments.recorder import Recorder
+from gvm_trainer.environments.repetition import Repeater
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.rewards.base import Ending, Reward, judged
 from gvm_trainer.rewards.response_text import ResponseText
@@ -31,6 +33,16 @@ class Entrance(Protocol):
         ...
 
 
+@dataclass(frozen=True, slots=True)
+class _Played:
+    recorder: Recorder
+    result: Ending | CallError | UnrenderableError
+
+    @property
+    def calls(self) -> dict[str, CallError | None]:
+        return self.recorder.calls
+
+
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Episodes:
     """An environment of several turns. An episode that reaches a limit is judged, and one that fails is not."""
@@ -41,20 +53,28 @@ class Episodes:
     entrance: Entrance
     text: ResponseText
     reward: Reward
+    repeater: Repeater | None = None
+    """Without it, an outage counts as a failure of the episode."""
 
     async def rollout(self, prompt: Prompt, generate: Generate, *, seed: int) -> Rollout:
         """See `Environment.rollout`."""
+        play = partial(self._play, prompt, seed)
+        played = await (play(generate) if self.repeater is None else self.repeater.play(play, generate))
+        rollout, result = played.recorder.rollout(self.text), played.result
+        if isinstance(result, Ending):
+            return judged(rollout, await self.reward.score(prompt, rollout, result))
+        is_timeout = isinstance(result, CallError) and result.is_timeout
+        return replace(rollout, outcome="timeout" if is_timeout else "error", message=FAULT + line(str(result)))
+
+    async def _play(self, prompt: Prompt, seed: int, generate: Generate) -> _Played:
         recorder = Recorder(self.spec, self.chat, prompt, generate, seed)
         try:
             async with self.workers.lent() as worker:
                 reward, state = await self.entrance.play(worker, recorder)
         except (CallError, UnrenderableError) as error:
-            is_timeout = isinstance(error, CallError) and error.is_timeout
-            message = FAULT + line(str(error))
-            return replace(recorder.rollout(self.text), outcome="timeout" if is_timeout else "error", message=message)
-        rollout = recorder.rollout(self.text)
+            return _Played(recorder, error)
         ending = Ending(messages=recorder.messages, transcript=recorder.transcript, reward=reward, state=state)
-        return judged(rollout, await self.reward.score(prompt, rollout, ending))
+        return _Played(recorder, ending)
 
 
 def named(name: str, error: CallError) -> CallError:

@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any, NamedTuple
 
+from gvm_api.outages import Transient, as_transient
 from gvm_api.spec.environment import EnvironmentSpec
 from gvm_trainer.rewards.score import as_number
 from gvm_trainer.workers import imports
@@ -96,9 +97,12 @@ class Hosted:
             raise CallError(f"returned {found!r} ({type(found).__name__}); return text or None")
         return "" if found is None else self._safe(text or "", _MOST_STATE_CHARACTERS)
 
-    def call(self, name: str, arguments: Any) -> tuple[str, str]:
-        """A tool's result as TRL writes it, and what it raised. A call that fits no tool is not the tool's fault."""
-        fault = ""
+    def call(self, name: str, arguments: Any) -> tuple[str, str, bool, Transient | None]:
+        """A tool's result as TRL writes it, what it raised, whether it ran, and whether its failure may pass.
+
+        A call that fits no tool is not the tool's fault.
+        """
+        fault, has_begun, transient = "", True, None
         try:
             if name not in self._tools:
                 raise ValueError(f"Tool {name} not found.")
@@ -108,7 +112,9 @@ class Hosted:
         except (Exception, SystemExit) as error:  # noqa: BLE001 - the policy is told, and may try again
             has_begun = error.__traceback__ is not None and error.__traceback__.tb_next is not None
             text, fault = str({"error": str(error)}), raised(error) if has_begun else ""
-        return self._safe(text, self._spec.max_tool_result_tokens * MOST_CHARACTERS_PER_TOKEN + 1), fault
+            transient = as_transient(error)
+        text = self._safe(text, self._spec.max_tool_result_tokens * MOST_CHARACTERS_PER_TOKEN + 1)
+        return text, fault, has_begun, transient
 
     def finish(self, wants_reward: bool, wants_state: bool) -> tuple[float | None, dict[str, Any]]:
         """The result of `get_reward` if there is one, and the attributes of the object that are plain data."""

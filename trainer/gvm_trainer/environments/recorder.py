@@ -20,6 +20,7 @@ from gvm_trainer.prompt import Prompt
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rollouts.messages import Completion
 from gvm_trainer.samples import EpisodeRecord, Rollout
+from gvm_trainer.workers.text import CallError
 
 
 class Turn(NamedTuple):
@@ -76,6 +77,13 @@ class Recorder:
         """Whether a turn was refused."""
         self.tool_seconds = 0.0
         self.tool_errors: list[str] = []
+        self.calls: dict[str, CallError | None] = {}
+        """By the name of a tool or agent: its first failure that an outage may have caused, or None if it worked."""
+
+    def note_call(self, name: str, error: CallError | None = None) -> None:
+        """Add a call to `calls`, unless it has failed for a reason of its own."""
+        if (error is None or error.is_timeout or error.transient is not None) and not self.calls.get(name):
+            self.calls[name] = error
 
     @property
     def transcript(self) -> str:

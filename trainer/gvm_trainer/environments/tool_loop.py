@@ -4,6 +4,7 @@ import time
 from collections.abc import Mapping
 from typing import Any
 
+from gvm_api.outages import Transient
 from gvm_api.spec import JobSpec
 from gvm_trainer.environments.chat_format import Message, Tools
 from gvm_trainer.environments.episodes import named
@@ -29,11 +30,15 @@ class ToolLoop:
         async def step(name: str, *arguments: Any) -> Any:
             begun = time.perf_counter()
             try:
-                return await worker.call(*arguments, seconds=self._spec.step_timeout_seconds)
+                result = await worker.call(*arguments, seconds=self._spec.step_timeout_seconds)
             except CallError as error:
+                recorder.note_call(self._full_name(name), error)
                 raise named(self._full_name(name), error) from error
             finally:
                 recorder.tool_seconds += time.perf_counter() - begun
+            if arguments[0] != "call" and self._spec.class_:
+                recorder.note_call(self._full_name(name))
+            return result
 
         row = dict(recorder.prompt.row)
         route = None if None in self._tools else self._route(row.pop(ROUTE_COLUMN, None))
@@ -46,8 +51,11 @@ class ToolLoop:
             messages = [*without_prefill(messages)[0], turn.message]  # a parsed turn includes its prefill
             for call in turn.message["tool_calls"]:
                 name = call["function"]["name"]
-                result, fault = await step(name, "call", name, call["function"]["arguments"])
+                result, fault, has_begun, transient = await step(name, "call", name, call["function"]["arguments"])
                 messages.append({"role": "tool", "content": result, "name": name, "tool_call_id": call["id"]})
+                if has_begun:
+                    error = CallError(fault, transient=transient and Transient(*transient)) if fault else None
+                    recorder.note_call(self._full_name(name), error)
                 if fault:
                     recorder.tool_errors.append(f"{self._full_name(name)} {fault}")
         if self._spec.class_ is None or not any(self._wanted):

@@ -12,16 +12,19 @@ from gvm_trainer.rewards.score import MOST_METRICS, Score, as_score
 from gvm_trainer.rewards.worker import About, load
 from gvm_trainer.workers import credentials
 from gvm_trainer.workers.pool import Pool
+from gvm_trainer.workers.services import Service, Services
 from gvm_trainer.workers.text import CallError
 from gvm_trainer.workers.worker import LostError, Worker
 
 _CONCURRENCY = 512
+_GRACE_SECONDS = 30.0
+"""For a request to a service to report its own timeout."""
 
 
 class Part:
     """Starts the workers of `reward.resolved_parts[index]`, without the variables in `hidden`."""
 
-    def __init__(self, reward: RewardSpec, index: int, hidden: Collection[str]) -> None:
+    def __init__(self, reward: RewardSpec, index: int, hidden: Collection[str], services: Services | None) -> None:
         self.spec = spec = reward.resolved_parts[index]
         self._field = f"reward.parts[{index}]" if reward.parts else "reward"
         url = urlsplit(spec.url or "")._replace(query="", fragment="").geturl()  # a query may hold a key
@@ -29,6 +32,12 @@ class Part:
         self.label = (f"{spec.name} ({what or spec.type})" if reward.parts else what) or f"reward {spec.type}"
         self._metric_names: set[str] = set()
         self._pool = None
+        concurrency = spec.concurrency or max(_CONCURRENCY, reward.workers)
+        self._service, self._retries = Service(concurrency=concurrency), spec.retries if spec.type == "http" else 0
+        if services is not None and not spec.is_built_in:
+            self._service = services.judge(self.label, concurrency=concurrency, is_http=spec.type == "http")
+            self._retries = spec.retries if spec.type == "http" else 1  # an outage may have ended before the probes
+        self._seconds = spec.seconds + (_GRACE_SECONDS if spec.type == "http" else 0.0)
         if spec.type == "environment":
             return
         environment = credentials.environment(hidden) | {
@@ -41,7 +50,7 @@ class Part:
             self._field,
             (spec.concurrency or 0) > reward.workers,
             size=reward.workers,
-            concurrency=spec.concurrency or max(_CONCURRENCY, reward.workers),
+            concurrency=concurrency,
         )
 
     async def about(self) -> About:
@@ -57,7 +66,7 @@ class Part:
         return about
 
     async def score(self, completion: str, answer: Any, context: Context) -> Score | CallError:
-        """This part's result for one response, or why it has none."""
+        """This part's result for one response, or why it has none. Raises OutageError, see `Service.call`."""
         try:
             if self._pool is None:
                 if context.ending is None or context.ending.reward is None:
@@ -66,7 +75,8 @@ class Part:
                     )
                 return as_score(context.ending.reward)
             shown = NO_CONTEXT if self.spec.is_built_in else context
-            score: Score = await self._pool.call(completion, answer, shown, seconds=self.spec.most_seconds)
+            call = partial(self._pool.call, completion, answer, shown, seconds=self._seconds)
+            score: Score = await self._service.call(call, retries=self._retries)
         except CallError as error:
             return error
         for name in score.metrics:
@@ -78,5 +88,6 @@ class Part:
 
     async def close(self) -> None:
         """End the workers."""
+        await self._service.close()
         if self._pool is not None:
             await self._pool.close()

@@ -3,14 +3,13 @@
 import asyncio
 import json
 import os
-import random
-from contextlib import suppress
 from string import Template
 from typing import Any
 
 import httpx
 
-from gvm_api.spec.reward import LONGEST_PAUSE_SECONDS, RewardPart
+from gvm_api.outages import Transient, of_response
+from gvm_api.spec.reward import RewardPart
 from gvm_trainer.rewards import thinking
 from gvm_trainer.rewards.context import Context
 from gvm_trainer.workers.credentials import redacted
@@ -18,14 +17,6 @@ from gvm_trainer.workers.text import CallError, took_longer
 
 _LONGEST_REPLY = 2**20
 _SHORTEST_KEY = 6  # characters; a shorter value, such as a version, is no key and may occur in a score
-_FIRST_PAUSE_SECONDS = 0.5
-_MAY_PASS = {408, 425, 429}  # like a status of 500 or above
-
-
-class _PassingError(CallError):
-    """Another attempt may succeed, after at least `pause` seconds."""
-
-    pause = 0.0
 
 
 class HttpReward:
@@ -52,28 +43,20 @@ class HttpReward:
         """Each has one connection, because the time that httpx spends on a pool grows with the square of its size."""
 
     async def __call__(self, completion: str, answer: Any, context: Context) -> Any:
-        """Score one completion. Raises CallError if the last attempt fails."""
+        """Score one completion. Raises CallError if the request fails."""
         text = completion if thinking.is_included(self._part) else thinking.reply(completion) or ""
         fields = {"prompt": context.question, "response": text, "label": answer, "row": context.row}
         episode = {"messages": context.ending.messages} if context.ending else {}
         body = json.dumps(fields | episode | self._part.arguments, default=str).encode()
-        for attempt in range(self._part.retries):
-            try:
-                return await self._attempt(body)
-            except _PassingError as error:
-                pause = max(error.pause, _FIRST_PAUSE_SECONDS * 2**attempt * random.uniform(1, 2))
-                await asyncio.sleep(min(pause, LONGEST_PAUSE_SECONDS))
-        return await self._attempt(body)
-
-    async def _attempt(self, body: bytes) -> Any:
         client = self._idle.pop() if self._idle else httpx.AsyncClient(verify=self._tls, timeout=None)
         try:
             async with asyncio.timeout(self._part.seconds):
                 return await self._post(client, body)
         except TimeoutError:
-            raise _PassingError(took_longer(self._part.seconds), is_timeout=True) from None
+            raise CallError(took_longer(self._part.seconds), is_timeout=True, transient=Transient()) from None
         except httpx.HTTPError as error:
-            raise _PassingError(self._safe(f"gave no reply ({type(error).__name__}: {error})")) from None
+            message = self._safe(f"gave no reply ({type(error).__name__}: {error})")
+            raise CallError(message, transient=Transient()) from None
         finally:
             self._idle.append(client)
 
@@ -85,13 +68,8 @@ class HttpReward:
                 if len(reply) > _LONGEST_REPLY:
                     raise CallError("replied with more than 1 MiB; reply with a number")
         said, status = self._safe(reply.decode("utf-8-sig", errors="replace")), response.status_code
-        if status in _MAY_PASS or response.is_server_error:
-            error = _PassingError(f"replied with status {status}: {said}")
-            with suppress(ValueError):  # it may be a date
-                error.pause = max(0.0, float(response.headers.get("Retry-After", 0)))
-            raise error
         if not response.is_success:
-            raise CallError(f"replied with status {status}: {said}")
+            raise CallError(f"replied with status {status}: {said}", transient=of_response(status, response.headers))
         try:
             return json.loads(said)
         except (ValueError, RecursionError):

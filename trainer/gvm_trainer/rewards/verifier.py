@@ -14,6 +14,7 @@ from gvm_trainer.rewards.context import NO_CONTEXT, Context
 from gvm_trainer.rewards.part import Part
 from gvm_trainer.rewards.score import Score
 from gvm_trainer.workers import credentials
+from gvm_trainer.workers.services import Services
 from gvm_trainer.workers.text import CallError
 
 Outcome = Literal["accepted", "rejected", "timeout", "error"]
@@ -47,6 +48,7 @@ class Verifier:
 
     Args:
         job: the job that the reward belongs to, whose credentials the workers do not get.
+        services: makes responses wait during an outage of a judge. Without it, they are not judged.
 
     Example:
         with Verifier(RewardSpec(type="math")) as verifier:
@@ -56,7 +58,7 @@ class Verifier:
         ValueError: a function or a header cannot be used.
     """
 
-    def __init__(self, reward: RewardSpec, job: JobSpec | None = None) -> None:
+    def __init__(self, reward: RewardSpec, job: JobSpec | None = None, services: Services | None = None) -> None:
         self.spec = reward
         self.checksum = ""
         """Checksum of the user's files as they were imported. "" for built-in rewards."""
@@ -70,7 +72,7 @@ class Verifier:
         self._thread.start()
         hidden = (*reward.header_variables, *(credentials.of_job(job) if job else ()))
         try:
-            asyncio.run_coroutine_threadsafe(self._open(hidden), self._loop).result()
+            asyncio.run_coroutine_threadsafe(self._open(hidden, services), self._loop).result()
         except BaseException:
             self.close()
             raise
@@ -98,7 +100,7 @@ class Verifier:
         return len(self._waiting)
 
     def submit(self, completion: str, answer: Any, context: Context = NO_CONTEXT) -> Future[Verdict]:
-        """Queue one completion. The future's result is always a verdict. Cancelling it frees the worker.
+        """Queue one completion. The future's result is a verdict, or an OutageError. Cancelling it frees the worker.
 
         The time limit starts when a worker begins, so a long queue does not cause timeouts.
 
@@ -118,8 +120,9 @@ class Verifier:
         futures = [self.submit(completion, answer) for completion, answer in pairs]
         return [future.result() for future in futures]
 
-    async def _open(self, hidden: Sequence[str]) -> None:
-        self._parts = {each.name: Part(self.spec, at, hidden) for at, each in enumerate(self.spec.resolved_parts)}
+    async def _open(self, hidden: Sequence[str], services: Services | None) -> None:
+        parts = enumerate(self.spec.resolved_parts)
+        self._parts = {each.name: Part(self.spec, at, hidden, services) for at, each in parts}
         abouts = [await part.about() for part in self._parts.values()]
         self.checksum = "-".join(about.checksum for about in abouts if about.checksum)
         self.needs_answer = any(about.needs_answer for about in abouts)

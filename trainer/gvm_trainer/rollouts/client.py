@@ -15,8 +15,8 @@ from typing import Protocol, Self
 
 import httpx
 
+from gvm_api.outages.errors import with_causes
 from gvm_api.wire import Waiting
-from gvm_trainer.causes import with_causes
 from gvm_trainer.readiness import wait_for
 from gvm_trainer.rollouts import generate_api, samples_api
 from gvm_trainer.rollouts.cache_room import CacheRoom

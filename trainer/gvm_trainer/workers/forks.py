@@ -42,7 +42,7 @@ class Forks:
         self, prepare: Callable[[Any], None], load: Load, argument: Any, *, size: int, **settings: Any
     ) -> None:
         self._prepare, self._load, self._argument, self._settings = prepare, load, argument, settings
-        self._places = asyncio.Semaphore(size)
+        self.size, self._places = size, asyncio.Semaphore(size)
         self._starting = asyncio.Lock()
         self._original: _Original | None = None
         self._all: set[Worker] = set()

@@ -16,6 +16,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from gvm_api.outages import as_transient
 from gvm_trainer.workers.credentials import redacted, secrets
 from gvm_trainer.workers.text import CallError, raised, took_longer
 
@@ -37,6 +38,8 @@ class Reply(NamedTuple):
     is_timeout: bool = False
     is_stuck: bool = False
     """Whether the call goes on in a thread, which only the end of the process can stop."""
+    transient: tuple[int, float] | None = None
+    """The fields of `CallError.transient`."""
 
 
 async def in_thread(function: Callable[..., Any], *arguments: Any) -> Any:
@@ -139,7 +142,9 @@ async def _serve_concurrently(connection: _Connection, handler: Callable[..., An
 
 
 def _failed(number: int, error: BaseException) -> Reply:
-    return Reply(number, failure=raised(error), is_timeout=isinstance(error, CallError) and error.is_timeout)
+    is_timeout = isinstance(error, CallError) and error.is_timeout
+    transient = error.transient if isinstance(error, CallError) else as_transient(error)
+    return Reply(number, failure=raised(error), is_timeout=is_timeout, transient=transient)
 
 
 def _notice_signals_in_threads() -> None:

@@ -1,5 +1,6 @@
 """What users' code says, as one line that is safe to show and to record."""
 
+from gvm_api.outages import Transient
 from gvm_trainer.workers.credentials import redacted, secrets
 
 _LONGEST = 300  # characters; an exception may quote a whole response
@@ -8,9 +9,11 @@ _LONGEST = 300  # characters; an exception may quote a whole response
 class CallError(Exception):
     """A call has no result. The message continues a sentence that starts with the name of what was called."""
 
-    def __init__(self, message: str, *, is_timeout: bool = False) -> None:
+    def __init__(self, message: str, *, is_timeout: bool = False, transient: Transient | None = None) -> None:
         super().__init__(message)
         self.is_timeout = is_timeout
+        self.transient = transient
+        """Set if a network or a server was the cause, so that another attempt may succeed."""
 
 
 def line(text: str) -> str:

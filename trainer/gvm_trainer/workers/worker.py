@@ -16,6 +16,7 @@ from typing import IO, Any, NamedTuple
 
 import psutil
 
+from gvm_api.outages import Transient
 from gvm_trainer.workers.credentials import redacted, secrets
 from gvm_trainer.workers.serve import SIZE_BYTES, Reply
 from gvm_trainer.workers.text import CallError, took_longer
@@ -105,7 +106,8 @@ class Worker:
         number = next(self._numbers)
         reply = await self._request(number, (number, arguments, seconds), seconds)
         if reply.failure:
-            raise CallError(reply.failure, is_timeout=reply.is_timeout)
+            transient = None if reply.transient is None else Transient(*reply.transient)
+            raise CallError(reply.failure, is_timeout=reply.is_timeout, transient=transient)
         return reply.result
 
     async def close(self) -> None:

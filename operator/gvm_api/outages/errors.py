@@ -1,0 +1,82 @@
+"""Recognises failures that may pass, in HTTP responses and in the exceptions of any client library."""
+
+import errno
+import math
+import re
+import socket
+import time
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from datetime import UTC
+from email.utils import parsedate_to_datetime
+from typing import Any, NamedTuple
+
+_STATUSES = (408, 425, 429, *range(500, 600))
+_ERRNOS = (errno.ENETUNREACH, errno.EHOSTUNREACH)
+_CLASSES = {"TimeoutException", "NetworkError", "RemoteProtocolError", "ConnectionError", "ClientConnectionError"}
+"""Base classes in httpx, requests and aiohttp, which need not be installed."""
+_RATE_LIMIT = re.compile(r"\br\s*=\s*0\s*;\s*t\s*=\s*([0-9]{1,9})")
+"""A RateLimit header that says that no request remains, and in how many seconds the quota is renewed."""
+
+
+class Transient(NamedTuple):
+    """A failure that may pass."""
+
+    status: int = 0
+    """HTTP status. 0 if there was no response."""
+    retry_after_seconds: float = 0.0
+    """How long the service asks its clients to wait."""
+
+    @property
+    def is_throttled(self) -> bool:
+        """Whether the service asks for fewer requests."""
+        return self.status == 429 or self.retry_after_seconds > 0
+
+
+def of_response(status: int, headers: Mapping[str, str]) -> Transient | None:
+    """None if the status means success, or that asking again would not help."""
+    if status not in _STATUSES:
+        return None
+    named = {name.lower(): value for name, value in headers.items()}
+    renewed = _RATE_LIMIT.search(named.get("ratelimit", ""))
+    return Transient(status, max(_retry_after(named.get("retry-after", "")), float(renewed[1]) if renewed else 0.0))
+
+
+def as_transient(error: BaseException) -> Transient | None:
+    """None unless the exception, or one that caused it, comes from a network or from a busy or failing server."""
+    causes = list(with_causes(error))
+    for each in causes:
+        response: Any = getattr(each, "response", None)
+        holder = each if response is None else response  # urllib and aiohttp have no separate response
+        status = getattr(holder, "status_code", None) or getattr(holder, "status", None)
+        if isinstance(status, int) and (found := of_response(status, getattr(holder, "headers", None) or {})):
+            return found
+    return Transient() if any(map(_is_of_network, causes)) else None
+
+
+def with_causes(error: BaseException) -> Iterator[BaseException]:
+    """The exception, what it was raised from or while handling, and so on, down to the first one."""
+    seen: set[int] = set()
+    each: BaseException | None = error
+    while each is not None and id(each) not in seen:
+        seen.add(id(each))
+        yield each
+        each = each.__cause__ or each.__context__
+
+
+def _is_of_network(error: BaseException) -> bool:
+    return (
+        isinstance(error, TimeoutError | socket.gaierror)
+        or (isinstance(error, OSError) and error.errno in _ERRNOS)
+        or any(kind.__name__ in _CLASSES for kind in type(error).__mro__)
+    )
+
+
+def _retry_after(value: str) -> float:
+    """Seconds, or a date (RFC 9110). Anything else is ignored."""
+    with suppress(ValueError):
+        return max(0.0, seconds) if math.isfinite(seconds := float(value)) else 0.0
+    with suppress(ValueError, OverflowError):
+        date = parsedate_to_datetime(value)
+        return max(0.0, date.replace(tzinfo=date.tzinfo or UTC).timestamp() - time.time())
+    return 0.0

@@ -1,0 +1,57 @@
+"""An episode whose tool meets an outage is played again, and one that misuses a tool counts as it is."""
+
+import asyncio
+from contextlib import AsyncExitStack
+
+import pytest
+from scripted_episodes import Scripted, call, prompt_of, spec_with, tokenizer_with
+from transformers.utils import get_json_schema
+from users_tools import Counter
+
+from gvm_api.outages import policy
+from gvm_trainer.environments.choice import open_environment
+from gvm_trainer.rewards.response_text import ResponseText
+from gvm_trainer.rewards.verifier import Verdict
+from gvm_trainer.workers.services import Services
+
+TOOLS = [get_json_schema(tool) for tool in (Counter().add, Counter().python)]
+REFUSED = "exec('raise ConnectionRefusedError(\"no server\")')"
+
+
+class Accepting:
+    async def score(self, *_):
+        return Verdict(reward=1.0, outcome="accepted")
+
+
+@pytest.mark.parametrize("place", ["tool", "reset"])
+def test_an_outage_never_reaches_the_policy_but_its_own_mistake_does(tmp_path, monkeypatch, place):
+    monkeypatch.setattr(policy, "_FIRST_PAUSE_SECONDS", 0.01)
+    down, troubles, tokenizer = tmp_path / "down", {}, tokenizer_with()
+    monkeypatch.setenv("DOWN", str(down))
+    needs_server = f"{REFUSED} if os.path.exists(os.environ['DOWN']) else "
+    spec = spec_with({"class": "users_tools:Counter", "concurrency": 2}, reward={"type": "environment"})
+
+    async def run():
+        async with AsyncExitStack() as stack:
+            services = Services(tmp_path, deadline_seconds=120, troubles=troubles)
+            text = ResponseText(tokenizer, spec.reward)
+            environment = (await open_environment(stack, spec, tokenizer, text, Accepting(), services)).environment
+
+            async def play(code=needs_server * (place == "tool") + "42"):
+                scripted = Scripted(tokenizer, [call("python", code=code), "Done."])
+                prompt = prompt_of(tokenizer, tools=TOOLS, on_reset=needs_server * (place == "reset") + "None")
+                rollout = await environment.rollout(prompt, scripted, seed=0)
+                return rollout.outcome, rollout.episode.messages[1]["content"], rollout.token_ids.tolist()
+
+            undisturbed = await play()
+            assert (await play(REFUSED))[:2] == ("accepted", "{'error': 'no server'}")
+            assert not troubles
+            down.touch()
+            waiting = asyncio.gather(play(), play(), play())
+            while not troubles and not waiting.done():
+                await asyncio.sleep(0.01)
+            assert troubles["EnvironmentWorking"].endswith("for it: it raised ConnectionRefusedError: no server")
+            down.unlink()
+            assert await waiting == [undisturbed] * 3
+
+    asyncio.run(run())

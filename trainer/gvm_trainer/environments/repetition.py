@@ -1,0 +1,108 @@
+"""Repeats an episode whose tool or agent met an outage, with the turns that the policy has already taken."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
+from typing import Generic, Protocol, TypeVar
+
+from gvm_trainer.environments.base import Generate
+from gvm_trainer.rollouts.messages import Completion
+from gvm_trainer.workers.services import Service, Services
+from gvm_trainer.workers.text import CallError
+
+
+class Played(Protocol):
+    """An episode that has ended."""
+
+    @property
+    def calls(self) -> Mapping[str, CallError | None]:
+        """See `Recorder.calls`."""
+        ...
+
+
+E = TypeVar("E", bound=Played)
+
+
+class Repeater:
+    """Plays at most `concurrency` episodes at a time, and none while a tool is down. Probes go before all that wait."""
+
+    def __init__(self, services: Services, *, concurrency: int) -> None:
+        self._services, self._concurrency, self._places = services, concurrency, asyncio.Semaphore(concurrency)
+        self._by_name: dict[str, Service] = {}
+
+    async def play(self, play: Callable[[Generate], Awaitable[E]], generate: Generate) -> E:
+        """An episode in which nothing has failed because of an outage.
+
+        Raises:
+            OutageError: an outage has lasted until the deadline.
+        """
+        async with self._places:
+            for service in list(self._by_name.values()):
+                await service.until_available()
+            episode, examined = _Episode(play, generate), set[str]()
+            try:
+                played = await episode.play()
+                while name := next((name for name, e in played.calls.items() if e and name not in examined), None):
+                    examined.add(name)
+                    played = await self._repeat(episode, name, played.calls[name])
+            finally:
+                episode.turns.close()
+        for name, error in played.calls.items():
+            if error is None:
+                self._service(name).worked(partial(episode.play_with, name))
+        return played
+
+    async def close(self) -> None:
+        """End the probes."""
+        await asyncio.gather(*(service.close() for service in self._by_name.values()))
+
+    async def _repeat(self, episode: "_Episode[E]", name: str, failure: CallError | None) -> E:
+        try:
+            return await self._service(name).call(partial(episode.play_with, name), retries=1, failure=failure)
+        except CallError:  # the episode itself is at fault, and counts as it is
+            return episode.latest
+
+    def _service(self, name: str) -> Service:
+        if name not in self._by_name:
+            self._by_name[name] = self._services.tool(name, concurrency=self._concurrency)
+        return self._by_name[name]
+
+
+class _Episode(Generic[E]):
+    latest: E
+
+    def __init__(self, play: Callable[[Generate], Awaitable[E]], generate: Generate) -> None:
+        self._play, self.turns = play, _KeptTurns(generate)
+
+    async def play(self) -> E:
+        self.latest = await self._play(self.turns)
+        return self.latest
+
+    async def play_with(self, name: str) -> E:
+        """Raises the failure of this tool, if it has one."""
+        played = await self.play()
+        if error := played.calls.get(name):
+            raise error
+        return played
+
+
+class _KeptTurns:
+    """A `Generate` that draws each turn once. After `close`, it gives the old turns whatever the tools have said."""
+
+    def __init__(self, generate: Generate) -> None:
+        self._generate: Generate | None = generate
+        self.max_tokens = generate.max_tokens
+        self._by_seed: dict[int, tuple[int, Completion]] = {}
+
+    async def __call__(self, token_ids: tuple[int, ...], seed: int, max_tokens: int | None = None) -> Completion:
+        request, kept = hash((token_ids, max_tokens)), self._by_seed.get(seed)
+        if kept is not None and (kept[0] == request or self._generate is None):
+            return kept[1]
+        if self._generate is None:
+            raise CallError("asked for a turn that the episode did not have before")
+        completion = await self._generate(token_ids, seed, max_tokens)
+        self._by_seed[seed] = (request, completion)
+        return completion
+
+    def close(self) -> None:
+        self._generate = None
