@@ -1,7 +1,6 @@
 """Makes the folder of `spec.code` available to a process, on a single machine and in a pod alike."""
 
 import os
-import sys
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -31,7 +30,7 @@ def code_folder(job: GVMTrainingJob) -> Path | None:
 
 
 def with_code(job: GVMTrainingJob) -> GVMTrainingJob:
-    """Let this process and those that it starts import the user's modules.
+    """Let this process's workers import the user's modules. It cannot itself, so none of them runs with its keys.
 
     Returns:
         The job, whose data sets and logs in `code.path` have the paths at which a pod finds them.
@@ -42,10 +41,7 @@ def with_code(job: GVMTrainingJob) -> GVMTrainingJob:
     spec, folder = job.spec, code_folder(job)
     if spec.code is None or folder is None:
         return job
-    if str(folder) not in sys.path:
-        sys.path.insert(0, str(folder))
-    others = [each for each in os.environ.get("PYTHONPATH", "").split(os.pathsep) if each not in ("", str(folder))]
-    os.environ["PYTHONPATH"] = os.pathsep.join([str(folder), *others])
+    os.environ[env.WORKER_PATH] = str(folder)
     if not os.environ.get(env.CODE_DIR):
         return job
     written = Path(os.path.normpath(spec.code.path))

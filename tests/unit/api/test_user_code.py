@@ -1,6 +1,6 @@
 """One job file finds the user's modules and data in a folder, and in the mount that replaces it in a pod."""
 
-import importlib
+import importlib.util
 import os
 import sys
 
@@ -10,6 +10,7 @@ from job_cases import job_with
 from gvm_api import env
 from gvm_api.load import validate_job
 from gvm_api.user_code import with_code
+from gvm_trainer.workers.imports import resolve
 
 
 @pytest.fixture(autouse=True)
@@ -17,6 +18,7 @@ def _in_a_project(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(sys, "path", [*sys.path])
     monkeypatch.setenv("PYTHONPATH", "/theirs")
+    monkeypatch.setenv(env.WORKER_PATH, "")
     for folder in ("task", "mount"):
         (tmp_path / folder).mkdir()
         for name in ("own_rewards.py", "train.jsonl"):
@@ -30,10 +32,13 @@ def job(code, data="task/train.jsonl"):
     return validate_job(job_with({"spec/code": code, "spec/dataset/path": data, "spec/evaluation/datasets": held_out}))
 
 
-def test_on_one_machine_the_folder_is_used(tmp_path):
+def test_on_one_machine_the_folder_is_used_but_only_by_workers(tmp_path):
     given = job({"path": "task", "configMap": "ignored"})
     assert with_code(with_code(given)) == given
-    assert importlib.import_module("own_rewards").__file__ == str(tmp_path / "task/own_rewards.py")
+    assert importlib.util.find_spec("own_rewards") is None
+    assert os.environ["PYTHONPATH"] == "/theirs"
+    (tmp_path / "task/own_rewards.py").write_text("def where(): return __file__")
+    assert resolve("own_rewards:where", field="reward")() == str(tmp_path / "task/own_rewards.py")  # as a worker does
     assert os.environ["PYTHONPATH"] == f"{tmp_path}/task:/theirs"
 
 
@@ -56,7 +61,7 @@ def test_in_a_pod_the_mount_takes_its_place(tmp_path, monkeypatch, path, data, i
     spec = with_code(job({"path": path, "configMap": "task"}, data)).spec
     expected = str(tmp_path / "mount/train.jsonl") if is_mounted else data
     assert (spec.dataset.path, spec.evaluation.datasets[0].path) == (expected, expected)
-    assert importlib.import_module("own_rewards").__file__ == str(tmp_path / "mount/own_rewards.py")
+    assert os.environ[env.WORKER_PATH] == str(tmp_path / "mount")
 
 
 @pytest.mark.parametrize("path", ["tsak", "task/own_rewards.py"])

@@ -1,15 +1,19 @@
-"""Keeps credentials out of users' code, and out of what it says."""
+"""Keeps credentials and the addresses of the job's servers out of users' code, and out of what it says."""
 
 import os
 import re
 from collections.abc import Collection, Iterable
+from functools import cache
+
+import psutil
 
 from gvm_api import env
 from gvm_api.spec import JobSpec
-from gvm_api.spec.mirror import is_credential
+from gvm_api.spec.mirror import SECRETS, is_credential
 
 _ALWAYS = (
-    env.ALLOCATOR_TOKEN,
+    *(env.ALLOCATOR_TOKEN, env.ALLOCATOR_URL, env.ROLLOUT_URLS),
+    *(env.WEIGHTS_HOST, env.WEIGHTS_PORT, env.RENDEZVOUS_HOST, env.RENDEZVOUS_PORT),
     *(f"WANDB_{name}" for name in ("API_KEY", "IDENTITY_TOKEN_FILE")),
     *(f"MLFLOW_TRACKING_{name}" for name in ("TOKEN", "USERNAME", "PASSWORD", "URI")),
 )
@@ -25,13 +29,25 @@ def of_job(spec: JobSpec) -> tuple[str, ...]:
 
 
 def environment(hidden: Collection[str] = ()) -> dict[str, str]:
-    """This process's variables, without the job's token, the trackers' keys and those in `hidden`."""
+    """This process's variables, without the job's token and addresses, the trackers' keys and those in `hidden`."""
     return {name: value for name, value in os.environ.items() if name not in (*_ALWAYS, *hidden)}
 
 
-def secrets() -> list[str]:
-    """The values of the variables that are named like keys."""
-    return [v for name, v in os.environ.items() if _SECRET_NAME.search(name) and len(v.strip()) >= _SHORTEST_SECRET]
+def secrets(also: Collection[str] = ()) -> dict[str, str]:
+    """The name for each value of the variables that are named like keys, or are in `also`.
+
+    That includes variables which this process has removed since it started, because /proc still shows them.
+    """
+    return {
+        value.strip(): name
+        for name, value in (*_at_start().items(), *os.environ.items())
+        if (_SECRET_NAME.search(name) or name in SECRETS or name in also) and len(value.strip()) >= _SHORTEST_SECRET
+    }
+
+
+@cache
+def _at_start() -> dict[str, str]:
+    return dict(psutil.Process().environ())
 
 
 def redacted(text: str, values: Iterable[str]) -> str:

@@ -1,11 +1,13 @@
 """Imports what a job names as "package.module:name"."""
 
 import importlib
+import os
 import sys
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from gvm_api import env
 from gvm_trainer.checksums import sha256
 
 _INSTALLED = "site-packages"
@@ -21,6 +23,7 @@ def resolve(path: str, *, field: str) -> Callable[..., Any]:
     module_name, _, name = path.partition(":")
     if not module_name or not name:
         raise ValueError(f"{field}: {path!r} is not a function's name; {_FIX}")
+    _add_code_folder()
     try:
         found = getattr(importlib.import_module(module_name), name, None)  # a lazy module imports only now
     except (Exception, SystemExit) as error:  # importing a user's module may raise anything
@@ -34,6 +37,13 @@ def resolve(path: str, *, field: str) -> Callable[..., Any]:
 def checksum(path: str) -> str:
     """Reads the user's files, which may be edited while a run is stopped. Call it after `resolve`."""
     return "-".join(sha256(file) for file in _own_files(path.partition(":")[0]))
+
+
+def _add_code_folder() -> None:
+    """For this process, and for those that the user's code starts."""
+    if (folder := os.environ.get(env.WORKER_PATH)) and sys.path[0] != folder:
+        sys.path.insert(0, folder)
+        os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [folder, os.environ.get("PYTHONPATH")]))
 
 
 def _own_files(module_name: str) -> list[Path]:

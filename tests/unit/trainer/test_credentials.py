@@ -1,0 +1,23 @@
+"""What workers do not get, and what the learner masks."""
+
+import os
+import subprocess
+import sys
+
+from gvm_api import env
+from gvm_trainer.workers import credentials
+
+
+def test_workers_get_no_address_of_the_job(monkeypatch):
+    for name in (env.ROLLOUT_URLS, env.ALLOCATOR_URL, env.WEIGHTS_HOST, env.RENDEZVOUS_HOST, "SEARCH_URL"):
+        monkeypatch.setenv(name, "an-address")
+    assert [name for name, value in credentials.environment().items() if value == "an-address"] == ["SEARCH_URL"]
+
+
+def test_a_key_is_masked_after_the_learner_has_removed_its_variable():
+    code = (
+        "import os; del os.environ['AWS_SECRET_ACCESS_KEY']; from gvm_trainer.workers.credentials import *; "
+        "print(redacted('is made-up-key', secrets()))"
+    )
+    variables = os.environ | {"AWS_SECRET_ACCESS_KEY": "made-up-key"}
+    assert subprocess.check_output([sys.executable, "-c", code], env=variables, text=True) == "is ***\n"
