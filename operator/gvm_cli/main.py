@@ -29,7 +29,7 @@ COMMANDS = {
     "status": ("jobs.status:status", "Show the jobs of a cluster."),
     "page": ("jobs.live_page:page", "Open a job's live page from a cluster."),
     "report": ("report.command:report", "Write a report of a run."),
-    "compare": ("compare.command:compare", "Compare runs at equal numbers of tokens."),
+    "compare": ("compare.command:compare", "Compare runs at equal cost."),
     "samples": ("samples.command:samples", "Print samples of a run."),
     "simulate": ("simulation.command:simulate", "Simulate a sampling budget in seconds."),
     "allocate": ("allocate:allocate", "Divide a sampling budget among prompts."),

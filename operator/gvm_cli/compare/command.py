@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from gvm_cli.compare.comparability import DEFAULT_TOKEN_TOLERANCE, caveats, check_comparable
+from gvm_cli.compare.comparability import DEFAULT_TOKEN_TOLERANCE, caveats, check_comparable, sweep_remarks
 from gvm_cli.compare.costs import CostName
 from gvm_cli.compare.groups import Group, read_groups
 from gvm_cli.files import check_page_name, replace_file
@@ -29,7 +29,7 @@ def compare(
     ] = Path("compare.html"),
     baseline: Annotated[
         str | None,
-        typer.Option(help="Policy or label to compare with. Default: uniform if there is one, otherwise the first."),
+        typer.Option(help="Name of the group to compare with. Default: uniform if there is one, otherwise the first."),
     ] = None,
     token_tolerance: Annotated[
         float, typer.Option(min=0.0, help="How much groups may differ in generated tokens, e.g. 0.1 for 10%.")
@@ -51,16 +51,18 @@ def compare(
 ) -> None:
     """Compare runs at equal cost.
 
-    Runs are grouped by allocation policy, or by labels that you choose. Prints a
-    table with 95% intervals over seeds, a verdict, and the saving by each of the
-    three costs. Writes a page and PNG files with accuracy by cost, samples,
-    iterations and wall time.
+    Runs are grouped by the settings in which they differ, or by labels that you
+    choose, and the seeds of a group are averaged. Prints each group's accuracy with
+    its 95% interval, a verdict, and how the costs compare. Writes a page and PNG
+    files with accuracy by cost, samples, iterations and wall time.
 
-    Runs that are not comparable are rejected, with one line per difference: model,
-    data, reward, algorithm, learning rate, KL penalty, budget per iteration,
-    optimiser steps, or generated tokens (--token-tolerance). The same budget may be
-    spread over different numbers of prompts. Use the same seeds in every group: at
-    least three, or five to quote how many times fewer tokens a group needs.
+    A sweep may vary anything but the reward and the evaluation sets. Runs with
+    different allocation policies must agree in all else: model, data, algorithm,
+    optimiser, budget per iteration and generated tokens (--token-tolerance). Use
+    the same seeds in every group: at least three, or five to quote how many times
+    fewer tokens a group needs.
+
+    Example: gvm compare runs/lr-*
 
     Example: gvm compare runs/uniform-* runs/gvm-* -o compare.html
 
@@ -74,7 +76,7 @@ def compare(
         _write(groups, output, baseline, cost, caveats(groups))
     else:
         check_comparable(groups, token_tolerance)
-        _write(groups, output, baseline, cost, [])
+        _write(groups, output, baseline, cost, sweep_remarks(groups))
 
 
 def _write(

@@ -1,15 +1,16 @@
-"""Whether runs are comparable: they may differ only in allocation, seed, length and machines. Pure.
+"""Whether runs are comparable. Pure.
 
-Most wrong conclusions come from a baseline with fewer updates, another learning rate or fewer tokens. These are
-therefore compared as recorded, not only as configured. The number of prompts that share the budget, replay and the
-baseline belong to the allocation; the budget of an iteration does not, unless the runs generated equally many tokens
-anyway.
+A sweep may vary any setting but the definition of accuracy. Allocation policies are held to more, because most wrong
+conclusions about them come from a baseline with fewer updates, another learning rate or fewer tokens. These are
+therefore compared as recorded, not only as configured. Budgets may differ if the runs generated equally many tokens.
 """
 
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
+from gvm_cli.compare import settings
 from gvm_cli.compare.differences import (
+    evaluation_difference,
     last_shared,
     recorded_differences,
     step_differences,
@@ -19,46 +20,11 @@ from gvm_cli.compare.differences import (
 )
 from gvm_cli.compare.groups import Group
 from gvm_cli.records.run import Run
-from gvm_cli.records.run_directory import OF_WORKERS, by_path, is_among
 
 DEFAULT_TOKEN_TOLERANCE = 0.1
 _BUDGET_TOLERANCE = 0.01
 """Tolerance for budgets, because the number of prompts that makes them equal has to be whole."""
 
-_MUST_MATCH = (
-    "model.",
-    "dataset.",
-    "reward.",
-    "environment.",
-    "algorithm.",
-    "evaluation.datasets",
-    "learner.learningRate",
-    "learner.warmupSteps",
-    "learner.learningRateSchedule",
-    "learner.weightDecay",
-    "learner.adamBetas",
-    "learner.adamEpsilon",
-    "learner.maxGradNorm",
-    "learner.deepspeed",
-    "rollout.maxResponseTokens",
-    "rollout.temperature",
-    "rollout.stop",
-    "rollout.engineArgs",
-)
-_MAY_DIFFER = (
-    "algorithm.seed",
-    "algorithm.maxIterations",
-    "algorithm.promptsPerIteration",
-    "algorithm.replay.",
-    "algorithm.baseline",
-    *OF_WORKERS,
-    # How a server uses its machine does not affect the samples.
-    "rollout.engineArgs.gpu-memory-utilization",
-    "rollout.engineArgs.tensor-parallel-size",
-    "rollout.engineArgs.max-num-seqs",
-    "rollout.engineArgs.max-num-batched-tokens",
-)
-_ALLOCATION = ("allocation.", "algorithm.promptsPerIteration", "algorithm.replay.", "algorithm.baseline")
 _FIXES = {
     "learner.learningRate": "a higher learning rate is not a better allocation; repeat one run with the other's",
     "algorithm.updatesPerIteration": "more updates are not a better allocation; repeat one run with the other's value",
@@ -67,6 +33,9 @@ _FIXES = {
     "model.revision": "the initial models differ; repeat one run with the other's model",
 }
 _FIX = "runs with different values are not comparable; repeat one run with the other's value"
+_ANYWAY = "to compare these runs anyway, add --allow-differences"
+
+_Read = Callable[[Run], settings.Settings]
 
 
 def check_comparable(groups: Sequence[Group], token_tolerance: float = DEFAULT_TOKEN_TOLERANCE) -> None:
@@ -77,14 +46,60 @@ def check_comparable(groups: Sequence[Group], token_tolerance: float = DEFAULT_T
         token_tolerance: largest relative difference in generated tokens at the last common iteration.
     """
     runs = _at_least_two(groups)
-    problems = _configured_differences(groups, runs)
-    problems += [problem for group in groups for problem in _within(group)]
-    if not problems:  # otherwise they explain what was recorded
-        problems += [problem for run in runs[1:] for problem in recorded_differences(runs[0], run, last_shared(runs))]
-        problems += step_differences(runs, last_shared(runs))
-        problems += token_differences(groups, token_tolerance)
+    _check_averaged(groups)
+    cells = _by_training(groups)
+    if not any(_policies(cell) == _policies(groups) for cell in cells):  # a policy's effect is mixed with another
+        problems = _configured_differences(groups, runs)
+    else:
+        problems = list(_job_differences(runs[0], runs[1:], settings.scoring))
+        is_sweep = _is_sweep(groups)
+        for cell in (cell for cell in cells if len(_policies(cell)) > 1 or not is_sweep):
+            problems += _unfair(cell, token_tolerance)
     if problems:
-        raise ValueError("\n".join(dict.fromkeys(problems)))
+        raise ValueError("\n".join([*dict.fromkeys(problems), _ANYWAY]))
+
+
+def sweep_remarks(groups: Sequence[Group]) -> list[str]:
+    """What a reader of a sweep cannot tell from the groups' names: further settings, and uneven evaluations."""
+    if not _is_sweep(groups):
+        return []
+    first, *others = firsts = [group.runs[0] for group in groups]
+    each = [(settings.training if len(_policies(groups)) > 1 else settings.experiment)(run) for run in firsts]
+    found = [
+        f"The groups differ in spec.{key}: "
+        + ", ".join(f"{settings.value_text(own.get(key))} in {g.label}" for g, own in zip(groups, each, strict=True))
+        for key in settings.differing(each)
+        if not all(f"{key.rpartition('.')[2]}=" in group.label for group in groups)
+    ]
+    uneven = [text for run in others for text in evaluation_difference(first, run, last_shared(firsts))]
+    return [f"{text}." for text in found] + _as_caveats(uneven)
+
+
+def _is_sweep(groups: Sequence[Group]) -> bool:
+    """Whether some groups have the same policy, and other settings."""
+    return len({settings.identity(settings.all_but_seed(group.runs[0])) for group in groups}) > len(_policies(groups))
+
+
+def _policies(groups: Sequence[Group]) -> set[str]:
+    return {group.runs[0].job.spec.allocation.policy for group in groups}
+
+
+def _by_training(groups: Sequence[Group]) -> list[list[Group]]:
+    """Groups that differ at most in their allocation."""
+    cells: dict[str, list[Group]] = {}
+    for group in groups:
+        cells.setdefault(settings.identity(settings.training(group.runs[0])), []).append(group)
+    return list(cells.values())
+
+
+def _unfair(groups: Sequence[Group], token_tolerance: float) -> list[str]:
+    """Differences in budget, or else in what was recorded, which those would explain."""
+    runs = [run for group in groups for run in group.runs]
+    return _configured_differences(groups, runs) or [
+        *(problem for run in runs[1:] for problem in recorded_differences(runs[0], run, last_shared(runs))),
+        *step_differences(runs, last_shared(runs)),
+        *token_differences(groups, token_tolerance),
+    ]
 
 
 def caveats(groups: Sequence[Group]) -> list[str]:
@@ -94,14 +109,15 @@ def caveats(groups: Sequence[Group]) -> list[str]:
         ValueError: there is only one run, or the runs of a group cannot be averaged.
     """
     _at_least_two(groups)
-    mixed = [problem for group in groups for problem in _job_differences(group.runs[0], group.runs[1:])]
-    mixed += [problem for group in groups for problem in _within(group)]
-    if mixed:
-        raise ValueError("\n".join(dict.fromkeys(mixed)))
+    _check_averaged(groups)
     first, *others = firsts = [group.runs[0] for group in groups]
     found = _configured_differences(groups, firsts)
     found += [each for run in others for each in recorded_differences(first, run, last_shared(firsts))]
     found += step_differences(firsts, last_shared(firsts))
+    return _as_caveats(found)
+
+
+def _as_caveats(found: Sequence[str]) -> list[str]:
     return [f"Not like for like: {each.partition('; ')[0]}." for each in found]  # without the advice
 
 
@@ -115,17 +131,17 @@ def _at_least_two(groups: Sequence[Group]) -> list[Run]:
 
 
 def _configured_differences(groups: Sequence[Group], runs: Sequence[Run]) -> list[str]:
-    found = list(_job_differences(runs[0], runs[1:]))
+    found = list(_job_differences(runs[0], runs[1:], settings.training))
     if math.isnan(token_means(groups)[0]) or token_excess(groups) > DEFAULT_TOKEN_TOLERANCE:
         found += _budget_differences(runs[0], runs[1:])
     return found
 
 
-def _job_differences(first: Run, others: Sequence[Run]) -> Iterator[str]:
+def _job_differences(first: Run, others: Sequence[Run], read: _Read) -> Iterator[str]:
     """One line per field and value that differs from the first run's."""
     found: dict[tuple[str, str, str], list[str]] = {}
     for run in others:
-        for key, left, right in _differing(first, run, _MUST_MATCH, _MAY_DIFFER):
+        for key, left, right in _differing(first, run, read):
             found.setdefault((key, repr(left), repr(right)), []).append(str(run.directory))
     for (key, left, right), directories in found.items():
         there = ", ".join(directories)
@@ -166,27 +182,28 @@ def _as_product(run: Run) -> str:
     return f"promptsPerIteration {run.job.spec.algorithm.prompts_per_iteration} × {unit}PerPrompt {each:g}"
 
 
+def _check_averaged(groups: Sequence[Group]) -> None:
+    """Raise ValueError unless the runs of each group have the same settings and different seeds."""
+    if problems := [problem for group in groups for problem in _within(group)]:
+        raise ValueError("\n".join(dict.fromkeys(problems)))
+
+
 def _within(group: Group) -> Iterator[str]:
-    """Check that runs to be averaged have the same allocation and different seeds."""
     taken: dict[int, Run] = {}
     for run, seed in zip(group.runs, group.seeds, strict=True):
         first, other = group.runs[0], taken.setdefault(seed, run)
-        for key, left, right in _differing(first, run, _ALLOCATION, ()):
+        for key, left, right in _differing(first, run, settings.experiment):
             yield (
                 f"spec.{key}: {left!r} in {first.directory} but {right!r} in {run.directory}; runs of {group.label} "
-                f"are averaged, so put one into its own group: LABEL={run.directory}"
+                f"are averaged, so leave out the label, or give one its own: LABEL={run.directory}"
             )
         if other is not run:
             yield (
                 f"spec.algorithm.seed: {other.directory} and {run.directory} are both in group {group.label} and have "
-                f"seed {seed}; use a different seed for each run"
+                f"seed {seed}; use a different seed for each run, or give one a label: LABEL={run.directory}"
             )
 
 
-def _differing(
-    a: Run, b: Run, prefixes: tuple[str, ...], exempt: tuple[str, ...]
-) -> Iterator[tuple[str, object, object]]:
-    left, right = (by_path(run.job.spec.model_dump(mode="json", by_alias=True)) for run in (a, b))
-    for key in sorted(left.keys() | right.keys()):
-        if key.startswith(prefixes) and not is_among(key, exempt) and left.get(key) != right.get(key):
-            yield key, left.get(key), right.get(key)
+def _differing(a: Run, b: Run, read: _Read) -> list[tuple[str, object, object]]:
+    left, right = read(a), read(b)
+    return [(key, left.get(key), right.get(key)) for key in settings.differing([left, right])]

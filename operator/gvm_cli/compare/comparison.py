@@ -122,7 +122,8 @@ def compare_groups(groups: Sequence[Group], baseline: str | None = None, cost: C
         )
         for group, curves in zip(groups, by_cost.curves, strict=True)
     ]
-    base = sides[labels.index(baseline or ("uniform" if "uniform" in labels else labels[0]))]
+    uniform = sorted((label for label in labels if label.split()[0] == "uniform"), key=lambda label: label != "uniform")
+    base = sides[labels.index(baseline or [*uniform, *labels][0])]
     return Comparison(
         evaluation_set=name,
         baseline=base.group.label,

@@ -17,8 +17,7 @@ chance."""
 def recorded_differences(a: Run, b: Run, last: int | None) -> Iterator[str]:
     """Differences in learning rates, and in evaluations up to the last common iteration."""
     yield from _rate_difference(a, b)
-    if last is not None:
-        yield from _evaluation_difference(a, b, last)
+    yield from evaluation_difference(a, b, last)
 
 
 def step_differences(runs: Sequence[Run], last: int | None) -> Iterator[str]:
@@ -114,8 +113,10 @@ def _rate_difference(a: Run, b: Run) -> Iterator[str]:
             return
 
 
-def _evaluation_difference(a: Run, b: Run, last: int) -> Iterator[str]:
+def evaluation_difference(a: Run, b: Run, last: int | None) -> Iterator[str]:
     """Compares how often runs were evaluated, because a curve with more evaluations has a higher maximum."""
+    if last is None:
+        return
     ends = {run.lines[-1].iteration for run in (a, b)}  # the last iteration is always evaluated
     at = [[i for line in run.evaluated if (i := line.iteration) <= last and i not in ends] for run in (a, b)]
     if at[0] != at[1]:

@@ -1,11 +1,12 @@
-"""Groups the runs from the command line by policy or label."""
+"""Groups the runs from the command line by their label, or by the settings in which they differ."""
 
 import glob
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from gvm_cli.compare import settings
 from gvm_cli.records.location import located
 from gvm_cli.records.run import Run, read_run
 
@@ -14,7 +15,7 @@ _LABEL = re.compile(r"[A-Za-z0-9][A-Za-z0-9 ._+:-]{0,39}")
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Group:
-    """Runs to be averaged, with the same policy or label."""
+    """Runs to be averaged, with the same settings or label."""
 
     label: str
     runs: tuple[Run, ...]
@@ -33,19 +34,34 @@ class Group:
 def read_groups(given: Sequence[str], namespace: str | None = None) -> tuple[Group, ...]:
     """Group the runs named on the command line, in that order. Each argument is RUN_DIR or LABEL=RUN_DIR.
 
-    Runs without a label are grouped by allocation policy. Files are ignored, because a shell's pattern can match a job
+    Runs without a label are grouped by their settings. Files are ignored, because a shell's pattern can match a job
     file next to a run. Patterns after a label are resolved here, because the shell does not do that. With a
     namespace, the names of its jobs take the place of directories.
 
     Raises:
         ValueError: a label is invalid, or a run does not exist.
     """
+    read = [_read_directories(text) if namespace is None else _read_job(text, namespace) for text in given]
+    named = iter(_names([run for label, runs in read if not label for run in runs]))
     members: dict[str, list[Run]] = {}
-    for text in given:
-        label, runs = _read_directories(text) if namespace is None else _read_job(text, namespace)
+    for label, runs in read:
         for run in runs:
-            members.setdefault(label or run.job.spec.allocation.policy, []).append(run)
+            members.setdefault(label or next(named), []).append(run)
     return tuple(Group(label=label, runs=tuple(runs)) for label, runs in members.items())
+
+
+def _names(runs: Sequence[Run]) -> list[str]:
+    """The name of each run's group. Length and machines only count if runs would otherwise share a seed."""
+    found = _names_by(settings.experiment, runs)
+    seeds = {(name, run.job.spec.algorithm.seed) for name, run in zip(found, runs, strict=True)}
+    return found if len(seeds) == len(runs) else _names_by(settings.all_but_seed, runs)
+
+
+def _names_by(read: Callable[[Run], settings.Settings], runs: Sequence[Run]) -> list[str]:
+    each = [read(run) for run in runs]
+    distinct = {settings.identity(own): own for own in each}
+    names = dict(zip(distinct, settings.names(list(distinct.values())), strict=True))
+    return [names[settings.identity(own)] for own in each]
 
 
 def _read_directories(text: str) -> tuple[str, list[Run]]:

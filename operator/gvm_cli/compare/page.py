@@ -64,11 +64,17 @@ def render(
 ) -> str:
     """The comparison as HTML."""
     labels = " and ".join(group.label for group in groups) if len(groups) < 3 else f"{len(groups)} groups"
-    spec = groups[0].runs[0].job.spec
-    about = f"accuracy on {comparison.evaluation_set} · model {spec.model.path} · data {spec.dataset.paths}"
+    specs = [group.runs[0].job.spec for group in groups]
+    facts = {
+        "accuracy on": [comparison.evaluation_set],
+        "model": [spec.model.path for spec in specs],
+        "data": [spec.dataset.paths for spec in specs],
+        "algorithm": [spec.algorithm.name for spec in specs],
+    }
+    about = " · ".join(f"{name} {', '.join(dict.fromkeys(values))}" for name, values in facts.items())
     return page(
         f"Comparison of {labels}",
-        paragraph(f"{about} · algorithm {spec.algorithm.name}", kind="muted"),
+        paragraph(about, kind="muted"),
         *(paragraph(text, kind="lead") for text in verdicts(comparison)),
         *(paragraph(note, kind="remark") for note in notes),
         section(

@@ -43,7 +43,8 @@ METHOD = (
     ),
     (
         "what had to match",
-        "Model, data, reward, algorithm, KL penalty, number of updates, learning rate as set and as recorded at equal "
+        "In a sweep, the reward and the evaluation sets. Between allocation policies also "
+        "model, data, algorithm, KL penalty, number of updates, learning rate as set and as recorded at equal "
         "steps, learner.deepspeed, rollout.engineArgs, evaluation sets and iterations; optimiser steps taken within 5% "
         "(an update without a gradient is skipped), and generated tokens within --token-tolerance. The budget too, "
         "unless generated tokens agree within 10%. With --allow-differences, exceptions are listed at the top.",
@@ -66,7 +67,8 @@ def remarks(groups: Sequence[Group], token_tolerance: float) -> list[str]:
         )
     found += [remark] if (remark := steps_remark(groups)) else []
     baselines = {group.label: group.runs[0].job.spec.algorithm.baseline for group in groups}
-    if len(set(baselines.values())) > 1:
+    policies = {group.runs[0].job.spec.allocation.policy for group in groups}
+    if len(set(baselines.values())) > 1 and len(policies) > 1:
         named = ", ".join(f"{label} {baseline}" for label, baseline in baselines.items())
         found.append(f"The estimators differ too (spec.algorithm.baseline: {named}), so not all is due to allocation.")
     first, *others = dict.fromkeys(name for group in groups for run in group.runs for name in run.evaluation_sets)
@@ -215,6 +217,7 @@ def _ratio(result: Result) -> str:
     if math.isinf(ratio.estimate):
         return "from the start"
     text = f"{ratio.estimate:.2f}x" if ratio.estimate > 0 else "none"
+    text += ", a loss" if 0 < round(ratio.estimate, 2) < 1 else ""
     if math.isnan(ratio.low) or ratio.high == 0:
         return text
     text += f" ({bounds(ratio.low, ratio.high)})"

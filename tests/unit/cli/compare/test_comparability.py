@@ -9,7 +9,7 @@ import yaml
 from cluster_in_memory import new_job
 
 from gvm_api.status import JobStatus
-from gvm_cli.compare.comparability import caveats, check_comparable
+from gvm_cli.compare.comparability import caveats, check_comparable, sweep_remarks
 from gvm_cli.compare.differences import steps_remark, token_excess, token_means
 from gvm_cli.compare.groups import Group, read_groups
 from gvm_cli.compare.tables import remarks
@@ -57,7 +57,7 @@ def problems(*given: Path | str, **options: float) -> list[str]:
     try:
         check_comparable(read_groups(list(map(str, given))), **options)
     except ValueError as error:
-        return str(error).splitlines()
+        return [line for line in str(error).splitlines() if not line.endswith("add --allow-differences")]
     return []
 
 
@@ -137,7 +137,7 @@ def test_unequal_budgets_of_an_iteration_are_refused(tmp_path: Path) -> None:
 
 def test_a_budget_of_tokens_is_held_against_another_and_against_samples_by_what_was_recorded(tmp_path: Path) -> None:
     a = write_run(tmp_path / "a", allocation={"tokensPerPrompt": 40})
-    b = write_run(tmp_path / "b", tokens=2000, allocation={"tokensPerPrompt": 20})
+    b = write_run(tmp_path / "b", policy="uniform", tokens=2000, allocation={"tokensPerPrompt": 20})
     (problem,) = [text for text in problems(a, f"b={b}") if text.startswith("spec.allocation:")]
     assert "40,960 tokens per iteration" in problem
     u = write_run(tmp_path / "u", policy="uniform")
@@ -149,12 +149,12 @@ def test_a_budget_of_tokens_is_held_against_another_and_against_samples_by_what_
 def test_runs_that_are_averaged_consider_as_many_prompts(tmp_path: Path) -> None:
     a = write_run(tmp_path / "a", algorithm={"promptsPerIteration": 512}, allocation={"samplesPerPrompt": 1})
     b = write_run(tmp_path / "b", seed=1, **WIDE)
-    found = problems(a, b)
+    found = problems(f"one={a}", f"one={b}")
     assert [text.split(":")[0] for text in found] == [
         "spec.algorithm.promptsPerIteration",
         "spec.allocation.samplesPerPrompt",
     ]
-    assert not problems(a, f"wide={b}")
+    assert not problems(a, b)
 
 
 def test_every_difference_has_a_line(tmp_path: Path) -> None:
@@ -265,14 +265,14 @@ def test_tokens_are_held_against_each_other_where_the_shortest_run_ends(tmp_path
 def test_runs_of_one_group_have_one_allocation_and_seeds_of_their_own(tmp_path: Path) -> None:
     a = write_run(tmp_path / "a")
     b = write_run(tmp_path / "b", seed=1, allocation={"exploration": 0.2})
-    (problem,) = problems(a, b)
+    (problem,) = problems(f"gvm={a}", f"gvm={b}")
     assert problem == (
-        f"spec.allocation.exploration: 0.1 in {a} but 0.2 in {b}; runs of gvm are averaged, so put one into its "
-        f"own group: LABEL={b}"
+        f"spec.allocation.exploration: 0.1 in {a} but 0.2 in {b}; runs of gvm are averaged, so leave out the "
+        f"label, or give one its own: LABEL={b}"
     )
     assert not problems(a, f"two={b}")
     (problem,) = problems(a, write_run(tmp_path / "c"))
-    assert problem.endswith("are both in group gvm and have seed 0; use a different seed for each run")
+    assert "are both in group gvm and have seed 0; use a different seed for each run" in problem
     assert "give at least two" in problems(a)[0]
 
 
@@ -320,7 +320,7 @@ def test_runs_with_different_jobs_are_never_averaged(tmp_path: Path) -> None:
     write_run(tmp_path / "g1", seed=1, learner={"learningRate": 0.5})
     write_run(tmp_path / "u0", policy="uniform")
     with pytest.raises(ValueError, match=r"spec\.learner\.learningRate"):
-        caveats(read_groups(sorted(map(str, tmp_path.iterdir()))))
+        caveats(read_groups([f"g={tmp_path}/g*", str(tmp_path / "u0")]))
 
 
 def test_groups_may_differ_in_their_baseline_and_are_told_so_but_the_runs_of_one_may_not(tmp_path: Path) -> None:
@@ -328,5 +328,57 @@ def test_groups_may_differ_in_their_baseline_and_are_told_so_but_the_runs_of_one
     fitted = write_run(tmp_path / "g", algorithm={"name": "grpo", "baseline": "weighted"})
     assert problems(groups, fitted) == []
     assert "baseline: uniform group, gvm weighted" in " ".join(remarks(read_groups([str(groups), str(fitted)]), 0.1))
-    (problem,) = problems(fitted, write_run(tmp_path / "g1", seed=1, algorithm={"name": "grpo"}))
+    (problem,) = problems(f"g={fitted}", f"g={write_run(tmp_path / 'g1', seed=1, algorithm={'name': 'grpo'})}")
     assert problem.startswith("spec.algorithm.baseline: 'weighted' in ")
+
+
+def rate(folder: Path, value: float, seed: int = 0, policy: str = "gvm", tokens: int = 1000) -> str:
+    changes: dict[str, Any] = {"learner": {"learningRate": value}, "line": {"learning_rate": value}}
+    return str(write_run(folder / f"{policy}-{value}-{seed}", policy=policy, seed=seed, tokens=tokens, **changes))
+
+
+def test_a_sweep_needs_neither_labels_nor_flags(tmp_path: Path) -> None:
+    runs = [rate(tmp_path, 1e-5), rate(tmp_path, 1e-4, tokens=2000), rate(tmp_path, 1e-5, seed=1)]
+    assert labels(read_groups(runs)) == {
+        "learningRate=1e-05": ["gvm-1e-05-0", "gvm-1e-05-1"],
+        "learningRate=0.0001": ["gvm-0.0001-0"],
+    }
+    assert problems(*runs) == sweep_remarks(read_groups(runs)) == []
+    assert sweep_remarks(read_groups([f"lo={runs[0]}", f"hi={runs[1]}"])) == [
+        "The groups differ in spec.learner.learningRate: 1e-05 in lo, 0.0001 in hi."
+    ]
+
+
+def test_policies_in_a_sweep_must_meet_at_equal_settings_and_tokens(tmp_path: Path) -> None:
+    gvm = [rate(tmp_path, 1e-5), rate(tmp_path, 1e-4)]
+    uniform = rate(tmp_path, 1e-5, policy="uniform")
+    assert list(labels(read_groups([*gvm, uniform]))) == [
+        "gvm learningRate=1e-05",
+        "gvm learningRate=0.0001",
+        "uniform",
+    ]
+    assert not problems(*gvm, uniform)
+    (problem,) = problems(*gvm, uniform, rate(tmp_path, 1e-4, policy="uniform", tokens=500))
+    assert problem.startswith("generated tokens at iteration 4: 2,000 for uniform learningRate=0.0001")
+    with pytest.raises(ValueError, match=r"(?s)not a better allocation.*add --allow-differences$"):
+        check_comparable(read_groups([*gvm, rate(tmp_path, 1e-6, policy="uniform")]))
+
+
+@pytest.mark.parametrize(
+    ("changes", "name"),
+    [
+        ({"allocation": {"samplesPerPrompt": 4}}, "samplesPerPrompt=4"),
+        ({"algorithm": {"name": "grpo"}}, "algorithm.name=grpo"),
+        ({"rollout": {"replicas": 2}}, "replicas=2"),
+        ({"model": {"path": "/a" * 40 + "/last"}}, "model.path=…" + ("/a" * 40 + "/last")[-31:]),
+    ],
+)
+def test_any_setting_names_a_group(tmp_path: Path, changes: dict[str, Any], name: str) -> None:
+    runs = [str(write_run(tmp_path / "a")), str(write_run(tmp_path / "b", tokens=500, **changes))]
+    assert name in read_groups(runs)[1].label
+    assert not problems(*runs)
+
+
+def test_a_sweep_keeps_the_definition_of_accuracy(tmp_path: Path) -> None:
+    (problem,) = problems(write_run(tmp_path / "a"), write_run(tmp_path / "b", reward={"acceptThreshold": 0.5}))
+    assert problem.startswith("spec.reward.acceptThreshold: 1.0 in ")

@@ -99,4 +99,5 @@ def test_compare_exits_2_and_names_each_difference(app: typer.Typer, tmp_path: P
     assert [text.split(":")[:2] for text in result.stderr.splitlines()] == [
         ["gvm", " spec.dataset.path"],
         ["gvm", " spec.model.path"],
+        ["gvm", " to compare these runs anyway, add --allow-differences"],
     ]

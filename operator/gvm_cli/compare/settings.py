@@ -1,0 +1,142 @@
+"""The settings in which runs differ, and names made of them. Pure."""
+
+import json
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+from gvm_cli.records.run import Run
+from gvm_cli.records.run_directory import OF_WORKERS, by_path, is_among
+
+Settings = Mapping[str, object]
+"""Values by their path in the spec."""
+
+POLICY = "allocation.policy"
+_SEED = "algorithm.seed"
+_ALLOCATION = ("allocation.", "algorithm.promptsPerIteration", "algorithm.replay.", "algorithm.baseline")
+_SCORING = ("reward.", "evaluation.datasets")
+_TRAINING = (
+    *_SCORING,
+    "model.",
+    "dataset.",
+    "environment.",
+    "algorithm.",
+    "learner.learningRate",
+    "learner.warmupSteps",
+    "learner.weightDecay",
+    "learner.adamBetas",
+    "learner.adamEpsilon",
+    "learner.maxGradNorm",
+    "learner.deepspeed",
+    "rollout.maxResponseTokens",
+    "rollout.temperature",
+    "rollout.stop",
+    "rollout.engineArgs",
+)
+_INCIDENTAL = (
+    _SEED,
+    "algorithm.maxIterations",
+    *OF_WORKERS,
+    # How a server uses its machine does not affect the samples.
+    "rollout.engineArgs.gpu-memory-utilization",
+    "rollout.engineArgs.tensor-parallel-size",
+    "rollout.engineArgs.max-num-seqs",
+    "rollout.engineArgs.max-num-batched-tokens",
+)
+_MOST_NAMED, _LONGEST_VALUE = 3, 32
+
+
+def allocation(run: Run) -> Settings:
+    """How the budget is spent. The number of prompts that share it, replay and the baseline are part of that."""
+    return _among(run, _ALLOCATION, ())
+
+
+def training(run: Run) -> Settings:
+    """All else that affects what is learned or measured. Seed, length and machines do not."""
+    return _among(run, _TRAINING, (*_ALLOCATION, *_INCIDENTAL))
+
+
+def scoring(run: Run) -> Settings:
+    """The part of `training` that defines accuracy."""
+    return _among(run, _SCORING, _INCIDENTAL)
+
+
+def experiment(run: Run) -> Settings:
+    """`allocation` and `training`. Runs that agree in these repeat one experiment."""
+    return {**allocation(run), **training(run)}
+
+
+def all_but_seed(run: Run) -> Settings:
+    """Also length and machines."""
+    return _among(run, ("",), (_SEED,))
+
+
+def _among(run: Run, prefixes: tuple[str, ...], exempt: tuple[str, ...]) -> Settings:
+    found = by_path(run.job.spec.model_dump(mode="json", by_alias=True))
+    return {
+        key: value
+        for key, value in found.items()
+        if value is not None and key.startswith(prefixes) and not is_among(key, exempt)
+    }
+
+
+def identity(settings: Settings) -> str:
+    """Equal for equal settings."""
+    return json.dumps(settings, sort_keys=True)
+
+
+def differing(each: Sequence[Settings]) -> list[str]:
+    """The paths whose values are not the same in all."""
+    keys = sorted({key for settings in each for key in settings})
+    return [key for key in keys if any(settings.get(key) != each[0].get(key) for settings in each)]
+
+
+def names(each: Sequence[Settings]) -> list[str]:
+    """A name of its own for each of these different settings: the policy, and what differs within a policy.
+
+    Example:
+        ["uniform", "gvm learningRate=1e-05", "gvm learningRate=0.0001"]
+    """
+    has_one_policy = POLICY not in differing(each)
+    found = []
+    for settings in each:
+        peers = [other for other in each if other[POLICY] == settings[POLICY]]
+        keys = _worth_naming(peers)
+        parts = [f"{_short(key, keys)}={value_text(settings.get(key))}" for key in keys]
+        found.append(" ".join(parts if parts and has_one_policy else [str(settings[POLICY]), *parts]))
+    return list(_unique(found))
+
+
+def _unique(wanted: Iterable[str]) -> Iterator[str]:
+    """The names, with a number after those that came before."""
+    seen: list[str] = []
+    for name in wanted:
+        seen.append(name)
+        yield name if seen.count(name) == 1 else f"{name} ({seen.count(name)})"
+
+
+def _worth_naming(each: Sequence[Settings]) -> list[str]:
+    """All paths that differ, or if they are many, enough of them to tell the settings apart."""
+    keys = differing(each)
+    if len(keys) <= _MOST_NAMED:
+        return keys
+
+    def num_distinct(chosen: Sequence[str]) -> int:
+        return len({identity({key: settings.get(key) for key in chosen}) for settings in each})
+
+    kept: list[str] = []
+    for key in sorted(keys, key=len):
+        if num_distinct([*kept, key]) > num_distinct(kept):
+            kept.append(key)
+    return kept
+
+
+def _short(key: str, keys: Sequence[str]) -> str:
+    """The last part of a path, if that says enough."""
+    last = key.rpartition(".")[2]
+    is_vague = last in ("name", "path", "type") or sum(other.endswith(f".{last}") for other in keys) > 1
+    return key if is_vague else last
+
+
+def value_text(value: object) -> str:
+    """A value on one short line. Paths differ at their end, so that is kept."""
+    text = value if isinstance(value, str) and value.isprintable() else json.dumps(value, separators=(",", ":"))
+    return text if len(text) <= _LONGEST_VALUE else f"…{text[1 - _LONGEST_VALUE :]}"
