@@ -109,8 +109,8 @@ release-check: $(READY) ## build wheel, source, chart and bills of materials int
 release-golden: $(READY) ## record what this release leaves behind, for the upgrade tests of later ones
 	PYTHONPATH=$(CURDIR):$(CURDIR)/tests/support $(BIN)/python tests/release/golden.py
 
-lock: $(READY) ## write the pins of requirements/*.txt (needs uv)
-	$(BIN)/python requirements/lock.py
+lock: $(READY) ## write the pins of requirements/*.txt
+	PATH=$(CURDIR)/$(BIN):$$PATH $(BIN)/python requirements/lock.py
 
 clean: ## remove the environment and caches; runs/ stays
 	rm -rf $(VENV) .mypy_cache .ruff_cache .pytest_cache

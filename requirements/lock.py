@@ -30,6 +30,7 @@ LEFT_OUT = (
     "triton",
 )
 OVER = {
+    "installer": None,
     "build": None,
     "operator": None,
     "allocator": None,

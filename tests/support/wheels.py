@@ -16,7 +16,9 @@ def wheel(folder: Path, name: str, version: str, files: dict[str, str] | None = 
     texts[f"{info}/RECORD"] = "".join(f"{part},,\n" for part in [*texts, f"{info}/RECORD"])
     with zipfile.ZipFile(file, "w") as archive:
         for part, text in texts.items():
-            archive.writestr(part, text)
+            entry = zipfile.ZipInfo(part)
+            entry.external_attr = (0o100755 if text.startswith("#!") else 0o100644) << 16
+            archive.writestr(entry, text)
     return file
 
 

@@ -27,13 +27,13 @@ def setup(
     """Install the learner and vLLM for this machine.
 
     Installs the pinned versions of torch, DeepSpeed, vLLM and all that they need
-    into the environment of this command, with pip and its configured indexes.
+    into the environment of this command, from pip's configured indexes.
     Other versions of these packages are replaced. If it is interrupted, the same
     command continues.
 
     Example: gvm setup --device cpu
     """
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # so that pip ends too
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # so that the installer ends too
     try:
         System.here().check()
         chosen = _detect_device() if device == "auto" else device

@@ -24,10 +24,11 @@ def say(message: str) -> None:
 
 
 def installed() -> dict[str, str]:
-    """Versions of the packages that this Python finds, by normalised name. Reads no file, so it can be polled."""
+    """Versions of the packages that this Python finds, by normalised name."""
     folders = reversed(sys.path)  # the first one wins, as in an import
-    found = (each.stem.partition("-") for folder in folders for each in Path(folder).glob("*.dist-info"))
-    return {_normalised(name): version for name, _, version in found}
+    # An old pip installs a source package, such as DeepSpeed, as NAME-VERSION.egg-info.
+    found = (each.stem.split("-") for folder in folders for each in Path(folder).glob("*-*.*-info"))
+    return {_normalised(parts[0]): parts[1] for parts in found if len(parts) > 1}
 
 
 def ensure_pip() -> None:
@@ -55,49 +56,67 @@ def uninstall(names: Sequence[str]) -> None:
     Raises:
         SetupError: pip failed.
     """
-    done = subprocess.run([*_PIP, "uninstall", "--yes", *names], capture_output=True, text=True, check=False)
-    if done.returncode:
-        raise SetupError(_failure(done.returncode, done.stderr))
+    _output("uninstall", "--yes", *names)
 
 
-def install(arguments: Sequence[str], *, title: str, pins: Mapping[str, str]) -> None:
-    """Run `pip install` without dependencies. `pins` are the versions that it will install, to show progress by.
+def configuration() -> str:
+    """The output of `pip config list`: the settings in pip's files and variables.
 
     Raises:
-        SetupError: pip failed. The message ends with its last lines.
+        SetupError: pip failed.
+    """
+    return _output("config", "list")
+
+
+def _output(*arguments: str) -> str:
+    done = subprocess.run([*_PIP, *arguments], capture_output=True, text=True, check=False)
+    if done.returncode:
+        raise SetupError(_failure("pip", done.returncode, done.stderr))
+    return done.stdout
+
+
+def install(arguments: Sequence[str], *, title: str) -> None:
+    """Run `pip install` without dependencies.
+
+    Raises:
+        SetupError: pip failed.
+    """
+    run([*_PIP, "install", "--no-deps", "--progress-bar", "off", *arguments], name="pip", title=title)
+
+
+def run(command: Sequence[str], *, name: str, title: str, variables: Mapping[str, str] | None = None) -> None:
+    """Run an installer, and show for how long it has run and the last thing that it printed.
+
+    Raises:
+        SetupError: it failed. The message ends with its last lines.
     """
     is_terminal, started = sys.stderr.isatty(), time.monotonic()
     shown_at = started
     with tempfile.NamedTemporaryFile("w+", errors="replace") as log:
-        command = [*_PIP, "install", "--no-deps", "--progress-bar", "off", *arguments]
-        process = subprocess.Popen(command, stdout=log, stderr=subprocess.STDOUT)
         try:
-            while not _ends(process, seconds=1.0):  # pip has its own time limit for each request
+            process = subprocess.Popen(command, stdout=log, stderr=subprocess.STDOUT, env=variables)
+        except OSError as error:
+            raise SetupError(f"{name} cannot be started: {error}") from error
+        try:
+            while not _ends(process, seconds=1.0):  # installers have their own time limit for each request
                 now = time.monotonic()
                 if is_terminal or now - shown_at >= _LOG_EVERY_SECONDS:
-                    stage = progress(Path(log.name).read_text(errors="replace"), pins, installed())
+                    stage = last_line(Path(log.name).read_text(errors="replace")) or "asking the package index"
                     line, shown_at = f"{title}: {now - started:.0f} s, {stage}", now
-                    width = shutil.get_terminal_size().columns - 1
-                    print(
-                        f"\r\x1b[K{line[:width]}" if is_terminal else f"{line}\n", end="", file=sys.stderr, flush=True
-                    )
+                    line = line[: shutil.get_terminal_size().columns - 1]
+                    print(f"\r\x1b[K{line}" if is_terminal else f"{line}\n", end="", file=sys.stderr, flush=True)
         finally:
             process.terminate()
             process.wait()
             if is_terminal:
                 print("\r\x1b[K", end="", file=sys.stderr, flush=True)
         if process.returncode:
-            raise SetupError(_failure(process.returncode, Path(log.name).read_text(errors="replace")))
+            raise SetupError(_failure(name, process.returncode, Path(log.name).read_text(errors="replace")))
 
 
-def progress(output: str, pins: Mapping[str, str], present: Mapping[str, str]) -> str:
-    """How far pip is, by what it has printed and by the versions that are installed now."""
-    if listed := re.search(r"^Installing collected packages: (.*)", output, re.MULTILINE):
-        names = [_normalised(name) for name in listed[1].split(", ")]
-        return f"installed {sum(name in present and present[name] == pins.get(name) for name in names)} of {len(names)}"
-    starts = r"Collecting |Requirement already satisfied: |Processing \S*/"  # the last for a wheel on this disk
-    reached = re.findall(rf"^(?:{starts})([\w.-]+?)(?:==|-\d)", output, re.MULTILINE)
-    return f"fetching {len(reached)} of {len(pins)} ({reached[-1]})" if reached else "asking the package index"
+def last_line(text: object) -> str:
+    """The end of an output or an error."""
+    return str(text).strip().rpartition("\n")[2].strip()
 
 
 def _ends(process: subprocess.Popen[bytes], *, seconds: float) -> bool:
@@ -108,12 +127,12 @@ def _ends(process: subprocess.Popen[bytes], *, seconds: float) -> bool:
     return True
 
 
-def _failure(code: int, output: str) -> str:
-    """Pip's last lines, without those that only tell its progress."""
+def _failure(name: str, code: int, output: str) -> str:
+    """An installer's last lines, without those that only tell its progress."""
     routine = ("Collecting ", "Requirement already", "Processing ", "Downloading ", "Using cached ", "Ignoring ")
     lines = [line[:300] for line in output.splitlines() if line.strip() and not line.lstrip().startswith(routine)]
     said = "".join(f"\n  {line}" for line in lines[-15:])
-    return f"pip failed with exit code {code}; fix the cause below, then run the same command to continue{said}"
+    return f"{name} failed with exit code {code}; fix the cause below, then run the same command to continue{said}"
 
 
 def _normalised(name: str) -> str:

@@ -1,7 +1,7 @@
 """Installing pins: real pip, in a virtual environment of its own, with wheels of ours and folders as indexes.
 
 Cases: torch's CPU wheel at pip's own index, at PyTorch's with the pinned hash, with another one, nowhere; an
-interrupted installation; from CPUs to GPUs and back; a changed wheel; no pip; progress; then the pins themselves.
+interrupted installation; from CPUs to GPUs and back; a changed wheel; no pip; uv; then the pins themselves.
 """
 
 import os
@@ -12,9 +12,11 @@ from importlib.machinery import PathFinder
 from pathlib import Path
 
 import pytest
+from uv import find_uv_bin
 from wheels import pin, wheel
 
-from gvm_cli.setup import pins, pip
+from gvm_cli.setup import pins, uv
+from gvm_cli.setup.system import SetupError
 
 ROOT = Path(__file__).parents[4]
 REQUIREMENTS = ROOT / "requirements"
@@ -168,20 +170,59 @@ def test_without_pip_ensurepip_and_uv_the_message_says_how_to_get_it(machine: Ma
     assert "python3-venv" in line
 
 
-@pytest.mark.parametrize(
-    ("output", "expected"),
-    [
-        ("", "asking the package index"),
-        (
-            "Requirement already satisfied: a==1 in /x\nCollecting b-c==2 (from -r x)\n  Using cached",
-            "fetching 2 of 3 (b-c)",
-        ),
-        ("Collecting a==1\nProcessing /wheels/b_c-2-py3-none-any.whl (from -r x (line 2))", "fetching 2 of 3 (b_c)"),
-        ("Collecting d==3\nInstalling collected packages: B_c, d\n", "installed 1 of 2"),
-    ],
-)
-def test_progress_counts_what_pip_has_fetched_and_installed(output: str, expected: str) -> None:
-    assert pip.progress(output, {"a": "1", "b-c": "2", "d": "3"}, {"a": "1", "b-c": "2", "d": "2"}) == expected
+@pytest.fixture
+def many(machine: Machine) -> Machine:
+    """Enough pins for uv, whose wheel starts the uv of this environment."""
+    script = f'#!/bin/sh\nexec "{find_uv_bin()}" --no-cache "$@"\n'
+    machine.write("installer", pin(wheel(machine.pypi, "uv", "1.0", {"uv-1.0.data/scripts/uv": script})))
+    small = "".join(pin(wheel(machine.pypi, f"p{number:02}", "1.0")) for number in range(20))
+    machine.write("many", small + (machine.folder / "torch.txt").read_text())
+    machine.offer_cpu_wheel()
+    return machine
+
+
+def installers(machine: Machine) -> set[str]:
+    return {path.read_text().strip() for path in machine.site.glob("*.dist-info/INSTALLER")}
+
+
+def test_uv_installs_a_long_list_from_the_indexes_of_pip_and_does_not_stay(many: Machine) -> None:
+    many.write("constraints", "torch<10\np01<2\n")
+    many.install("many", PIP_CONSTRAINT=(many.folder / "constraints.txt").as_uri())
+    assert many.installed == [*(f"p{number:02}-1.0" for number in range(20)), "torch-9.1.0+cpu"]
+    assert installers(many) == {"uv"}
+
+
+def test_uv_checks_hashes_and_pip_has_the_last_word(many: Machine) -> None:
+    wheel(many.pypi, "p03", "1.0", {"changed": ""})
+    said = many.install("many", code=1)
+    assert "uv failed, so pip takes over" in said
+    assert "DO NOT MATCH THE HASHES" in said
+    assert many.installed == ["torch-9.1.0+cpu"]
+
+
+def test_uv_keeps_to_the_constraints_of_pip(many: Machine) -> None:
+    many.write("constraints", "p01<1\n")
+    many.install("many", code=1, PIP_CONSTRAINT=(many.folder / "constraints.txt").as_uri())
+    assert many.installed == ["torch-9.1.0+cpu"]
+
+
+def test_a_setting_that_uv_would_ignore_leaves_all_to_pip(many: Machine) -> None:
+    assert "no-index cannot be passed on to uv" in many.install("many", PIP_NO_INDEX="1")
+    assert installers(many) == {"pip"}
+
+
+def test_pips_variables_override_its_files_and_lists_keep_their_entries() -> None:
+    listed = (
+        ":env:.index-url='https://env'\nglobal.index-url='https://file'\ninstall.find-links='\\n/a\\n/b'\n"
+        "global.find-links='/c'\nglobal.constraint='/x.txt /y.txt'\nlist.format='json'\n"
+    )
+    assert uv.variables(listed) == {
+        "UV_DEFAULT_INDEX": "https://env",
+        "UV_FIND_LINKS": "/a,/b",
+        "UV_CONSTRAINT": "/x.txt /y.txt",
+    }
+    with pytest.raises(SetupError, match="index-url has two values"):
+        uv.variables(f"{listed}global.index-url='https://other'")
 
 
 def test_the_environment_for_gpus_has_the_tested_learner_and_one_pin_of_each_package() -> None:
