@@ -28,6 +28,8 @@ pytest.register_assert_rewrite("real_runs")
 # Several tests run at a time, and processes of theirs. With more threads than cores, OpenMP's would mostly spin while
 # they wait for each other.
 os.environ.setdefault("OMP_NUM_THREADS", "1")
+# A dry run starts processes and asks the hub. Tests that are about it use the fixture `dry_runs`.
+os.environ["GVM_STATIC_CHECKS"] = "1"
 
 _STARTUP = str(Path(__file__).parent / "support/startup")
 os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [os.environ.get("PYTHONPATH"), _STARTUP]))
@@ -96,6 +98,13 @@ def golden(request: pytest.FixtureRequest) -> Callable[[str, str], None]:
         assert text == path.read_text(encoding="utf-8"), f"{path} differs; if it should, run pytest --update-golden"
 
     return check
+
+
+@pytest.fixture
+def dry_runs(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Commands try their jobs as they do for users, but without the hub."""
+    monkeypatch.delenv("GVM_STATIC_CHECKS")
+    monkeypatch.setenv("HF_HUB_OFFLINE", "1")
 
 
 @pytest.fixture

@@ -1,11 +1,11 @@
-"""What `gvm validate` and `gvm run` check beyond the job file itself: its model, data and reward function."""
+"""What `gvm validate` and `gvm run` check beyond the job file itself: its model, data, rewards and tools."""
 
+import os
 import re
-import subprocess
-import sys
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Annotated, Any
 
 import typer
 
@@ -15,34 +15,68 @@ from gvm_api.model_folder import check_folder, check_model_files, check_position
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.training_warnings import training_warnings
 from gvm_api.user_code import code_folder
-from gvm_cli.job_inputs import check_reward, learner_variables
+from gvm_cli.dry_run import dry_run
 from gvm_cli.model_configuration import configuration_here
 from gvm_cli.terminal import printable, progress
 from gvm_operator.children.pods import is_for_one_node
+from gvm_trainer.dry_run.findings import Request, not_here, not_installed
 
+STATIC_CHECKS = "GVM_STATIC_CHECKS"
+Static = Annotated[
+    bool,
+    typer.Option(
+        "--static",
+        help=f"Skip the dry run: run none of the job's code, and download no tokenizer. So does {STATIC_CHECKS}=1.",
+    ),
+]
 _GENERATION = re.compile(r"\{%-?\s*(end)?generation\s*-?%\}")
 
 
-def check_job(job: GVMTrainingJob, *, runs_here: bool) -> list[str]:
+def check_job(job: GVMTrainingJob, *, runs_here: bool, static: bool = False, calls_services: bool = False) -> list[str]:
     """Check everything that the job names and this machine has, and return the warnings about it.
 
     Args:
         job: a valid job.
         runs_here: whether it is about to run on this machine. Otherwise what is missing here only gets a warning,
-            because it may exist where the job will run.
+            because it may exist where the job will run, and the dry run shows what it has tried on standard error.
+        static: whether to leave out the dry run, as the variable GVM_STATIC_CHECKS does too.
+        calls_services: whether the dry run asks the rewards of type http.
 
     Raises:
         InvalidJobError: the job cannot start.
     """
-    warnings, problems = [], []
-    for check in (_model, _server_length, _chat_template, _data, _function, _environment, _training, _one_node):
-        try:
-            warnings += list(check(job, runs_here=runs_here))
-        except ValueError as error:
-            problems.append(str(error))
+    warnings: list[str] = []
+    problems: list[str] = []
+
+    def make(*checks: Callable[..., Iterator[str]]) -> None:
+        for check in checks:
+            try:
+                warnings.extend(check(job, runs_here=runs_here))
+            except ValueError as error:
+                problems.extend(getattr(error, "problems", [str(error)]))
+
+    make(_model, _server_length, _chat_template, _data, _code, _acceptance, _training, _one_node)
+    if not (static or problems or os.environ.get(STATIC_CHECKS, "") not in ("", "0", "false")):
+        make(partial(_dry_run, calls_services=calls_services))
+    elif not any(problem.startswith(("spec.dataset", "spec.evaluation")) for problem in problems):
+        make(_rows)
+    if problems:
+        raise InvalidJobError(list(dict.fromkeys(problems)))
+    return warnings
+
+
+def _dry_run(job: GVMTrainingJob, *, runs_here: bool, calls_services: bool) -> Iterator[str]:
+    request = Request(spec=job.spec, runs_here=runs_here, has_code=not _lacks_code(job), calls_services=calls_services)
+    problems = []
+    for finding in dry_run(job, request):
+        if finding.kind == "warning":
+            yield finding.text
+        elif finding.kind == "problem":
+            problems.append(printable(finding.text))
+        elif finding.kind != "step" and not runs_here:  # a run is about to do all of it
+            typer.echo(printable(f"{'not tried: ' * (finding.kind == 'untried')}{finding.text}"), err=True)
     if problems:
         raise InvalidJobError(problems)
-    return warnings
 
 
 def warn(warnings: Iterable[str]) -> None:
@@ -51,18 +85,10 @@ def warn(warnings: Iterable[str]) -> None:
         typer.echo(f"gvm: warning: {printable(warning)}", err=True)
 
 
-def _not_here(field: str, value: str | None) -> str:
-    return f"{field} {value!r} was not checked, because it is not on this machine"
-
-
-def _not_installed(what: str, error: ModuleNotFoundError) -> str:
-    return f"{what} not checked, because the package {error.name} is not installed; run gvm setup"
-
-
 def _model(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
     model = job.spec.model
     if not runs_here and not is_hub_id(model.path) and not Path(model.path).exists():
-        yield _not_here("spec.model.path", model.path)
+        yield not_here("spec.model.path", model.path)
         return
     check_folder(model.path)
     if (configuration := configuration_here(model)) is None:
@@ -75,7 +101,7 @@ def _model(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
     try:
         from gvm_trainer.engine.model_check import check_model
     except ModuleNotFoundError as error:
-        yield _not_installed("the model's architecture was", error)
+        yield not_installed("the model's architecture was", error.name)
     else:
         check_model(job.spec)
 
@@ -113,7 +139,7 @@ def _chat_template(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:  #
     try:
         import jinja2
     except ModuleNotFoundError as error:
-        yield _not_installed("spec.model.chatTemplate was", error)
+        yield not_installed("spec.model.chatTemplate was", error.name)
         return
     try:  # `generation` is a tag of transformers' own
         jinja2.Environment(extensions=["jinja2.ext.loopcontrols"]).parse(_GENERATION.sub("", template))
@@ -123,18 +149,16 @@ def _chat_template(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:  #
 
 def _data(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
     try:  # imported here, so that the help of commands does not have to wait for pyarrow
-        from gvm_trainer.prompts.file_checks import check_files
         from gvm_trainer.prompts.rows import by_field, check_path, is_missing
 
         for field, data in by_field(job.spec).items():
             if runs_here:
                 check_path(data, field=field)
             elif is_missing(data):
-                yield _not_here(f"{field}.path", data.path)
-        yield from check_files(job.spec, renders=not runs_here)
+                yield not_here(f"{field}.path", data.path)
         yield from _known_rates(job.spec, runs_here=runs_here)
     except ModuleNotFoundError as error:
-        yield _not_installed("the data sets were", error)
+        yield not_installed("the data sets were", error.name)
 
 
 def _known_rates(spec: JobSpec, *, runs_here: bool) -> Iterator[str]:
@@ -143,7 +167,7 @@ def _known_rates(spec: JobSpec, *, runs_here: bool) -> Iterator[str]:
     from gvm_trainer.allocation.known_rates import FIELD, check_known_rates
 
     if known.path is not None and not runs_here and not Path(known.path).expanduser().exists():
-        yield _not_here(f"{FIELD}.path", known.path)
+        yield not_here(f"{FIELD}.path", known.path)
         return
     with progress(f"reading {known.path}") as on_progress:
         warnings = check_known_rates(spec, on_progress)
@@ -151,45 +175,41 @@ def _known_rates(spec: JobSpec, *, runs_here: bool) -> Iterator[str]:
         yield from warnings
 
 
-def _function(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
+def _rows(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
+    """What a dry run would find in the data sets."""
+    try:
+        from gvm_trainer.prompts.file_checks import check_files
+
+        yield from check_files(job.spec, renders=not runs_here)
+    except ModuleNotFoundError as error:
+        yield not_installed("the data sets were", error.name)
+
+
+def _code(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
     if not runs_here and job.spec.code is not None and _lacks_code(job):
-        yield _not_here("spec.code.path", job.spec.code.path)
-        return
-    code_folder(job)
-    try:
-        check_reward(job)
-    except ValueError as error:
-        if runs_here or "(ModuleNotFoundError: " not in str(error):
-            raise
-        field = str(error).partition(": ")[0]
-        index = re.search(r"parts\[(\d+)\]", field)
-        yield _not_here(field, job.spec.reward.resolved_parts[int(index[1]) if index else 0].function)
+        yield not_here("spec.code.path", job.spec.code.path)
+    else:
+        code_folder(job)
 
 
-def _environment(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
-    """Imports the tools or the agent. Only the learner makes an object, because that may need the cluster."""
-    if job.spec.environment is None or _lacks_code(job):  # `_function` says so
-        return
-    try:
-        done = subprocess.run(
-            [sys.executable, "-m", "gvm_trainer.environments.startup"],
-            input=job.spec.model_dump_json(ensure_ascii=True),
-            env=learner_variables(job),
-            capture_output=True,
-            text=True,
-            errors="replace",
-            timeout=120,
-            check=False,
+def _acceptance(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:  # noqa: ARG001 (like the other checks)
+    """Rewards that can accept nothing, or reject nothing."""
+    spec, reward = job.spec, job.spec.reward
+    if spec.environment is None and any(part.type == "environment" for part in reward.resolved_parts):
+        raise ValueError("spec.reward: type environment needs spec.environment; add a class or an agent there")
+    deciding = {(source.rewards or reward.deciding_first)[0] for source in spec.dataset.sources}
+    deciding = deciding or {reward.deciding.name}
+    for at, part in enumerate(reward.resolved_parts):
+        if part.name not in deciding or not part.is_built_in or 0 < part.threshold <= 1:
+            continue
+        is_own = reward.parts and reward.parts[at].accept_threshold is not None
+        said = (
+            f"spec.reward{f'.parts[{at}]' if is_own else ''}.acceptThreshold: is {part.threshold:g}, but type "
+            f"{part.type} gives 0 or 1, so {'no' if part.threshold > 1 else 'every'} response would be accepted"
         )
-    except subprocess.TimeoutExpired:
-        return  # the learner has more time
-    said = done.stdout.strip()  # empty if all is well, or if the learner is not installed here
-    if "(ModuleNotFoundError: " in said and not runs_here:
-        yield _not_here("spec.environment", said.split("'")[3])
-    elif said and job.spec.learner.env:
-        yield f"{said}, unless it needs a variable or a folder that only the learner has"
-    elif said:
-        raise ValueError(said)
+        if part.threshold > 1 and len(deciding) == 1 and not spec.counts_rewards:
+            raise ValueError(f"{said}; remove it")
+        yield f"{said}; remove it"
 
 
 def _lacks_code(job: GVMTrainingJob) -> bool:

@@ -8,7 +8,7 @@ import typer
 from gvm_api import yaml_format
 from gvm_api.load import InvalidJobError, load_with_warnings
 from gvm_cli.job_argument import JobFile, Overrides, read_here
-from gvm_cli.job_checks import check_job, warn
+from gvm_cli.job_checks import Static, check_job, warn
 from gvm_operator.children import manifests
 from gvm_operator.children.site import cluster_site
 from gvm_operator.children.workload import workload
@@ -16,17 +16,26 @@ from gvm_operator.decision.queueing import queue_of
 from gvm_operator.settings import read_settings
 
 
-def validate(file: JobFile, overrides: Overrides = None) -> None:
+def validate(
+    file: JobFile,
+    overrides: Overrides = None,
+    static: Static = False,
+    call_services: Annotated[
+        bool, typer.Option("--call-services", help="Also send made-up responses to the rewards of type http.")
+    ] = False,
+) -> None:
     """Check a job file.
 
     Prints OK, or one line per problem with the field, its value and how to fix it.
-    Model, data sets and reward function are checked too if they are on this machine.
+    A dry run shows a prompt as the model will read it, loads the tools, and has the
+    rewards judge made-up responses to a few rows. It downloads no weights, and says
+    what it could not try on this machine.
     Old spellings, and fields that have no effect in this job, get a warning.
 
     Example: gvm validate arithmetic.yaml
     """
     job, warnings = read_here(file, overrides)
-    warn([*warnings, *check_job(job, runs_here=False)])
+    warn([*warnings, *check_job(job, runs_here=False, static=static, calls_services=call_services)])
     typer.echo(f"{file}: OK ({job.metadata.name})")
 
 

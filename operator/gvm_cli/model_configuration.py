@@ -63,7 +63,7 @@ def _fetched(model: ModelSpec) -> Path:
         from huggingface_hub import hf_hub_download
     except ImportError as error:
         raise ValueError(
-            f"spec.model.path: {model.path!r} is on the hub, and huggingface_hub is not installed; install it, "
+            f"spec.model.path: {model.path!r} is on the hub, and huggingface_hub is not installed; run gvm setup, "
             f"or {by_hand}"
         ) from error
     logging.getLogger("huggingface_hub").setLevel(logging.ERROR)  # it logs every attempt

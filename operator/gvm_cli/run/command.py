@@ -13,7 +13,7 @@ from gvm_api.spec import GVMTrainingJob
 from gvm_api.spec.mirror import MirrorSpec
 from gvm_api.summary import unchanged_message
 from gvm_cli.job_argument import JobFile, Overrides, read_here
-from gvm_cli.job_checks import check_job, warn
+from gvm_cli.job_checks import Static, check_job, warn
 from gvm_cli.packages import exit_unless_installed
 from gvm_cli.records import run_directory
 from gvm_cli.report.command import write_report
@@ -35,6 +35,7 @@ def run(
         bool, typer.Option("--resume", help="Continue the run even if it succeeded, to a higher maxIterations.")
     ] = False,
     overrides: Overrides = None,
+    static: Static = False,
     quiet: Annotated[bool, typer.Option("--quiet", "-q", help="Print only the final table.")] = False,
     as_json: Annotated[
         bool, typer.Option("--json", help="Print each iteration as a JSON line, and everything else to standard error.")
@@ -61,7 +62,7 @@ def run(
     if new and resume:
         raise InvalidJobError(["--resume: cannot be combined with --new; remove one of them"])
     job, warnings = read_here(file, overrides)
-    remarks = check_job(job, runs_here=True)
+    remarks = check_job(job, runs_here=True, static=static)
     exit_unless_installed(job.spec, has_gpus=bool(visible_gpus()))
     base = run_dir or Path("runs") / job.metadata.name
     if resume:

@@ -469,16 +469,19 @@ def test_prompts_that_the_learner_would_refuse_are_named_before_anything_starts(
     assert said.startswith("gvm: train.json: row 1, column 'prompt' ends with an assistant message"), said
 
 
+@pytest.mark.usefixtures("dry_runs")
 def test_a_reward_function_that_does_not_exist_is_named_before_anything_starts(tmp_path: Path) -> None:
     (tmp_path / "my_reward.py").write_text("def score(completion, answer): return 1\n")
     said = refused_at_once(tmp_path, reward={"type": "python", "function": "my_reward:scor"})
     assert said.startswith("gvm: spec.reward.function: 'my_reward' has no function 'scor'"), said
 
 
-def test_without_the_learner_a_reward_function_is_not_checked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.usefixtures("dry_runs")
+def test_a_dry_run_that_crashes_says_so_and_refuses_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     python = tmp_path / "python"
     python.write_text("#!/bin/sh\necho 'gvm: the Python package pebble is not installed' >&2\nexit 2\n")
     python.chmod(0o755)
     monkeypatch.setattr("sys.executable", str(python))
     result = CliRunner().invoke(app, ["validate", str(ROOT / "examples/sorting.yaml")])
-    assert (result.exit_code, result.stderr) == (0, "")
+    assert result.exit_code == 0
+    assert "was not checked, because starting failed (gvm: the Python package pebble" in result.stderr

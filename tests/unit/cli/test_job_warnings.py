@@ -33,12 +33,36 @@ def test_a_folder_of_code_that_is_not_here_is_a_warning_for_a_cluster_and_an_err
         check_job(validate_job(job_with(FITTING | code)), runs_here=True)
 
 
+@pytest.mark.usefixtures("dry_runs")
 def test_a_reward_part_that_is_not_here_is_named():
     parts = [{"name": "right", "type": "exact"}, {"name": "tidy", "type": "python", "function": "elsewhere:tidy"}]
     result = validate({"spec/reward": {"parts": parts, "acceptBy": "right"}})
     assert result.exit_code == 0
     assert "spec.reward.parts[1].function 'elsewhere:tidy' was not checked" in result.stderr
     assert "only acceptBy (right) is trained on" in result.stderr
+
+
+@pytest.mark.parametrize(
+    ("changes", "code", "says"),
+    [
+        ({"spec/reward": {"type": "environment"}}, 2, "type environment needs spec.environment"),
+        ({"spec/reward": {"acceptThreshold": 2}}, 2, "is 2, but type math gives 0 or 1, so no response"),
+        ({"spec/reward": {"acceptThreshold": 0}}, 0, "so every response would be accepted"),
+        ({"spec/reward": {"parts": [{"name": "a", "weight": 2, "acceptThreshold": 2}]}}, 2, "parts[0].acceptThreshold"),
+        (
+            {
+                "spec/reward": {"acceptThreshold": 2},
+                "spec/algorithm": {"name": "grpo"},
+                "spec/allocation": {"policy": "uniform", "samplesPerPrompt": 4},
+            },
+            0,
+            "so no response would be accepted",
+        ),
+    ],
+)
+def test_a_reward_that_accepts_nothing_is_refused_unless_its_values_are_trained_on(changes, code, says):
+    result = validate({"spec/algorithm": {"name": "raftpp"}} | changes)
+    assert (result.exit_code, says in result.stderr) == (code, True), result.output
 
 
 def test_an_epsilon_close_to_the_gradients_of_a_large_model_gets_a_warning():

@@ -18,11 +18,17 @@ def check_files(spec: JobSpec, *, renders: bool = False) -> list[str]:
     Raises:
         ValueError: the first problem, with field, value and fix.
     """
-    if not all(map(_is_here, spec.dataset.sets)):
-        return [remark for field, data in by_field(spec).items() if _is_here(data) for remark in _alone(data, field)]
-    problems = read_problems(spec, is_wanted=_is_here)
+    if not all(map(is_here, spec.dataset.sets)):
+        return [remark for field, data in by_field(spec).items() if is_here(data) for remark in _alone(data, field)]
+    problems = read_problems(spec, is_wanted=is_here)
     if renders and _has_tokenizer(spec.model):
         return _rendered(problems)
+    return check_problems(problems)
+
+
+def check_problems(problems: JobProblems) -> list[str]:
+    """`check_files` for data sets that have been read, without a tokenizer."""
+    spec = problems.spec
     counts = [_count(each, spec) for each in (*problems.training, *problems.evaluation.values())]
     for each, num_prompts in zip(problems.training, counts, strict=False):
         check_number(spec, each, num_prompts)
@@ -37,8 +43,8 @@ def _count(problems: Problems, spec: JobSpec) -> int:
 
 def _has_tokenizer(model: ModelSpec) -> bool:
     """Whether it is here, and can be loaded without running the model's code."""
-    is_here = Path(model.path, "tokenizer.json").is_file()
-    return is_here and not model.trust_remote_code and find_spec("transformers") is not None
+    has_file = Path(model.path, "tokenizer.json").is_file()
+    return has_file and not model.trust_remote_code and find_spec("transformers") is not None
 
 
 def _rendered(problems: JobProblems) -> list[str]:
@@ -54,7 +60,8 @@ def _rendered(problems: JobProblems) -> list[str]:
     return remarks(*prompts_of(problems, tokenizer))
 
 
-def _is_here(data: DataSpec) -> bool:
+def is_here(data: DataSpec) -> bool:
+    """Whether the data set is a file or a folder on this machine."""
     return Path(data.path).expanduser().exists()
 
 

@@ -8,7 +8,8 @@ from typing import Any, NamedTuple
 
 from gvm_api.spec import DatasetSpec, DataSpec, EvaluationDataset, JobSpec
 from gvm_api.spec.reward import RewardPart
-from gvm_trainer.prompts.cells import Message, Tool, as_answer, as_tools, as_variables, folded, tool_name
+from gvm_trainer.prompt import Prompt
+from gvm_trainer.prompts.cells import Message, Tool, as_answer, as_tools, as_variables, folded, plain, tool_name
 from gvm_trainer.prompts.damage import damaged_command
 from gvm_trainer.prompts.mixture import shares
 from gvm_trainer.prompts.prefill import is_solution, without_prefill
@@ -144,6 +145,20 @@ class Problems:
         if tools and _are_described(tools, question, texts):
             tools = ()
         return Problem(number, row_id, question, values, answer, variables, texts, tools)
+
+    def prompt(self, problem: Problem, *, source: str) -> Prompt:
+        """The prompt of a problem, as far as it is known before rendering. `source` is as in `Prompt`."""
+        return Prompt(
+            id=problem.id,
+            text="",
+            token_ids=(),
+            answer=problem.answer,
+            row=dict.fromkeys(self.rows.columns) | plain(self.rows.rows[problem.number - 1]),
+            question=plain(problem.question),
+            variables=problem.variables,
+            source=source,
+            rewards=self.rewards,
+        )
 
     def require_text(self, problems: Iterable[Problem]) -> None:
         """Raise ValueError if one of these problems has chat messages. For jobs without a chat template."""

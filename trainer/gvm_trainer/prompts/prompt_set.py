@@ -17,7 +17,6 @@ from transformers import PreTrainedTokenizerBase
 
 from gvm_api.spec import DatasetSpec, JobSpec
 from gvm_trainer.prompt import Prompt
-from gvm_trainer.prompts.cells import plain
 from gvm_trainer.prompts.files.formats import format_of
 from gvm_trainer.prompts.lengths import Lengths
 from gvm_trainer.prompts.problems import JobProblems, Problem, Problems, check_number, read_problems
@@ -196,6 +195,10 @@ class _LazyPrompts(Sequence[Prompt]):
             return tuple(map(self._prompt, self._numbers[index]))
         return self._prompt(self._numbers[index])
 
+    def problem_at(self, index: int) -> Problem:
+        """What the prompt at this index is rendered from."""
+        return self._problem(self._numbers[index])
+
     def that_may_contain(self, pattern: re.Pattern[str]) -> Iterator[Prompt]:
         """The first prompt for each sequence of roles, for the templates' tokens, and those whose rows match."""
         seen = set()
@@ -215,17 +218,11 @@ class _LazyPrompts(Sequence[Prompt]):
             return self._remembered[number]
         problem = self._problem(number)
         text = self._renderer.text(problem)
-        prompt = Prompt(
-            id=problem.id,
+        prompt = replace(
+            self._problems.prompt(problem, source=self._source),
             text=self._renderer.special.unmarked(text),
             token_ids=tuple(self._renderer.token_ids([text])[0]),
-            answer=problem.answer,
-            row=dict.fromkeys(self._problems.rows.columns) | plain(self._problems.rows.rows[number - 1]),
-            question=plain(problem.question),
             messages=self._renderer.messages(problem) if self._renderer.is_chat else (),
-            variables=problem.variables,
-            source=self._source,
-            rewards=self._problems.rewards,
         )
         if self._num_tokens < _MAX_REMEMBERED_TOKENS:
             self._remembered[number] = prompt
@@ -253,6 +250,11 @@ class _JoinedPrompts(Sequence[Prompt]):
             return tuple(self[each] for each in place)
         at = bisect.bisect(self._starts, place) - 1
         return self.parts[at][place - self._starts[at]]
+
+
+def by_source(prompts: PromptSet) -> list[_LazyPrompts]:
+    """The prompts of each source of a set that `prompts_of` has made."""
+    return [part for part in _parts(prompts.prompts) if isinstance(part, _LazyPrompts)]
 
 
 def _parts(prompts: Sequence[Prompt]) -> Sequence[Sequence[Prompt]]:

@@ -1,0 +1,162 @@
+"""`gvm validate` tries a job on its rows. It refuses only what cannot train, and says what it could not try."""
+
+import json
+import shutil
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
+
+import psutil
+import pytest
+from job_cases import ROOT
+from local_runs import wait_for
+from typer.testing import CliRunner
+
+from gvm_api.load import load_job
+from gvm_cli import dry_run
+from gvm_cli.main import app
+from gvm_trainer.dry_run.findings import Finding, Request
+
+OWN = """
+import os, pathlib, time
+
+pathlib.Path("imported").touch()
+
+def correct(completions, label, **kwargs):
+    print("noise")
+    return [float(label[0] in completions[0])]
+
+def misnamed(completions, labels, **kwargs): return [1.0]
+def elsewhere(completions, **kwargs): return [None]
+def strict(completion, answer): return float(int(completion) == int(answer))
+def with_key(completion, answer): return float(os.environ["JUDGE"])
+def undescribed(a, b): return a + b
+
+def hangs(completion, answer):
+    pathlib.Path("pid.new").write_text(str(os.getpid()))
+    os.rename("pid.new", "pid")
+    time.sleep(3600)
+
+class InCluster:
+    def __init__(self): raise ConnectionError("no sandbox")
+"""
+
+
+@pytest.fixture(autouse=True)
+def _in_a_folder(tmp_path, monkeypatch, dry_runs):
+    monkeypatch.chdir(tmp_path)
+    Path("own.py").write_text(OWN)
+    Path("rows.csv").write_text("prompt,label,hint\n3+4=,7,odd\n")
+
+
+def gvm(command, *options, **spec):
+    base = {
+        "model": {"path": "/models/far"},
+        "dataset": {"path": "rows.csv", "answerField": "label"},
+        "algorithm": {"promptsPerIteration": 1, "updatesPerIteration": 1},
+        "reward": {"type": "exact", "timeoutSeconds": 60},
+    }
+    head = {"apiVersion": "gvm.rlhflow.dev/v1alpha1", "kind": "GVMTrainingJob", "metadata": {"name": "a"}}
+    Path("job.yaml").write_text(json.dumps(head | {"spec": base | spec}))
+    return CliRunner().invoke(app, [command, "job.yaml", *options])
+
+
+def parts(*functions, **more):
+    listed = [{"name": name, "type": "python", "function": f"own:{name}"} for name in functions]
+    return {"parts": listed, "acceptBy": functions[0], "timeoutSeconds": 60, **more}
+
+
+def test_a_prompt_is_shown_as_its_tokens_spell_it_and_what_is_lost_is_named():
+    shutil.copytree(ROOT / "examples/arithmetic/policy", "model")
+    model = {"path": "model", "chatTemplate": "<|user|>{{ messages[-1].content[-3:] }}<|assistant|>"}
+    dataset = {"path": "rows.csv", "answerField": "label", "maxPromptTokens": 32}
+    result = gvm("validate", model=model, dataset=dataset, rollout={"maxResponseTokens": 32})
+    assert (result.exit_code, result.stdout) == (0, "job.yaml: OK (a)\n"), result.output
+    assert "rows.csv: row 1, as the model reads it (5 tokens):\n  | <|user|>+4=<|assistant|>\n" in result.stderr
+    assert "row 1: the chat template cuts or changes the column 'prompt'" in result.stderr
+    assert "columns of rows.csv that the model does not see: hint\n" in result.stderr
+
+
+def test_each_part_judges_real_rows_and_an_error_on_a_made_up_response_is_only_a_warning():
+    learner = {"env": [{"name": "JUDGE", "value": "0.5"}]}
+    result = gvm("validate", reward=parts("correct", "strict", "elsewhere", "with_key"), learner=learner)
+    assert (result.exit_code, result.stdout) == (0, "job.yaml: OK (a)\n"), result.output
+    said = " ".join(result.stderr.split())
+    assert '"7" correct 1, strict 1, with_key 0.5 "I do not know." correct 0, strict error, with_key 0.5' in said
+    assert "parts[1]: strict (own:strict) raised ValueError" in said
+    assert "2 of 3 made-up responses could not be judged" in said
+    assert "not tried: the chat template, because the model is not on this machine" in said
+    assert "elsewhere" not in said, "a part that does not apply has not failed"
+
+
+@pytest.mark.parametrize("command", ["validate", "run"])
+def test_a_reward_that_needs_a_missing_column_is_refused_before_anything_starts(command):
+    result = gvm(command, model={"path": "org/model"}, reward=parts("correct", "misnamed"))
+    assert result.exit_code == 2
+    assert "gvm: spec.reward.parts[1]: misnamed (own:misnamed) needs the column 'labels'" in result.stderr
+    assert not Path("runs").exists()
+
+
+def test_static_checks_run_none_of_the_jobs_code():
+    assert gvm("validate", "--static", reward=parts("misnamed")).exit_code == 0
+    assert not Path("imported").exists()
+
+
+def test_a_tool_that_cannot_be_described_is_refused():
+    result = gvm("validate", environment={"tools": ["own:undescribed"]}, dataset={"path": "org/data"})
+    assert result.exit_code == 2
+    assert "gvm: spec.environment.tools: own:undescribed has the tool undescribed, which cannot be" in result.stderr
+
+
+def test_code_that_may_only_work_in_the_cluster_is_not_refused():
+    Path("keyed.py").write_text("import os\nos.environ['KEY']\n")
+    Path("heavy.py").write_text("import only_in_the_image\n")
+    listed = [{"name": name, "type": "python", "function": f"{name}:f"} for name in ("keyed", "heavy")]
+    result = gvm(
+        "validate",
+        environment={"class": "own:InCluster"},
+        reward={"parts": listed, "acceptBy": "keyed"},
+        learner={"image": "own/learner:1"},
+    )
+    assert result.exit_code == 0, result.output
+    assert "own:InCluster raised ConnectionError: no sandbox; the job fails if that also" in result.stderr
+    assert "unless it needs a variable or a folder that only the learner has" in result.stderr
+    assert "'heavy:f' was not checked: No module named 'only_in_the_image'" in result.stderr
+
+
+def test_a_service_is_only_called_if_asked(serve):
+    labels = []
+
+    class Judge(BaseHTTPRequestHandler):
+        def do_POST(self):
+            labels.append(json.loads(self.rfile.read(int(self.headers["Content-Length"])))["label"])
+            self.send_response(200)
+            self.end_headers()
+            self.wfile.write(b"0.25")
+
+    server = serve(HTTPServer(("127.0.0.1", 0), Judge))
+    reward = {"type": "http", "url": f"http://127.0.0.1:{server.server_port}/", "timeoutSeconds": 60}
+    assert "not tried: the service of spec.reward; add --call-services" in gvm("validate", reward=reward).stderr
+    assert labels == []
+    assert "reward 0.25" in gvm("validate", "--call-services", reward=reward).stderr
+    assert labels == ["7"] * 3
+
+
+def test_a_step_that_misses_its_deadline_is_a_warning_and_leaves_no_process(monkeypatch):
+    def shortened(kind, text="", seconds=0.0):
+        """The step of the reward is given no more time once its function has begun."""
+        wait_for(lambda: not text.startswith("trying") or Path("pid").exists())
+        return Finding(kind, text, 0.01 if text.startswith("trying") else seconds)
+
+    gvm("validate", "--static", reward=parts("hangs"))
+    job = load_job(Path("job.yaml"))
+    monkeypatch.setattr(dry_run, "Finding", shortened)
+    *_, last = dry_run.dry_run(job, Request(spec=job.spec, runs_here=False, has_code=True, calls_services=False))
+    assert (last.kind, last.text.endswith("(own:hangs) took longer than 0.01 s")) == ("warning", True)
+    wait_for(lambda: not is_running(int(Path("pid").read_text())))
+
+
+def is_running(pid):
+    try:
+        return psutil.Process(pid).status() != psutil.STATUS_ZOMBIE
+    except psutil.NoSuchProcess:
+        return False

@@ -1,0 +1,37 @@
+"""Reads a `Request` from standard input, and writes one `Finding` per line."""
+
+import asyncio
+import json
+import os
+import sys
+from collections.abc import Callable
+
+from gvm_trainer.dry_run.episodes import try_episodes
+from gvm_trainer.dry_run.findings import Finding, Request
+from gvm_trainer.dry_run.prompts import try_prompts
+from gvm_trainer.dry_run.rewards import try_rewards
+from gvm_trainer.dry_run.tokenizer import find_tokenizer
+
+
+async def dry_run(request: Request, say: Callable[[Finding], None]) -> None:
+    """Take each step that the earlier ones allow."""
+    tokenizer = find_tokenizer(request, say)
+    examples = try_prompts(request, tokenizer, say)
+    attempts = await try_episodes(request, tokenizer, examples, say)
+    await try_rewards(request, attempts, say)
+
+
+def main() -> None:
+    """Findings get standard output to themselves, because libraries and the user's code may print."""
+    with os.fdopen(os.dup(1), "w") as output:
+        os.dup2(2, 1)
+
+        def say(finding: Finding) -> None:
+            print(json.dumps(finding), file=output, flush=True)
+
+        asyncio.run(dry_run(Request.model_validate_json(sys.stdin.buffer.read()), say))
+        say(Finding("done"))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,164 @@
+"""Makes up responses to the examples. With tools or a class, each is an episode in the job's own environment."""
+
+import json
+from collections.abc import Callable, Sequence
+from contextlib import AsyncExitStack
+from dataclasses import dataclass, field
+from importlib.util import find_spec
+from typing import TYPE_CHECKING, NamedTuple
+
+import numpy as np
+
+from gvm_trainer.dry_run.findings import STEP_SECONDS, Finding, Request, not_installed, of_loading
+from gvm_trainer.dry_run.prompts import Example, shown_prompt
+from gvm_trainer.environments.startup import start_workers
+from gvm_trainer.prompt import Prompt
+from gvm_trainer.rewards import Verdict
+from gvm_trainer.rewards.context import Ending
+from gvm_trainer.rollouts.messages import Completion, SampleRequest
+from gvm_trainer.samples import Rollout
+from gvm_trainer.workers.text import CallError
+from gvm_trainer.workers.worker import LostError
+
+if TYPE_CHECKING:
+    from transformers import PreTrainedTokenizerBase
+
+
+class Attempt(NamedTuple):
+    """A made-up response, ready to be judged."""
+
+    example: Example
+    rollout: Rollout
+    ending: Ending | None
+
+
+async def try_episodes(
+    request: Request,
+    tokenizer: "PreTrainedTokenizerBase | None",
+    examples: Sequence[Example],
+    say: Callable[[Finding], None],
+) -> list[Attempt]:
+    """The attempts for the rewards. Tools are loaded but not called, and an agent, which may call anything, not run."""
+    own = request.spec.environment
+    if own is None:
+        return [_attempt(each, text, tokenizer, is_episode=False) for each in examples for text in _responses(each)]
+    played = await _played(request, tokenizer, examples, say) if request.has_code else None
+    if played is not None:
+        return played
+    if own.class_ is not None:
+        say(Finding("untried", f"episodes of {own.class_}, and the rewards that depend on their state"))
+        return []
+    if own.agent is not None:
+        say(Finding("untried", f"episodes of the agent {own.agent}, which gvm doctor runs"))
+    return [_attempt(each, text, tokenizer, is_episode=True) for each in examples for text in _responses(each)]
+
+
+def _responses(example: Example) -> list[str]:
+    answer = example.prompt.answer
+    first = answer[0] if isinstance(answer, list) else answer
+    text = first if isinstance(first, str) else json.dumps(first, ensure_ascii=False)
+    return [*([f"The answer is \\boxed{{{text}}}.", text] if text else ["The answer is 42."]), "I do not know."]
+
+
+def _attempt(example: Example, text: str, tokenizer: "PreTrainedTokenizerBase | None", *, is_episode: bool) -> Attempt:
+    token_ids = list(text.encode()) if tokenizer is None else tokenizer.encode(text, add_special_tokens=False)
+    rollout = Rollout(
+        prompt_id=example.prompt.id,
+        token_ids=np.array(token_ids, np.int32),
+        logprobs=np.zeros(len(token_ids), np.float32),
+        loss_mask=np.ones(len(token_ids), bool),
+        text=text,
+        finish_reason="stop",
+        policy_version=0,
+    )
+    ending = Ending(messages=[{"role": "assistant", "content": text}], transcript=text, reward=None, state={})
+    return Attempt(example, rollout, ending if is_episode else None)
+
+
+async def _played(
+    request: Request,
+    tokenizer: "PreTrainedTokenizerBase | None",
+    examples: Sequence[Example],
+    say: Callable[[Finding], None],
+) -> list[Attempt] | None:
+    """Load the environment, and play its episodes. None if that is not possible."""
+    spec, own = request.spec, request.spec.environment
+    assert own is not None
+    name = own.agent or own.class_ or ", ".join(own.tools)
+    if own.agent is None and find_spec("transformers") is None:
+        say(Finding("warning", not_installed("spec.environment was", "transformers")))
+        return None
+    say(Finding("step", f"loading {name}", STEP_SECONDS))
+    async with AsyncExitStack() as stack:
+        try:
+            if tokenizer is None or find_spec("trl") is None:
+                await start_workers(stack, spec)
+                return None
+            from gvm_trainer.environments.choice import open_environment  # they need transformers
+            from gvm_trainer.rewards.response_text import ResponseText
+
+            endings, text = _Endings(), ResponseText(tokenizer, spec.reward, spec.rollout.stop)
+            environment = (await open_environment(stack, spec, tokenizer, text, endings)).environment
+        except ValueError as error:
+            say(_of_failure(error, request, name))
+            return None
+        if own.agent is not None or not examples:
+            return None
+        say(Finding("step", f"playing episodes of {name}", STEP_SECONDS))
+        attempts, has_failed = [], False
+        for example, response in ((each, text) for each in examples for text in _responses(each)):
+            policy = _Script(tokenizer, response, spec.rollout.max_response_tokens)
+            rollout = await environment.rollout(example.prompt, policy, seed=0)
+            if policy.read and not attempts:
+                say(shown_prompt(example.where, policy.read, tokenizer))
+            if has_failed := not rollout.is_judged:
+                say(Finding("warning", f"spec.{rollout.message}, in an episode for {example.where}"))
+                break
+            attempts.append(Attempt(example, rollout, endings.last))
+        return None if has_failed and not attempts else attempts
+
+
+def _of_failure(error: ValueError, request: Request, name: str) -> Finding:
+    """Making an object of the user's class may need what only the cluster has, so a failure there proves nothing."""
+    cause = error.__cause__
+    if isinstance(cause, CallError):
+        if cause.is_timeout or isinstance(cause, LostError) or str(cause).startswith("raised "):
+            return Finding("warning", f"{error}; the job fails if that also happens in the learner")
+        return Finding("problem", str(error))
+    return of_loading(str(error), request, field="spec.environment", name=name)
+
+
+@dataclass
+class _Script:
+    """A policy that writes one text, and ends its turn."""
+
+    tokenizer: "PreTrainedTokenizerBase"
+    text: str
+    max_tokens: int
+    read: tuple[int, ...] = ()
+
+    async def __call__(self, token_ids: tuple[int, ...], seed: int, max_tokens: int | None = None) -> Completion:
+        self.read = self.read or token_ids
+        ending = [] if self.tokenizer.eos_token_id is None else [self.tokenizer.eos_token_id]
+        whole = [*self.tokenizer.encode(self.text, add_special_tokens=False), *ending]
+        written = whole[: max_tokens or self.max_tokens]
+        return Completion(
+            request=SampleRequest(token_ids=token_ids, seed=seed, max_tokens=max_tokens),
+            token_ids=np.array(written, np.int32),
+            logprobs=np.zeros(len(written), np.float32),
+            finish_reason="stop" if written == whole else "length",
+            policy_version=0,
+        )
+
+
+@dataclass
+class _Endings:
+    """A `Reward` that only keeps how an episode ended, so that the job's rewards can be asked one by one."""
+
+    checksum: str = ""
+    num_waiting: int = 0
+    last: Ending | None = field(default=None, init=False)
+
+    async def score(self, prompt: Prompt, rollout: Rollout, ending: Ending | None = None) -> Verdict:  # noqa: ARG002
+        self.last = ending
+        return Verdict(reward=0.0, outcome="rejected")

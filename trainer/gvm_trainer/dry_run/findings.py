@@ -1,0 +1,57 @@
+"""What the command line asks of a dry run, and what it is told. Both are JSON, because a dry run is a process."""
+
+from typing import Literal, NamedTuple
+
+from pydantic import BaseModel
+
+from gvm_api.spec import JobSpec
+
+
+class Request(BaseModel, frozen=True):
+    """A job, and how much of it may be tried."""
+
+    spec: JobSpec
+    runs_here: bool
+    """Otherwise what is missing on this machine may exist where the job will run."""
+    has_code: bool
+    """Whether the folder of `spec.code` is here, if the job has one."""
+    calls_services: bool
+
+
+class Finding(NamedTuple):
+    """One thing that a dry run has to say.
+
+    A `step` begins, and may take `seconds`. `shown` is for the user to look at, and `untried` was left out. A `problem`
+    is proof that the job cannot train, so whatever only failed on a made-up response is a `warning`.
+    """
+
+    kind: Literal["step", "shown", "untried", "warning", "problem", "done"]
+    text: str = ""
+    seconds: float = 0.0
+
+
+STEP_SECONDS = 60.0
+"""For importing a library or the user's code, and for the calls of a reward."""
+
+
+def not_here(field: str, value: str | None) -> str:
+    """The warning about a file or a module that only the cluster has."""
+    return f"{field} {value!r} was not checked, because it is not on this machine"
+
+
+def not_installed(what: str, package: str | None) -> str:
+    """The warning about a check that needs one of the learner's packages. `what` ends with "was" or "were"."""
+    return f"{what} not checked, because the package {package} is not installed; run gvm setup"
+
+
+def of_loading(said: str, request: Request, *, field: str, name: str | None) -> Finding:
+    """What it means that the user's code could not be loaded here. `said` is the error of its worker."""
+    learner = request.spec.learner
+    if "(ModuleNotFoundError: " in said and not request.runs_here:
+        missing = said.partition("(ModuleNotFoundError: ")[2].partition(")")[0]
+        is_own = any(f"'{each.partition(':')[0].partition('.')[0]}'" in missing for each in (name or "").split(", "))
+        return Finding("warning", not_here(field, name) if is_own else f"{field} {name!r} was not checked: {missing}")
+    has_own_setting = learner.env or (not request.runs_here and (learner.image or learner.pod_template))
+    if has_own_setting and ("cannot be imported" in said or " raised " in said):
+        return Finding("warning", f"{said}, unless it needs a variable or a folder that only the learner has")
+    return Finding("problem", said)

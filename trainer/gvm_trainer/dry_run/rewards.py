@@ -1,0 +1,134 @@
+"""Loads each part of the reward in a worker like those of a run, and has it judge the made-up responses."""
+
+import os
+import re
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from importlib.util import find_spec
+
+from gvm_api.spec import RewardSpec
+from gvm_api.spec.reward import RewardPart
+from gvm_trainer.dry_run.episodes import Attempt
+from gvm_trainer.dry_run.findings import STEP_SECONDS, Finding, Request, not_installed, of_loading
+from gvm_trainer.rewards import Verdict, Verifier
+from gvm_trainer.rewards.pool import PoolReward
+
+_MOST_TIMEOUTS = 2
+_LONGEST_SHOWN = 50
+
+
+async def try_rewards(request: Request, attempts: Sequence[Attempt], say: Callable[[Finding], None]) -> None:
+    """Say what each part gives for the first row, and where it fails."""
+    reward, values = request.spec.reward, {}
+    for at, part in enumerate(reward.resolved_parts):
+        field = f"spec.reward.parts[{at}]" if reward.parts else "spec.reward"
+        own = [each for each in attempts if part.name in (each.example.prompt.rewards or [part.name])]
+        if why_not := _why_not(request, part, field):
+            say(why_not)
+            continue
+        if not _is_worth_loading(request, part, own):
+            continue
+        say(Finding("step", f"trying {field} ({_name(part)})", STEP_SECONDS))
+        try:
+            verifier = Verifier(_alone(reward, at), request.spec)
+        except ValueError as error:
+            say(of_loading(f"spec.{error}", request, field=f"{field}.function", name=part.function))
+            continue
+        with verifier:
+            judged = await _judged(PoolReward(verifier), part, own)
+        for finding in _failures(field, judged):
+            say(finding)
+        values[part.name] = {
+            each.rollout.text: _value(part, each.rollout.text, verdict)
+            for each, verdict in judged
+            if each.example is attempts[0].example
+        }
+    if any(values.values()):
+        say(_table(attempts[0].example.where, values))
+
+
+def _name(part: RewardPart) -> str:
+    return part.function or part.type
+
+
+def _why_not(request: Request, part: RewardPart, field: str) -> Finding | None:
+    if part.type == "http" and not request.calls_services:
+        return Finding("untried", f"the service of {field}; add --call-services to send it a few rows")
+    if unset := [name for name in part.header_variables if name not in os.environ]:
+        return Finding("untried", f"the service of {field}, because the variable {unset[0]} is not set here")
+    if part.type == "python" and not request.has_code:
+        return Finding("untried", f"{part.function}, because spec.code.path is not on this machine")
+    if part.type == "math" and find_spec("math_verify") is None:
+        return Finding("warning", not_installed(f"{field} was", "math_verify"))
+    return None
+
+
+def _is_worth_loading(request: Request, part: RewardPart, attempts: Sequence[Attempt]) -> bool:
+    """A function is imported even without rows. Only an episode that was played has the environment's reward."""
+    if part.type == "environment":
+        return bool(attempts and request.spec.environment and request.spec.environment.class_)
+    return part.type == "python" or bool(attempts)
+
+
+def _alone(reward: RewardSpec, at: int) -> RewardSpec:
+    """The reward with one worker for this part. The others keep their places, as a type that has no workers."""
+    parts = tuple(
+        part if index == at else RewardPart(name=part.name, type="environment")
+        for index, part in enumerate(reward.parts)
+    )
+    return reward.model_copy(update={"parts": parts, "workers": 1})
+
+
+async def _judged(reward: PoolReward, part: RewardPart, attempts: Sequence[Attempt]) -> list[tuple[Attempt, Verdict]]:
+    judged: list[tuple[Attempt, Verdict]] = []
+    for each in attempts:
+        prompt = replace(each.example.prompt, rewards=(part.name,))
+        verdict = await reward.score(prompt, each.rollout, each.ending)
+        decides = (each.example.prompt.rewards or reward.verifier.spec.deciding_first)[0] == part.name
+        if decides or not verdict.message.endswith("returned None, so nothing decides"):  # TRL's "does not apply"
+            judged.append((each, verdict))
+        if sum(verdict.outcome == "timeout" for _, verdict in judged) >= _MOST_TIMEOUTS:
+            break
+        if part.type == "http" and verdict.reward is None:  # each failure takes all its retries
+            break
+    return judged
+
+
+def _failures(field: str, judged: Sequence[tuple[Attempt, Verdict]]) -> Iterator[Finding]:
+    """Only a missing column is proof, because it does not depend on the response."""
+    failed = [(each, verdict) for each, verdict in judged if verdict.reward is None]
+    for each, verdict in failed:
+        if each.example.is_for_training and re.search(r"^\S+( \(\S+\))? needs the column ", verdict.message):
+            fix = "rename the parameter or the column, or give the parameter a default"
+            yield Finding("problem", f"{field}: {verdict.message} ({each.example.where}); {fix}")
+            return
+    if failed:
+        each, verdict = failed[0]
+        yield Finding(
+            "warning",
+            f"{field}: {verdict.message}; {len(failed)} of {len(judged)} made-up responses could not be judged, first "
+            f"{_short(each.rollout.text)} to {each.example.where}, and a run cannot train on such responses",
+        )
+
+
+def _value(part: RewardPart, text: str, verdict: Verdict) -> str:
+    if verdict.reward is None:
+        return verdict.outcome
+    value = verdict.parts.get(part.name, verdict.reward)
+    is_unmatched = not value and part.pattern and (part.type == "regex" or not re.search(part.pattern, text))
+    return f"{value:g}{' (the pattern does not match)' if is_unmatched else ''}"
+
+
+def _short(text: str) -> str:
+    line = " ".join(text.split())
+    return f'"{line}"' if len(line) <= _LONGEST_SHOWN else f'"{line[: _LONGEST_SHOWN - 1]}…"'
+
+
+def _table(where: str, values: dict[str, dict[str, str]]) -> Finding:
+    texts = list(dict.fromkeys(text for own in values.values() for text in own))
+    width = max(len(_short(text)) for text in texts)
+    lines = [
+        f"  {_short(text):{width}}  " + ", ".join(f"{name} {own[text]}" for name, own in values.items() if text in own)
+        for text in texts
+    ]
+    return Finding("shown", "\n".join([f"made-up responses to {where}:", *lines]))

@@ -1,0 +1,84 @@
+"""The model's tokenizer, if it can be had quickly and without running the model's code. Never downloads weights."""
+
+import sys
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from gvm_api.model_folder import base_of, has_tokenizer, is_hub_id
+from gvm_trainer.dry_run.findings import STEP_SECONDS, Finding, Request, not_installed
+from gvm_trainer.prompts.file_checks import is_here
+from gvm_trainer.prompts.files.formats import one_line
+
+if TYPE_CHECKING:
+    from transformers import PreTrainedTokenizerBase
+
+_FILES = ("*config.json", "*token*.json", "tekken.json", "vocab.*", "merges.txt", "*.model", "*.tiktoken")
+_TEMPLATES = ("*.jinja", "chat_template.json")
+_DOWNLOAD_SECONDS = 20.0
+
+
+def find_tokenizer(request: Request, say: Callable[[Finding], None]) -> "PreTrainedTokenizerBase | None":
+    """The tokenizer that the learner will load. None if there is nothing to render, or after saying why."""
+    spec, model = request.spec, request.spec.model
+    if not all(map(is_here, spec.dataset.sets)) and spec.environment is None:
+        return None
+    say(Finding("step", "loading the tokenizer", _DOWNLOAD_SECONDS + STEP_SECONDS))
+    if model.trust_remote_code:
+        say(Finding("untried", "the chat template, because the tokenizer may run the model's code"))
+        return None
+    if not is_hub_id(model.path) and not Path(model.path).is_dir():
+        say(Finding("untried", "the chat template, because the model is not on this machine"))
+        return None
+    if spec.environment is None:
+        # Otherwise transformers imports it, which takes longer than all the rest. Workers are processes of their own.
+        sys.modules.setdefault("torch", None)  # type: ignore[arg-type]  # None makes an import fail
+    try:
+        folder = _folder(model.path, model.revision)
+        from gvm_trainer.tokenizer import load_tokenizer
+
+        return load_tokenizer(model.model_copy(update={"path": folder}))
+    except ModuleNotFoundError as error:
+        say(Finding("warning", not_installed("the chat template was", error.name)))
+    except Exception as error:  # noqa: BLE001 - `tokenizers` raises this very class, and the hub's client many others
+        cause = one_line(error)[:200]
+        if Path(model.path, "tokenizer.json").is_file() and not isinstance(error, ImportError):
+            say(Finding("problem", f"spec.model.path: its tokenizer cannot be loaded ({cause}); save it again"))
+        else:
+            say(Finding("untried", f"the chat template, because {model.path!r} gave no tokenizer ({cause})"))
+    return None
+
+
+def _folder(path: str, revision: str | None) -> str:
+    """The folder with the tokenizer of a model, or of an adapter's model."""
+    folder = _from_hub(path, revision) if is_hub_id(path) else path
+    if has_tokenizer(folder):
+        return folder
+    if (base := base_of(folder)) is None:
+        raise FileNotFoundError("it has none")
+    return _folder(*base)
+
+
+def _from_hub(repository: str, revision: str | None) -> str:
+    """The folder in the hub's cache. There is one attempt to fill it, whereas the learner waits for a busy hub."""
+    from huggingface_hub import snapshot_download, try_to_load_from_cache
+
+    cached = try_to_load_from_cache(repository, "tokenizer.json", revision=revision)
+    if isinstance(cached, str) and Path(cached).with_name("tokenizer_config.json").is_file():
+        return str(Path(cached).parent)
+    folder: Future[str] = Future()
+
+    def download() -> None:
+        try:  # templates first, so that a folder with a tokenizer has them
+            snapshot_download(repository, revision=revision, allow_patterns=list(_TEMPLATES))
+            folder.set_result(snapshot_download(repository, revision=revision, allow_patterns=list(_FILES)))
+        except Exception as error:  # noqa: BLE001 - the waiting thread raises it
+            folder.set_exception(error)
+
+    threading.Thread(target=download, daemon=True).start()
+    try:
+        return folder.result(_DOWNLOAD_SECONDS)
+    except TimeoutError as error:
+        raise TimeoutError(f"the hub took longer than {_DOWNLOAD_SECONDS:g} s") from error
