@@ -12,8 +12,10 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import IO
 
+from gvm_api import env
 from gvm_api.parent_end import end_with_this_process
 from gvm_api.spec import GVMTrainingJob
+from gvm_api.user_code import code_folder
 from gvm_cli.job_inputs import learner_variables
 from gvm_trainer.dry_run.findings import STEP_SECONDS, Finding, Request
 
@@ -41,9 +43,10 @@ def dry_run(job: GVMTrainingJob, request: Request) -> Iterator[Finding]:
 
 
 def _variables(job: GVMTrainingJob, request: Request) -> dict[str, str]:
-    if not request.has_code:
-        job = job.model_copy(update={"spec": job.spec.model_copy(update={"code": None})})
-    variables = learner_variables(job)
+    """Those of the learner. As there, only workers import from the folder of `spec.code`."""
+    variables = learner_variables(job.model_copy(update={"spec": job.spec.model_copy(update={"code": None})}))
+    if request.has_code and (folder := code_folder(job)):
+        variables[env.WORKER_PATH] = str(folder)
     if request.runs_here:
         return variables
     in_pods = {"HF_HOME", "HF_HUB_CACHE", "XDG_CACHE_HOME", "TMPDIR"} - os.environ.keys()  # nothing is written there

@@ -2,7 +2,7 @@
 
 from typing import Annotated, Any, Literal
 
-from pydantic import ConfigDict, Field, field_validator
+from pydantic import ConfigDict, Field, field_validator, model_validator
 
 from gvm_api import names
 from gvm_api.base import Contract, SpecPart, rule
@@ -343,6 +343,22 @@ class Metadata(Contract):
 
     namespace: str = "default"
     """Namespace of the job and everything created for it."""
+
+    @property
+    def is_generated(self) -> bool:
+        """Whether `name` only stands in for the one that the API server will make from `generateName`."""
+        return self.name == str((self.model_extra or {}).get("generateName", "")).rstrip("-")
+
+    @model_validator(mode="before")
+    @classmethod
+    def _named_after_its_prefix(cls, given: Any) -> Any:
+        if not isinstance(given, dict) or given.get("name") or not isinstance(prefix := given.get("generateName"), str):
+            return given
+        try:
+            names.check_job_name(f"{prefix}xxxxx")
+        except ValueError as error:
+            raise ValueError(f"generateName gets five more characters, and {error}") from error
+        return given | {"name": prefix.rstrip("-")}
 
     @field_validator("name")
     @classmethod

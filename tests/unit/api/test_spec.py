@@ -578,3 +578,15 @@ def test_every_field_and_every_part_of_the_spec_is_described_in_the_schema() -> 
 
 def test_the_schema_stays_far_below_what_kubectl_apply_can_carry() -> None:
     assert len(json.dumps(GVMTrainingJob.model_json_schema())) < 128 * 1024
+
+
+def test_a_job_may_leave_its_name_to_the_api_server() -> None:
+    def metadata(**given: str) -> Any:
+        return validate_job(job_with(("metadata", given))).metadata
+
+    pending, created = metadata(generateName="sweep-"), metadata(generateName="sweep-", name="sweep-x7k2p")
+    assert (pending.name, pending.is_generated) == ("sweep", True)
+    assert (created.name, created.is_generated) == ("sweep-x7k2p", False)
+    assert metadata(generateName="j" * 31).is_generated
+    with pytest.raises(InvalidJobError, match=r"generateName gets five more characters, and .* has 37 characters"):
+        metadata(generateName="j" * 32)
