@@ -7,7 +7,7 @@ import torch
 from benchmarks.pool.recorded import BIN_WIDTH, NUM_BINS, PooledPrompt, Projected
 from scipy import optimize, special, stats  # type: ignore[import-untyped]  # has no type hints
 
-from gvm_trainer.allocation.predictor import Predictor
+from gvm_trainer.allocation.predictor.regression import Predictor
 from gvm_trainer.estimator.baselines.base import Responses, log_odds
 from gvm_trainer.estimator.baselines.token import fit_token
 from gvm_trainer.losses.control_variate import prefix_features, token_features

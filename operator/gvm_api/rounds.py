@@ -1,9 +1,13 @@
 """The rounds in which a prompt is sampled: the allocator makes its rules by them, and `gvm plan` counts them. Pure."""
 
 import math
+from typing import Any, TypeVar, cast
 
 from gvm_api.spec import BUILT_IN, AllocationSpec, JobSpec, PolicyFacts
 from gvm_api.spec.policies import EstimatorKind, estimator_kind
+
+Rates = TypeVar("Rates", bound=Any)
+"""A number, or an array of them."""
 
 CEILING = 8.0
 """An iteration never draws more than this multiple of its budget, whatever the results. This protects memory."""
@@ -15,6 +19,9 @@ There are then enough other prompts whose first sample is a better buy than anot
 failed, and an iteration waits for one response instead of five in a row. At 0.5 this trains at least as well per token
 as several rounds if accepted responses are alike, and clearly better if they vary.
 """
+
+GROUP = 4
+"""Samples of a prompt for algorithms that compare them with each other. Fewer would too often all be alike."""
 
 GROWTH = 1.6
 """Factor between the numbers of samples after which a prompt's rule is applied.
@@ -34,8 +41,17 @@ def selected_width(estimator: EstimatorKind, mean_size: float, allocation: Alloc
         allocation: its minSamples and maxSamples are the limits.
         asked: the width at which sharing a prefill pays best.
     """
-    needed = max(4 if estimator == "rloo" else 1, math.ceil(round(mean_size, 6)), allocation.min_samples, asked)
+    needed = max(GROUP if estimator == "rloo" else 1, math.ceil(round(mean_size, 6)), allocation.min_samples, asked)
     return min(needed, allocation.max_samples)
+
+
+def accepted_weight(accept_rate: Rates) -> Rates:
+    """The advantage of an accepted response under gvm_select with RAFT, from its prompt's rate as estimated before.
+
+    The mean gradient of accepted responses is proportional to 1 − p, and their noise is not. It is 1 at p = ½, like the
+    advantage of a stored response.
+    """
+    return cast("Rates", 2.0 * (1.0 - accept_rate))
 
 
 def first_size(estimator: EstimatorKind, mean_size: float, allocation: AllocationSpec) -> int:
@@ -45,7 +61,7 @@ def first_size(estimator: EstimatorKind, mean_size: float, allocation: Allocatio
     the smallest size of the only round.
     """
     is_large = estimator == "rloo" or (estimator == "raft" and mean_size >= 4)
-    return min(4 if is_large else 1, allocation.max_samples)
+    return min(GROUP if is_large else 1, allocation.max_samples)
 
 
 def growing(first: int, most: int) -> tuple[int, ...]:

@@ -1,15 +1,19 @@
 """Rank 0: connects to servers and allocator, and puts together the parts that `loop` drives."""
 
+import asyncio
+import logging
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from transformers import PreTrainedTokenizerBase
 
 from gvm_api import env
 from gvm_api.cost import prices_of
-from gvm_api.spec import GVMTrainingJob
+from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_trainer.allocation.client import AllocatorClient
+from gvm_trainer.allocation.known_rates import KnownRates, load_known_rates
+from gvm_trainer.allocation.tuning.tuner import Tuner
 from gvm_trainer.checkpointing import Checkpointer, mirroring, prepare
 from gvm_trainer.checkpoints import Checkpoints
 from gvm_trainer.colocation import Turns, in_turn
@@ -29,7 +33,7 @@ from gvm_trainer.rewards.pool import PoolReward
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rewards.watch import RewardWatch
 from gvm_trainer.rollouts.client import RolloutClient
-from gvm_trainer.schedules.choice import SCHEDULES
+from gvm_trainer.schedules.choice import schedule_type
 from gvm_trainer.termination import as_invalid_input
 from gvm_trainer.tokenizer import end_of_turn
 from gvm_trainer.trials.choice import train_or_try
@@ -37,6 +41,8 @@ from gvm_trainer.update import Updater
 from gvm_trainer.weight_sync import WeightSync
 from gvm_trainer.weight_sync.choice import weight_sync
 from gvm_trainer.weight_sync.policy_sync import PolicySync
+
+logger = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -132,18 +138,21 @@ async def lead(
         text = ResponseText(tokenizer, spec.reward, spec.rollout.stop)
         with as_invalid_input():
             environment, own_code = await open_environment(stack, spec, tokenizer, text, reward)
-        schedule = SCHEDULES[spec.allocation.schedule](
+        known_rates = await _known_rates(spec, reporter)
+        estimator = estimator_of(spec, prices=prices)
+        tuner = Tuner(spec, prices, estimator.baseline)
+        schedule = schedule_type(spec)(
             spec=spec,
             client=client,
             environment=environment,
             allocator=allocator,
             collective=collective,
             reporter=reporter,
+            tuner=tuner,
+            known_rates=known_rates,
         )
-        estimator = estimator_of(spec, schedule.strata, prices)
-        if estimator.baseline is not None:
-            schedule.rejected_share = estimator.baseline.rejected_share
-        updater = Updater(spec, estimator, collective=collective, allocator=allocator, reporter=reporter)
+        estimator = replace(estimator, strata=schedule.strata)
+        updater = Updater(spec, estimator, tuner=tuner, collective=collective, allocator=allocator, reporter=reporter)
         loop = TrainingLoop(
             spec=spec,
             training=training,
@@ -168,7 +177,7 @@ async def lead(
                 allocator=allocator,
                 schedule=schedule,
                 replay=updater.replay,
-                parts=[ModelRecord.of(spec.model), *([estimator.baseline] if estimator.baseline else [])],
+                parts=[ModelRecord.of(spec.model), tuner, *([known_rates] if known_rates else [])],
                 reward_checksum=reward.checksum + own_code,
                 tokenizer=tokenizer,
                 training=training,
@@ -180,3 +189,13 @@ async def lead(
                 await peer.wait_until_ready(spec.run_policy.startup_deadline_seconds)
             await train_or_try(loop)
         await reporter.succeeded()
+
+
+async def _known_rates(spec: JobSpec, reporter: Reporter) -> KnownRates | None:
+    with as_invalid_input():
+        known = await asyncio.to_thread(load_known_rates, spec)
+    if known is not None:
+        logger.info("%s", known.summary)
+        if known.warnings:
+            reporter.warn("; ".join(known.warnings))
+    return known

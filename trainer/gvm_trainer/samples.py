@@ -227,13 +227,10 @@ class PlanFigures:
     """Number of samples that the prior is worth."""
     tokens_predicted: int = 0
     """Prompt tokens that the learner read to predict acceptance rates."""
+    width: int = 1
+    """How many samples were asked for in place of a single one, so that they share a prefill."""
     decisions: dict[str, Decision] = field(default_factory=dict)
-    """What was chosen for each lever of the plan, and why."""
-
-    @property
-    def width(self) -> int:
-        """How many samples were asked for in place of a single one, so that they share a prefill."""
-        return int(self.decisions["width"].value or 1) if "width" in self.decisions else 1
+    """The settings that the run chose for this plan, and why."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -5,12 +5,10 @@ from dataclasses import replace
 
 import numpy as np
 
-from gvm_api.cost import prices_of
-from gvm_api.iteration import Decision
 from gvm_api.spec import JobSpec
 from gvm_trainer.allocation.client import AllocatorClient
 from gvm_trainer.allocation.gradient_reports import GradientReporter, Sketches, keyed
-from gvm_trainer.allocation.replay_size import replay_size
+from gvm_trainer.allocation.tuning.tuner import Tuner
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.engine.engine import UpdateStats
 from gvm_trainer.engine.scoring import scored
@@ -33,11 +31,13 @@ class Updater:
         spec: JobSpec,
         estimator: Estimator,
         *,
+        tuner: Tuner,
         collective: Collective,
         allocator: AllocatorClient,
         reporter: Reporter,
     ) -> None:
         self._spec, self._estimator, self._collective, self._reporter = spec, estimator, collective, reporter
+        self._tuner = tuner
         self._gradients = GradientReporter(spec=spec, allocator=allocator)
         self._watch = UpdateWatch()
         self.replay = ReplayBuffer(max_age=spec.algorithm.replay.max_age, masks_truncated=spec.algorithm.mask_truncated)
@@ -46,8 +46,8 @@ class Updater:
         """Train, report the gradients to the allocator, and store responses for replay."""
         groups = await self._with_old_logprobs(batch.groups)
         with self._reporter.timed("train"):
-            decision = self._replay_size(groups)
-            replayed = self._replayed(batch.iteration, groups, decision)
+            size, of_replay = self._tuner.num_replayed(groups, self._new_samples(groups), self.replay)
+            replayed = self._replayed(batch.iteration, groups, size)
             done = await self._updates(batch.iteration, groups, replayed, batch.plan.width)
             sketches: Sketches = {}
             agreed = Agreement()
@@ -60,7 +60,9 @@ class Updater:
             )
         if self._spec.replays:
             self.replay.add(batch.iteration, to_replay(groups, self._estimator))
-        decisions = self._fit_baseline(groups, done) | ({"replay": decision} if decision else {})
+        of_baseline, warning = self._tuner.observe_updates(groups, [(each, stats.for_baseline) for each, stats in done])
+        if warning:
+            self._reporter.warn(warning)
         return Trained(
             step=self._collective.engine.num_updates,
             updated=update_metrics(self._spec.algorithm, [stats for _, stats in done], signal=agreed.signal),
@@ -68,19 +70,8 @@ class Updater:
             realised=batch.realised or realised,
             num_with_gradient=len({s.key[0] for samples, _ in done for s in samples if not s.is_replayed}),
             work=training_work(groups, done, measures_grad_norms=self._spec.allocation.measures_grad_norms),
-            decisions=decisions,
+            decisions=of_baseline | of_replay,
         )
-
-    def _fit_baseline(
-        self, groups: Sequence[Group], done: Sequence[tuple[list[TrainingSample], UpdateStats]]
-    ) -> dict[str, Decision]:
-        """Fit the next iteration's baseline, if the job has one, and return which this iteration used."""
-        if (baseline := self._estimator.baseline) is None:
-            return {}
-        used = baseline.decision
-        if message := baseline.learn(groups, [(samples, stats.for_baseline) for samples, stats in done]):
-            self._reporter.warn(message)
-        return {"baseline": used}
 
     async def _with_old_logprobs(self, groups: list[Group]) -> list[Group]:
         """Compute the learner's log-probabilities before the first update, if they are needed and not known yet."""
@@ -98,29 +89,10 @@ class Updater:
         """The iteration's rollouts that will be trained on. Their weights still depend on the mini-batches."""
         return training_samples(unfiltered(groups, self._estimator.advantage), self._estimator)
 
-    def _replay_size(self, groups: Sequence[Group]) -> Decision | None:
-        """How many stored responses pay. None unless the job economises its total cost and leaves the number open."""
-        spec = self._spec
-        if spec.allocation.cost != "total" or spec.algorithm.replay.responses_per_iteration is not None:
-            return None
-        if not len(self.replay):
-            return Decision(value=0, reason="no response is stored yet") if spec.replays else None
-        new = self._new_samples(groups)
-        return replay_size(
-            groups,
-            most=min(self._usual_replay_size(groups), self.replay.num_prompts),
-            stored_tokens=self.replay.mean_tokens,
-            trained_tokens=sum(len(sample.prompt_token_ids) + len(sample.response_token_ids) for sample in new),
-            prices=prices_of(spec, self._collective.engine.policy.model.config.to_dict()),
-        )
-
-    def _usual_replay_size(self, groups: Sequence[Group]) -> int:
-        return self._spec.num_replayed(num_samples=sum(len(group.rollouts) for group in groups))
-
-    def _replayed(self, iteration: int, groups: Sequence[Group], size: Decision | None) -> list[StoredResponse]:
+    def _replayed(self, iteration: int, groups: Sequence[Group], size: int) -> list[StoredResponse]:
         """Stored responses to prompts without a new accepted one. Repeating the iteration gives the same ones."""
         return self.replay.draw(
-            self._usual_replay_size(groups) if size is None else int(size.value or 0),
+            size,
             without={group.prompt.id for group in groups if group.num_accepted},
             generator=np.random.default_rng((self._spec.algorithm.seed, iteration - 1)),
         )

@@ -10,8 +10,9 @@ import numpy as np
 import pytest
 from drawn_samples import rollout_of
 
-from gvm_api.iteration import Decision
+from gvm_api.cost import GPU_LIKE
 from gvm_api.spec import JobSpec
+from gvm_trainer.allocation.tuning.tuner import Tuner
 from gvm_trainer.engine.engine import UpdateStats
 from gvm_trainer.estimator.choice import estimator_of
 from gvm_trainer.losses.stats import LossStats
@@ -84,11 +85,13 @@ def trained_on(
         }
     )
     listener = cast(Any, SimpleNamespace(timed=nullcontext, fraction=lambda *_: None))
+    estimator = estimator_of(spec)
+    tuner = Tuner(spec, GPU_LIKE, estimator.baseline)
     updater = Updater(
-        spec, estimator_of(spec), collective=cast(Any, updates), allocator=cast(Any, None), reporter=listener
+        spec, estimator, tuner=tuner, collective=cast(Any, updates), allocator=cast(Any, None), reporter=listener
     )
     updater.replay.add(1, stored)
-    plan = PlanFigures(policy="uniform", decisions={"width": Decision(value=width)})
+    plan = PlanFigures(policy="uniform", width=width)
     batch = SampledBatch(iteration=2, policy_version=1, groups=list(groups), plan=plan, sampling_seconds=1.0)
     asyncio.run(updater.run(batch))
     return updates.batches[0] if updates.batches else []

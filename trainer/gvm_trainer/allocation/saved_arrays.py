@@ -3,8 +3,11 @@
 from pathlib import Path
 
 import numpy as np
+import numpy.typing as npt
 from safetensors import SafetensorError, safe_open
 from safetensors.numpy import save_file
+
+FloatArray = npt.NDArray[np.float64]
 
 
 def save_arrays(file: Path, **arrays: np.ndarray) -> None:

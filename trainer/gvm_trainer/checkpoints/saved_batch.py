@@ -56,8 +56,10 @@ def _read(saved: Any) -> SampledBatch:
         if "policyVersion" in saved:
             saved = _from_format_1(saved)
         groups = [_read_group(group) for group in saved["groups"]]
-        return SampledBatch(**saved | {"groups": groups, "plan": _PLAN.validate_python(saved["plan"])})
-    except (KeyError, TypeError) as error:
+        recorded = saved["plan"].get("decisions", {}).get("width", {})  # format 3 has the width only there
+        plan = _PLAN.validate_python({"width": recorded.get("value") or 1} | saved["plan"])
+        return SampledBatch(**saved | {"groups": groups, "plan": plan})
+    except (AttributeError, KeyError, TypeError) as error:
         raise ValueError(f"these are not the rollouts of an iteration: {error!r}") from error
 
 

@@ -1,6 +1,5 @@
 """Puts together the estimator and the loss that a job asks for."""
 
-from collections.abc import Callable
 from typing import Any
 
 from gvm_api.cost import Prices
@@ -12,18 +11,17 @@ from gvm_trainer.estimator.algorithms import ALGORITHMS
 from gvm_trainer.estimator.baselines.base import Baseline
 from gvm_trainer.estimator.baselines.token import Token
 from gvm_trainer.estimator.baselines.weighted import Weighted
-from gvm_trainer.estimator.weighting import Estimator, Strata, as_one
+from gvm_trainer.estimator.weighting import Estimator
 from gvm_trainer.losses.cispo import CISPO
 from gvm_trainer.losses.gspo import GSPO
 from gvm_trainer.losses.policy_loss import PolicyLoss
 from gvm_trainer.losses.terms import Clip
-from gvm_trainer.samples import Group
 
 _BASELINES: dict[str, type[Baseline[Any]]] = {"weighted": Weighted, "token": Token}
 _LOSSES = {"gspo": GSPO, "cispo": CISPO}
 
 
-def estimator_of(spec: JobSpec, strata: Callable[[Group], Strata] = as_one, prices: Prices | None = None) -> Estimator:
+def estimator_of(spec: JobSpec, prices: Prices | None = None) -> Estimator:
     """The gradient estimator of a job. Only its baseline changes, and only between iterations.
 
     `prices` are those of the job's tokens. They are only used with `allocation.cost: total`.
@@ -42,7 +40,7 @@ def estimator_of(spec: JobSpec, strata: Callable[[Group], Strata] = as_one, pric
         advantage=advantage,
         baseline=baseline,
         weighting=algorithm.weighting,
-        strata=strata,
+        weighs_by_rate=spec.allocation.selects and algorithm.family == "raft",
         response_length=spec.rollout.max_response_tokens,
         keeps_zero_advantage=algorithm.kl_coefficient > 0,
         masks_truncated=algorithm.mask_truncated,

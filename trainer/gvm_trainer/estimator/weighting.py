@@ -18,6 +18,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Literal
 
+from gvm_api.rounds import accepted_weight
 from gvm_api.spec.training import Weighting as Weighting
 from gvm_trainer.estimator.advantages.alone import Alone
 from gvm_trainer.estimator.advantages.base import Advantage
@@ -43,6 +44,8 @@ class Estimator:
     weighting: Weighting = "prompt_mean"
     strata: Callable[[Group], Strata] = as_one
     """Given by the schedule. The shares must not depend on results."""
+    weighs_by_rate: bool = False
+    """Whether advantages are multiplied by the `accepted_weight` of their prompt."""
     response_length: int = 1
     """T0, the largest possible number of tokens in a response."""
     keeps_zero_advantage: bool = False
@@ -78,6 +81,8 @@ def training_samples(groups: Sequence[Group], estimator: Estimator) -> list[Trai
         for rollout, advantage, divisor in estimator.advantage.grade(rollouts, group.rule)
         if not (estimator.masks_truncated and rollout.finish_reason == "length")
     ]
+    if estimator.weighs_by_rate:
+        graded = [(g, rollout, a * accepted_weight(g.accept_rate), weight) for g, rollout, a, weight in graded]
     num_tokens = sum(rollout.num_generated for _, rollout, _, _ in graded)
     if estimator.weighting == "token_mean":
         graded = [(group, rollout, advantage, 1.0) for group, rollout, advantage, _ in graded]

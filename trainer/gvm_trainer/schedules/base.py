@@ -6,16 +6,20 @@ learner and the allocator, `sample` needs only servers and reward, and `finish` 
 
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
+
+import numpy as np
 
 from gvm_api import wire
 from gvm_api.iteration import EvaluationScore
 from gvm_api.spec import JobSpec
 from gvm_api.stopping import StoppingRule
 from gvm_trainer.allocation.client import AllocatorClient
+from gvm_trainer.allocation.known_rates import KnownRates
+from gvm_trainer.allocation.tuning.tuner import Tuner
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.environments.base import Environment
 from gvm_trainer.estimator.weighting import Strata, as_one
@@ -53,11 +57,11 @@ class Schedule(ABC):
     allocator: AllocatorClient
     collective: Collective
     reporter: Reporter
+    tuner: Tuner
+    known_rates: KnownRates | None = None
     first_score: EvaluationScore = field(default_factory=EvaluationScore)
     """Result of the initial policy on held-out prompts; empty in a resumed run. Until there are results, the training
     prompts are expected to be as hard, because a weak policy would otherwise draw twice as many samples as it may."""
-    rejected_share: Callable[[], float] = field(default=lambda: 1.0)
-    """The share of rejected responses that a fitted baseline trains on at present."""
 
     async def run(self, prompts: Sequence[Prompt], *, iteration: int, policy_version: int) -> SampledBatch:
         """All three parts, one after the other."""
@@ -119,16 +123,18 @@ class Schedule(ABC):
 
     async def _report(self, groups: Sequence[Group], stage: Stage, iteration: int, policy_version: int) -> None:
         """Enter the results of a stage in the allocator's ledger."""
-        if found := outcomes(groups, stage):
+        if found := outcomes(groups, stage, self.known_rates):
             await self.allocator.observe(Requests(self.spec, iteration, policy_version).observe(stage, found))
 
 
-def outcomes(groups: Sequence[Group], stage: Stage) -> tuple[wire.PromptOutcome, ...]:
+def outcomes(groups: Sequence[Group], stage: Stage, known: KnownRates | None = None) -> tuple[wire.PromptOutcome, ...]:
     """The results of a stage for the ledger, one entry per sampled prompt."""
-    return tuple(_outcome(group, own) for group in groups if (own := group.of_stage(stage)))
+    sampled = [(group, own) for group in groups if (own := group.of_stage(stage))]
+    accepted, samples = known.of([group.prompt.id for group, _ in sampled]) if known else np.zeros((2, len(sampled)))
+    return tuple(_outcome(*each, k, n) for each, k, n in zip(sampled, accepted.tolist(), samples.tolist(), strict=True))
 
 
-def _outcome(group: Group, own: Sequence[Rollout]) -> wire.PromptOutcome:
+def _outcome(group: Group, own: Sequence[Rollout], known_accepted: float, known_samples: float) -> wire.PromptOutcome:
     norms = [r.score.grad_norm for r in own if r.is_accepted and r.score is not None]
     return wire.PromptOutcome(
         id=group.prompt.id,
@@ -139,4 +145,6 @@ def _outcome(group: Group, own: Sequence[Rollout]) -> wire.PromptOutcome:
         grad_norms=tuple(norm for norm in norms if norm is not None),
         predicted_rate=group.predicted_rate,
         source=group.prompt.source,
+        known_accepted=known_accepted,
+        known_samples=known_samples,
     )

@@ -1,7 +1,16 @@
-"""The values of `allocation.schedule`."""
+"""The schedule that a job asks for."""
 
+from gvm_api.spec import JobSpec
 from gvm_trainer.schedules.base import Schedule
+from gvm_trainer.schedules.predicted import ReadsAll, ReadsSome
 from gvm_trainer.schedules.sequential import Sequential
 from gvm_trainer.schedules.two_stage.schedule import TwoStage
 
-SCHEDULES: dict[str, type[Schedule]] = {"sequential": Sequential, "two_stage": TwoStage}
+
+def schedule_type(spec: JobSpec) -> type[Schedule]:
+    """By `allocation.schedule`, and by how acceptance rates are predicted."""
+    if spec.allocation.schedule == "two_stage":
+        return TwoStage
+    if spec.predicts_accept_rates:
+        return ReadsSome if spec.allocation.cost == "total" else ReadsAll
+    return Sequential

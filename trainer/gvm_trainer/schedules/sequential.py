@@ -2,16 +2,10 @@
 
 import logging
 from collections.abc import Sequence
-from contextlib import nullcontext
-from dataclasses import dataclass, field, replace
-from pathlib import Path
-
-import numpy as np
+from dataclasses import dataclass
 
 from gvm_api import wire
-from gvm_api.cost import Prices, prices_of
-from gvm_api.iteration import Decision
-from gvm_trainer.allocation.forecasts import Forecaster, ReadsAll, ReadsWhatPays
+from gvm_trainer.allocation.tuning.tuner import SamplingSettings
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.samples import Group, PlanFigures, SampledBatch, Variances
 from gvm_trainer.schedules.base import SamplingPlan, Schedule
@@ -22,33 +16,39 @@ logger = logging.getLogger(__name__)
 
 @dataclass(kw_only=True)
 class Sequential(Schedule):
-    """Samples by stopping rules, which come from earlier results and from the policy's view of the prompts."""
-
-    _prices: Prices | None = field(default=None, init=False)
-    """None unless the job economises its total cost."""
-    _forecaster: Forecaster | None = field(default=None, init=False)
-    """None unless the job predicts acceptance rates."""
-    _tokens_read: int = field(default=0, init=False)
-
-    def __post_init__(self) -> None:
-        if self.spec.allocation.cost == "total":
-            self._prices = prices_of(self.spec, self.collective.engine.policy.model.config.to_dict())
-        if self.spec.predicts_accept_rates and self._prices is not None:
-            self._forecaster = ReadsWhatPays(self.spec, self._prices, lambda: self.rejected_share())
-        elif self.spec.predicts_accept_rates:
-            self._forecaster = ReadsAll()
+    """Samples by the allocator's rules. Under gvm_select and uniform, each is a single round."""
 
     async def plan(self, prompts: Sequence[Prompt], *, iteration: int, policy_version: int) -> SamplingPlan:
         """See `Schedule.plan`."""
-        forecaster, self._tokens_read = self._forecaster, 0
-        with self.reporter.timed("score") if forecaster else nullcontext():
-            predicted = await forecaster.predict(prompts, self._read, iteration) if forecaster else None
-        rates = () if predicted is None else tuple(predicted.tolist())
+        settings = self.tuner.for_sampling(len(prompts))
+        return await self._plan(prompts, settings, (), Requests(self.spec, iteration, policy_version))
+
+    async def finish(self, batch: SampledBatch) -> SampledBatch:
+        """See `Schedule.finish`."""
+        with self.reporter.timed("plan", shown_as="main"):
+            await self.reporter.planned(batch.iteration, batch.plan, batch.groups)
+            await self._report(batch.groups, "main", batch.iteration, batch.policy_version)
+            self.tuner.observe_samples(batch.groups)
+        return batch
+
+    async def _plan(
+        self, prompts: Sequence[Prompt], settings: SamplingSettings, predicted: Sequence[float], requests: Requests
+    ) -> SamplingPlan:
+        ids, longest = [prompt.id for prompt in prompts], self.spec.rollout.max_response_tokens
         with self.reporter.timed("plan"):
-            answer = await self._rules(prompts, rates, iteration, policy_version)
-        with self.reporter.timed("score") if forecaster else nullcontext():
-            sampled = np.flatnonzero(answer.first_rounds).tolist()
-            decisions = await forecaster.follow(sampled, self._read) if forecaster else {}
+            request = requests.rules(
+                ids,
+                seed=self.spec.algorithm.seed,
+                predicted_rates=predicted,
+                expected_rate=self.first_score.accuracy,
+                response_tokens=min(self.first_score.response_tokens_mean or longest / 2, longest),
+                costs=self.tuner.costs(prompts, settings),
+                sources=[prompt.source for prompt in prompts],
+                known=self.known_rates.of(ids) if self.known_rates else ((), ()),
+            )
+            answer = await self.allocator.rules(request)
+        if answer.bound:
+            logger.warning("iteration %d: %s", requests.iteration, answer.bound)
         rules = [answer.rule(at) for at in range(len(prompts))]
         figures = PlanFigures(
             policy=answer.policy,
@@ -59,78 +59,17 @@ class Sequential(Schedule):
             num_explored=answer.num_explored,
             prior=answer.prior,
             prior_strength=answer.prior_strength,
-            tokens_predicted=self._tokens_read,
-            decisions=decisions,
+            width=settings.width,
+            decisions=settings.decisions,
         )
         return SamplingPlan(
-            iteration=iteration,
-            policy_version=policy_version,
-            groups=ruled(prompts, answer, rates),
+            iteration=requests.iteration,
+            policy_version=requests.policy_version,
+            groups=ruled(prompts, answer, predicted),
             rules=rules,
             expected_sizes=answer.expected_sizes,
             figures=figures,
         )
-
-    async def finish(self, batch: SampledBatch) -> SampledBatch:
-        """See `Schedule.finish`."""
-        with self.reporter.timed("plan", shown_as="main"):
-            await self.reporter.planned(batch.iteration, batch.plan, batch.groups)
-            await self._report(batch.groups, "main", batch.iteration, batch.policy_version)
-            fault = self._forecaster.learn(batch.groups) if self._forecaster else ""
-        return _with_fault(batch, fault) if fault else batch
-
-    def save(self, directory: Path) -> None:
-        """See `Schedule.save`."""
-        if self._forecaster:
-            self._forecaster.save(directory)
-
-    def load(self, directory: Path) -> None:
-        """See `Schedule.load`."""
-        if self._forecaster:
-            self._forecaster.load(directory)
-
-    async def _read(self, prompts: Sequence[Prompt]) -> np.ndarray:
-        token_ids = [prompt.token_ids for prompt in prompts]
-        self._tokens_read += sum(map(len, token_ids))
-        features: np.ndarray = await self.collective.call(self.collective.engine.prompt_features, token_ids)
-        return features
-
-    def _costs(self, prompts: Sequence[Prompt]) -> wire.SampleCosts | None:
-        if (prices := self._prices) is None:
-            return None
-        is_scored = self.spec.algorithm.old_logprobs == "learner"
-        return wire.SampleCosts(
-            prefilled=prices.prefilled,
-            trained=prices.of(trained=1, prefilled=is_scored),
-            prompt_tokens=tuple(len(prompt.token_ids) for prompt in prompts),
-            rejected_share=self.rejected_share(),
-            width=self._forecaster.width if self._forecaster else 1,
-        )
-
-    async def _rules(
-        self, prompts: Sequence[Prompt], rates: tuple[float, ...], iteration: int, policy_version: int
-    ) -> wire.Rules:
-        longest = self.spec.rollout.max_response_tokens
-        request = Requests(self.spec, iteration, policy_version).rules(
-            [prompt.id for prompt in prompts],
-            seed=self.spec.algorithm.seed,
-            predicted_rates=rates,
-            expected_rate=self.first_score.accuracy,
-            response_tokens=min(self.first_score.response_tokens_mean or longest / 2, longest),
-            costs=self._costs(prompts),
-            sources=[prompt.source for prompt in prompts],
-        )
-        rules = await self.allocator.rules(request)
-        if rules.bound:
-            logger.warning("iteration %d: %s", iteration, rules.bound)
-        return rules
-
-
-def _with_fault(batch: SampledBatch, fault: str) -> SampledBatch:
-    """The batch with a record that the predictor starts again."""
-    decided = batch.plan.decisions.get("predictor", Decision(value=len(batch.groups)))
-    decision = decided.model_copy(update={"reason": f"the predictor starts again, because {fault}"})
-    return replace(batch, plan=replace(batch.plan, decisions={**batch.plan.decisions, "predictor": decision}))
 
 
 def ruled(prompts: Sequence[Prompt], rules: wire.Rules, predicted_rates: Sequence[float] = ()) -> list[Group]:

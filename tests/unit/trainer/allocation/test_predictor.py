@@ -7,7 +7,7 @@ import numpy as np
 import numpy.typing as npt
 import pytest
 
-from gvm_trainer.allocation.predictor import Predictor
+from gvm_trainer.allocation.predictor.regression import Predictor
 
 FloatArray = npt.NDArray[np.float64]
 

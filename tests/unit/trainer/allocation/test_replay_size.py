@@ -5,8 +5,8 @@ import pytest
 from drawn_samples import rollout_of
 
 from gvm_api.cost import GPU_LIKE, Prices
-from gvm_trainer.allocation.alikeness import alikeness
-from gvm_trainer.allocation.replay_size import replay_size
+from gvm_trainer.allocation.tuning.duplicates import duplicate_probability
+from gvm_trainer.allocation.tuning.replay_size import replay_size
 from gvm_trainer.samples import Group, Prompt
 
 ON_A_CPU = Prices(prefilled=0.13, trained=0.39)
@@ -27,14 +27,14 @@ def decided(groups, prices, most=800):
 
 
 @pytest.mark.parametrize("num_ways", [1, 4, 1e6])
-def test_alikeness_is_about_the_chance_that_two_accepted_responses_are_the_same(num_ways) -> None:
-    assert alikeness(sampled(0.75, num_ways)) == pytest.approx(1 / num_ways, rel=0.11)
+def test_the_duplicate_probability_is_about_the_chance_that_two_accepted_responses_are_the_same(num_ways) -> None:
+    assert duplicate_probability(sampled(0.75, num_ways)) == pytest.approx(1 / num_ways, rel=0.11)
 
 
 def test_responses_that_are_alike_are_replayed_and_fewer_the_more_training_costs() -> None:
     cheap, dear = (decided(sampled(0.75, 1), prices) for prices in (ON_A_CPU, GPU_LIKE))
     assert cheap.value > 400 > 100 > dear.value
-    assert cheap.reason == "stored responses teach more for their cost than new ones"
+    assert cheap.reason == "training again on earlier correct responses is worth its cost"
     assert (cheap.measured["relative_worth"], cheap.measured["relative_cost"]) == pytest.approx((0.91, 0.26), abs=0.01)
 
 
@@ -42,7 +42,7 @@ def test_responses_that_are_alike_are_replayed_and_fewer_the_more_training_costs
 def test_responses_that_all_differ_are_not_replayed(rate, prices) -> None:
     decision = decided(sampled(rate, 1e6), prices)
     assert (decision.value, decision.measured["expected_saving"]) == (0, 1.0)
-    assert decision.reason == "stored responses do not teach more for their cost than new ones"
+    assert decision.reason == "training again on earlier correct responses is not worth its cost"
 
 
 def test_even_they_are_replayed_if_new_accepted_ones_are_rare_and_thus_dear() -> None:

@@ -5,8 +5,8 @@ import pytest
 
 from gvm_api.cost import GPU_LIKE
 from gvm_api.spec import JobSpec
-from gvm_trainer.allocation.market import STRENGTH, Market
-from gvm_trainer.allocation.width import choose_width, information
+from gvm_trainer.allocation.tuning.cost_model import STRENGTH, CostModel
+from gvm_trainer.allocation.tuning.width import choose_width, information
 
 SMALL_BLOCKS = {"block-size": 32}
 
@@ -28,7 +28,7 @@ def test_information_is_that_of_simulated_gradients(width, common, estimator) ->
 
 
 def chosen(*, rate=0.1, prompt=60, response=50, alike=0.0, most=64, num_samples=256, engine=SMALL_BLOCKS, kept=0.0):
-    market = Market(
+    model = CostModel(
         rates=np.full(1024, rate),
         prompt_tokens=np.resize(prompt, 1024).astype(float),
         accepted_tokens=response,
@@ -40,7 +40,7 @@ def chosen(*, rate=0.1, prompt=60, response=50, alike=0.0, most=64, num_samples=
     )
     parts = {"algorithm": {"updatesPerIteration": 4}, "allocation": {"maxSamples": most}}
     spec = {"model": {"path": "m"}, "dataset": {"path": "d"}, "rollout": {"engineArgs": engine}, **parts}
-    return choose_width(market, JobSpec.model_validate(spec), alike=alike)
+    return choose_width(model.chosen(), JobSpec.model_validate(spec), alike=alike)
 
 
 def test_short_varied_responses_share_a_prefill_and_the_saving_is_no_more_than_that_prefill() -> None:
@@ -66,7 +66,7 @@ def test_a_fitted_baseline_has_groups_unless_training_on_rejected_responses_is_m
 )
 def test_otherwise_further_prompts_are_the_better_buy(task) -> None:
     decision = chosen(**task)
-    assert (decision.value, decision.reason) == (1, "further prompts teach more than sharing a prefill would save")
+    assert (decision.value, decision.reason) == (1, "one sample each of more prompts is the better use of the budget")
 
 
 @pytest.mark.parametrize(

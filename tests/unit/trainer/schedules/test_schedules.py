@@ -15,10 +15,12 @@ import pytest
 from drawn_samples import Names, completion_of, named, plain, single_turn
 
 from gvm_api import wire
+from gvm_api.cost import GPU_LIKE
 from gvm_api.iteration import EvaluationScore
 from gvm_api.spec import JobSpec
 from gvm_trainer.allocation.client import AllocatorClient
-from gvm_trainer.allocation.predictor import Predictor
+from gvm_trainer.allocation.predictor.regression import Predictor
+from gvm_trainer.allocation.tuning.tuner import Tuner
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.rewards import Verdict
@@ -26,7 +28,7 @@ from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.rollouts.messages import Completion, SampleRequest, SamplingParams
 from gvm_trainer.samples import Group, PlanFigures, SampledBatch, SequenceScore, TokenSequence
 from gvm_trainer.schedules.base import Schedule
-from gvm_trainer.schedules.choice import SCHEDULES
+from gvm_trainer.schedules.choice import schedule_type
 
 PROMPTS = [named(name) for name in ("a", "b", "c")]
 
@@ -184,7 +186,8 @@ def schedule_of(allocation: dict[str, Any], **algorithm: Any) -> tuple[Schedule,
     async def call(function: Callable[..., Any], *arguments: Any) -> Any:
         return function(*arguments)
 
-    schedule = SCHEDULES[spec.allocation.schedule](
+    schedule = schedule_type(spec)(
+        tuner=Tuner(spec, GPU_LIKE, None),
         spec=spec,
         client=cast(RolloutClient, Servers()),
         environment=single_turn(EvenVerifier()),

@@ -28,6 +28,9 @@ from gvm_trainer.samples import Group, Rollout, TrainingKey, TrainingSample
 
 Fit = TypeVar("Fit")
 
+Updates = Iterable[tuple[Sequence[TrainingSample], NDArray[Any] | None]]
+"""The samples of each update of an iteration, and its `UpdateStats.for_baseline`."""
+
 NUM_ITERATIONS = 6
 """A fit uses the responses of this many iterations, but no fewer and no more than the following."""
 FEWEST_RESPONSES, MOST_RESPONSES = 256, 4096
@@ -123,15 +126,8 @@ class Baseline(ABC, Generic[Fit]):
         lot = int.from_bytes(hashlib.blake2b(name, digest_size=8).digest(), "big") / 2**64
         return 1 / kept if lot < kept else 0.0
 
-    def learn(
-        self, groups: Sequence[Group], updates: Iterable[tuple[Sequence[TrainingSample], NDArray[Any] | None]]
-    ) -> str | None:
-        """Fit the baseline of the next iteration. Returns a warning if it has diverged, and starts again then.
-
-        Args:
-            groups: the iteration's prompts.
-            updates: the samples of each of its updates, and `UpdateStats.for_baseline`.
-        """
+    def learn(self, groups: Sequence[Group], updates: Updates) -> str | None:
+        """Fit the baseline of the next iteration. Returns a warning if it has diverged, and starts again then."""
         new = self._responses(groups, updates)
         if new is None:
             return None
@@ -209,9 +205,7 @@ class Baseline(ABC, Generic[Fit]):
         kept, shrunk = rule.at(accept_rate, scale)
         return rule.plain_reward, float(kept), float(shrunk)
 
-    def _responses(
-        self, groups: Sequence[Group], updates: Iterable[tuple[Sequence[TrainingSample], NDArray[Any] | None]]
-    ) -> Responses | None:
+    def _responses(self, groups: Sequence[Group], updates: Updates) -> Responses | None:
         """The new responses that were trained on, except in an update that was skipped for its NaNs."""
         found: dict[TrainingKey, NDArray[Any]] = {}
         for samples, measured in updates:

@@ -5,24 +5,24 @@ prompts that come back; resuming; features that are no numbers.
 """
 
 import asyncio
+from contextlib import nullcontext
 from dataclasses import dataclass, field, replace
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
 from drawn_samples import rollout_of
 
-from gvm_api import wire
 from gvm_api.cost import Prices
+from gvm_api.iteration import EvaluationScore
 from gvm_api.spec import JobSpec
 from gvm_cli.simulation.allocator import InMemoryAllocator
-from gvm_trainer.allocation.correction import Correction, Evidence
-from gvm_trainer.allocation.forecasts import ReadsWhatPays
-from gvm_trainer.allocation.market import Market
-from gvm_trainer.allocation.reading import GLANCING, WATCHING, best_stride, choose_reading
-from gvm_trainer.samples import Prompt
-from gvm_trainer.schedules.base import outcomes
-from gvm_trainer.schedules.requests import Requests
-from gvm_trainer.schedules.sequential import ruled
+from gvm_trainer.allocation.predictor.correction import Correction, Evidence
+from gvm_trainer.allocation.tuning.cost_model import CostModel
+from gvm_trainer.allocation.tuning.reading import EXPLORATION, LEAST_EXPLORATION, best_stride, choose_reading
+from gvm_trainer.allocation.tuning.tuner import Tuner
+from gvm_trainer.samples import Prompt, SampledBatch
+from gvm_trainer.schedules.choice import schedule_type
 
 CHEAP, DEAR = Prices(prefilled=0.05, trained=0.4), Prices(prefilled=2.0, trained=0.4)
 NUM_CONSIDERED, RESPONSE_TOKENS = 512, 40
@@ -56,10 +56,35 @@ class Run:
     benefits_of_any: list[float] = field(default_factory=list)
 
     def __post_init__(self):
-        self.forecaster, self.allocator = (
-            ReadsWhatPays(self.spec, self.prices, lambda: 0.0),
-            InMemoryAllocator(self.spec.allocation),
+        self.allocator = InMemoryAllocator(self.spec.allocation)
+        self.start()
+
+    def start(self):
+        async def rules(request):
+            return self.allocator.rules(request)
+
+        async def observe(request):
+            self.allocator.observe(request)
+
+        self.schedule = schedule_type(self.spec)(
+            spec=self.spec,
+            client=None,
+            environment=None,
+            allocator=SimpleNamespace(rules=rules, observe=observe),
+            collective=None,
+            reporter=SimpleNamespace(timed=lambda *_, **__: nullcontext(), planned=lambda *_: asyncio.sleep(0)),
+            tuner=Tuner(self.spec, self.prices, None),
+            first_score=EvaluationScore(response_tokens_mean=RESPONSE_TOKENS),
         )
+        features = SimpleNamespace(prompt_features=None)
+        self.schedule.collective = SimpleNamespace(engine=features, call=lambda _, token_ids: self.read(token_ids))
+
+    def resume(self, directory):
+        for part in (self.schedule, self.schedule.tuner):
+            part.save(directory)
+        self.start()
+        for part in (self.schedule, self.schedule.tuner):
+            part.load(directory)
 
     def iterate(self, times=1):
         for _ in range(times):
@@ -77,39 +102,33 @@ class Run:
         ]
         truth = 1 / (1 + np.exp(1 - self.by_hidden * self.hidden[:, 0] + self.by_length * (lengths - 20) / 6))
         self.tokens_read.append(0)
-        predicted = await self.forecaster.predict(prompts, self.read, self.iteration)
-        self.rates = () if predicted is None else tuple(predicted.tolist())
-        requests = Requests(self.spec, self.iteration, self.iteration - 1)
-        costs = wire.SampleCosts(
-            prefilled=self.prices.prefilled,
-            trained=self.prices.trained,
-            prompt_tokens=lengths.tolist(),
-            width=self.forecaster.width,
-        )
-        ids = [prompt.id for prompt in prompts]
-        rules = self.allocator.rules(
-            requests.rules(ids, seed=0, predicted_rates=self.rates, response_tokens=RESPONSE_TOKENS, costs=costs)
-        )
-        sampled = np.flatnonzero(rules.first_rounds)
-        self.decisions = await self.forecaster.follow(sampled.tolist(), self.read)
-        self.sizes = set(rules.first_rounds)
+        self.positions = {prompt.token_ids: at for at, prompt in enumerate(prompts)}
+        plan = await self.schedule.plan(prompts, iteration=self.iteration, policy_version=self.iteration - 1)
+        self.rates, sizes = [group.predicted_rate for group in plan.groups], [rule.first_round for rule in plan.rules]
+        self.sizes, sampled = set(sizes), np.flatnonzero(sizes)
         is_accepted = np.random.default_rng((self.iteration, 1)).random(NUM_CONSIDERED) < truth
         groups = [
-            replace(group, rollouts=(RESPONSES[bool(is_accepted[at])],) * rules.first_rounds[at])
-            for at, group in enumerate(ruled(prompts, rules, self.rates))
+            replace(group, rollouts=(RESPONSES[bool(is_accepted[at])],) * sizes[at])
+            for at, group in enumerate(plan.groups)
         ]
-        self.allocator.observe(requests.observe("main", outcomes(groups, "main")))
-        self.fault = self.forecaster.learn(groups)
+        batch = SampledBatch(
+            iteration=plan.iteration,
+            policy_version=plan.policy_version,
+            groups=groups,
+            plan=plan.figures,
+            sampling_seconds=1.0,
+        )
+        self.decisions = (await self.schedule.finish(batch)).plan.decisions
         cost = self.prices.of(generated=RESPONSE_TOKENS, prefilled=lengths, trained=truth * (lengths + RESPONSE_TOKENS))
         benefit = truth * (1 - truth) ** 2
         self.costs.append(cost[sampled].sum() + self.prices.of(prefilled=self.tokens_read[-1]))
         self.benefits.append(benefit[sampled].sum())
         self.benefits_of_any.append(benefit.sum() / cost.sum())
-        return self.decisions["predictor"]
+        return self.decisions.get("predictor")
 
-    async def read(self, prompts):
-        self.tokens_read[-1] += sum(len(prompt.token_ids) for prompt in prompts)
-        return self.hidden[[prompt.answer for prompt in prompts]]
+    async def read(self, token_ids):
+        self.tokens_read[-1] += sum(map(len, token_ids))
+        return self.hidden[[self.positions[each] for each in token_ids]]
 
     @property
     def saving(self):
@@ -123,25 +142,25 @@ class Run:
 def test_hidden_states_that_predict_and_are_cheap_to_read_are_read_and_pay() -> None:
     run = Run(CHEAP, by_hidden=3.0)
     decision = run.iterate(10)
-    assert (decision.value, decision.reason) == (NUM_CONSIDERED, "hidden states predict enough to pay for reading")
+    assert (decision.value, decision.reason) == (NUM_CONSIDERED, "reading a prompt says enough about its difficulty")
     assert 0.25 < decision.measured["explained_by_hidden_states"] < 0.7  # the truth is 0.54
     assert run.saving > 1.2, "over all iterations, including those that found out"
 
 
 def test_where_reading_costs_as_much_as_sampling_nothing_is_read_however_well_it_would_predict() -> None:
     run = Run(DEAR, by_hidden=3.0)
-    assert run.iterate(4).reason == "reading would cost more than even good predictions could save"
+    assert run.iterate(4).reason == "reading prompts to predict their difficulty would cost more than it could save"
     assert sum(run.tokens_read) == 0
     assert run.saving > 0.95
 
 
-def test_hidden_states_that_predict_nothing_are_only_glanced_at_until_they_begin_to() -> None:
+def test_hidden_states_that_predict_nothing_are_rarely_read_until_they_begin_to() -> None:
     run = Run(CHEAP)
-    assert run.iterate(12).reason == "hidden states predict too little to pay for reading"
-    assert run.share_for_reading(12) < WATCHING
+    assert run.iterate(12).reason == "reading a prompt says too little about its difficulty"
+    assert run.share_for_reading(12) < EXPLORATION
     assert run.saving > 0.97
     run.iterate(4)
-    assert 0 < run.share_for_reading(4) < 2 * GLANCING
+    assert 0 < run.share_for_reading(4) < 2 * LEAST_EXPLORATION
     run.by_hidden = 3.0
     assert any(run.iterate().value >= NUM_CONSIDERED / 2 for _ in range(20))
 
@@ -163,30 +182,33 @@ def test_a_prompt_that_comes_back_is_not_read_again() -> None:
 def test_a_resumed_run_reads_and_predicts_the_same(tmp_path, prices) -> None:
     through, resumed = (Run(prices, by_hidden=3.0, num_prompts=3 * NUM_CONSIDERED) for _ in range(2))
     resumed.iterate(4)
-    resumed.forecaster.save(tmp_path)
-    resumed.forecaster = ReadsWhatPays(job(), prices, lambda: 0.0)
-    resumed.forecaster.load(tmp_path)
+    resumed.resume(tmp_path)
     assert resumed.iterate(2) == through.iterate(6)
     assert (resumed.rates, resumed.tokens_read) == (through.rates, through.tokens_read)
     assert sum(through.tokens_read[:4]) > 0
 
 
-def test_dear_prefill_is_shared_from_the_second_iteration_and_after_resuming(tmp_path) -> None:
-    run = Run(DEAR, spec=job(maxSamples=64))
+@pytest.mark.parametrize("policy", ["gvm", "gvm_select"])
+def test_expensive_prefill_is_shared_from_the_second_iteration_and_after_resuming(tmp_path, policy) -> None:
+    run = Run(DEAR, spec=job(maxSamples=64, policy=policy))
     run.iterate()
     assert (run.sizes, "width" in run.decisions) == ({0, 1}, False)
-    run.forecaster.save(tmp_path)
-    run.forecaster = ReadsWhatPays(run.spec, DEAR, lambda: 0.0)
-    run.forecaster.load(tmp_path)
+    run.resume(tmp_path)
     run.iterate()
     assert run.sizes == {0, run.decisions["width"].value} == {0, 4}
+
+
+def test_gvm_select_reads_no_prompts_and_keeps_single_samples_if_prefill_is_cheap() -> None:
+    run = Run(CHEAP, by_hidden=3.0, spec=job(maxSamples=64, policy="gvm_select"))
+    run.iterate(3)
+    assert (run.sizes, run.tokens_read, list(run.decisions)) == ({0, 1}, [0, 0, 0], ["width"])
 
 
 @pytest.mark.parametrize("allocation", [{"policy": "first_accept"}, {"samplesPerPrompt": 1}])
 def test_no_width_is_chosen_for_another_policy_or_for_several_rounds(allocation) -> None:
     run = Run(DEAR, spec=job(maxSamples=64, **allocation))
     run.iterate(2)
-    assert (run.forecaster.width, "width" in run.decisions) == (1, False)
+    assert (min(run.sizes - {0}), "width" in run.decisions) == (1, False)
 
 
 def test_hidden_states_that_are_no_numbers_leave_the_other_predictions_and_are_named() -> None:
@@ -197,8 +219,7 @@ def test_hidden_states_that_are_no_numbers_leave_the_other_predictions_and_are_n
         return np.full((len(prompts), 8), np.nan)
 
     run.read = read
-    run.iterate()
-    assert run.fault == "the policy's hidden states are not all numbers"
+    assert run.iterate().reason == "the predictor starts again, because the policy's hidden states are not all numbers"
     assert len(run.rates) == NUM_CONSIDERED
     assert np.isfinite(run.rates).all()
 
@@ -216,7 +237,7 @@ def test_a_correction_is_trusted_and_credited_as_far_as_it_is_true(strength, tru
 
 def test_reading_is_weighed_against_only_the_training_that_a_baseline_does() -> None:
     def stride(estimator, rejected_share):
-        market = Market(
+        model = CostModel(
             rates=np.full(512, 0.15),
             prompt_tokens=np.full(512, 60.0),
             accepted_tokens=100,
@@ -226,16 +247,16 @@ def test_reading_is_weighed_against_only_the_training_that_a_baseline_does() -> 
             rejected_share=rejected_share,
             prices=Prices(prefilled=0.62, trained=3.1),
         )
-        return best_stride(market, 0.35)[0]
+        return best_stride(model, 0.35)[0]
 
     assert stride("baseline", 1.0) > stride("baseline", 0.02) == stride("raft", 0.0) == 0
 
 
-@pytest.mark.parametrize(("num_samples", "watching"), [(64, GLANCING), (256, WATCHING)])
-def test_small_iterations_give_up_on_reading_with_the_few_results_that_they_remember(num_samples, watching) -> None:
+@pytest.mark.parametrize(("num_samples", "exploration"), [(64, LEAST_EXPLORATION), (256, EXPLORATION)])
+def test_small_iterations_give_up_on_reading_with_the_few_results_that_they_remember(num_samples, exploration) -> None:
     lengths = {"prompt_tokens": np.full(512, 20.0), "accepted_tokens": 400, "rejected_tokens": 400}
-    market = Market(
+    model = CostModel(
         rates=np.full(512, 0.3), num_samples=num_samples, estimator="raft", rejected_share=0, prices=CHEAP, **lengths
     )
     useless = Evidence(products=0.0, information=1e4, squares=1e-3, num_prompts=320)
-    assert choose_reading(market, useless).watching == watching
+    assert choose_reading(model, useless).trial_budget == exploration * model.cost

@@ -14,12 +14,12 @@ from gvm_api.iteration import Decision
 from gvm_api.spec import JobSpec
 from gvm_api.spec.policies import EstimatorKind
 from gvm_api.spec.roles import RolloutSpec
-from gvm_trainer.allocation.alikeness import shared
-from gvm_trainer.allocation.market import STRENGTH, Market
-from gvm_trainer.allocation.predictor import FloatArray
+from gvm_trainer.allocation.saved_arrays import FloatArray
+from gvm_trainer.allocation.tuning.cost_model import STRENGTH, CostModel
+from gvm_trainer.allocation.tuning.duplicates import common_share
 
 _WIDTHS = {2: "two", 4: "four", 8: "eight"}
-"""With words, because a reason that changes only in its digits is not shown again."""
+"""Spelled out, because the terminal hides messages that differ only in digits."""
 _WORTHWHILE = 1.1
 """Prompts also differ in what they teach, which the calculation leaves out, so a smaller gain is not believed."""
 _FEWEST_PROMPTS = 8
@@ -28,31 +28,30 @@ _MOSTLY = 0.5
 """Least share of the prompts' tokens that the prefix cache must hold."""
 
 
-def choose_width(market: Market, spec: JobSpec, *, alike: float) -> Decision:
+def choose_width(model: CostModel, spec: JobSpec, *, alike: float) -> Decision:
     """The width with which the iteration learns most per cost.
 
     Args:
-        market: at width 1.
+        model: of typical sampled prompts, at width 1.
         alike: the chance that two accepted responses to a prompt are the same.
     """
-    most = min(spec.allocation.max_samples, market.num_samples / spec.algorithm.updates_per_iteration / _FEWEST_PROMPTS)
+    most = min(spec.allocation.max_samples, model.num_samples / spec.algorithm.updates_per_iteration / _FEWEST_PROMPTS)
     if not (widths := [each for each in _WIDTHS if each <= most]):
         return Decision(value=1, reason="maxSamples or the size of an update leaves no room for groups")
-    market = market.chosen()
-    saving, width = max((_saving(market, each, alike), each) for each in widths)
+    saving, width = max((_saving(model, each, alike), each) for each in widths)
     if saving < _WORTHWHILE:
-        saving, width, reason = 1.0, 1, "further prompts teach more than sharing a prefill would save"
-    elif _cached_share(market.prompt_tokens, spec.rollout) < _MOSTLY:
+        saving, width, reason = 1.0, 1, "one sample each of more prompts is the better use of the budget"
+    elif _cached_share(model.prompt_tokens, spec.rollout) < _MOSTLY:
         saving, width, reason = 1.0, 1, "the servers' prefix cache would keep too little of these prompts to share them"
     else:
-        reason = f"a prefill for {_WIDTHS[width]} samples saves more than further prompts would teach"
+        reason = f"prompts are long, so it is cheaper to draw {_WIDTHS[width]} samples of each"
     return Decision(value=width, reason=reason, measured={"alike": alike, "expected_saving": saving})
 
 
-def _saving(market: Market, width: int, alike: float) -> float:
-    grouped, single = (information(market.rates, each, shared(alike), market.estimator) for each in (width, 1))
+def _saving(model: CostModel, width: int, alike: float) -> float:
+    grouped, single = (information(model.rates, each, common_share(alike), model.estimator) for each in (width, 1))
     # Groups give hard prompts more weight, which can look like a gain. The choice of prompts has that gain already.
-    return min(grouped / single, 1.0) * market.cost / replace(market, width=width).cost
+    return min(grouped / single, 1.0) * model.cost / replace(model, width=width).cost
 
 
 def _cached_share(prompt_tokens: FloatArray, rollout: RolloutSpec) -> float:

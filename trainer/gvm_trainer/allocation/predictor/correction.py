@@ -10,8 +10,8 @@ from pathlib import Path
 
 import numpy as np
 
-from gvm_trainer.allocation.predictor import FORGETTING, FloatArray, Predictor
-from gvm_trainer.allocation.saved_arrays import load_arrays, save_arrays
+from gvm_trainer.allocation.predictor.regression import FORGETTING, Predictor
+from gvm_trainer.allocation.saved_arrays import FloatArray, load_arrays, save_arrays
 
 _SPREAD = 1.5
 """Standard deviation of the log odds that the given rates are expected to miss."""

@@ -11,7 +11,7 @@ import numpy as np
 
 from gvm_api.cost import Prices
 from gvm_api.iteration import Decision
-from gvm_trainer.allocation.alikeness import alikeness, shared
+from gvm_trainer.allocation.tuning.duplicates import common_share, duplicate_probability
 from gvm_trainer.samples import Group
 
 _WORTHWHILE = 1.02
@@ -37,15 +37,15 @@ def replay_size(
         prefilled=sum(len(group.prompt.token_ids) for group in groups if group.rollouts),
         trained=trained_tokens,
     )
-    alike = alikeness(groups)
-    worth = shared(alike)
+    alike = duplicate_probability(groups)
+    worth = common_share(alike)
     relative_cost = prices.trained * stored_tokens * num_new / max(cost, 1.0)
     ratios = np.arange(most + 1) / num_new
     savings = (1.0 + worth * np.log1p(ratios)) / (1.0 + relative_cost * ratios)
     size = int(savings.argmax()) if savings.max() >= _WORTHWHILE else 0
     return Decision(
         value=size,
-        reason=f"stored responses {'teach' if size else 'do not teach'} more for their cost than new ones",
+        reason=f"training again on earlier correct responses is {'' if size else 'not '}worth its cost",
         measured={
             "alike": alike,
             "relative_worth": worth,

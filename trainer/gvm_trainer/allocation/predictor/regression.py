@@ -12,10 +12,8 @@ from pathlib import Path
 import numpy as np
 import numpy.typing as npt
 
-from gvm_trainer.allocation.saved_arrays import load_arrays, save_arrays
+from gvm_trainer.allocation.saved_arrays import FloatArray, load_arrays, save_arrays
 from gvm_trainer.estimator.logistic import most_likely, sigmoid
-
-FloatArray = npt.NDArray[np.float64]
 
 logger = logging.getLogger(__name__)
 

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from gvm_trainer.allocation.predictor import FloatArray
+from gvm_trainer.allocation.saved_arrays import FloatArray
 from gvm_trainer.prompt import Prompt
 
 _TOKEN_BUCKETS = 61

@@ -9,7 +9,7 @@ from gvm_trainer.samples import Group
 _SHARED_IF_VARIED = 0.15
 
 
-def alikeness(groups: Sequence[Group]) -> float:
+def duplicate_probability(groups: Sequence[Group]) -> float:
     """The chance that two accepted responses to the same prompt are the same, 0 to 1; 0 if none was accepted.
 
     It is π(response)/p on average over accepted responses. p is the prompt's estimate together with its new results.
@@ -24,6 +24,8 @@ def alikeness(groups: Sequence[Group]) -> float:
     return min(same / accepted, 1.0) if accepted and np.isfinite(same) else 0.0
 
 
-def shared(alike: float) -> float:
-    """The share of what an accepted response teaches that another one to its prompt teaches too, at this alikeness."""
+def common_share(alike: float) -> float:
+    """The share of what an accepted response teaches that another one to its prompt teaches too, if `alike` is the
+    probability that they are the same.
+    """
     return _SHARED_IF_VARIED + (1.0 - _SHARED_IF_VARIED) * alike

@@ -7,15 +7,15 @@ import numpy as np
 from gvm_api.cost import Prices
 from gvm_api.rounds import FEW
 from gvm_api.spec.policies import REJECTED_NOISE, EstimatorKind
-from gvm_trainer.allocation.predictor import FloatArray
+from gvm_trainer.allocation.saved_arrays import FloatArray
 
 STRENGTH = 2.0
 """Number of samples that a prediction counts for."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Market:
-    """An iteration's m prompts, as far as they are known without reading them."""
+class CostModel:
+    """An iteration's m prompts, as far as they are known before sampling."""
 
     rates: FloatArray
     """Predicted acceptance rates, shape (m,)."""
@@ -55,11 +55,11 @@ class Market:
         """Of the iteration's samples, if prompts were chosen at random."""
         return self.num_samples * float(self.sample_cost(self.rates, self.prompt_tokens).mean())
 
-    def chosen(self) -> "Market":
-        """The market of m typical sampled prompts: each is in it about as often as the allocator would choose it."""
+    def chosen(self) -> "CostModel":
+        """For m typical sampled prompts: each is in it about as often as the allocator would choose it."""
         rates, m = np.clip(self.rates, 0.01, 0.99), self.rates.size
         worth = self.benefit(rates) / self.sample_cost(rates, self.prompt_tokens)
-        taken = np.cumsum(taken_at_a_price(worth, np.full(m, 1.0 / m), chosen=self.share_chosen))
+        taken = np.cumsum(sampled_shares(worth, np.full(m, 1.0 / m), chosen=self.share_chosen))
         some = np.searchsorted(taken, taken[-1] * (np.arange(m) + 0.5) / m)
         return replace(self, rates=rates[some], prompt_tokens=self.prompt_tokens[some])
 
@@ -69,7 +69,7 @@ class Market:
         return min(self.num_samples / self.width / self.rates.size, FEW)
 
 
-def taken_at_a_price(worth: FloatArray, shares: FloatArray, *, chosen: float) -> FloatArray:
+def sampled_shares(worth: FloatArray, shares: FloatArray, *, chosen: float) -> FloatArray:
     """How much of each kind of prompt the allocator samples, if that is to add up to `chosen`.
 
     Args:
