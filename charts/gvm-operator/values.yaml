@@ -93,6 +93,9 @@ settings:
   networkPolicies: true
   # Namespace whose pods may scrape metrics from the jobs and, with networkPolicy.enabled, from the operator.
   monitoringNamespace: ""
+  # Seconds after which the pods of a node that does not respond are force-deleted, so that their jobs go on elsewhere.
+  # 0: never, and the operator may not delete pods.
+  lostNodeSeconds: 300
   # Seconds between complete listings, which catch changes that no event reported.
   resyncSeconds: 60
   # Seconds between reading the progress of a running job.
@@ -138,6 +141,7 @@ securityContext:
 podAnnotations: {}
 podLabels: {}
 nodeSelector: {}
+# Unless these say otherwise, the operator leaves a node that does not respond after 30 s.
 tolerations: []
 affinity: {}
 topologySpreadConstraints: []

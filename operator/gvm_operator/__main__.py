@@ -53,6 +53,7 @@ def main() -> None:
             serves_queues=settings.kueue,
             requires_queue=settings.require_queue,
             sets_user_id=settings.set_user_id,
+            lost_node_seconds=settings.lost_node_seconds,
         ),
         token_key=key,
         progress=ProgressReader(settings.allocator_url),

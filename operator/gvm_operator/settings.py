@@ -77,6 +77,10 @@ class Settings(Contract):
     monitoring_namespace: str = ""
     """Namespace whose pods may scrape the jobs' metrics. Empty: none."""
 
+    lost_node_seconds: int = Field(default=300, ge=0, le=10**9)
+    """Seconds after which the pods of a node that does not respond are force-deleted, so that their jobs go on
+    elsewhere. 0: never."""
+
     resync_seconds: float = Field(default=60.0, gt=0, allow_inf_nan=False)
     """Seconds between complete listings, which catch changes that no event reported."""
 

@@ -264,6 +264,7 @@ spec:
     backoffLimit: 10
     startupDeadlineSeconds: 3600
     outageDeadlineSeconds: 900
+    restartAfterSilenceSeconds: 600
     cleanupPolicy: Running
     activeDeadlineSeconds: 86400
     ttlSecondsAfterFinished: 3600

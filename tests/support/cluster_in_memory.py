@@ -91,6 +91,10 @@ class FakeCluster:
         self.fault: Callable[[str, str, str], None] = _no_fault
         self.stuck: dict[str, Manifest] = {}
         """The pod status of roles whose pods do not come up."""
+        self.nodes: _Lines = []
+        """The nodes, of which a pod gets the first one that it prefers most. Without any, pods have no nodeName."""
+        self.lost_nodes: dict[str, datetime] = {}
+        """Nodes that do not respond, and when their pods are evicted."""
         self.events: _Manifests = []
         self._count = 0
         self._lock = threading.RLock()  # a controller's workers come from several threads
@@ -141,14 +145,14 @@ class FakeCluster:
         change = {"metadata": {"resourceVersion": metadata["resourceVersion"]}, "status": status}
         return self.patch(KIND, metadata["namespace"], metadata["name"], change, subresource="status")
 
-    def delete(self, kind: str, namespace: str, name: str, *, uid: str = "") -> None:
+    def delete(self, kind: str, namespace: str, name: str, *, uid: str = "", force: bool = False) -> None:
         self.fault("delete", kind, name)
         with self._lock:
             found = self.objects.get((kind, namespace, name))
             if found is None or (uid and found["metadata"]["uid"] != uid):
                 return
             self._log("delete", kind, name)
-            self._remove(found)
+            self._remove(found, force=force)
             self._collect_garbage()
 
     def record(self, event: Manifest) -> None:
@@ -235,9 +239,39 @@ class FakeCluster:
                 self._collect_garbage()
             self.wait(1)
 
+    def lose_node(self, node: str, *, evicts_after: float = 300) -> None:
+        """A node stops responding. Its pods are not ready, and can no longer end."""
+        self.lost_nodes[node] = self.now + timedelta(seconds=evicts_after)
+        unready = {"type": "Ready", "status": "False", "lastTransitionTime": stamp(self.now)}
+        for pod in filter(self._is_lost, self.active_pods()):
+            self.set_status(
+                pod, {**pod["status"], "conditions": [{"type": "ContainersReady", "status": "True"}, unready]}
+            )
+
+    def _is_lost(self, pod: Manifest) -> bool:
+        return pod["spec"].get("nodeName") in self.lost_nodes
+
+    def _evict(self, pod: Manifest) -> None:
+        target = {"type": "DisruptionTarget", "status": "True", "message": "Taint manager: deleting"}
+        self.set_status(pod, {**pod["status"], "conditions": [*pod["status"]["conditions"], target]})
+        self._remove(pod)
+
+    def _placement(self, spec: Manifest) -> Manifest:
+        affinity = spec.get("affinity", {}).get("nodeAffinity", {})
+        terms = affinity.get("preferredDuringSchedulingIgnoredDuringExecution", ())
+
+        def score(node: str) -> int:
+            excluded = ((each, each["preference"].get("matchFields", ())) for each in terms)
+            return sum(each["weight"] for each, fields in excluded if all(node not in f["values"] for f in fields))
+
+        free = [node for node in self.nodes if node not in self.lost_nodes]
+        return {"nodeName": max(free, key=score)} if free else {}
+
     def end(self, role: str, exit_code: int = 0, *, message: str = "", reason: str = "") -> None:
         """The containers of a role's running pods end."""
         for pod in [pod for pod in self.active_pods(role) if pod["status"]["phase"] == "Running"]:
+            if self._is_lost(pod):
+                continue
             end = {"exitCode": exit_code, "reason": reason or ("Error" if exit_code else "Completed")}
             end |= {"message": message, "finishedAt": stamp(self.now)}
             ended = new_pod(role, phase="Failed" if exit_code else "Succeeded", terminated=end)
@@ -246,7 +280,10 @@ class FakeCluster:
     def _run_kubelet(self) -> None:
         for pod in self.pods():
             role = pod["metadata"]["labels"][ROLE_LABEL]
-            if "deletionTimestamp" in pod["metadata"]:
+            if self._is_lost(pod):
+                if is_active(pod) and not _is_going(pod) and self.now >= self.lost_nodes[pod["spec"]["nodeName"]]:
+                    self._evict(pod)
+            elif "deletionTimestamp" in pod["metadata"]:
                 self.objects.pop(_key(pod), None)
                 self._count += 1
             elif is_active(pod):
@@ -289,7 +326,8 @@ class FakeCluster:
         template, name = owner["spec"]["template"], owner["metadata"]["name"]
         metadata = {"name": f"{name}-{self._count}", "namespace": owner["metadata"]["namespace"]}
         metadata |= {"labels": template["metadata"]["labels"], "ownerReferences": [{"uid": owner["metadata"]["uid"]}]}
-        pod = {"kind": "Pod", "metadata": metadata, "spec": {}, "status": {"phase": "Pending"}}
+        pod = {"kind": "Pod", "metadata": metadata, "status": {"phase": "Pending"}}
+        pod["spec"] = self._placement(template.get("spec", {}))
         self.objects[_key(pod)] = pod = copy.deepcopy(pod)
         pod["metadata"]["uid"] = f"uid-{self._count + 1}"
         self._touch(pod)
@@ -310,9 +348,9 @@ class FakeCluster:
             for found in orphans:
                 self._remove(found)
 
-    def _remove(self, found: Manifest) -> None:
+    def _remove(self, found: Manifest, *, force: bool = False) -> None:
         """A pod that holds resources is told to stop; all else is gone at once."""
-        if found["kind"] == "Pod" and is_active(found):
+        if found["kind"] == "Pod" and is_active(found) and not force:
             if not _is_going(found):
                 found["metadata"]["deletionTimestamp"] = stamp(self.now)
                 self._touch(found)

@@ -37,6 +37,7 @@ EVERYTHING: dict[str, Any] = {
         "kueue": True,
         "networkPolicies": False,
         "monitoringNamespace": "monitoring",
+        "lostNodeSeconds": 600,
         "resyncSeconds": 30,
         "progressSeconds": 2.5,
         "workers": 16,
@@ -87,15 +88,15 @@ RIGHTS = {
     ("gvm.rlhflow.dev", "gvmtrainingjobs/status"): "get patch",
     ("gvm.rlhflow.dev", "gvmtrainingjobs/finalizers"): "update",
     ("", "configmaps"): "get list watch create patch delete",
-    ("", "services"): "get list watch create delete",
+    ("", "services"): "get list watch create patch delete",
     ("", "persistentvolumeclaims"): "get list watch create patch delete",
     ("", "secrets"): "create delete",
-    ("", "pods"): "get list watch",
+    ("", "pods"): "get list watch delete",
     ("", "events"): "create get list patch",
     ("apps", "deployments"): "get list watch create patch delete",
     ("batch", "jobs"): "get list watch create patch delete",
-    ("networking.k8s.io", "networkpolicies"): "get list watch create delete",
-    ("policy", "poddisruptionbudgets"): "get list watch create delete",
+    ("networking.k8s.io", "networkpolicies"): "get list watch create patch delete",
+    ("policy", "poddisruptionbudgets"): "get list watch create patch delete",
 }
 
 

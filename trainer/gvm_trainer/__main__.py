@@ -6,9 +6,11 @@ This module stays light, because reward processes import their parent's main mod
 if __name__ == "__main__":
     import gc
 
+    from gvm_trainer.checkpoints.fence import exit_when_replaced
     from gvm_trainer.launch import end_with_torchrun
 
     end_with_torchrun()
+    exit_when_replaced()
     gc.disable()  # it would take a quarter of the time of these imports, and find nothing
     from torch.distributed.elastic.multiprocessing.errors import record
 

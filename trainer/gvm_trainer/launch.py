@@ -14,6 +14,7 @@ from gvm_api.load import load_job
 from gvm_api.model_source import hand_on, locate
 from gvm_api.parent_end import signal_at_parent_end
 from gvm_api.spec import LearnerSpec
+from gvm_trainer.checkpoints import fence
 from gvm_trainer.model_record import recorded_commits
 from gvm_trainer.pod_files import keep_output
 from gvm_trainer.termination import as_invalid_input, termination_message
@@ -53,6 +54,8 @@ def end_with_torchrun() -> None:
 def main() -> None:
     """Replace this process by torchrun."""
     keep_output()
+    node_rank = int(os.environ.get("JOB_COMPLETION_INDEX") or 0)
+    fence.take_over(node_rank)
     settings = env.learner_env()
     job = load_job(settings.job_file, is_recorded=True, skips_unknown=True)
     with termination_message():
@@ -63,7 +66,7 @@ def main() -> None:
     os.environ.setdefault("OMP_WAIT_POLICY", "PASSIVE")  # idle threads would spin, and take cores from the servers
     command = torchrun_command(
         job.spec.learner,
-        node_rank=int(os.environ.get("JOB_COMPLETION_INDEX") or 0),
+        node_rank=node_rank,
         host=env.require(env.RENDEZVOUS_HOST),
         port=int(env.require(env.RENDEZVOUS_PORT)),
         seconds=job.spec.run_policy.startup_deadline_seconds,

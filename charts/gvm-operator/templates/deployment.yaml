@@ -136,10 +136,21 @@ spec:
       nodeSelector:
         {{- toYaml . | nindent 8 }}
       {{- end }}
-      {{- with .Values.tolerations }}
-      tolerations:
-        {{- toYaml . | nindent 8 }}
+      {{- /* By default Kubernetes waits five minutes, in which no job would recover from the loss of the same node. */}}
+      {{- $tolerations := .Values.tolerations | default list }}
+      {{- range $key := list "node.kubernetes.io/not-ready" "node.kubernetes.io/unreachable" }}
+      {{- $isGiven := false }}
+      {{- range $.Values.tolerations }}
+      {{- if and (has (.key | default "") (list $key "")) (has (.effect | default "") (list "NoExecute" "")) }}
+      {{- $isGiven = true }}
       {{- end }}
+      {{- end }}
+      {{- if not $isGiven }}
+      {{- $tolerations = append $tolerations (dict "key" $key "operator" "Exists" "effect" "NoExecute" "tolerationSeconds" 30) }}
+      {{- end }}
+      {{- end }}
+      tolerations:
+        {{- toYaml $tolerations | nindent 8 }}
       {{- with .Values.affinity }}
       affinity:
         {{- toYaml . | nindent 8 }}

@@ -94,6 +94,18 @@ spec:
         description: >-
           The learner of {{ $job }} restarted {{ `{{ $value }}` }} times within an hour. The job fails after
           runPolicy.backoffLimit restarts. The condition LearnerRunning has the last lines of the log.
+    - alert: GVMLearnerSilent
+      # From the operator, because a frozen learner serves no metrics.
+      expr: max by (namespace, job) (gvm_job_learner_silent) == 1
+      for: 3m
+      labels:
+        {{- include "gvm-operator.alertLabels" (list $ "warning") | nindent 8 }}
+      annotations:
+        {{- include "gvm-operator.runbook" (list $ "GVMLearnerSilent") }}
+        summary: A learner has stopped reporting.
+        description: >-
+          The learner of {{ $job }} has not reported for five minutes, although its pods run and hold their GPUs.
+          Delete its Job to restart it, or set runPolicy.restartAfterSilenceSeconds.
     - alert: GVMJobStalled
       # A first iteration has nothing to be compared with.
       expr: |-

@@ -21,6 +21,7 @@ from gvm_allocator.service.state import JobState
 from gvm_allocator.service.store import Store
 from gvm_api.recorded import FIRST_DISCOUNT
 from gvm_api.spec import AllocationSpec, Family
+from gvm_api.spec.running import SILENCE_SECONDS
 from gvm_api.wire import (
     GradientsRequest,
     GradientsResponse,
@@ -36,9 +37,6 @@ from gvm_api.wire import (
     RulesRequest,
     Snapshot,
 )
-
-SILENCE_SECONDS = 120.0
-"""A learner reports every second. After this long without a report, it hangs or has lost its connection."""
 
 
 class _Moment(NamedTuple):
@@ -58,6 +56,7 @@ class Jobs:
     def __init__(self, store: Store) -> None:
         self._store = store
         self._states: dict[str, JobState] = {}
+        self._started = _Moment(time.monotonic(), time.time())
         self._reported: dict[str, _Moment] = {}
         self._without_discount: set[str] = set()
         """Jobs whose registration left the discount to its default."""
@@ -255,8 +254,8 @@ class Jobs:
         if self._store.load_allocation(name) is None:
             raise _unknown(name)
         progress = self._store.load_progress(name) or Progress(phase="Starting")
-        age, reported = self.progress_age_seconds(name), self._reported.get(name)
-        if progress.phase != "Running" or reported is None or age is None or age < SILENCE_SECONDS:
+        reported = self._reported.get(name, self._started)  # a learner may have frozen before this process started
+        if progress.phase != "Running" or time.monotonic() - reported.monotonic < SILENCE_SECONDS:
             return progress
         return progress.model_copy(update={"silent_since": reported.unix})
 

@@ -98,6 +98,8 @@ class StorageSpec(SpecPart):
 MAX_SECONDS = 10**9
 """About 30 years, because Kubernetes and dates have limits too."""
 Seconds = Annotated[int, Field(ge=1, le=MAX_SECONDS)]
+SILENCE_SECONDS = 120
+"""Time without a report after which a learner is called silent. It reports every second, also while it waits."""
 
 
 class RunPolicySpec(SpecPart):
@@ -112,11 +114,17 @@ class RunPolicySpec(SpecPart):
 
     startup_deadline_seconds: Seconds = 1800
     """Seconds the job may spend without training (waiting for a node, pulling images, loading the model) before it
-    fails. Time in a Kueue queue does not count."""
+    fails. Progress, e.g. of a restore, renews it. Time in a Kueue queue or waiting for a lost node does not count."""
 
     outage_deadline_seconds: Seconds | None = Field(default=None, exclude_if=lambda value: value is None)
     """Seconds for which the learner waits for a judge, a tool, the mirror or the hub that has stopped working, before
     it restarts. Unset: 1800, in which a judge that is itself a model can come back."""
+
+    restart_after_silence_seconds: Annotated[int, Field(ge=SILENCE_SECONDS, le=MAX_SECONDS)] | None = Field(
+        default=None, exclude_if=lambda value: value is None
+    )
+    """Seconds without any report after which a frozen learner is restarted, which counts towards backoffLimit. A slow
+    iteration or an outage is no silence, so 600 suits most jobs. Unset: it is only reported as Silent."""
 
     ttl_seconds_after_finished: Annotated[int, Field(ge=0, le=MAX_SECONDS)] | None = None
     """Seconds from the end of the job until it is deleted, along with its created claim unless claimRetentionPolicy is

@@ -78,6 +78,8 @@ class LocalRun:
     """The last message from the learner that was passed on."""
     _is_silent: bool = False
     """Whether the learner has stopped reporting."""
+    _startup_stage: tuple[str, float | None] = ("", None)
+    """The last stage and fraction of a starting learner. A change renews the startup deadline."""
     _is_written: bool = True
     _status: JobStatus = field(default_factory=JobStatus)
     _restarts: dict[str, Restarts] = field(init=False)
@@ -231,6 +233,7 @@ class LocalRun:
     def _await_gang(self) -> None:
         """Ignore reports of earlier gangs from now on."""
         self._learner_id, self._gang_awaited = secrets.token_hex(8), self.clock()
+        self._is_silent = False
 
     def _start(self, name: str) -> None:
         assert self._temporary is not None
@@ -275,14 +278,20 @@ class LocalRun:
         codes = {name: p.exit_code for name, p in self.running.items() if name.startswith(names.LEARNER)}
         failed = [name for name, code in codes.items() if code not in (None, 0)]
         if failed:
-            self._end_gang(failed[0])
+            process = self.running[failed[0]]
+            self._end_gang(process, process.end_in_words(self._termination_message()))
             return False
         return all(code == 0 for code in codes.values())
 
-    def _end_gang(self, failed: str) -> None:
+    def _end_silent_gang(self, progress: Progress | None) -> None:
+        seconds = self.job.spec.run_policy.restart_after_silence_seconds
+        since = progress.silent_since if progress is not None else None
+        if seconds is not None and since is not None and time.time() - since >= seconds and not self._gang.is_waiting:
+            reason = f"the learner has not reported for runPolicy.restartAfterSilenceSeconds ({seconds})"
+            self._end_gang(self.running[f"{names.LEARNER}-0"], reason)
+
+    def _end_gang(self, process: Process, reason: str) -> None:
         """One failure ends the whole gang, which starts again after a pause."""
-        process = self.running[failed]
-        reason = process.end_in_words(self._termination_message())
         if self._status.restarts - self._restarts_before >= self.job.spec.run_policy.backoff_limit:
             raise RunFailedError(f"{reason} (restarts: {self._status.restarts})\n{process.last_lines()}")
         processes.stop([process for name, process in self.running.items() if name.startswith(names.LEARNER)])
@@ -331,6 +340,7 @@ class LocalRun:
         self._set_progress(progress)
         self._read_memory()
         self.on_poll(self._status, progress)
+        self._end_silent_gang(progress)
 
     def _restart_servers(self) -> None:
         for name, restarts in self._restarts.items():
@@ -391,6 +401,8 @@ class LocalRun:
             if progress.phase != "Starting":  # there are no figures yet, so the old ones are kept
                 said = progress.model_dump(include=set(JobProgress.model_fields), exclude_none=True, by_alias=False)
                 changes["progress"] = self._status.progress.updated(**said)
+            elif progress.stage and (stage := (progress.stage, progress.stage_fraction)) != self._startup_stage:
+                self._startup_stage, self._gang_awaited = stage, self.clock()
             was_silent, self._is_silent = self._is_silent, progress.silent_since is not None
             message = progress.message if progress.silent_since is None else self._silence(progress.silent_since)
             if message != self._said and (message or was_silent):

@@ -11,8 +11,11 @@ ATTEMPT_LABEL = "gvm.rlhflow.dev/attempt"
 """Number of the attempt from 0, on the learner's Jobs and pods."""
 UID_LABEL = "gvm.rlhflow.dev/job-uid"
 """UID of the job, on every pod, because a deleted job may have had the same name."""
+READER_ANNOTATION = "gvm.rlhflow.dev/reader"
+"""On a retained claim: the part of the job's spec, as JSON, with which a pod can mount it after the job is gone."""
 ROLE_LABEL = "app.kubernetes.io/component"
 INSTANCE_LABEL = "app.kubernetes.io/instance"
+MANAGED_BY = {"app.kubernetes.io/managed-by": "gvm-operator"}
 
 
 def labels(job: GVMTrainingJob, role: str) -> dict[str, str]:
@@ -21,7 +24,7 @@ def labels(job: GVMTrainingJob, role: str) -> dict[str, str]:
         "app.kubernetes.io/name": "gvm",
         INSTANCE_LABEL: job.metadata.name,
         ROLE_LABEL: role,
-        "app.kubernetes.io/managed-by": "gvm-operator",
+        **MANAGED_BY,
         JOB_LABEL: job.metadata.name,
     }
 

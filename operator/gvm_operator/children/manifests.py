@@ -9,7 +9,7 @@ from typing import Any
 from gvm_api import names, yaml_format
 from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob, PodSpec
 from gvm_operator.children import containers, network
-from gvm_operator.children.labels import ATTEMPT_LABEL, INSTANCE_LABEL, labels, metadata
+from gvm_operator.children.labels import ATTEMPT_LABEL, INSTANCE_LABEL, READER_ANNOTATION, labels, metadata
 from gvm_operator.children.pods import pod_template
 from gvm_operator.children.site import JOB_FILE_NAME, PORT, RENDEZVOUS_PORT, WEIGHTS_PORT, Site
 
@@ -38,7 +38,7 @@ def children(
     return [
         _config(job),
         _secret(job, token),
-        *_claims(job),
+        *_claims(job, site),
         *policies,
         _service(job, names.ALLOCATOR, {"http": PORT}, headless=False),
         # Headless, because the learner needs the address of every server to send it weights.
@@ -92,7 +92,19 @@ def _secret(job: GVMTrainingJob, token: str) -> Manifest:
     }
 
 
-def _claims(job: GVMTrainingJob) -> list[Manifest]:
+def reader_annotation(job: GVMTrainingJob, site: Site) -> dict[str, str]:
+    """What lets `gvm download` read a retained claim."""
+    pods = pod_template(job, names.ALLOCATOR, job.spec.allocator, containers.allocator(job, site), site)["spec"]
+    kept = {"image_pull_policy", "resources", "node_selector", "affinity", "security_context"}
+    allocator = job.spec.allocator.model_dump(mode="json", include=kept, exclude_defaults=True)
+    allocator |= {key: pods[key] for key in ("tolerations", "imagePullSecrets") if key in pods}
+    spec = job.spec.model_dump(mode="json", include={"common_metadata"}, exclude_none=True)
+    return {
+        READER_ANNOTATION: json.dumps({**spec, "allocator": {**allocator, "image": pods["containers"][0]["image"]}})
+    }
+
+
+def _claims(job: GVMTrainingJob, site: Site) -> list[Manifest]:
     """The claim for the run directory, unless the job brings its own volume."""
     storage = job.spec.storage
     if storage.existing_claim or storage.volume:
@@ -107,6 +119,7 @@ def _claims(job: GVMTrainingJob) -> list[Manifest]:
     if storage.claim_retention_policy == "Retain":
         # Argo CD deletes objects without an owner that carry an application's name here and are not in its sources.
         del own["labels"][INSTANCE_LABEL]
+        own["annotations"] = {**own.get("annotations", {}), **reader_annotation(job, site)}
     return [{"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": own, "spec": spec}]
 
 

@@ -100,6 +100,11 @@ def is_for_one_node(job: GVMTrainingJob) -> bool:
     return not storage.volume and "ReadWriteMany" not in storage.access_modes
 
 
+def allocator_follows_learner(job: GVMTrainingJob) -> bool:
+    """Whether the allocator is the only other pod on such a claim, so that both can move to another node."""
+    return is_for_one_node(job) and job.spec.weight_sync.backend != "filesystem"
+
+
 def _put_beside_learner(job: GVMTrainingJob, role: str, spec: Manifest) -> None:
     """Keep the pods on one node, which is chosen for the learner, and may only be open to pods with GPUs.
 

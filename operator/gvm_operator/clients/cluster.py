@@ -268,13 +268,15 @@ class Cluster:
         change = {"metadata": {"resourceVersion": metadata["resourceVersion"]}, "status": status}
         return self.patch(KIND, metadata["namespace"], metadata["name"], change, subresource="status")
 
-    def delete(self, kind: str, namespace: str, name: str, *, uid: str = "") -> None:
+    def delete(self, kind: str, namespace: str, name: str, *, uid: str = "", force: bool = False) -> None:
         """Delete an object and, in the background, everything that it owns. Does nothing if it is gone or was replaced.
+
+        With `force`, a pod is removed without its node's confirmation.
 
         Raises:
             ClusterError: the API server rejects the request.
         """
-        body: Manifest = {"propagationPolicy": "Background"}
+        body: Manifest = {"propagationPolicy": "Background", **({"gracePeriodSeconds": 0} if force else {})}
         if uid:
             body["preconditions"] = {"uid": uid}
         try:

@@ -29,6 +29,17 @@ class Delete:
     kind: str
     name: str
     uid: str = ""
+    force: bool = False
+    """For a pod: do not wait until its node confirms that it has stopped."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Adopt:
+    """Make the job the owner of an object, unless that has changed since this resourceVersion."""
+
+    kind: str
+    name: str
+    version: str
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -38,7 +49,7 @@ class DeleteJob:
     uid: str
 
 
-Action = Create | Patch | Delete | DeleteJob
+Action = Create | Patch | Adopt | Delete | DeleteJob
 
 
 def describe(action: Action) -> str:
@@ -46,7 +57,7 @@ def describe(action: Action) -> str:
     match action:
         case Create(manifest=manifest):
             return f"{manifest['kind']} {manifest['metadata']['name']}"
-        case Patch(kind=kind, name=name) | Delete(kind=kind, name=name):
+        case Patch(kind=kind, name=name) | Adopt(kind=kind, name=name) | Delete(kind=kind, name=name):
             return f"{kind} {name}"
         case DeleteJob():
             return "the job"

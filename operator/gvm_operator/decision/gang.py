@@ -4,13 +4,16 @@ Every attempt is a separate Kubernetes Job with its number in the name. The numb
 cluster, no restart happens twice, and the pods of a failed attempt stay for inspection.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Literal
 
-from gvm_api import env, names
+from gvm_api import names
 from gvm_api.spec import GVMTrainingJob
-from gvm_operator.decision import conditions
+from gvm_api.status import LearnerFailure
+from gvm_operator.children.pods import allocator_follows_learner
+from gvm_operator.decision import nodes
+from gvm_operator.decision.failures import DISRUPTIONS, FATAL, failure_of, history, job_failure
 from gvm_operator.decision.observed import (
     Manifest,
     Observed,
@@ -19,14 +22,13 @@ from gvm_operator.decision.observed import (
     is_active,
     is_finished,
     is_running,
+    node_of,
     phase_of,
     role_of,
     time_of,
-    was_rejected,
 )
-from gvm_operator.decision.reasons import REMOVED, RESTARTS, Trouble, failure, removal, stopping, termination_message
+from gvm_operator.decision.reasons import RESTARTS, SILENT, stopping
 
-_DELETED = "Deleted"
 _BACKOFF_SECONDS, _MAX_BACKOFF_SECONDS = 10.0, 300.0
 
 
@@ -44,26 +46,26 @@ class Gang:
     message: str = ""
     retry_at: datetime | None = None
     ended_at: datetime | None = None
+    frees_volume: bool = False
+    """Whether the allocator has to stop meanwhile, so that the volume can move to another node."""
 
 
 def gang(observed: Observed, job: GVMTrainingJob) -> Gang:
-    """Read the gang's state from its Jobs. `status.restarts` also counts attempts whose Jobs were deleted."""
-    jobs = observed.learner_jobs
-    attempt = max([observed.status.restarts, *jobs])
-    current = jobs.get(attempt)
+    """Read the gang's state from its Jobs, and from the status if they were deleted."""
+    attempt = observed.attempt
+    current, why = observed.learner_jobs.get(attempt), failure_of(observed, attempt)
     if current is None:
-        return _when_free(observed, attempt)
+        return _when_free(observed, attempt) if why is None else _after_failure(observed, job, why, {})
     if done := condition_of(current, "Complete"):
         return Gang(state="complete", attempt=attempt, ended_at=time_of(done.get("lastTransitionTime")))
-    # Newer versions of Kubernetes set Failed only after the last pod has stopped.
-    failed = condition_of(current, "Failed") or condition_of(current, "FailureTarget")
+    failed = job_failure(observed, attempt)
     beside = any(map(is_running, observed.learners_of(attempt)))
     if (failed or beside) and (success := _success(observed, job, attempt)):
         return success
-    if failed:
-        return _after_failure(observed, job, attempt, failed)
-    if ended := _failure_beside_others(observed, attempt):
-        return _after_failure(observed, job, attempt, {"lastTransitionTime": ended.get("finishedAt")})
+    if why is not None and (failed or why.reason == SILENT):
+        return _after_failure(observed, job, why, failed or {})
+    if why is not None and (ended := _failure_beside_others(observed, attempt)):
+        return _after_failure(observed, job, why, {"lastTransitionTime": ended.get("finishedAt")})
     return Gang(state="run", attempt=attempt)
 
 
@@ -95,67 +97,34 @@ def _when_free(observed: Observed, attempt: int) -> Gang:
 
 
 def _left(observed: Observed) -> list[Manifest]:
-    """Learners of any job with this name that may still write, including pods that are being deleted."""
-    return [pod for pod in observed.pods if role_of(pod) == names.LEARNER and is_active(pod)]
+    """Learners and lost allocators of any job with this name that may still write, even if they are being deleted."""
+    learners = [pod for pod in observed.pods if role_of(pod) == names.LEARNER and is_active(pod)]
+    return learners + nodes.lost(observed, names.ALLOCATOR)
 
 
-def _after_failure(observed: Observed, job: GVMTrainingJob, attempt: int, condition: Manifest) -> Gang:
-    why, left = _cause(observed, attempt, condition), _left(observed)
+def _after_failure(observed: Observed, job: GVMTrainingJob, why: LearnerFailure, condition: Manifest) -> Gang:
+    attempt, left = why.attempt, _left(observed)
+    frees_volume = bool(why.node) and allocator_follows_learner(job)
+    if frees_volume:  # the allocator would draw the next learner to the same node
+        allocators = (pod for pod in observed.pods if role_of(pod) == names.ALLOCATOR and pod not in left)
+        left += [pod for pod in allocators if is_active(pod) and node_of(pod) == why.node]
     message = f"{why.message}; {stopping(left) if left else RESTARTS}"
+    waiting = Gang(state="wait", attempt=attempt, reason=why.reason, message=message, frees_volume=frees_volume)
     if condition.get("type") == "FailureTarget":
-        return Gang(state="wait", attempt=attempt, reason=why.reason, message=message)
-    for prefix in (env.INVALID_INPUT, env.STORAGE_UNUSABLE):  # a restart cannot help
-        if (told := termination_message(observed.learners_of(attempt), prefix)) is not None:
-            return Gang(state="failed", attempt=attempt, reason=prefix.partition(":")[0], message=told)
-    num_failures = attempt - disruptions(observed, attempt)
-    if not _is_disrupted(observed, attempt, condition) and num_failures >= job.spec.run_policy.backoff_limit:
+        return waiting
+    if why.reason in FATAL:
+        return Gang(state="failed", attempt=attempt, reason=why.reason, message=why.message)
+    num_failures = attempt - history(observed, attempt)["disruptions"]
+    if not why.disruption and num_failures >= job.spec.run_policy.backoff_limit:
         last = f"{why.message} (restarts: {num_failures}, runPolicy.backoffLimit)"
         return Gang(state="failed", attempt=attempt, reason="BackoffLimitExceeded", message=last)
-    failed_at = time_of(condition.get("lastTransitionTime")) or observed.now
+    failed_at = time_of(condition.get("lastTransitionTime") or why.time) or observed.now
     # A node that rejects pods would otherwise get a new Job every few seconds, for ever.
-    retry_at = failed_at + backoff(attempt if _never_ran(observed, attempt) else num_failures)
+    was_rejected = why.disruption and why.reason not in DISRUPTIONS
+    retry_at = failed_at + backoff(attempt if was_rejected else num_failures)
     if observed.now < retry_at or left:
-        return Gang(state="wait", attempt=attempt, reason=why.reason, message=message, retry_at=retry_at)
+        return replace(waiting, retry_at=retry_at)
     return Gang(state="run", attempt=attempt + 1, reason=why.reason, message=message)
-
-
-def disruptions(observed: Observed, attempt: int) -> int:
-    """How many of the attempts before this one ended through no fault of the learner."""
-    status, jobs = observed.status, observed.learner_jobs
-    ends = {each: condition_of(jobs[each], "Failed") for each in range(status.restarts, attempt) if each in jobs}
-    return status.disruptions + sum(_is_disrupted(observed, each, end) for each, end in ends.items() if end)
-
-
-def _is_disrupted(observed: Observed, attempt: int, condition: Manifest) -> bool:
-    return _cause(observed, attempt, condition).reason in (REMOVED, _DELETED) or _never_ran(observed, attempt)
-
-
-def _never_ran(observed: Observed, attempt: int) -> bool:
-    failed = [pod for pod in observed.learners_of(attempt) if phase_of(pod) == "Failed"]
-    return bool(failed) and all(map(was_rejected, failed))
-
-
-def _cause(observed: Observed, attempt: int, condition: Manifest) -> Trouble:
-    """Why a gang failed."""
-    pods, staying = observed.learners_of(attempt), observed.pods_of(names.LEARNER, attempt=attempt)
-    # Kubernetes terminates the other pods of a failed gang. A terminated pod is only the cause if no other one failed.
-    if found := removal(pods) or _reported(observed) or failure(staying):
-        return found
-    if condition.get("reason") == "BackoffLimitExceeded" and not staying:  # those that fail by themselves stay
-        return Trouble(reason=_DELETED, message="a learner pod was deleted")
-    if condition.get("reason") == "DeadlineExceeded":  # `stop` sets the only deadline
-        message = "the learner failed, and the other containers of its pods were stopped"
-    else:
-        message = condition.get("message") or "the learner's Job failed"
-    return failure(pods) or Trouble(reason="Failed", message=message)
-
-
-def _reported(observed: Observed) -> Trouble | None:
-    """The reason in the status, if Kubernetes has removed a pod from its node: it is gone before the others."""
-    said = conditions.find(observed.status.conditions, conditions.LEARNER_RUNNING)
-    if said is None or said.reason != REMOVED:
-        return None
-    return Trouble(reason=said.reason, message=said.message.rpartition("; ")[0])
 
 
 def stop(job: Manifest) -> Manifest:

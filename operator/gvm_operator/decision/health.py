@@ -7,6 +7,7 @@ from gvm_api.status import TERMINAL, JobStatus
 from gvm_operator.decision import conditions
 from gvm_operator.decision.conditions import Verdict
 from gvm_operator.decision.observed import Observed
+from gvm_operator.decision.reasons import SILENT
 
 
 def with_health(observed: Observed, status: JobStatus) -> JobStatus:
@@ -36,6 +37,9 @@ def _health(status: JobStatus) -> tuple[str, str, str]:
     if status.phase not in TERMINAL and suspended is not None and suspended.reason != "Resumed":
         is_at_rest = suspended.reason == "Suspended"
         return "" if is_at_rest else conditions.RECONCILING, suspended.reason, suspended.message
+    learner = conditions.find(status.conditions, conditions.LEARNER_RUNNING)
+    if learner is not None and learner.reason == SILENT:
+        return conditions.RECONCILING, SILENT, learner.message
     if status.phase in ("Running", "Succeeded"):
         return conditions.READY, status.phase, "the job trains" if status.phase == "Running" else status.message
     return conditions.RECONCILING, status.phase, status.message

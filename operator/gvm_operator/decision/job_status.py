@@ -11,11 +11,13 @@ from gvm_api.status import TERMINAL, JobStatus, Phase, RoleStatus
 from gvm_api.wire import Progress
 from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL
 from gvm_operator.children.pods import is_for_one_node
-from gvm_operator.decision import conditions, reports
+from gvm_operator.decision import conditions, nodes, reports
 from gvm_operator.decision.acceptance import Acceptance
 from gvm_operator.decision.actions import Refusal
 from gvm_operator.decision.conditions import Verdict
-from gvm_operator.decision.gang import Gang, disruptions
+from gvm_operator.decision.deadlines import startup
+from gvm_operator.decision.failures import failure_of, history, silence
+from gvm_operator.decision.gang import Gang
 from gvm_operator.decision.health import with_health
 from gvm_operator.decision.observed import (
     Manifest,
@@ -32,7 +34,7 @@ from gvm_operator.decision.observed import (
     runs,
     stamp,
 )
-from gvm_operator.decision.reasons import RESTARTS, failure, removal, stopping, trouble, uncreated
+from gvm_operator.decision.reasons import RESTARTS, SILENT, removal, stopping, trouble, uncreated, unreachable
 
 _FINISHED = "Finished"
 """Reason why a learner is not running: its processes have ended successfully, and its last report is being read."""
@@ -63,7 +65,7 @@ def live(observed: Observed, acceptance: Acceptance, learner: Gang) -> JobStatus
             roles[names.ALLOCATOR],
             follows_learner=is_for_one_node(job),
         ),
-        _learner(observed, learner, roles),
+        _learner(observed, job, learner, roles),
         *_created(observed),
         *_resumed(status),
         *reports.verdicts(status, observed.report_of(learner.attempt)),
@@ -77,7 +79,8 @@ def live(observed: Observed, acceptance: Acceptance, learner: Gang) -> JobStatus
         verdicts,
         phase=phase,
         start_time=status.start_time or stamp(observed.now),
-        **_restarts(observed, learner.attempt),
+        **history(observed, learner.attempt),
+        startup=None if is_running else startup(observed, learner),
         progress=reports.figures(status, observed.report_of(learner.attempt), job.spec.algorithm.max_iterations),
         checkpoints=checkpoint_folder(job.metadata.name, job.spec.storage.model_dump(mode="json")),
         selector=f"{JOB_LABEL}={job.metadata.name},{ROLE_LABEL}={names.ROLLOUT}",
@@ -103,12 +106,12 @@ def suspended(observed: Observed, acceptance: Acceptance, *, waiting: str = "") 
     ]
     phase: Phase = observed.status.phase if left else "Suspended"
     counts = _counts(observed, _none_desired(observed))
-    return _with(observed, verdicts, phase=phase, message=message, **_restarts(observed, _attempt(observed)), **counts)
+    return _with(observed, verdicts, phase=phase, message=message, **history(observed, observed.attempt), **counts)
 
 
 def ended(observed: Observed, reason: str, message: str) -> JobStatus:
     """The status of a finished job. `reason` is Complete, or the reason of the failure."""
-    is_complete, attempt = reason == "Complete", _attempt(observed)
+    is_complete, attempt = reason == "Complete", observed.attempt
     end = Verdict(
         type=conditions.COMPLETE if is_complete else conditions.FAILED, status=True, reason=reason, message=message
     )
@@ -124,13 +127,13 @@ def ended(observed: Observed, reason: str, message: str) -> JobStatus:
         completion_time=stamp(observed.now),
         message=message,
         progress=(reports.final_figures if is_complete else reports.figures)(status, said),
-        **_restarts(observed, attempt),
+        **history(observed, attempt),
     )
 
 
 def result(observed: Observed) -> str:
     """The result of a finished run in one line."""
-    return reports.result(observed.status, observed.report_of(_attempt(observed)))
+    return reports.result(observed.status, observed.report_of(observed.attempt))
 
 
 def counted(observed: Observed, *, keeps_servers: bool = False) -> JobStatus:
@@ -182,6 +185,8 @@ def _servers(
     if counts.ready >= counts.desired:
         return Verdict(type=condition, status=True, reason="Ready", message=message)
     pods = _unready(observed, role)
+    if role == names.ALLOCATOR and (found := unreachable(nodes.lost(observed, role))):  # it is not replaced yet
+        return Verdict(type=condition, status=False, reason=found.reason, message=found.message, is_trouble=True)
     if follows_learner and not any(map(is_placed, [*pods, *observed.pods_of(names.LEARNER)])):
         message = "waiting for the learner's node, because the volume can only be mounted on one"
         return Verdict(type=condition, status=False, reason="Starting", message=message)
@@ -218,7 +223,7 @@ def _unreachable(observed: Observed, learner: Gang) -> Verdict | None:
     return Verdict(type=kind, status=False, reason="ServersUnreachable", message=message, is_trouble=True)
 
 
-def _learner(observed: Observed, learner: Gang, roles: dict[str, RoleStatus]) -> Verdict:
+def _learner(observed: Observed, job: GVMTrainingJob, learner: Gang, roles: dict[str, RoleStatus]) -> Verdict:
     def verdict(is_running: bool, reason: str, message: str, *, is_trouble: bool = False) -> Verdict:
         return Verdict(
             type=conditions.LEARNER_RUNNING, status=is_running, reason=reason, message=message, is_trouble=is_trouble
@@ -235,12 +240,12 @@ def _learner(observed: Observed, learner: Gang, roles: dict[str, RoleStatus]) ->
     servers_ready = roles[names.ROLLOUT].ready > 0 and roles[names.ALLOCATOR].ready > 0
     may_run = servers_ready or conditions.is_true(observed.status.conditions, conditions.LEARNER_RUNNING)
     num_running = sum(is_active(pod) and runs(pod, names.LEARNER) and not is_out_of_reach(pod) for pod in pods)
-    if progress is not None and progress.silent_since is not None and num_running == counts.desired:
-        since = stamp(datetime.fromtimestamp(progress.silent_since, UTC))
-        message = f"has not reported since {since}; if it hangs, delete its Job, and it restarts from its checkpoint"
-        return verdict(True, "Silent", message, is_trouble=True)
+    if silent := silence(observed, job, learner.attempt):
+        seconds = job.spec.run_policy.restart_after_silence_seconds
+        then = "if it hangs, delete its Job, and it restarts" if seconds is None else f"after {seconds} s it restarts"
+        return verdict(True, SILENT, f"{silent[1].message}; {then} from its checkpoint", is_trouble=True)
     if may_run and progress is not None and progress.phase == "Running" and num_running == counts.desired:
-        return _running(progress, observed.unheard)  # even if a container that the user added has ended
+        return _running(progress, observed.progress_error)  # even if a container that the user added has ended
     if found := removal(observed.learners_of(learner.attempt)):  # its Job is about to fail
         return verdict(False, found.reason, f"{found.message}; {RESTARTS}", is_trouble=True)
     if found := trouble(pods, observed.now):
@@ -254,30 +259,21 @@ def _learner(observed: Observed, learner: Gang, roles: dict[str, RoleStatus]) ->
     # Kubernetes sets the Job's condition seconds later, or not while another container runs.
     if any(phase_of(pod) == "Succeeded" or end_of(pod, names.LEARNER) for pod in pods):
         return verdict(False, _FINISHED, "reading the final results")
-    cause = failure(observed.learners_of(learner.attempt - 1))
+    cause = failure_of(observed, learner.attempt - 1)
     again = f"; the attempt before ended with {cause.message}" if cause else ""
     if counts.ready < counts.desired:
         return verdict(False, "Starting", f"{counts.summary} learner pods are running{again}")
     if may_run and (progress is None or progress.phase in ("Running", "Succeeded")):
-        return _running(progress, observed.unheard)
+        return _running(progress, observed.progress_error)
     connecting = "is loading the model or connecting to the servers"
     doing = connecting if servers_ready else "is waiting for servers and allocator"
     return verdict(False, "Starting", ((progress and progress.message) or f"the learner {doing}") + again)
 
 
-def _attempt(observed: Observed) -> int:
-    """Number of the learner's newest attempt, even if somebody deleted its Job."""
-    return max([observed.status.restarts, *observed.learner_jobs])
-
-
-def _restarts(observed: Observed, attempt: int) -> dict[str, Any]:
-    return {"restarts": attempt, "disruptions": disruptions(observed, attempt)}
-
-
-def _running(progress: Progress | None, unheard: str) -> Verdict:
+def _running(progress: Progress | None, progress_error: str) -> Verdict:
     kind, unknown = conditions.LEARNER_RUNNING, "the learner is running, but its progress cannot be read"
-    if unheard:
-        message = f"{unknown} from the allocator: {unheard}"
+    if progress_error:
+        message = f"{unknown} from the allocator: {progress_error}"
         return Verdict(type=kind, status=True, reason="ProgressUnknown", message=message, is_trouble=True)
     doing = f"iteration {progress.iteration} of {progress.max_iterations}" if progress else ""
     return Verdict(type=kind, status=True, reason="Running", message=doing or f"{unknown} from the allocator")

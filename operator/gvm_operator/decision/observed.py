@@ -33,13 +33,13 @@ class Observed:
     now: datetime
     """Timezone-aware, in UTC."""
     children: tuple[Manifest, ...] = ()
-    """The objects that it owns, except Secrets, which the operator cannot read."""
+    """The objects that it owns or is about to adopt, except Secrets, which the operator cannot read."""
     pods: tuple[Manifest, ...] = ()
     """All pods with the job's name. Those being deleted still hold resources and may still write."""
     progress: Progress | None = None
     """The latest report of a learner, or None if the allocator could not be asked. `report_of` checks that it is
     current."""
-    unheard: str = ""
+    progress_error: str = ""
     """Why the allocator cannot be asked any more, so that `progress` may be old."""
     uncreated: str = ""
     """Why Kubernetes cannot create the learner's pods. Of a Job, only its Events say so."""
@@ -64,6 +64,16 @@ class Observed:
         return {attempt_of(job): job for job in self.of_kind("Job")}
 
     @property
+    def attempt(self) -> int:
+        """Number of the learner's newest attempt, even if somebody deleted its Job."""
+        return max([self.status.restarts, *self.learner_jobs])
+
+    @property
+    def has_ready_allocator(self) -> bool:
+        """Whether the allocator can be asked for the learner's progress."""
+        return any(map(is_ready, self.pods_of(names.ALLOCATOR)))
+
+    @property
     def makers(self) -> list[Manifest]:
         """The children that create pods: Deployments, and Jobs that have not ended."""
         return self.of_kind("Deployment") + [job for job in self.of_kind("Job") if not is_finished(job)]
@@ -78,9 +88,16 @@ class Observed:
 
     @property
     def own_pods(self) -> list[Manifest]:
-        """Pods of this job, without those of an earlier one with the same name."""
+        """Pods of this job, without those of an earlier one with the same name whose objects it did not adopt."""
+        adopted = {job_uid_in(child) for child in self.children}
+        return [
+            pod for pod in self.pods if not self.is_inherited(pod) or pod["metadata"]["labels"][UID_LABEL] in adopted
+        ]
+
+    def is_inherited(self, pod: Manifest) -> bool:
+        """Whether a pod's template was made for an earlier job with the same name."""
         uid = self.job["metadata"].get("uid")
-        return [pod for pod in self.pods if pod["metadata"]["labels"].get(UID_LABEL, uid) == uid]
+        return bool(pod["metadata"]["labels"].get(UID_LABEL, uid) != uid)
 
     def pods_of(self, role: str, *, attempt: int | None = None) -> list[Manifest]:
         """Pods of a role, optionally of one attempt, without those being deleted."""
@@ -130,6 +147,18 @@ def role_of(child: Manifest) -> str:
     return str(child["metadata"].get("labels", {}).get(ROLE_LABEL, ""))
 
 
+def job_uid_in(child: Manifest) -> str | None:
+    """The UID of the job in the pod template of a Deployment or a Job."""
+    template = (child.get("spec") or {}).get("template") or {}
+    uid: str | None = ((template.get("metadata") or {}).get("labels") or {}).get(UID_LABEL)
+    return uid
+
+
+def node_of(pod: Manifest) -> str:
+    """The name of a pod's node. Empty if it has none."""
+    return str(pod.get("spec", {}).get("nodeName") or "")
+
+
 def attempt_of(child: Manifest) -> int:
     """Number of the attempt that a learner's Job or pod belongs to."""
     text = child["metadata"].get("labels", {}).get(ATTEMPT_LABEL, "0")
@@ -159,7 +188,9 @@ def is_ready(pod: Manifest) -> bool:
 
 def is_out_of_reach(pod: Manifest) -> bool:
     """Whether a pod's node does not respond. Kubernetes then declares the pod not ready, but not its containers."""
-    return condition_of(pod, "ContainersReady") is not None and condition_of(pod, "Ready") is None
+    if condition_of(pod, "ContainersReady") is None or condition_of(pod, "Ready") is not None:
+        return False
+    return all(each.get("reason") != "ReadinessGatesNotReady" for each in pod["status"]["conditions"])
 
 
 def runs(pod: Manifest, container: str) -> bool:

@@ -9,7 +9,7 @@ from typing import Any
 from gvm_api.last_error import last_error
 from gvm_api.load import one_line
 from gvm_api.root_cause import is_consequence, is_error, root_cause
-from gvm_operator.decision.observed import condition_of, is_active, is_out_of_reach, phase_of, time_of
+from gvm_operator.decision.observed import condition_of, is_active, is_out_of_reach, node_of, phase_of, time_of
 
 Manifest = dict[str, Any]
 
@@ -22,6 +22,8 @@ _BINDING = timedelta(seconds=30)
 RESTARTS = "the learner restarts from the last checkpoint"
 REMOVED = "DisruptionTarget"
 """Reason of a learner of which Kubernetes removed a pod from its node."""
+NODE_NOT_READY = "NodeNotReady"
+SILENT = "Silent"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -31,6 +33,8 @@ class Trouble:
     reason: str
     """Kubernetes' own code, e.g. ImagePullBackOff, Unschedulable, OOMKilled."""
     message: str
+    node: str = ""
+    """The node, if it may be the cause."""
 
 
 def trouble(pods: Sequence[Manifest], now: datetime | None = None) -> Trouble | None:
@@ -103,13 +107,23 @@ def removal(pods: Sequence[Manifest]) -> Trouble | None:
             message = f"removed from node {pod['spec'].get('nodeName')}: {target.get('message')}"
             is_short = (pod.get("status") or {}).get("reason") == "Evicted"  # the node, of memory or disk
             reason = "Evicted" if is_short else REMOVED
-            return Trouble(reason=reason, message=_line(pod["metadata"]["name"], message))
+            node = node_of(pod) if is_short or is_out_of_reach(pod) else ""
+            return Trouble(reason=reason, message=_line(pod["metadata"]["name"], message), node=node)
+    return None
+
+
+def unreachable(pods: Sequence[Manifest]) -> Trouble | None:
+    """The first pod whose node does not respond."""
+    for pod in pods:
+        if is_active(pod) and is_out_of_reach(pod):
+            message = _line(pod["metadata"]["name"], f"node {node_of(pod)} does not respond")
+            return Trouble(reason=NODE_NOT_READY, message=message, node=node_of(pod))
     return None
 
 
 def stopping(pods: Sequence[Manifest]) -> str:
     """How many pods have not stopped yet, and where, because they never do on a node that is lost."""
-    nodes = sorted({node for pod in pods if (node := pod["spec"].get("nodeName"))})
+    nodes = sorted({node for pod in pods if (node := node_of(pod))})
     number = "1 pod is" if len(pods) == 1 else f"{len(pods)} pods are"
     return f"{number} stopping" + (f" on node {', '.join(nodes)}" if nodes else "")
 
@@ -121,7 +135,7 @@ def termination_message(pods: Sequence[Manifest], prefix: str) -> str | None:
 
 
 def _of_pod(pod: Manifest) -> Trouble | None:
-    name, status = pod["metadata"]["name"], pod.get("status") or {}
+    name, status = _named(pod), pod.get("status") or {}
     for container in _containers(pod):
         state = container.get("state") or {}
         if waiting := state.get("waiting"):
@@ -132,12 +146,13 @@ def _of_pod(pod: Manifest) -> Trouble | None:
         elif container.get("started") is False and (last := _last_failure(container)):  # it is loading again
             return Trouble(reason="Restarting", message=f"pod {name}: starts again after {_end(last)}")
     if phase_of(pod) == "Failed":
-        return Trouble(reason=status.get("reason") or "Failed", message=_line(name, status.get("message") or "failed"))
-    if is_out_of_reach(pod):
-        return Trouble(
-            reason="NodeNotReady", message=_line(name, f"node {pod['spec'].get('nodeName')} does not respond")
-        )
-    return _unscheduled(pod) if is_active(pod) else None
+        message = _line(name, status.get("message") or "failed")
+        return Trouble(reason=status.get("reason") or "Failed", message=message, node=node_of(pod))
+    return unreachable([pod]) or (_unscheduled(pod) if is_active(pod) else None)
+
+
+def _named(pod: Manifest) -> str:
+    return str(pod["metadata"]["name"]) + (f" on node {node}" if (node := node_of(pod)) else "")
 
 
 def _last_failure(container: Manifest) -> Manifest | None:
@@ -170,7 +185,7 @@ def _unscheduled(pod: Manifest) -> Trouble | None:
 
 def _terminated(pod: Manifest, end: Manifest) -> Trouble:
     reason = end.get("reason") or "Error"
-    return Trouble(reason=reason, message=f"pod {pod['metadata']['name']}: {_end(end)}")
+    return Trouble(reason=reason, message=f"pod {_named(pod)}: {_end(end)}", node=node_of(pod))
 
 
 def _end(end: Manifest) -> str:

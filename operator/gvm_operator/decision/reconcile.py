@@ -17,12 +17,13 @@ from gvm_api.status import TERMINAL, JobStatus
 from gvm_operator.children import manifests
 from gvm_operator.children.labels import ATTEMPT_LABEL, INSTANCE_LABEL, UID_LABEL
 from gvm_operator.children.network import Neighbours
-from gvm_operator.children.pods import is_for_one_node
+from gvm_operator.children.pods import allocator_follows_learner
 from gvm_operator.children.site import JOB_FILE_NAME, Images, cluster_site
 from gvm_operator.children.workload import KUEUE_WORKLOAD
-from gvm_operator.decision import conditions, job_status, queueing
+from gvm_operator.decision import adoption, conditions, failures, job_status, nodes, queueing
 from gvm_operator.decision.acceptance import OPERATOR_NAMESPACE, Acceptance, accept, job_in
 from gvm_operator.decision.actions import Action, Create, Delete, DeleteJob, Patch
+from gvm_operator.decision.deadlines import deadlines
 from gvm_operator.decision.gang import Gang, gang, stop
 from gvm_operator.decision.health import with_health
 from gvm_operator.decision.observed import Manifest, Observed, is_active, is_finished, role_of, time_of
@@ -53,6 +54,8 @@ class Operator:
     """Whether jobs that name none are refused."""
     sets_user_id: bool = True
     """See `Site.sets_user_id`."""
+    lost_node_seconds: int = 300
+    """How long to wait for a node that does not respond before its pods are force-deleted. 0: for ever."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -74,23 +77,36 @@ def desired(observed: Observed, *, operator: Operator, token: str) -> Decision:
     """
     acceptance = accept(observed)
     decision = _decide(observed, acceptance, operator, token)
-    retention = _retention(observed, acceptance.job) if acceptance.job is not None else []
-    return replace(decision, actions=(*retention, *decision.actions), status=with_health(observed, decision.status))
+    retention = _retention(observed, acceptance.job, operator.images) if acceptance.job is not None else []
+    removals, next_removal = nodes.removals(observed, operator.lost_node_seconds)
+    status, job = with_health(observed, decision.status), acceptance.job
+    if job is not None and job.spec.suspend and not status.allocator_image:  # `gvm upload` asks for it in this way
+        status = status.model_copy(update=_for_readers(job, operator.images))
+    return Decision(
+        actions=(*retention, *adoption.adoptions(observed), *removals, *decision.actions),
+        status=status,
+        requeue_at=_earliest(decision.requeue_at, next_removal),
+    )
 
 
-def _retention(observed: Observed, job: GVMTrainingJob) -> list[Action]:
+def _retention(observed: Observed, job: GVMTrainingJob, images: Images) -> list[Action]:
     """Make the claim's owner follow claimRetentionPolicy, in any phase.
 
     A claim without an owner never gets one: it may be from an earlier job, or the user has taken it away.
     """
+    if (owners := _owners_after_retaining(observed, job)) is None:
+        return []
+    annotations = manifests.reader_annotation(job, cluster_site(job, images))
+    metadata = {"ownerReferences": owners or None, "labels": {INSTANCE_LABEL: None}, "annotations": annotations}
+    return [Patch(kind="PersistentVolumeClaim", name=names.run_claim(job.metadata.name), change={"metadata": metadata})]
+
+
+def _owners_after_retaining(observed: Observed, job: GVMTrainingJob) -> list[Manifest] | None:
+    """The other owners of a claim that the job owns although it is to be retained. Otherwise None."""
     claim = observed.child("PersistentVolumeClaim", names.run_claim(job.metadata.name))
     owners = (claim["metadata"].get("ownerReferences") or ()) if claim else ()
-    if not owners or job.spec.storage.claim_retention_policy != "Retain":
-        return []
     others = [owner for owner in owners if owner["uid"] != observed.job["metadata"]["uid"]]
-    change = {"metadata": {"ownerReferences": others or None, "labels": {INSTANCE_LABEL: None}}}
-    patch = Patch(kind="PersistentVolumeClaim", name=names.run_claim(job.metadata.name), change=change)
-    return [patch] if len(others) < len(owners) else []
+    return others if job.spec.storage.claim_retention_policy == "Retain" and len(others) < len(owners) else None
 
 
 def _decide(observed: Observed, acceptance: Acceptance, operator: Operator, token: str) -> Decision:
@@ -146,6 +162,7 @@ def _live(
     *,
     is_queued: bool,
 ) -> Decision:
+    observed = failures.with_silence(observed, job)
     learner = gang(observed, job)
     if learner.state == "complete" and _is_last_report_due(observed, learner):
         return Decision(status=job_status.live(observed, acceptance, learner), requeue_at=observed.now + _SETTLE)
@@ -154,8 +171,8 @@ def _live(
     if learner.state == "complete":
         return _end(observed, job, "Complete", job_status.result(observed))
     running = job_status.live(observed, acceptance, learner)  # the stored status may be from before a pause of ours
-    if (overdue := _overdue(observed, job, running, learner)) is not None:
-        return _end(observed, job, *overdue)
+    if passed := [each for each in deadlines(observed, job, running, learner) if each.at <= observed.now]:
+        return _end(observed, job, min(passed).reason, min(passed).message)
     if job.spec.suspend:
         return _suspend(observed, acceptance, then=_deletions(observed.of_kind(KUEUE_WORKLOAD)))
     servers = conditions.find(running.conditions, conditions.ROLLOUT_READY)
@@ -171,9 +188,17 @@ def _live(
             asking = queueing.ask(observed, request)
             return _suspend(observed, acceptance, waiting=queueing.waiting(observed), then=asking)
         wanted = queueing.placed(observed, wanted)
+    wanted = nodes.avoiding(wanted, running.failed_nodes)
+    # Kubernetes would replace a lost allocator while it may still write.
+    if nodes.lost(observed, names.ALLOCATOR) or learner.frees_volume:
+        wanted = nodes.without_allocator(wanted)
     missing = _missing(observed, job, learner, wanted)
     return Decision(
-        actions=(*missing, *queueing.report_running(observed, job)),
+        actions=(
+            *adoption.duplicates(observed, may_delete_pods=operator.lost_node_seconds > 0),
+            *missing,
+            *queueing.report_running(observed, job),
+        ),
         status=running.model_copy(update=_for_readers(job, operator.images)),
         requeue_at=_next_deadline(observed, job, running, learner),
     )
@@ -194,7 +219,10 @@ def _missing(observed: Observed, job: GVMTrainingJob, learner: Gang, wanted: Seq
             if failed is not None and (change := stop(failed)):
                 actions.append(Patch(kind=kind, name=name, change=change))
         elif kind == "Secret":  # it cannot be read, so it is created whenever a pod might need it
-            if _may_lack_secret(observed, job):
+            is_orphaned = any(each.kind == "ConfigMap" for each in adoption.adoptions(observed))
+            if is_orphaned:  # a patch would need the permission to read it
+                actions.append(Delete(kind=kind, name=name))
+            if is_orphaned or _may_lack_secret(observed, job):
                 actions.append(Create(manifest=_owned(manifest, observed.job, job)))
         elif (child := observed.child(kind, name)) is None:
             actions.append(Create(manifest=_owned(manifest, observed.job, job)))
@@ -219,15 +247,7 @@ def _owned(manifest: Manifest, job: Manifest, spec: GVMTrainingJob) -> Manifest:
     """The manifest with the job as its owner, so that both are deleted together."""
     if manifest["kind"] == "PersistentVolumeClaim" and spec.spec.storage.claim_retention_policy == "Retain":
         return manifest
-    owner = {
-        "apiVersion": job["apiVersion"],
-        "kind": job["kind"],
-        "name": job["metadata"]["name"],
-        "uid": job["metadata"]["uid"],
-        "controller": True,
-        "blockOwnerDeletion": True,
-    }
-    owned = {**manifest, "metadata": {**manifest["metadata"], "ownerReferences": [owner]}}
+    owned = {**manifest, "metadata": {**manifest["metadata"], "ownerReferences": [adoption.owner_reference(job)]}}
     if manifest["kind"] not in manifests.WORKLOADS:
         return owned
     template = manifest["spec"]["template"]
@@ -244,8 +264,7 @@ def _renewal(child: Manifest, wanted: Manifest, observed: Observed, job: GVMTrai
     if _image(child) != _image(wanted) and job.spec.learner.image is None:
         template = _owned(wanted, observed.job, job)["spec"]["template"]
         return {"spec": {"replicas": wanted["spec"]["replicas"], "template": template}}
-    holds_volume = is_for_one_node(job) and job.spec.weight_sync.backend != "filesystem"
-    if holds_volume and role_of(child) == names.ALLOCATOR:
+    if allocator_follows_learner(job) and role_of(child) == names.ALLOCATOR:
         # On its node the learner's GPUs may be taken by now. The new pod follows the learner to another one.
         return {"spec": {"template": {"metadata": {"annotations": {ATTEMPT_LABEL: str(learner.attempt)}}}}}
     return {}
@@ -302,7 +321,7 @@ def _after_the_end(observed: Observed, job: GVMTrainingJob | None) -> Decision:
     time_to_live = policy.ttl_seconds_after_finished
     expires_at = ended + timedelta(seconds=time_to_live) if time_to_live is not None else None
     if expires_at is not None and expires_at <= observed.now:
-        if _retention(observed, job):  # first, or the claim would go too
+        if _owners_after_retaining(observed, job) is not None:  # first, or the claim would go too
             return Decision(status=observed.status, requeue_at=observed.now + _SETTLE)
         return Decision(actions=(DeleteJob(uid=observed.job["metadata"]["uid"]),), status=observed.status)
     actions = _cleanup(observed, job)
@@ -346,64 +365,14 @@ def _is_last_report_due(observed: Observed, learner: Gang) -> bool:
     return not has_reported and ended is not None and observed.now - ended < _FINAL_PROGRESS
 
 
-def _deadlines(
-    observed: Observed, job: GVMTrainingJob, status: JobStatus, learner: Gang
-) -> list[tuple[datetime, str, str]]:
-    """(when, reason, message) of each current deadline."""
-    policy = job.spec.run_policy
-    began = _earliest_of_run(status)
-    # Right after a job is resumed, its status still counts from before the pause.
-    if began is None or job.spec.suspend or conditions.is_true(status.conditions, conditions.SUSPENDED):
-        return []
-    found: list[tuple[datetime, str, str]] = []
-    if policy.active_deadline_seconds is not None:
-        at = began + timedelta(seconds=policy.active_deadline_seconds)
-        message = f"the job ran longer than runPolicy.activeDeadlineSeconds ({policy.active_deadline_seconds})"
-        found.append((at, "DeadlineExceeded", message))
-    if not conditions.is_true(status.conditions, conditions.LEARNER_RUNNING):
-        since = max(began, conditions.changed_at(status.conditions, conditions.LEARNER_RUNNING) or began)
-        # The delay before a gang's restart does not count as time for starting.
-        starts = _gang_starts(observed, learner)
-        at = max(since, starts or since) + timedelta(seconds=policy.startup_deadline_seconds)
-        created = conditions.find(observed.status.conditions, conditions.CREATED)
-        cause = created.message if created is not None and created.status == "False" else status.message
-        why = f": {cause}" if cause else ""
-        deadline = f"runPolicy.startupDeadlineSeconds ({policy.startup_deadline_seconds})"
-        message = f"the job did not start training within {deadline}{why}"
-        found.append((at, "StartupDeadlineExceeded", message))
-    return found
-
-
-def _gang_starts(observed: Observed, learner: Gang) -> datetime | None:
-    """When the current attempt was or will be started. None if nothing is known but that it is due."""
-    if learner.state == "wait":
-        return learner.retry_at
-    current = observed.learner_jobs.get(learner.attempt)
-    if current is None:
-        return observed.now if learner.attempt > observed.status.restarts else None
-    return time_of(current["metadata"].get("creationTimestamp"))
-
-
-def _earliest_of_run(status: JobStatus) -> datetime | None:
-    """When the job started, or was last resumed. None before its first start."""
-    began = time_of(status.start_time)
-    if began is None:
-        return None
-    resumed = conditions.changed_at(status.conditions, conditions.SUSPENDED)
-    return max(began, resumed) if resumed else began
-
-
-def _overdue(observed: Observed, job: GVMTrainingJob, status: JobStatus, learner: Gang) -> tuple[str, str] | None:
-    passed = [deadline for deadline in _deadlines(observed, job, status, learner) if deadline[0] <= observed.now]
-    return min(passed)[1:] if passed else None
-
-
 def _next_deadline(observed: Observed, job: GVMTrainingJob, status: JobStatus, learner: Gang) -> datetime | None:
     soon = observed.now + _SETTLE
     retry = max(learner.retry_at, soon) if learner.state == "wait" and learner.retry_at else None
     stopping = soon if learner.state == "wait" and learner.retry_at is None else None
     claims = [at for pod in observed.own_pods if (at := claim_due(pod)) is not None and at > observed.now]
-    return _earliest(*(at for at, _, _ in _deadlines(observed, job, status, learner)), retry, stopping, *claims)
+    silent = failures.silent_restart_at(observed, job) if learner.state == "run" else None
+    ends = [each.at for each in deadlines(observed, job, status, learner)]
+    return _earliest(*ends, retry, stopping, silent, *claims)
 
 
 def _earliest(*moments: datetime | None) -> datetime | None:

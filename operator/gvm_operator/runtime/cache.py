@@ -7,8 +7,10 @@ complete listing finds.
 from collections.abc import Collection, Iterable
 from typing import Any
 
+from gvm_api import names
 from gvm_api.spec import KIND
-from gvm_operator.children.labels import JOB_LABEL
+from gvm_operator.children.labels import JOB_LABEL, MANAGED_BY, UID_LABEL
+from gvm_operator.decision.observed import attempt_of, job_uid_in
 
 Manifest = dict[str, Any]
 JobKey = tuple[str, str]
@@ -134,9 +136,18 @@ def _belongs(child: Manifest, uid: str) -> bool:
     owners = child["metadata"].get("ownerReferences") or []
     if child["kind"] == "Pod":  # owned by a ReplicaSet or a Job
         return True
-    if not owners:  # a claim that outlives its job
-        return bool(child["kind"] == "PersistentVolumeClaim")
+    if not owners:  # a claim that outlives its job, or an object to adopt
+        return child["kind"] == "PersistentVolumeClaim" or _is_generated(child)
     return any(owner.get("uid") == uid for owner in owners)
+
+
+def _is_generated(child: Manifest) -> bool:
+    """Whether an object has the labels and the name that the operator gives, unlike a user's object for the job."""
+    labels = child["metadata"]["labels"]
+    job = labels[JOB_LABEL]
+    own = [names.config(job), names.workload(job), names.learner_attempt(job, attempt_of(child))]
+    own += [names.child(job, role) for role in names.ROLES]
+    return MANAGED_BY.items() <= labels.items() and child["metadata"]["name"] in own
 
 
 def _version(manifest: Manifest) -> int:
@@ -151,5 +162,7 @@ def _trimmed(manifest: Manifest) -> Manifest:
     if kind == "Deployment" and "template" in given:  # of which only the images matter
         images = [{"image": each["image"]} for each in given["template"]["spec"]["containers"]]
         spec["template"] = {"spec": {"containers": images}}
+    if uid := job_uid_in(manifest):
+        spec.setdefault("template", {})["metadata"] = {"labels": {UID_LABEL: uid}}
     kept: Manifest = {"kind": kind, "metadata": metadata, "spec": spec, "status": manifest.get("status") or {}}
     return {**kept, "data": manifest["data"]} if kind == "ConfigMap" and "data" in manifest else kept

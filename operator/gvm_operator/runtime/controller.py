@@ -13,7 +13,6 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from gvm_api import names
 from gvm_api.spec import KIND
 from gvm_api.status import TERMINAL
 from gvm_api.wire import Progress
@@ -23,7 +22,7 @@ from gvm_operator.clients.cluster import CHILD_KINDS, Cluster, ClusterError
 from gvm_operator.clients.progress import ProgressReader
 from gvm_operator.decision import queueing
 from gvm_operator.decision.acceptance import is_managed
-from gvm_operator.decision.observed import Manifest, Observed, Reference, condition_of, is_ready, read_status, role_of
+from gvm_operator.decision.observed import Manifest, Observed, Reference, condition_of, read_status, role_of
 from gvm_operator.decision.reasons import explained, prepared_since, refused_pods
 from gvm_operator.decision.reconcile import Operator, desired
 from gvm_operator.runtime.cache import Cache, JobKey
@@ -38,8 +37,8 @@ _WAKE_SECONDS = 0.05
 _MAX_RETRY_SECONDS = 60.0
 _EVENTS_SECONDS = 10.0
 """How often to ask why pods do not exist or do not start."""
-_LATE = timedelta(seconds=30)
-"""How long a node may take to prepare a pod before that is worth a question."""
+_SLOW_START = timedelta(seconds=10)
+"""How long a node may take to prepare a pod before its Events are read."""
 _STALE_RESYNCS = 3
 _WITHOUT = {KIND: "apply its CustomResourceDefinition", KUEUE_WORKLOAD: "jobs in queues wait"}
 """What it means that the API server does not know a kind."""
@@ -83,7 +82,7 @@ class Controller:
         self._queue: WorkQueue[JobKey] = WorkQueue()
         self._progress: dict[JobKey, tuple[str, Progress | None]] = {}
         """The latest report of each learner, with the UID of its job, because a new job may have the same name."""
-        self._unheard: dict[JobKey, tuple[int, str]] = {}
+        self._progress_errors: dict[JobKey, tuple[int, str]] = {}
         """How many times in a row progress could not be read, and why."""
         self._shared: dict[Reference, Manifest | None] = {}
         """Cluster-wide objects as of the last complete listing. None if an object does not exist."""
@@ -98,8 +97,8 @@ class Controller:
     async def start(self) -> None:
         """Start all tasks. No job is reconciled before the first complete listing."""
         self._tasks = [
-            asyncio.create_task(self._for_ever("resync", self._resync, self._resync_seconds)),
-            asyncio.create_task(self._for_ever("progress", self._read_all_progress, self._progress_seconds)),
+            asyncio.create_task(self._repeat("resync", self._resync, self._resync_seconds)),
+            asyncio.create_task(self._repeat("progress", self._read_all_progress, self._progress_seconds)),
             *(asyncio.create_task(self._work()) for _ in range(self._num_workers)),
         ]
 
@@ -133,7 +132,7 @@ class Controller:
             self._queue.add_after(key, _WAKE_SECONDS)
             self._metrics.due(len(self._queue))
 
-    async def _for_ever(self, what: str, step: Callable[[], Coroutine[Any, Any, None]], seconds: float) -> None:
+    async def _repeat(self, what: str, step: Callable[[], Coroutine[Any, Any, None]], seconds: float) -> None:
         while True:
             pause = seconds
             try:
@@ -195,28 +194,28 @@ class Controller:
         job = self._cache.job(key)
         if job is None:
             return
-        known, cause = self._said(key, job), self._why_unheard(key)
+        known, cause = self._last_progress(key, job), self._progress_error(key)
         if isinstance(found, Progress):
-            self._unheard.pop(key, None)
+            self._progress_errors.pop(key, None)
         else:
-            self._unheard[key] = self._unheard.get(key, (0, ""))[0] + 1, found
+            self._progress_errors[key] = self._progress_errors.get(key, (0, ""))[0] + 1, found
         self._progress[key] = job["metadata"]["uid"], found if isinstance(found, Progress) else known
-        if (now := self._why_unheard(key)) and now != cause:
+        if (now := self._progress_error(key)) and now != cause:
             logger.warning("%s/%s: progress cannot be read from the allocator: %s", *key, now)
-        if now != cause or self._said(key, job) != known:
+        if now != cause or self._last_progress(key, job) != known:
             self._wake(key)
 
-    def _why_unheard(self, key: JobKey) -> str:
+    def _progress_error(self, key: JobKey) -> str:
         """Empty after a single failure, which a busy allocator may cause."""
-        num_failures, cause = self._unheard.get(key, (0, ""))
+        num_failures, cause = self._progress_errors.get(key, (0, ""))
         return cause if num_failures > 1 else ""
 
-    def _said(self, key: JobKey, job: Manifest) -> Progress | None:
+    def _last_progress(self, key: JobKey, job: Manifest) -> Progress | None:
         """The latest report of this job's learner."""
-        uid, said = self._progress.get(key, ("", None))
-        return said if uid == job["metadata"]["uid"] else None
+        uid, progress = self._progress.get(key, ("", None))
+        return progress if uid == job["metadata"]["uid"] else None
 
-    def _is_word_due(self, key: JobKey, observed: Observed) -> bool:
+    def _needs_progress(self, key: JobKey, observed: Observed) -> bool:
         """Whether to ask for progress before deciding: on the first reconciliation, and when a learner has ended."""
         is_first = self._progress.get(key, ("", None))[0] != observed.job["metadata"]["uid"]
         has_ended = any(condition_of(job, "Complete") for job in observed.learner_jobs.values())
@@ -236,14 +235,14 @@ class Controller:
             now=datetime.now(UTC),
             children=tuple(child for child in children if child["kind"] != "Pod"),
             pods=tuple(child for child in children if child["kind"] == "Pod"),
-            progress=self._said(key, job),
-            unheard=self._why_unheard(key),
+            progress=self._last_progress(key, job),
+            progress_error=self._progress_error(key),
         )
 
     async def _observe(self, key: JobKey) -> Observed | None:
         """The same, including what must be requested."""
         observed = self._seen(key)
-        if observed is not None and self._is_word_due(key, observed):
+        if observed is not None and self._needs_progress(key, observed):
             await self._read_progress(key)
             observed = self._seen(key)
         if observed is None:
@@ -258,7 +257,7 @@ class Controller:
         since = [(pod, at) for pod in observed.pods if (at := prepared_since(pod)) is not None]
         if since:
             self._queue.add_after(key, _EVENTS_SECONDS)
-        late = {role_of(pod): pod for pod, at in since if observed.now - at > _LATE}
+        late = {role_of(pod): pod for pod, at in since if observed.now - at > _SLOW_START}
         known = {pod["metadata"]["uid"]: explained(pod, await self._events(key, pod)) for pod in late.values()}
         return tuple(known.get(pod["metadata"]["uid"], pod) for pod in observed.pods)
 
@@ -345,13 +344,13 @@ class Controller:
         self._queue.forget(key)
         self._metrics.forget(key)
         self._progress.pop(key, None)
-        self._unheard.pop(key, None)
+        self._progress_errors.pop(key, None)
         self._failures.pop(key, None)
 
 
 def _has_allocator(observed: Observed) -> bool:
     """Whether the job is running and its allocator can be asked."""
-    return observed.status.phase not in TERMINAL and any(map(is_ready, observed.pods_of(names.ALLOCATOR)))
+    return observed.status.phase not in TERMINAL and observed.has_ready_allocator
 
 
 def _restart(what: str, event: str) -> None:

@@ -1,5 +1,6 @@
 """Carries out actions one by one, and reports their results."""
 
+import logging
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 from typing import Any
@@ -8,7 +9,10 @@ from gvm_api.spec import KIND
 from gvm_api.status import JobStatus
 from gvm_operator.children.manifests import WORKLOADS
 from gvm_operator.clients.cluster import Cluster, ClusterError
-from gvm_operator.decision.actions import Action, Create, Delete, DeleteJob, Patch, Refusal, describe
+from gvm_operator.decision.actions import Action, Adopt, Create, Delete, DeleteJob, Patch, Refusal, describe
+from gvm_operator.decision.adoption import owner_reference
+
+logger = logging.getLogger(__name__)
 
 Manifest = dict[str, Any]
 
@@ -55,6 +59,8 @@ class Executor:
                     done.error = error
                 if error.code in (0, 429):  # the other actions would only add to its load, and each wait as long
                     break
+                if isinstance(action, Adopt) and error.code in (404, 409):  # its objects are to be left alone
+                    break
         return done
 
     def _perform(self, action: Action) -> Manifest | None:
@@ -63,11 +69,24 @@ class Executor:
                 return self._create(manifest)
             case Patch():
                 return self._patch(action)
+            case Adopt():
+                return self._adopt(action)
+            case Delete(kind=kind, name=name, uid=uid, force=True):
+                logger.warning("%s/%s: its node is lost, so it is force-deleted", self._namespace, name)
+                self._cluster.delete(kind, self._namespace, name, uid=uid, force=True)
             case Delete(kind=kind, name=name, uid=uid):
                 self._cluster.delete(kind, self._namespace, name, uid=uid)
             case DeleteJob(uid=uid):
                 self._cluster.delete(KIND, self._namespace, self._job["metadata"]["name"], uid=uid)
         return None
+
+    def _adopt(self, orphan: Adopt) -> Manifest | None:
+        # The cache may not show yet that the job is being deleted with --cascade=orphan.
+        job = self._cluster.get(KIND, self._namespace, self._job["metadata"]["name"])["metadata"]
+        if job["uid"] != self._job["metadata"]["uid"] or "deletionTimestamp" in job:
+            raise ClusterError(409, "Conflict", "the job is being deleted")
+        change = {"metadata": {"resourceVersion": orphan.version, "ownerReferences": [owner_reference(self._job)]}}
+        return self._patch(Patch(kind=orphan.kind, name=orphan.name, change=change))
 
     def _patch(self, patch: Patch) -> Manifest | None:
         try:
@@ -118,7 +137,8 @@ def status_patch(status: JobStatus) -> Manifest:
 
     Empty strings are never sent, because old API servers treat them as null in a patch and reject them.
     """
-    return {key: _patch(value) for key, value in status.model_dump(mode="json").items()}
+    absent = {field.alias or name: None for name, field in JobStatus.model_fields.items()}
+    return absent | {key: _patch(value) for key, value in status.model_dump(mode="json").items()}
 
 
 def _patch(value: Any) -> Any:

@@ -13,6 +13,7 @@ from gvm_metrics.catalogue import OPERATOR
 from gvm_metrics.registry import Registry
 from gvm_operator.decision import conditions
 from gvm_operator.decision.observed import Manifest, time_of
+from gvm_operator.decision.reasons import SILENT
 from gvm_operator.runtime.cache import JobKey
 
 _PHASES: tuple[str, ...] = get_args(Phase)
@@ -86,6 +87,7 @@ def _series(key: JobKey, manifest: Manifest, status: JobStatus) -> Iterator[tupl
         ("gvm_job_max_iterations", status.progress.max_iterations),
         ("gvm_job_accuracy", status.progress.accuracy),
         ("gvm_job_restarts", status.restarts),
+        ("gvm_job_learner_silent", any(each.reason == SILENT and each.status == "True" for each in status.conditions)),
         ("gvm_job_start_time_seconds", _unix(status.start_time)),
         ("gvm_job_completion_time_seconds", _unix(status.completion_time)),
         ("gvm_job_waiting_since_timestamp_seconds", _waiting_since(manifest, status)),

@@ -115,6 +115,8 @@ CASES = (
         at="50m",
         says="3",
     ),
+    Case("GVMLearnerSilent", "frozen", series={job("gvm_job_learner_silent"): "0x10 1x20"}, at="20m", says="five"),
+    Case("GVMLearnerSilent", "briefly", series={job("gvm_job_learner_silent"): "0x18 1x1 0x9"}, at="20m"),
     Case("GVMLearnerRestarting", "once", series={job("gvm_job_restarts"): "3x20 4x60"}, at="50m"),
     Case("GVMLearnerRestarting", "often, but long ago", series={job("gvm_job_restarts"): "0x9 5x200"}, at="2h"),
     Case(

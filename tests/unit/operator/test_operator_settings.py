@@ -47,6 +47,7 @@ GIVEN: dict[str, tuple[str, Any]] = {
     "KUEUE": ("true", True),
     "NETWORK_POLICIES": ("false", False),
     "MONITORING_NAMESPACE": ("monitoring", "monitoring"),
+    "LOST_NODE_SECONDS": ("0", 0),
     "RESYNC_SECONDS": ("0.5", 0.5),
     "PROGRESS_SECONDS": ("2", 2.0),
     "WORKERS": ("3", 3),

@@ -485,6 +485,16 @@ def test_a_learner_that_falls_silent_is_noticed(call: Call, monkeypatch: pytest.
         assert (since is not None and before <= since <= time.time()) == is_silent
 
 
+def test_a_learner_that_froze_before_the_allocator_restarted_is_silent_too(
+    call: Call, store: Store, monkeypatch
+) -> None:
+    call("PUT", "/v1/jobs/sums/progress", json={"phase": "Running"})
+    restarted = caller(create_app(store, "secret"))
+    assert restarted("GET", "/v1/jobs/sums/progress").json().get("silentSince") is None
+    monkeypatch.setattr("gvm_allocator.service.jobs.SILENCE_SECONDS", 0.0)
+    assert restarted("GET", "/v1/jobs/sums/progress").json()["silentSince"] is not None
+
+
 def test_probes_are_open_and_readiness_asks_the_database(store: Store) -> None:
     call = caller(create_app(store, "secret"))
     assert call("GET", "/healthz", headers={}).status_code == 200

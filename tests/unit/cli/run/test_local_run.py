@@ -382,3 +382,27 @@ def test_a_silent_learner_is_spoken_of_until_it_reports_again(tmp_path: Path) ->
     assert (said[0], said[3]) == ("", "")
     assert said[1] == said[2]
     assert said[1].startswith("the learner has not reported since 01:46:40 UTC; see ")
+
+
+def test_a_learner_that_stays_silent_is_restarted_until_the_limit(tmp_path: Path) -> None:
+    allocator = ALLOCATOR.replace('progress["accuracy"] = 0.75', 'progress["silentSince"] = 1e9')
+    job = job_of(learner=FOREVER, allocator=allocator, policy={"restartAfterSilenceSeconds": 120, "backoffLimit": 1})
+    with pytest.raises(RunFailedError, match=r"restartAfterSilenceSeconds \(120\) \(restarts: 1\)"):
+        run_of(job, tmp_path).execute()
+
+
+def test_progress_renews_the_startup_deadline_and_the_same_report_does_not(tmp_path: Path) -> None:
+    now = [0.0]
+    job = job_of(policy={"startupDeadlineSeconds": 100})
+    local = LocalRun(job=job, run_dir=tmp_path, on_poll=lambda *_: None, clock=lambda: now[0])
+    local._set(phase="Starting")
+
+    def report(fraction: float) -> None:
+        local._set_progress(Progress(phase="Starting", stage="restore", stage_fraction=fraction))
+        now[0] += 90
+        local._check_deadlines()
+
+    for fraction in (0.1, 0.2, 0.3):
+        report(fraction)
+    with pytest.raises(RunFailedError, match="startupDeadlineSeconds"):
+        report(0.3)

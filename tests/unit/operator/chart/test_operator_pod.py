@@ -93,3 +93,14 @@ def test_images_take_registry_tag_and_digest() -> None:
     assert variables["GVM_OPERATOR_ROLLOUT_IMAGE"] == "registry.example/team/vllm-gvm:1.2"
     assert variables["GVM_OPERATOR_LEARNER_IMAGE"] == "registry.example/team/gvm-trainer:0.4.0"
     assert variables["GVM_OPERATOR_IMAGE_PULL_POLICY"] == "IfNotPresent"
+
+
+def test_the_operator_leaves_a_dead_node_after_30_seconds_unless_the_values_say_otherwise() -> None:
+    def seconds(*tolerations: dict[str, object]) -> list[object]:
+        found = pod(objects({"tolerations": list(tolerations)}))["spec"]["tolerations"]
+        return [each.get("tolerationSeconds") for each in found]
+
+    assert seconds() == [30, 30]
+    assert seconds({"key": "system", "operator": "Exists"}) == [None, 30, 30]
+    assert seconds({"key": "node.kubernetes.io/unreachable", "effect": "NoExecute", "tolerationSeconds": 9}) == [9, 30]
+    assert seconds({"operator": "Exists"}) == [None]

@@ -82,6 +82,12 @@ def test_the_rights_are_the_contract_s_cluster_wide() -> None:
     assert environment(found)["GVM_OPERATOR_WATCH_NAMESPACES"] == ""
 
 
+def test_an_operator_that_leaves_lost_nodes_alone_may_not_delete_pods() -> None:
+    values = {"settings": {"lostNodeSeconds": 0}}
+    assert rights(the("Role", objects(values))) == {**RIGHTS, ("", "pods"): "get list watch"}
+    assert settings(values).lost_node_seconds == 0
+
+
 def test_with_kueue_the_operator_may_queue_jobs_and_see_where_they_are_admitted() -> None:
     found = objects({"settings": {"kueue": True}, "kueue": {"serviceAccount": ""}, "rbac": {"aggregate": False}})
     assert rights(the("Role", found)) == {

@@ -205,3 +205,16 @@ def test_an_allocator_that_follows_the_learner_s_node_does_not_hide_why_the_lear
     operator.run(3)
     assert "Insufficient nvidia.com/gpu" in cluster.status()["message"]
     assert "waiting for the learner's node" in cluster.condition("AllocatorReady")["message"]
+
+
+def test_progress_renews_the_startup_deadline_and_the_same_report_does_not(cluster, operator, make_job) -> None:
+    start(cluster, operator, make_job, until="Pending", runPolicy={"startupDeadlineSeconds": 100})
+    for fraction in (0.0, 0.001, 0.5, 0.9):
+        operator.progress = Progress(phase="Starting", stage="restore", stage_fraction=fraction)
+        operator.run(3)
+        cluster.wait(90)
+    operator.refresh().look()
+    assert (cluster.status()["phase"], cluster.status()["startup"]["stage"]) == ("Starting", "restore: 90.00 %")
+    cluster.wait(10)
+    operator.refresh().look()
+    assert cluster.condition("Failed")["reason"] == "StartupDeadlineExceeded"

@@ -2,6 +2,7 @@
 
 from datetime import timedelta
 
+import pytest
 from job_lives import fail_gang, start, told
 
 
@@ -117,8 +118,23 @@ def test_the_failed_job_of_a_gang_that_somebody_deleted_is_not_counted_twice(clu
     fail_gang(cluster, operator)
     cluster.delete("Job", "default", "a-learner-1")
     operator.run(3)
-    assert cluster.names("Job") == ["a-learner-1"]
-    assert cluster.status()["restarts"] == 1, "deleting it asks for another try, from 1 on"
+    assert (cluster.names("Job"), cluster.status()["restarts"]) == ([], 1), "the pause goes on"
+    cluster.wait(20)
+    operator.run(3)
+    assert (cluster.names("Job"), cluster.status()["restarts"]) == (["a-learner-2"], 2)
+
+
+@pytest.mark.parametrize("num_steps", [0, 2], ids=["only the pod was seen to fail", "the Job was seen to fail"])
+def test_failures_count_although_their_jobs_are_deleted_at_once(cluster, operator, make_job, num_steps: int) -> None:
+    start(cluster, operator, make_job, runPolicy={"backoffLimit": 1})
+    for attempt in range(2):
+        cluster.end("learner", 1, message="out of luck")
+        cluster.step(num_steps)
+        operator.refresh().look()
+        cluster.delete("Job", "default", f"a-learner-{attempt}")
+        operator.run(14)
+    assert "out of luck (restarts: 1, runPolicy.backoffLimit)" in cluster.condition("Failed")["message"]
+    assert [line for line in cluster.log if "create Job" in line] == [f"create Job a-learner-{n}" for n in range(2)]
 
 
 def test_a_running_job_of_the_gang_that_somebody_deleted_starts_again_when_its_pods_are_gone(

@@ -40,7 +40,7 @@ def test_old_figures_are_never_given_as_the_result(cluster, operator, make_job, 
 
 def test_a_rejected_token_is_a_warning_although_an_old_report_is_known(cluster, operator, make_job):
     start(cluster, operator, make_job)
-    observed = replace(operator.observed(), unheard="HTTP 401")
+    observed = replace(operator.observed(), progress_error="HTTP 401")
     status = desired(observed, operator=operator.settings, token="t").status
     (event,) = events.transitions(observed.status, status)
     assert (status.phase, event.type, event.reason) == ("Running", "Warning", "ProgressUnknown")

@@ -1,0 +1,156 @@
+"""Why and where an attempt of the learner ended, and whether that counts towards `backoffLimit`. Pure.
+
+The status records a failure as soon as it is seen, because pods and Jobs may be deleted before the next attempt starts.
+"""
+
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+from gvm_api import env, names
+from gvm_api.spec import GVMTrainingJob
+from gvm_api.status import LearnerFailure
+from gvm_operator.decision import conditions, nodes
+from gvm_operator.decision.observed import (
+    Manifest,
+    Observed,
+    condition_of,
+    end_of,
+    is_active,
+    is_out_of_reach,
+    node_of,
+    phase_of,
+    runs,
+    stamp,
+    was_rejected,
+)
+from gvm_operator.decision.reasons import (
+    NODE_NOT_READY,
+    REMOVED,
+    SILENT,
+    Trouble,
+    failure,
+    removal,
+    termination_message,
+    unreachable,
+)
+
+_DELETED = "Deleted"
+DISRUPTIONS = (REMOVED, NODE_NOT_READY, _DELETED)
+"""Reasons for which a learner that ran has ended through no fault of its own."""
+FATAL = {prefix.partition(":")[0]: prefix for prefix in (env.INVALID_INPUT, env.STORAGE_UNUSABLE)}
+"""Reasons for which a restart cannot help, and how the learner's final message starts then."""
+_MAX_FAILED_NODES = 16
+
+
+def failure_of(observed: Observed, attempt: int) -> LearnerFailure | None:
+    """How an attempt has failed, or is about to. None if it has not."""
+    known = observed.status.last_failure
+    known = known if known is not None and known.attempt == attempt else None
+    staying = observed.pods_of(names.LEARNER, attempt=attempt)
+    why = _cause(observed, attempt)
+    if why is None:
+        job = observed.learner_jobs.get(attempt)
+        if known is None or known.reason != NODE_NOT_READY or job is None:
+            return known
+        return None if sum(map(is_active, staying)) == job["spec"]["completions"] else known  # the node is back
+    is_disruption = why.reason in DISRUPTIONS or _never_ran(observed, attempt)
+    # A node is only declared lost after its peers have failed. Otherwise less is known once pods are gone.
+    is_better = why.reason in (REMOVED, NODE_NOT_READY, *FATAL) or failure(staying) is not None
+    is_settled = known is not None and (known.disruption or known.reason == SILENT) and why.reason not in FATAL
+    if known is not None and (is_settled or not is_better):
+        return known
+    time = known.time if known is not None else stamp(observed.now)
+    return LearnerFailure(
+        attempt=attempt, time=time, reason=why.reason, message=why.message, node=why.node, disruption=is_disruption
+    )
+
+
+def job_failure(observed: Observed, attempt: int) -> Manifest | None:
+    """The condition that says that an attempt's Job has failed. Kubernetes sets Failed after its last pod stopped."""
+    job = observed.learner_jobs.get(attempt, {})
+    return condition_of(job, "Failed") or condition_of(job, "FailureTarget")
+
+
+def _cause(observed: Observed, attempt: int) -> Trouble | None:
+    if attempt not in observed.learner_jobs:
+        return None
+    pods, staying = observed.learners_of(attempt), observed.pods_of(names.LEARNER, attempt=attempt)
+    condition = job_failure(observed, attempt)
+    if condition is None and not any((end_of(pod, names.LEARNER) or {}).get("exitCode") for pod in staying):
+        return removal(pods) or unreachable(pods)
+    for reason, prefix in FATAL.items():
+        if (message := termination_message(pods, prefix)) is not None:
+            return Trouble(reason=reason, message=message)
+    lost = unreachable([*pods, *nodes.lost(observed, names.ALLOCATOR)])
+    # Kubernetes terminates the other pods of a failed gang. A terminated pod is only the cause if no other one failed.
+    if found := removal(pods) or lost or _reported(observed) or failure(staying):
+        return found
+    assert condition is not None
+    if condition.get("reason") == "BackoffLimitExceeded" and not staying:  # those that fail by themselves stay
+        return Trouble(reason=_DELETED, message="a learner pod was deleted")
+    if condition.get("reason") == "DeadlineExceeded":  # `gang.stop` sets the only deadline
+        message = "the learner failed, and the other containers of its pods were stopped"
+    else:
+        message = condition.get("message") or "the learner's Job failed"
+    return failure(pods) or Trouble(reason="Failed", message=message)
+
+
+def _reported(observed: Observed) -> Trouble | None:
+    """A removal from a node for which an earlier release of the operator has only written a condition."""
+    running = conditions.find(observed.status.conditions, conditions.LEARNER_RUNNING)
+    if running is None or running.reason != REMOVED:
+        return None
+    return Trouble(reason=running.reason, message=running.message.rpartition("; ")[0])
+
+
+def _never_ran(observed: Observed, attempt: int) -> bool:
+    failed = [pod for pod in observed.learners_of(attempt) if phase_of(pod) == "Failed"]
+    return bool(failed) and all(map(was_rejected, failed))
+
+
+def silence(observed: Observed, job: GVMTrainingJob, attempt: int) -> tuple[datetime, Trouble] | None:
+    """Since when a learner has not reported although all its pods run, and the same as a message."""
+    progress, pods = observed.report_of(attempt), observed.pods_of(names.LEARNER, attempt=attempt)
+    running = [pod for pod in pods if is_active(pod) and runs(pod, names.LEARNER) and not is_out_of_reach(pod)]
+    if progress is None or progress.silent_since is None or len(running) != job.spec.learner.replicas:
+        return None
+    since = datetime.fromtimestamp(progress.silent_since, UTC)
+    node = next((node_of(pod) for pod in running if pod["metadata"]["uid"] == progress.learner_id), node_of(running[0]))
+    message = f"has not reported{f' from node {node}' if node else ''} since {stamp(since)}"
+    return since, Trouble(reason=SILENT, message=message, node=node)
+
+
+def silent_restart_at(observed: Observed, job: GVMTrainingJob) -> datetime | None:
+    """When a silent learner is restarted. None while the allocator cannot say whether it still is silent."""
+    seconds, found = job.spec.run_policy.restart_after_silence_seconds, silence(observed, job, observed.attempt)
+    if seconds is None or found is None or observed.progress_error or not observed.has_ready_allocator:
+        return None
+    return found[0] + timedelta(seconds=seconds)
+
+
+def with_silence(observed: Observed, job: GVMTrainingJob) -> Observed:
+    """The state in which a learner that has been silent for too long is recorded as failed."""
+    attempt, due = observed.attempt, silent_restart_at(observed, job)
+    found = silence(observed, job, attempt)
+    if found is None or due is None or due > observed.now or failure_of(observed, attempt) is not None:
+        return observed
+    message = f"the learner {found[1].message} (runPolicy.restartAfterSilenceSeconds)"
+    failed = LearnerFailure(
+        attempt=attempt, time=stamp(observed.now), reason=SILENT, message=message, node=found[1].node
+    )
+    return replace(observed, status=observed.status.model_copy(update={"last_failure": failed}))
+
+
+def history(observed: Observed, attempt: int) -> dict[str, Any]:
+    """The fields of the status that describe the attempts up to this one."""
+    status = observed.status
+    ended = [found for each in range(status.restarts, attempt) if (found := failure_of(observed, each))]
+    earlier = [each for each in (status.last_failure, *ended) if each is not None and each.attempt < attempt]
+    latest_first = dict.fromkeys(reversed([*status.failed_nodes, *(each.node for each in ended if each.node)]))
+    return {
+        "restarts": attempt,
+        "disruptions": status.disruptions + sum(each.disruption for each in ended),
+        "failed_nodes": tuple(reversed(list(latest_first)[:_MAX_FAILED_NODES])),
+        "last_failure": failure_of(observed, attempt) or (earlier[-1] if earlier else None),
+    }

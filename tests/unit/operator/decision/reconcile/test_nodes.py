@@ -1,0 +1,123 @@
+"""Nodes that die or are faulty: never two writers, the job goes on elsewhere, and messages name the node."""
+
+import pytest
+from cluster_in_memory import FakeOperator
+from job_lives import WORKING, fail_gang, start, told
+
+PREFERRED = "preferredDuringSchedulingIgnoredDuringExecution"
+
+
+@pytest.fixture(autouse=True)
+def nodes(cluster):
+    cluster.nodes = ["n1", "n2", "n3"]
+
+
+def nodes_of(cluster, role):
+    return [pod["spec"].get("nodeName") for pod in cluster.active_pods(role)]
+
+
+def live(cluster, operator, seconds):
+    """Let time pass, and check all along that no role has two writers."""
+    for _ in range(seconds // 10):
+        operator.run(1)
+        cluster.wait(9)
+        assert len(cluster.active_pods("allocator")) <= 1
+        assert len({pod["metadata"]["ownerReferences"][0]["uid"] for pod in cluster.active_pods("learner")}) <= 1
+
+
+@pytest.mark.parametrize("mode", ["ReadWriteMany", "ReadWriteOnce"])
+def test_after_a_dead_node_the_job_goes_on_elsewhere(cluster, operator, make_job, mode):
+    policy = {"backoffLimit": 0, "startupDeadlineSeconds": 150}
+    start(cluster, operator, make_job, runPolicy=policy, storage={"accessModes": [mode]})
+    cluster.lose_node("n1", evicts_after=60)
+    live(cluster, operator, 290)
+    assert "node n1" in cluster.status()["message"]
+    assert cluster.condition("AllocatorReady")["reason"] == "NodeNotReady"
+    assert nodes_of(cluster, "learner") == nodes_of(cluster, "allocator") == ["n1"]
+    live(cluster, operator, 100)
+    assert [cluster.status()[key] for key in ("phase", "restarts", "disruptions")] == ["Running", 1, 1]
+    assert nodes_of(cluster, "") == ["n2"] * 3
+
+
+def test_pods_that_tolerate_a_dead_node_for_ever_are_removed_too(cluster, operator, make_job):
+    start(cluster, operator, make_job, runPolicy={"backoffLimit": 0})
+    cluster.lose_node("n1", evicts_after=10**6)
+    live(cluster, operator, 400)
+    assert (cluster.status()["phase"], cluster.status()["failedNodes"]) == ("Running", ["n1"])
+
+
+def test_an_operator_that_may_not_remove_pods_waits_without_a_deadline_until_somebody_does(cluster, make_job):
+    operator = FakeOperator(cluster, lost_node_seconds=0)
+    start(cluster, operator, make_job, runPolicy={"startupDeadlineSeconds": 150})
+    cluster.lose_node("n1", evicts_after=60)
+    live(cluster, operator, 600)
+    assert cluster.status()["phase"] == "Starting"
+    assert cluster.condition("LearnerRunning")["message"].endswith("2 pods are stopping on node n1")
+    for pod in cluster.pods():
+        cluster.delete("Pod", "default", pod["metadata"]["name"], force=True)
+    live(cluster, operator, 60)
+    assert cluster.status()["phase"] == "Running"
+
+
+def test_a_node_that_comes_back_in_time_costs_no_restart_and_excuses_no_later_failure(cluster, operator, make_job):
+    start(cluster, operator, make_job, runPolicy={"backoffLimit": 0})
+    cluster.lose_node("n1")
+    live(cluster, operator, 60)
+    cluster.lost_nodes.clear()
+    live(cluster, operator, 400)
+    assert (cluster.status()["phase"], cluster.status()["restarts"]) == ("Running", 0)
+    fail_gang(cluster, operator)
+    assert cluster.condition("Failed")["reason"] == "BackoffLimitExceeded"
+
+
+def test_a_learner_that_fails_because_its_peer_s_node_died_is_not_to_blame(cluster, operator, make_job):
+    start(cluster, operator, make_job, learner={"replicas": 2}, runPolicy={"backoffLimit": 0})
+    cluster.pods("learner")[1]["spec"]["nodeName"] = "n2"
+    cluster.lose_node("n2")
+    cluster.end("learner", 1, message="NCCL timed out")
+    live(cluster, operator, 400)
+    assert [cluster.status()[key] for key in ("phase", "disruptions", "failedNodes")] == ["Running", 1, ["n2"]]
+
+
+def test_a_job_on_a_dead_node_can_be_suspended(cluster, operator, make_job):
+    start(cluster, operator, make_job)
+    cluster.lose_node("n1")
+    cluster.suspend(True)
+    live(cluster, operator, 330)
+    assert (cluster.status()["phase"], cluster.pods()) == ("Suspended", [])
+
+
+def test_restarts_avoid_the_nodes_on_which_the_learner_failed_and_messages_name_them(cluster, operator, make_job):
+    start(cluster, operator, make_job, runPolicy={"backoffLimit": 3})
+    for node in ("n1", "n2", "n3"):
+        assert nodes_of(cluster, "learner") == [node]
+        fail_gang(cluster, operator, "CUDA error: uncorrectable ECC error")
+        assert f"on node {node}: Error" in cluster.condition("LearnerRunning")["message"]
+        assert any(f"on node {node}:" in event["message"] for event in cluster.events)
+        live(cluster, operator, 80)
+    assert cluster.status()["failedNodes"] == ["n1", "n2", "n3"]
+    assert nodes_of(cluster, "learner") == ["n1"], "with no other node left, not the last one again"
+    fail_gang(cluster, operator)
+    assert "on node n1" in cluster.condition("Failed")["message"]
+
+
+def test_the_user_s_own_affinity_stays(cluster, operator, make_job):
+    own = {"weight": 1, "preference": {"matchExpressions": [{"key": "zone", "operator": "Exists"}]}}
+    start(cluster, operator, make_job, learner={"affinity": {"nodeAffinity": {PREFERRED: [own]}}})
+    fail_gang(cluster, operator)
+    live(cluster, operator, 30)
+    pods = cluster.get("Job", "default", "a-learner-1")["spec"]["template"]["spec"]
+    assert [term["weight"] for term in pods["affinity"]["nodeAffinity"][PREFERRED]] == [1, 100]
+
+
+def test_an_allocator_that_shares_the_faulty_node_leaves_it_before_the_learner_restarts(cluster, operator, make_job):
+    start(cluster, operator, make_job, storage={"accessModes": ["ReadWriteOnce"]})
+    fail_gang(cluster, operator)
+    cluster.wait(60)
+    assert "Create Job a-learner-1" not in told(operator.refresh().look())
+    cluster.step(2)
+    assert cluster.active_pods("allocator") == []
+    assert "Create Job a-learner-1" in told(operator.refresh().look())
+    operator.progress = WORKING
+    live(cluster, operator, 40)
+    assert (cluster.status()["phase"], len(cluster.active_pods("allocator"))) == ("Running", 1)
