@@ -58,6 +58,7 @@ nav:
 - Running jobs:
   - Checking before a paid run: doctor.md
   - Forecasting the saving: probe.md
+  - After training: after-training.md
   - Python client: python-client.md
   - Installation: install.md
   - Models: models.md

@@ -1,4 +1,4 @@
-"""Trials: a job's processes are started to measure something instead of training, for `gvm probe` and `gvm doctor`.
+"""Trials: a job's processes are started to measure something instead of training: `gvm probe`, `doctor` and `eval`.
 
 A variable in the learner's environment names the trial. The learner writes what it finds into its log, one line for
 each finding, so that the findings can be read on a machine and in a cluster alike, also after a crash.
@@ -9,16 +9,17 @@ from typing import Final, Literal, Self, TypeVar
 from pydantic import ValidationError
 
 from gvm_api.base import Contract
+from gvm_api.iteration import EvaluationScore
 
 # They are set through learner.env, where names must not begin with GVM_.
 TRIAL = "TRIAL_OF_GVM"
-"""The learner's variable: probe or doctor. Unset: it trains."""
+"""The learner's variable: probe, doctor or eval. Unset: it trains."""
 PROBE_PROMPTS = "TRIAL_OF_GVM_PROMPTS"
 """The learner's variable: how many prompts a probe samples."""
 PROBE_SAMPLES: Final = 4
 """Samples of each prompt in a probe: the fewest that contain two separate pairs."""
 
-Trial = Literal["probe", "doctor"]
+Trial = Literal["probe", "doctor", "eval"]
 Finding = TypeVar("Finding", bound=Contract)
 
 
@@ -81,6 +82,21 @@ class Probe(Contract):
     """Cost of a prefilled and of a trained token, in generated tokens."""
     forecast: Forecast | None
     """None if there are too few accepted or rejected responses."""
+    remarks: tuple[str, ...] = ()
+
+
+class EvaluatedSet(Contract):
+    """A model's results on one evaluation set."""
+
+    score: EvaluationScore
+    accuracies: dict[str, float]
+    """Share of accepted responses by prompt ID."""
+
+
+class Evaluated(Contract):
+    """What `gvm eval` has found for one model."""
+
+    sets: dict[str, EvaluatedSet]
     remarks: tuple[str, ...] = ()
 
 

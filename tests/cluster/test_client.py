@@ -1,4 +1,4 @@
-"""The Python client and `gvm doctor` on a real API server."""
+"""The Python client, `gvm doctor` and `gvm resume` on a real API server."""
 
 import json
 import subprocess
@@ -7,6 +7,7 @@ import sys
 import pytest
 
 import gvm_client
+from gvm_api import env, names
 
 NOWHERE = {"nodeSelector": {"gvm-test": "no-node-has-this"}}
 JOB = {
@@ -59,3 +60,33 @@ def test_the_doctor_names_an_image_that_cannot_be_pulled_and_deletes_its_job(ben
     assert "no such image" in failed["found"]
     assert "image" in failed["remedy"]
     wait(lambda: not bench.exists("GVMTrainingJob", name))
+
+
+def test_a_job_that_succeeded_is_resumed_on_its_claim(bench, operator, wait) -> None:
+    def resume(*changes: str) -> subprocess.CompletedProcess[str]:
+        command = [sys.executable, "-m", "gvm_cli", "resume", "a", "-n", bench.namespace]
+        return subprocess.run(
+            [*command, *(f"--set={each}" for each in changes)], capture_output=True, text=True, check=False
+        )
+
+    def claim() -> dict:
+        return bench.cluster.get("PersistentVolumeClaim", bench.namespace, "a-run")["metadata"]
+
+    bench.apply("a", spec={"algorithm": {"maxIterations": 2}}, labels={"team": "math"})
+    bench.run_all("a")
+    assert "wait until it has ended" in resume().stderr
+    result = {"phase": "Succeeded", "iteration": 2, "maxIterations": 2, "step": 2, "bestIteration": 1}
+    bench.end_learner("a", exit_code=0, message=env.SUCCEEDED + json.dumps(result))
+    bench.until_phase("a", "Succeeded")
+    assert bench.status("a")["progress"]["bestCheckpoint"] == "checkpoints/best"
+    before, uid = claim(), bench.job("a")["metadata"]["uid"]
+    assert "is 2, and a has done 2; raise it" in resume().stderr
+    assert "learningRate cannot change" in resume("algorithm.maxIterations=4", "learner.learningRate=0.1").stderr
+    assert (claim(), bench.job("a")["metadata"]["uid"]) == (before, uid)
+    done = resume("algorithm.maxIterations=4")
+    assert done.returncode == 0, done.stderr
+    wait(lambda: bench.status("a").get("progress", {}).get("summary") == "0/4" and bench.live_pods("a", "learner"))
+    assert "maxIterations: 4" in bench.cluster.get("ConfigMap", bench.namespace, names.config("a"))["data"]["job.yaml"]
+    assert bench.job("a")["metadata"]["labels"] == {"team": "math"}
+    assert claim()["uid"] == before["uid"]
+    assert not claim().keys() & {"deletionTimestamp", "ownerReferences"}

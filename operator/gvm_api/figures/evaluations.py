@@ -9,7 +9,6 @@ from pydantic import BaseModel, ValidationError
 from gvm_api.figures.intervals import Estimate, paired_difference, unpaired_difference
 from gvm_api.iteration import IterationRecord
 from gvm_api.run_directory import RunDirectory
-from gvm_api.summary import counted
 
 
 class SetResults(BaseModel):
@@ -63,9 +62,7 @@ class Change:
     @property
     def verdict(self) -> str:
         """For example: no measurable change on 18 prompts."""
-        direction = "better" if self.difference.value > 0 else "worse"
-        what = direction if self.difference.excludes_zero else "no measurable change"
-        return f"{what} on {counted(self.difference.num_prompts, 'prompt')}"
+        return self.difference.verdict
 
     @property
     def text(self) -> str:

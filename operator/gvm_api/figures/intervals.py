@@ -13,6 +13,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from statistics import NormalDist, fmean
 
+from gvm_api.summary import counted
+
 LEVEL = 0.95
 
 
@@ -29,6 +31,12 @@ class Estimate:
     def excludes_zero(self) -> bool:
         """Whether a difference is measurable."""
         return self.low > 0 or self.high < 0
+
+    @property
+    def verdict(self) -> str:
+        """A difference in words, for example: no measurable change on 18 prompts."""
+        direction = "better" if self.value > 0 else "worse"
+        return f"{direction if self.excludes_zero else 'no measurable change'} on {counted(self.num_prompts, 'prompt')}"
 
     def text(self, form: str = ".3f") -> str:
         """For example 0.444 (0.245 to 0.663). Differences have the form +.3f."""

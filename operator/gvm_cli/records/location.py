@@ -45,13 +45,20 @@ class Location:
         if self.files is not None and paths:
             self.files.download(self.directory, [str(path.relative_to(self.directory)) for path in paths])
 
-    def list_samples(self) -> None:
+    def list_samples(self, *, of_evaluations: bool = False) -> None:
         """Make all sample files appear in `directory`. Those of a job are empty until they are fetched."""
         if self.files is not None:
-            folder = RunDirectory(self.directory).samples
+            run = RunDirectory(self.directory)
+            folder = run.evaluations if of_evaluations else run.samples
             folder.mkdir(exist_ok=True)
             for path in self.files.find([folder.name]):
                 (folder / Path(path).name).touch()
+
+    def list_checkpoints(self) -> None:
+        """Make all checkpoints appear in `directory`. Those of a job are empty until they are fetched."""
+        if self.files is not None:
+            for path in self.files.find([RunDirectory(self.directory).checkpoints.name]):
+                self.directory.joinpath(*Path(path).parent.parts[:2]).mkdir(parents=True, exist_ok=True)
 
     def read(self, *, with_plans: bool = True) -> Run:
         """See `read_run`."""

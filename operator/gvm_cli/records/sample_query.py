@@ -78,13 +78,13 @@ def sample_files(run_dir: Path) -> dict[int, Path]:
     raise ValueError(f"{run_dir}: has no samples; they are written after each iteration, and may have been deleted")
 
 
-def choose(files: Mapping[int, Path], asked: str | None) -> dict[int, Path]:
+def choose(files: Mapping[int, Path], asked: str | None, *, what: str = "samples") -> dict[int, Path]:
     """The requested files: one iteration, a range such as 3-5, or `all`. None means the last one.
 
     Raises:
         ValueError: the request has another format, or these iterations do not exist.
     """
-    known = f"samples exist for {_spelled(list(files))}"
+    known = f"{what} exist for {_spelled(list(files))}"
     if asked is None:
         return dict([list(files.items())[-1]])
     if asked == "all":

@@ -1,7 +1,8 @@
 """`gvm samples`: read what the model wrote, and how it was judged."""
 
+import re
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Annotated
 
@@ -16,22 +17,16 @@ from gvm_cli.records.sample_query import (
     OPTIONAL_COLUMNS,
     Outcome,
     Query,
+    Row,
     SortKey,
     Stage,
     choose,
     sample_files,
 )
 from gvm_cli.records.samples import count, find
-from gvm_cli.samples.view import sample_json, sample_text
+from gvm_cli.samples.evaluations import by_prompt, evaluation_files
+from gvm_cli.samples.view import evaluations_text, sample_json, sample_text
 from gvm_cli.terminal import exit_on_problems, new_console
-
-
-def _limit(given: str | int) -> int:
-    """Other commands and kubectl have -n for the namespace."""
-    if str(given).isdecimal():
-        return int(given)
-    hint = f"; for a namespace write --namespace {given}" if str(given)[:1].isalpha() else ""
-    raise typer.BadParameter(f"{given!r} is not a number of 0 or more{hint}")
 
 
 @exit_on_problems()
@@ -41,8 +36,17 @@ def samples(
         str | None,
         typer.Option("--iteration", "-i", help="An iteration, a range such as 3-5, or all. Default: the last one."),
     ] = None,
+    evaluations: Annotated[
+        bool,
+        typer.Option(
+            "--eval", help="Held-out prompts with their responses, by default in the first and last evaluation."
+        ),
+    ] = False,
+    changed: Annotated[
+        bool, typer.Option("--changed", help="Like --eval, but only prompts whose accuracy has changed.")
+    ] = False,
     prompt: Annotated[str | None, typer.Option(help="ID of a prompt.")] = None,
-    source: Annotated[str | None, typer.Option(help="Name of one of dataset.sources.")] = None,
+    source: Annotated[str | None, typer.Option(help="Name of one of dataset.sources, or of an evaluation set.")] = None,
     outcome: Annotated[
         Outcome | None, typer.Option(help="Result of judging. Samples with timeout or error could not be judged.")
     ] = None,
@@ -59,29 +63,35 @@ def samples(
         str, typer.Option("--search", "-s", help="Text in the prompt, answer, completion or episode, ignoring case.")
     ] = "",
     sort: Annotated[
-        SortKey | None, typer.Option(help="Sort by this column, largest first. Default: in the order of sampling.")
+        SortKey | None,
+        typer.Option(
+            help="Sort, largest first. Of the prompt: n_i is its number of samples, p its estimated acceptance rate, "
+            "G its gradient norm. Default: in the order of sampling."
+        ),
     ] = None,
     ascending: Annotated[bool, typer.Option("--ascending", help="Sort in ascending order.")] = False,
-    limit: Annotated[
-        int,
-        typer.Option(
-            "--limit", "-n", parser=_limit, metavar="INTEGER", help="Number of samples to print; 0 prints all."
-        ),
-    ] = 10,
+    limit: Annotated[int, typer.Option(min=0, help="Number of samples, or of held-out prompts; 0 prints all.")] = 10,
     as_json: Annotated[bool, typer.Option("--json", help="Print JSON lines with all columns.")] = False,
     namespace: Annotated[str | None, typer.Option(help=NAMESPACE_HELP)] = None,
+    short: Annotated[
+        list[str] | None, typer.Option("-n", help="Short for --namespace or, with a number, for --limit.")
+    ] = None,
 ) -> None:
     """Print samples of a run.
 
     Each is shown with its prompt, answer, completion and result, and with what was
-    known about the prompt before the iteration: its estimated acceptance rate p,
-    its gradient norm G, and the number of samples n_i that it got. An episode is
-    shown turn by turn. Filters can be combined. Invisible characters are printed as
-    escapes.
+    known about the prompt before the iteration: its estimated acceptance rate and
+    gradient norm. An episode is shown turn by turn. Filters can be combined; with
+    --eval they choose prompts by the last evaluation. Invisible characters are
+    printed as escapes.
 
     The first ten of the last iteration:
 
     Example: gvm samples runs/arithmetic
+
+    The same held-out prompts before and after training:
+
+    Example: gvm samples runs/arithmetic --eval
 
     Mistakes on easy prompts:
 
@@ -97,8 +107,15 @@ def samples(
 
     Of a job in a cluster, also after it has ended:
 
-    Example: gvm samples arithmetic --namespace research
+    Example: gvm samples arithmetic -n research
     """
+    for given in short or ():
+        if given.isdecimal():
+            limit = int(given)
+        elif re.fullmatch(r"[a-z0-9][a-z0-9-]*", given):
+            namespace = given
+        else:
+            raise ValueError(f"-n {given!r} is neither a namespace nor a number of 0 or more")
     query = Query(
         prompt_id=prompt,
         source=source,
@@ -112,6 +129,15 @@ def samples(
         limit=limit,
     )
     with located(run_dir, namespace) as location:
+        if evaluations or changed or iteration == "0":  # before training there is only an evaluation
+            location.list_samples(of_evaluations=True)
+            files = evaluation_files(location.directory, iteration)
+            if changed and len(files) < 2:
+                raise ValueError("--changed: needs two evaluations, and there is one; use --eval, or more iterations")
+            location.fetch(list(files.values()))
+            found = by_prompt(location.directory, files, query, _columns(as_json=as_json), only_changed=changed)
+            _print_prompts(*found, as_json=as_json)
+            return
         location.list_samples()
         files = choose(sample_files(location.directory), iteration)
         location.fetch([*files.values(), *map(RunDirectory(location.directory).plan_file, files)])
@@ -119,10 +145,27 @@ def samples(
         _print(location.directory, files, query, wider, as_json=as_json)
 
 
+def _columns(*, as_json: bool) -> tuple[str, ...]:
+    return (*(ALL_COLUMNS if as_json else COLUMNS), *OPTIONAL_COLUMNS)
+
+
+def _print_prompts(prompts: Sequence[Sequence[Row]], num_matching: int, *, as_json: bool) -> None:
+    console = new_console()
+    for rows in prompts:
+        if as_json:
+            sys.stdout.writelines(sample_json(row) + "\n" for row in rows)
+        else:
+            console.print(evaluations_text(rows))
+    if not prompts:
+        typer.echo("gvm: no held-out prompt matches; remove a filter", err=True)
+    elif num_matching > len(prompts):
+        typer.echo(f"gvm: {len(prompts):,} of {num_matching:,} prompts; --limit 0 prints all", err=True)
+
+
 def _print(run_dir: Path, files: Mapping[int, Path], query: Query, wider: str, *, as_json: bool) -> None:
     num_shown = 0
     console = new_console()
-    for row in find(run_dir, files, query, (*(ALL_COLUMNS if as_json else COLUMNS), *OPTIONAL_COLUMNS)):
+    for row in find(run_dir, files, query, _columns(as_json=as_json)):
         num_shown += 1
         if as_json:
             sys.stdout.write(sample_json(row) + "\n")

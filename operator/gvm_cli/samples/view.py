@@ -2,7 +2,7 @@
 
 import json
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 from rich.text import Text
@@ -22,31 +22,64 @@ def sample_text(row: Row) -> Text:
     """A sample in a few lines: its ID and result, then prompt, answer, and the completion or the episode.
 
     Example:
-        train-0448  iteration 16  main 0  accepted  reward 1
-          20 tokens (stop)  p 0.773  G 4.16  n_i 4  policy version 15
+        train-0448  iteration 16  sample 1  accepted  reward 1
+          20 tokens  policy version 15  of the prompt: 4 samples, estimated accept rate 0.773, gradient norm 4.16
           prompt      12+25=
           answer      37
           completion  2+5+0=7;1+2+0=3;#37
     """
-    outcome = row.get("outcome") or "not judged"
-    length = "– tokens" if row.get("num_tokens") is None else counted(row["num_tokens"], "token")
+    stage = "pilot sample" if row.get("stage") == "pilot" else "sample"
+    number = "–" if row.get("index") is None else row["index"] + 1
+    size = counted(row["sample_size"], "sample") if row.get("sample_size") else "– samples"
+    place = f"  iteration {_shown(row.get('iteration'))}  {stage} {number}  "
     facts = [
-        f"{length} ({row['finish_reason']})" if row.get("finish_reason") else length,
-        f"p {_shown(row.get('accept_rate'), '.3f')}",
-        f"G {_shown(row.get('grad_norm'), '.3g')}",
-        f"n_i {_shown(row.get('sample_size'))}",
+        _length(row),
         f"policy version {_shown(row.get('policy_version'))}",
+        f"of the prompt: {size}, estimated accept rate {_shown(row.get('accept_rate'), '.3f')}, "
+        f"gradient norm {_shown(row.get('grad_norm'), '.3g')}",
     ]
-    place = f"  iteration {_shown(row.get('iteration'))}  {row.get('stage')} {_shown(row.get('index'))}  "
-    shown = Text.assemble((printable(str(row["prompt_id"])), "bold"), place, (outcome, _STYLES.get(outcome, "")))
-    shown.append(f"  reward {_shown(row.get('reward'), 'g')}\n  {'  '.join(facts)}\n")
+    shown = Text.assemble((printable(str(row["prompt_id"])), "bold"), place, _result(row), f"\n  {'  '.join(facts)}\n")
     if scores := scores_of(row):
         shown.append(f"  {printable('  '.join(scores))}\n")
-    texts = [(printable(label), text) for label, text in texts_of(row)]
-    width = max(_LABEL_COLUMNS, *(len(label) + 2 for label, _ in texts))
-    for label, text in texts:
-        shown.append_text(_labelled(label, text, width))
+    return shown.append_text(_texts(texts_of(row)))
+
+
+def evaluations_text(rows: Sequence[Row]) -> Text:
+    """A held-out prompt, and its responses in several evaluations.
+
+    Example:
+        eval-0007  heldout
+          prompt      12+25=
+          answer      37
+        before training  rejected  reward 0  20 tokens
+          completion  2+5+0=8;1+2+0=3;#38
+        after iteration 20  accepted  reward 1  20 tokens
+          completion  2+5+0=7;1+2+0=3;#37
+    """
+    shown = Text.assemble((printable(str(rows[0]["prompt_id"])), "bold"), f"  {printable(rows[0]['source'])}\n")
+    shown.append_text(_texts(texts_of(rows[0])[:2]))
+    for row in rows:
+        when = f"after iteration {row['iteration']}" if row["iteration"] else "before training"
+        number = f", sample {row['index'] + 1}" if row["sample_size"] > 1 else ""
+        shown.append_text(Text.assemble(f"{when}{number}  ", _result(row), f"  {_length(row)}\n"))
+        shown.append_text(_texts(texts_of(row)[2:]))
     return shown
+
+
+def _result(row: Row) -> Text:
+    outcome = row.get("outcome") or "not judged"
+    return Text.assemble((outcome, _STYLES.get(outcome, "")), f"  reward {_shown(row.get('reward'), 'g')}")
+
+
+def _length(row: Row) -> str:
+    length = "– tokens" if row.get("num_tokens") is None else counted(row["num_tokens"], "token")
+    reason = row.get("finish_reason") or "stop"
+    return length if reason == "stop" else f"{length} ({'cut off' if reason == 'length' else printable(reason)})"
+
+
+def _texts(texts: Sequence[tuple[str, str]]) -> Text:
+    width = max(_LABEL_COLUMNS, *(len(printable(label)) + 2 for label, _ in texts))
+    return Text.assemble(*(_labelled(printable(label), text, width) for label, text in texts))
 
 
 def sample_json(row: Row) -> str:

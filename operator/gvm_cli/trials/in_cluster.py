@@ -43,10 +43,10 @@ def run_in_cluster(job: GVMTrainingJob, *, namespace: str | None, timeout: int) 
     has_ended = False
     try:
         outcome, status = _follow(created, timeout)
-        by_name = f"gvm samples {created.name} --namespace {created.namespace}"
-        log = created.learner_log().replace(f"gvm samples {RUN_DIR}/{created.name}", by_name)
+        run = f"{created.name} --namespace {created.namespace}"
+        log = created.learner_log().replace(f"gvm samples {RUN_DIR}/{created.name}", f"gvm samples {run}")
         has_ended = status.phase in TERMINAL
-        return replace(outcome, log=log, tidy=partial(_delete, created))
+        return replace(outcome, log=log, run=run, tidy=partial(_delete, created))
     except ClusterError as error:
         return Outcome(
             failure=f"cluster: {error}", hints=("check the connection, and kubectl auth can-i get pods/log",)

@@ -10,16 +10,24 @@ import typer
 from rich.console import Console
 
 from gvm_api import yaml_format
-from gvm_api.load import InvalidJobError
 from gvm_api.summary import percent
-from gvm_api.trial import PROBE_PROMPTS, Forecast, Interval, Probe, Quantiles, read_findings
+from gvm_api.trial import PROBE_PROMPTS, Forecast, Interval, Probe, Quantiles
 from gvm_cli.job_argument import JobFile, read_here
 from gvm_cli.job_checks import check_job, warn
 from gvm_cli.packages import exit_unless_installed
 from gvm_cli.run.gpus import visible_gpus
-from gvm_cli.terminal import exit_on_problems, new_console, print_table, printable
+from gvm_cli.terminal import new_console, print_table, printable
 from gvm_cli.trials.advice import Advice, advise
-from gvm_cli.trials.running import AsJson, InCluster, Namespace, Outcome, RunDir, Timeout, run_here, trial_job
+from gvm_cli.trials.running import (
+    AsJson,
+    InCluster,
+    Namespace,
+    RunDir,
+    Timeout,
+    finding_of,
+    run_here,
+    trial_job,
+)
 
 _BAR = 30
 
@@ -55,7 +63,7 @@ def probe(
         warn([*warnings, *check_job(job, runs_here=True)])
         exit_unless_installed(job.spec, has_gpus=bool(visible_gpus()))
         outcome = run_here(copy, beside=run_dir or Path("runs") / job.metadata.name)
-    found = _found(outcome)
+    found = finding_of(outcome, Probe, "a probe")
     if not found.remarks:  # which refer to the samples
         outcome.tidy()
     advice = advise(job, found)
@@ -63,18 +71,6 @@ def probe(
         typer.echo(json.dumps(found.model_dump(mode="json") | asdict(advice), indent=2))
     else:
         print_probe(new_console(), found, advice)
-
-
-def _found(outcome: Outcome) -> Probe:
-    if outcome.is_invalid:
-        raise InvalidJobError([printable(outcome.failure)])
-    with exit_on_problems():
-        found = read_findings(outcome.log, Probe)
-    if not found:
-        failure = outcome.failure or "the learner has not reported a probe; use images of the same release as gvm"
-        typer.echo(printable("\n".join([f"gvm: {failure}", *outcome.hints])), err=True)
-        raise typer.Exit(1)
-    return found[-1]
 
 
 def print_probe(console: Console, found: Probe, advice: Advice) -> None:

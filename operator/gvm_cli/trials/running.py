@@ -14,11 +14,11 @@ from gvm_api import names
 from gvm_api.load import InvalidJobError, validate_job
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
-from gvm_api.trial import TRIAL, Trial
+from gvm_api.trial import TRIAL, Finding, Trial, read_findings
 from gvm_cli.run.display import Display
 from gvm_cli.run.local import LocalRun, RunFailedError
 from gvm_cli.run.signals import end_on_signals
-from gvm_cli.terminal import new_console
+from gvm_cli.terminal import exit_on_problems, new_console, printable
 
 InCluster = Annotated[bool, typer.Option("--cluster", help="Run in the kubeconfig's cluster instead of this machine.")]
 Namespace = Annotated[
@@ -44,8 +44,23 @@ class Outcome:
     """Whether the job's model, data or reward cannot be used."""
     hints: tuple[str, ...] = ()
     """What to try about the failure."""
+    run: str = ""
+    """How to name its run in another command, until it is tidied."""
     tidy: Callable[[], None] = lambda: None
     """Removes logs and samples, if nobody needs them."""
+
+
+def finding_of(outcome: Outcome, kind: type[Finding], what: str) -> Finding:
+    """The one finding of a trial. Without it, say why `what` is missing, and exit."""
+    if outcome.is_invalid:
+        raise InvalidJobError([printable(outcome.failure)])
+    with exit_on_problems():
+        found = read_findings(outcome.log, kind)
+    if not found:
+        failure = outcome.failure or f"the learner has not reported {what}; use images of the same release as gvm"
+        typer.echo(printable("\n".join([f"gvm: {failure}", *outcome.hints])), err=True)
+        raise typer.Exit(1)
+    return found[-1]
 
 
 def trial_job(job: GVMTrainingJob, trial: Trial, *, timeout: int, variables: Mapping[str, str] = {}) -> GVMTrainingJob:
@@ -106,5 +121,6 @@ def run_here(job: GVMTrainingJob, *, beside: Path) -> Outcome:
         failure=failure.replace("runPolicy.activeDeadlineSeconds", "--timeout").removesuffix(" (restarts: 0)"),
         is_invalid=is_invalid,
         hints=(f"the logs are in {log.parent}",) if failure and log.exists() else (),
+        run=str(run_dir),
         tidy=tidy,
     )

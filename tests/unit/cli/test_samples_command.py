@@ -56,8 +56,8 @@ def run(*arguments: str | Path) -> Result:
 
 def test_a_sample_reads_from_what_it_is_to_what_was_answered() -> None:
     assert sample_text(ROW).plain == (
-        "q-1  iteration 3  main 0  accepted  reward 1\n"
-        "  9 tokens (stop)  p 0.750  G 12.5  n_i 4  policy version 2\n"
+        "q-1  iteration 3  sample 1  accepted  reward 1\n"
+        "  9 tokens  policy version 2  of the prompt: 4 samples, estimated accept rate 0.750, gradient norm 12.5\n"
         "  prompt      12+25=\n"
         "  answer      37\n"
         "  completion\n"
@@ -68,7 +68,7 @@ def test_a_sample_reads_from_what_it_is_to_what_was_answered() -> None:
 
 def test_what_is_not_known_of_a_sample_is_a_dash() -> None:
     text = sample_text(dict.fromkeys(ROW) | {"prompt_id": "q-1", "outcome": "timeout"}).plain
-    assert text.startswith("q-1  iteration –  None –  timeout  reward –\n  – tokens  p –  G –  n_i –")
+    assert text.startswith("q-1  iteration –  sample –  timeout  reward –\n  – tokens  policy version –")
 
 
 def test_json_is_strict_and_has_no_control_characters() -> None:
@@ -95,6 +95,39 @@ def test_all_samples_as_json_lines_have_every_column(run_dir: Path) -> None:
     assert result.stderr == ""
 
 
+def test_n_with_a_number_is_the_limit(run_dir: Path) -> None:
+    assert run(run_dir, "-n", 5).stdout == run(run_dir, "--limit", 5).stdout != run(run_dir).stdout
+
+
+def test_evaluations_show_each_prompt_before_and_after(run_dir: Path) -> None:
+    (run_dir / "evaluations").mkdir()
+    for iteration, outcomes in {0: "rra", 5: "rrr", 10: "ara"}.items():
+        rows = [
+            ROW
+            | {"iteration": iteration, "source": name, "prompt_id": prompt, "completion": f"{name}{prompt}@{iteration}"}
+            | {
+                "outcome": "accepted" if outcome == "a" else "rejected",
+                "reward": float(outcome == "a"),
+                "sample_size": 1,
+            }
+            for (name, prompt), outcome in zip(("x1", "x2", "y1"), outcomes, strict=True)
+        ]
+        pq.write_table(pa.Table.from_pylist(rows), run_dir / f"evaluations/{iteration:06}.parquet")
+
+    def shown(*options: str) -> list[str]:
+        return [json.loads(line)["completion"] for line in run(run_dir, "--json", *options).stdout.splitlines()]
+
+    assert run(run_dir, "--changed").stdout == (
+        "1  x\n  prompt      12+25=\n  answer      37\n"
+        "before training  rejected  reward 0  9 tokens\n  completion  x1@0\n"
+        "after iteration 10  accepted  reward 1  9 tokens\n  completion  x1@10\n\n"
+    )
+    assert shown("--eval", "-n", "2") == ["x1@0", "x1@10", "x2@0", "x2@10"]
+    assert shown("--eval", "--outcome", "rejected", "--sort", "tokens") == ["x2@0", "x2@10"]
+    assert shown("--eval", "-i", "all", "--source", "y") == ["y1@0", "y1@5", "y1@10"]
+    assert shown("-i", "0") == ["x1@0", "x2@0", "y1@0"]
+
+
 def test_filters_that_leave_nothing_say_so_and_are_no_error(run_dir: Path) -> None:
     result = run(run_dir, "--outcome", "rejected")
     assert (result.exit_code, result.stdout) == (0, "")
@@ -108,6 +141,9 @@ def test_filters_that_leave_nothing_say_so_and_are_no_error(run_dir: Path) -> No
         (("--outcome", "wrong"), "'wrong' is not one of 'accepted', 'rejected', 'timeout', 'error'"),
         (("--min-accept-rate", "1.5"), "Invalid value for '--min-accept-rate'"),
         (("--limit", "-1"), "Invalid value for '--limit'"),
+        (("-n", "-1"), "is neither a namespace nor a number"),
+        (("-n", "research"), "is not the name of a job; give one from gvm status, or remove --namespace"),
+        (("--iteration", "0"), "has no responses of evaluations, because its job has no spec.evaluation.datasets"),
     ],
 )
 def test_bad_options_are_exit_2(run_dir: Path, options: tuple[str, str], said: str) -> None:

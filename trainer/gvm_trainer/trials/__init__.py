@@ -1,1 +1,1 @@
-"""What the learner does instead of training, for `gvm probe` and `gvm doctor`; see `gvm_api.trial`."""
+"""What the learner does instead of training, for `gvm probe`, `doctor` and `eval`; see `gvm_api.trial`."""

@@ -1,0 +1,100 @@
+"""The model card: what was trained on what, how to ask it, and what was measured.
+
+A card may be published, so it has only chosen fields of the job: no variables, addresses or directories.
+"""
+
+import re
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from gvm_api import yaml_format
+from gvm_api.figures.evaluations import accuracies_of, change
+from gvm_api.iteration import IterationRecord
+from gvm_api.run_directory import RunDirectory
+from gvm_api.spec import DataSpec, JobSpec
+from gvm_cli.export.choice import Chosen
+from gvm_cli.export.writing import Base, Format
+
+
+def model_card(
+    run: RunDirectory,
+    spec: JobSpec,
+    lines: Sequence[IterationRecord],
+    chosen: Chosen,
+    base: Base,
+    *,
+    name: str,
+    form: Format,
+) -> str:
+    """The text of README.md. `name` is that of the model: its repository, or its folder."""
+    metadata = {
+        "library_name": "peft" if form == "adapter" else "transformers",
+        "pipeline_tag": "text-generation",
+        **({"base_model": base.path} if base.is_on_hub else {}),
+        "tags": ["gvm", "reinforcement-learning", spec.algorithm.name, *(["lora"] if spec.model.lora else [])],
+    }
+    origin = base.path if base.is_on_hub else Path(base.path).name
+    revision = f" (revision `{base.revision}`)" if base.revision else ""
+    what = "A LoRA adapter for" if form == "adapter" else "A model trained from"
+    parts = [
+        f"---\n{yaml_format.dump(metadata)}---",
+        f"# {name.rpartition('/')[2]}",
+        f"{what} `{origin}`{revision}, by reinforcement learning with the GVM operator. The licences of that model and "
+        "of the training data apply.",
+        "## Training",
+        "\n".join(f"- {line}" for line in _training(spec, chosen)),
+        "## Prompts",
+        "It was trained on prompts of this form, and may do worse on others.",
+        _fenced(yaml_format.dump(_prompts(spec)), "yaml"),
+        "## Evaluation",
+        "\n".join(f"- {line}" for line in evaluation(run, spec, lines, chosen)) or "This checkpoint was not evaluated.",
+    ]
+    return "\n\n".join(parts) + "\n"
+
+
+def _training(spec: JobSpec, chosen: Chosen) -> Iterator[str]:
+    role = f"the {chosen.role} checkpoint, " if chosen.role else ""
+    yield f"Checkpoint: {role}after iteration {chosen.iteration} of {spec.algorithm.max_iterations}"
+    yield f"Algorithm: {spec.algorithm.name}, with the allocation policy {spec.allocation.policy}"
+    yield f"Data: {', '.join(map(_data, spec.dataset.sets))}"
+    yield f"Reward: {', '.join(f'`{part.function or part.type}`' for part in spec.reward.resolved_parts)}"
+    yield f"Learning rate: {spec.learner.learning_rate:g}, {spec.learner.learning_rate_schedule}"
+    yield f"Responses: up to {spec.rollout.max_response_tokens:,} tokens, at temperature {spec.rollout.temperature:g}"
+    if spec.environment is not None:
+        yield "Episodes: of several turns, with tools or an agent, which are not part of this model"
+
+
+def _data(data: DataSpec) -> str:
+    """A hub ID, or the last part of a path."""
+    is_on_hub = re.fullmatch(r"\w[\w-]*/[\w-]+", data.path) and not Path(data.path).exists()
+    return f"`{data.path if is_on_hub else Path(data.path).name}`"
+
+
+def _prompts(spec: JobSpec) -> dict[str, object]:
+    fields = {"system_prompt", "prompt_template", "use_chat_template"}
+    forms = [each.model_dump(include=fields, exclude_none=True) for each in spec.dataset.sets]
+    form = {source.name: own for source, own in zip(spec.dataset.sources, forms, strict=False)} or forms[0]
+    others = {"chatTemplateKwargs": spec.model.template_variables, "stop": list(spec.rollout.stop)}
+    return {**form, **{key: value for key, value in others.items() if value}}
+
+
+def evaluation(run: RunDirectory, spec: JobSpec, lines: Sequence[IterationRecord], chosen: Chosen) -> Iterator[str]:
+    """One line for each set on which the chosen model was evaluated."""
+    for at, data in enumerate(spec.evaluation.datasets):
+        accuracies = accuracies_of(lines, data.name)
+        if chosen.iteration not in accuracies:
+            continue
+        how = "greedy" if not data.temperature else f"avg@{data.samples} at temperature {data.temperature:g}"
+        said = [f"{data.name} ({how}): accuracy {accuracies[chosen.iteration]:.3f}"]
+        said += [f"{accuracies[0]:.3f} before training"] if 0 in accuracies else []
+        is_best = chosen.role == "best" and at == 0
+        if found := change(run, lines, data.name, chosen.iteration, is_best=is_best):
+            said += [f"change {found.text}", found.caveat]
+        elif is_best and len(accuracies.keys() - {0}) > 1:
+            said.append("the highest of the run's evaluations, and so probably too high")
+        yield "; ".join(filter(None, said))
+
+
+def _fenced(text: str, language: str) -> str:
+    fence = "`" * max(3, *(len(ticks) + 1 for ticks in ["", *re.findall("`+", text)]))
+    return f"{fence}{language}\n{text}{fence}"

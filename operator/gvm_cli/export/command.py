@@ -1,0 +1,116 @@
+"""`gvm export`: write a run's model into a folder of its own, and perhaps push it to the hub."""
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from gvm_api.hub import HubError
+from gvm_api.model_folder import is_adapter
+from gvm_api.run_directory import RunDirectory
+from gvm_cli.export import card, hub, writing
+from gvm_cli.export.choice import Chosen, choose
+from gvm_cli.export.writing import Format
+from gvm_cli.job_checks import warn
+from gvm_cli.packages import missing_package
+from gvm_cli.records.location import NAMESPACE_HELP, Location, RunArgument, located
+from gvm_cli.records.run import open_run
+from gvm_cli.terminal import exit_on_problems, printable
+
+
+@exit_on_problems()
+def export(
+    run_dir: RunArgument,
+    directory: Annotated[Path, typer.Argument(help="A new or empty directory for the model.")],
+    checkpoint: Annotated[
+        str | None, typer.Option(help="best, final, or an iteration. Default: best if the run has it, else final.")
+    ] = None,
+    form: Annotated[
+        Format, typer.Option("--format", help="merged: a complete model. adapter: only the adapter of a LoRA run.")
+    ] = "merged",
+    base_model: Annotated[
+        str | None, typer.Option(help="For LoRA: where the job's model.path is now, if it is elsewhere.")
+    ] = None,
+    push: Annotated[str | None, typer.Option(metavar="ORG/NAME", help="Also push it to this hub repository.")] = None,
+    public: Annotated[bool, typer.Option("--public", help="Create that repository as public, not private.")] = False,
+    endpoint: Annotated[str | None, typer.Option(help="URL of the hub. Default: HF_ENDPOINT, or Hugging Face.")] = None,
+    namespace: Annotated[str | None, typer.Option("--namespace", "-n", help=NAMESPACE_HELP)] = None,
+) -> None:
+    """Write a run's best or final model, with a model card.
+
+    The directory gets weights, tokenizer and README.md, for transformers and vLLM.
+    A LoRA run can be exported in either format, whatever model.lora.export was.
+
+    Example: gvm export runs/arithmetic my-model
+
+    Example: gvm export runs/reviews my-adapter --format adapter --push me/reviews
+    """
+    if directory.exists() and (not directory.is_dir() or any(directory.iterdir())):
+        raise ValueError(f"{directory}: exists and is not an empty directory; remove it, or choose another")
+    if push is None and (public or endpoint):
+        raise ValueError(f"--{'public' if public else 'endpoint'}: has no effect without --push; add --push ORG/NAME")
+    try:
+        if push is not None:
+            hub.check_push(push)
+        with located(run_dir, namespace) as location:
+            what = _write(location, directory, checkpoint, form, base_model=base_model, repository=push)
+        if push is not None:
+            url = hub.push(directory, push, endpoint=endpoint, is_public=public, message=f"Upload {what}")
+            typer.echo(f"pushed to {url}")
+    except (ModuleNotFoundError, HubError, hub.PushError) as error:
+        problem = missing_package(error.name or "") if isinstance(error, ModuleNotFoundError) else str(error)
+        typer.echo(f"gvm: {printable(problem)}", err=True)
+        raise typer.Exit(1) from error
+
+
+def _write(
+    location: Location,
+    directory: Path,
+    asked: str | None,
+    form: Format,
+    *,
+    base_model: str | None,
+    repository: str | None,
+) -> str:
+    """Export, say so, and return what was exported in words."""
+    run = open_run(location.directory)
+    job = run.read_job()
+    if form == "adapter" and job.spec.model.lora is None:
+        raise ValueError(f"--format adapter: {location.name} trained all weights, not model.lora; use --format merged")
+    location.fetch([run.metrics])
+    location.list_checkpoints()
+    lines = run.read_metrics().records
+    chosen = choose(run, job.spec, lines, asked)
+    extracts = _fetch(
+        location, run, chosen, form, first=min((each.iteration for each in lines if each.eval), default=0)
+    )
+    writing.check_intact(chosen, ("model", "state") if extracts else ("model",))
+    base = writing.base_model(job.spec, chosen, given=base_model, extracts=extracts)
+    with writing.new_folder(directory) as folder:
+        writing.write_model(chosen, folder, job.spec, base, form=form)
+        text = card.model_card(
+            run, job.spec, lines, chosen, base, name=repository or directory.resolve().name, form=form
+        )
+        (folder / "README.md").write_text(text, encoding="utf-8")
+    if chosen.role == "latest":
+        warn([f"{location.name} has not finished, so this is its latest checkpoint"])
+    if form == "adapter" and repository and not base.is_on_hub:
+        warn([f"the adapter names its model as {base.path}, which others cannot load; give a hub ID with --base-model"])
+    kind = "adapter" if form == "adapter" else "model"
+    what = f"the {f'{chosen.role} {kind}'.strip()} of {job.metadata.name}, from iteration {chosen.iteration}"
+    typer.echo(
+        printable("\n  ".join([f"wrote {what}, to {directory}", *card.evaluation(run, job.spec, lines, chosen)]))
+    )
+    return what
+
+
+def _fetch(location: Location, run: RunDirectory, chosen: Chosen, form: Format, *, first: int) -> bool:
+    """Get the files that the export needs. Returns whether the adapter has to be taken from the optimiser's state."""
+    own = [chosen.checkpoint / name for name in ("loop.json", "hub.json", "SHA256SUMS") if chosen.checkpoint]
+    location.fetch([chosen.model, *own, *map(run.evaluation_results, (first, chosen.iteration))])
+    if not chosen.model.is_dir():
+        raise ValueError(f"{chosen.model}: is missing; restore it, or choose another --checkpoint")
+    extracts = form == "adapter" and not is_adapter(str(chosen.model))
+    if extracts and chosen.checkpoint:
+        location.fetch([chosen.checkpoint / "state"])
+    return extracts

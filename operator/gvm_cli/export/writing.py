@@ -1,0 +1,125 @@
+"""Writes the files of an exported model. Copying needs none of the learner's packages; converting does."""
+
+import json
+import shutil
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Literal
+
+from gvm_api.model_folder import ADAPTER_CONFIG, base_of, is_adapter, is_hub_id, read_adapter_config
+from gvm_api.model_source import locate
+from gvm_api.spec import JobSpec
+from gvm_cli.export.choice import Chosen, checkpoint_format, hub_commits
+from gvm_trainer.checksums import SUMS, sha256
+
+Format = Literal["merged", "adapter"]
+
+_OF_MERGED = ("config.json", "*.safetensors", "*.safetensors.index.json")
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Base:
+    """The model that a run started from, without an adapter if it had one."""
+
+    path: str
+    revision: str | None
+    is_on_hub: bool
+    adapter: str | None = None
+    """The folder of that adapter, if its settings are needed."""
+
+
+def base_model(spec: JobSpec, chosen: Chosen, *, given: str | None, extracts: bool) -> Base:
+    """Find the base model. `given` replaces spec.model.path; `extracts` says that the adapter is only in state/."""
+    path, revision, commits, adapter = given or spec.model.path, spec.model.revision, hub_commits(chosen), None
+    if given not in (None, spec.model.path):
+        revision, commits = None, None
+    if given is None and is_adapter(str(chosen.model)):
+        config = read_adapter_config(str(chosen.model))
+        path, revision = config["base_model_name_or_path"], config.get("revision")
+    elif (below := base_of(path)) is not None:
+        adapter, (path, revision) = path, below
+    elif extracts and is_hub_id(path) and len(commits or ()) > 1:  # an adapter and its model
+        source = locate(spec.model, with_weights=False, commits=commits)
+        adapter, path, revision = source.adapter, source.base, source.base_revision
+    if is_hub_id(path) and (commits is None or path in commits):
+        return Base(path=path, revision=(commits or {}).get(path, revision), is_on_hub=True, adapter=adapter)
+    return Base(path=str(Path(path).absolute()), revision=None, is_on_hub=False, adapter=adapter)
+
+
+@contextmanager
+def new_folder(directory: Path) -> Iterator[Path]:
+    """A folder to fill in the block, which becomes `directory` only when it is complete."""
+    directory = directory.resolve()
+    directory.parent.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(prefix=f".writing-{directory.name}-", dir=directory.parent) as temporary:
+        (folder := Path(temporary, "model")).mkdir()
+        yield folder
+        if directory.is_dir():  # empty, and perhaps a mount point or the working directory
+            for file in folder.iterdir():
+                shutil.move(file, directory)
+        else:
+            folder.rename(directory)
+
+
+def check_intact(chosen: Chosen, folders: tuple[str, ...]) -> None:
+    """Compare these folders of the checkpoint with its checksums, if it has some.
+
+    Raises:
+        ValueError: a file is missing or has changed.
+    """
+    if chosen.checkpoint is None or not (sums := chosen.checkpoint / SUMS).exists():
+        return
+    for expected, _, name in (line.partition("  ") for line in sums.read_text(errors="replace").splitlines()):
+        file = chosen.checkpoint / name
+        if name.partition("/")[0] in folders and not (file.is_file() and sha256(file) == expected):
+            raise ValueError(f"{file}: is missing or has changed; restore it, or choose another --checkpoint")
+
+
+def write_model(chosen: Chosen, folder: Path, spec: JobSpec, base: Base, *, form: Format) -> None:
+    """Write the model with its tokenizer.
+
+    Raises:
+        ValueError: it cannot be converted.
+    """
+    has_adapter = is_adapter(str(chosen.model))
+    if (has_adapter or form == "adapter") and not (base.is_on_hub or Path(base.path, "config.json").is_file()):
+        raise ValueError(
+            f"--base-model: is needed, because the run's model is not in {base.path}; give its directory or hub ID"
+        )
+    if has_adapter and form == "merged":
+        from gvm_trainer.export.merging import merge_adapter
+
+        with tempfile.TemporaryDirectory(dir=folder.parent) as adapter:
+            write_model(chosen, Path(adapter), spec, base, form="adapter")
+            merge_adapter(Path(adapter), folder, spec)
+        return
+    extracts = form == "adapter" and not has_adapter
+    left_out = shutil.ignore_patterns(SUMS, "README.md", *(_OF_MERGED if extracts else ()))
+    shutil.copytree(chosen.model, folder, ignore=left_out, copy_function=shutil.copyfile, dirs_exist_ok=True)
+    if extracts:
+        _extract(chosen, folder, spec, base)
+    if form == "adapter":
+        config = json.loads((folder / ADAPTER_CONFIG).read_bytes())
+        config |= {"base_model_name_or_path": base.path, "revision": base.revision}
+        (folder / ADAPTER_CONFIG).write_text(json.dumps(config, indent=2) + "\n")
+    elif "torch_dtype" not in json.loads((folder / "config.json").read_bytes()):  # release 0.1.0 left this step out
+        from gvm_trainer.checkpoints import model_files
+
+        model_files.complete(folder, turn_end=None)
+
+
+def _extract(chosen: Chosen, folder: Path, spec: JobSpec, base: Base) -> None:
+    from gvm_trainer.export.extracting import extract_adapter
+
+    assert spec.model.lora is not None
+    if chosen.checkpoint is None:
+        raise ValueError(
+            f"--format adapter: the checkpoint of iteration {chosen.iteration} is gone; use --format merged"
+        )
+    if checkpoint_format(chosen) < 2 and "round_robin_gradients" in str(spec.learner.deepspeed):
+        raise ValueError("--format adapter: release 0.2.0 misnamed matrices with round_robin_gradients; use merged")
+    extract_adapter(chosen.checkpoint / "state", folder, alpha=spec.model.lora.alpha, starting_adapter=base.adapter)
+    (folder / "adapter_model.safetensors").chmod((folder / ADAPTER_CONFIG).stat().st_mode)

@@ -1,0 +1,160 @@
+"""`gvm resume`: continue a job that has ended in a cluster.
+
+As for a Kubernetes Job, Succeeded and Failed are final. So the job is created again, on the volume that it has left.
+"""
+
+import logging
+import tempfile
+import time
+from collections.abc import Callable
+from contextlib import closing
+from typing import Annotated
+
+import typer
+
+from gvm_api import names, yaml_format
+from gvm_api.early_stop import STOPPED
+from gvm_api.load import InvalidJobError, validate_job, with_overrides
+from gvm_api.spec import KIND, GVMTrainingJob
+from gvm_api.status import TERMINAL, JobStatus
+from gvm_cli.job_argument import Overrides
+from gvm_cli.job_checks import warn
+from gvm_cli.jobs.view import read_status
+from gvm_cli.records.location import NAMESPACE_HELP
+from gvm_cli.records.run_directory import changes
+from gvm_cli.run.resuming import STOP_AGAIN, check_longer, schedule_warnings
+from gvm_cli.terminal import exit_on_problems, printable
+from gvm_operator.clients.cluster import Cluster, ClusterError, Manifest, connect_as_user
+
+_WAIT_SECONDS = 60.0
+_CLAIM = "PersistentVolumeClaim"
+_OF_VOLUME = ("existing_claim", "volume", "size", "storage_class_name", "access_modes")
+
+
+@exit_on_problems()
+def resume(
+    name: Annotated[str, typer.Argument(help="A job in a cluster that has succeeded or failed.")],
+    overrides: Overrides = None,
+    namespace: Annotated[str | None, typer.Option("--namespace", "-n", help=NAMESPACE_HELP)] = None,
+) -> None:
+    """Continue a job that has ended in a cluster.
+
+    Keeps the job's volume (storage.claimRetentionPolicy: Retain), and creates the job
+    again with the changes of --set. It goes on from its last checkpoint, with its
+    optimiser, estimates and curves. On this machine, use gvm run --resume.
+
+    Example: gvm resume arithmetic --set algorithm.maxIterations=40
+    """
+    if "/" in name or name.endswith((".yaml", ".yml", ".json")):
+        raise ValueError(f"{name}: is not the name of a job in a cluster; on this machine, use gvm run FILE --resume")
+    names.check_job_name(name)
+    logging.getLogger("urllib3").setLevel(logging.ERROR)  # it would log each attempt
+    api, default = connect_as_user()
+    try:
+        with closing(api):
+            cluster = Cluster(api)
+            old = cluster.get(KIND, namespace or default, name)
+            new, job = _successor(old, overrides or [])
+            if _has_own_claim(job):
+                _retain_claim(cluster, job)
+            _replace(cluster, old, new)
+    except (ClusterError, TimeoutError) as error:
+        typer.echo(f"gvm: {printable(str(error))}", err=True)
+        raise typer.Exit(1) from error
+    most, place = job.spec.algorithm.max_iterations, f"{name} -n {job.metadata.namespace}"
+    typer.echo(f"{name} continues to iteration {most}; see gvm status {place}")
+    if _has_own_claim(job):
+        typer.echo(f"its claim {names.run_claim(name)} now stays until you delete it")
+
+
+def _successor(old: Manifest, overrides: list[str]) -> tuple[Manifest, GVMTrainingJob]:
+    """The manifest to create, and the job in it.
+
+    Raises:
+        InvalidJobError: it would not continue the run.
+    """
+    kept = ("name", "namespace", "labels", "annotations", "ownerReferences")
+    metadata = {key: value for key, value in old["metadata"].items() if key in kept}
+    same = {"apiVersion": old["apiVersion"], "kind": KIND, "metadata": metadata, "spec": old["spec"]}
+    before = validate_job(same, is_recorded=True)
+    retained = ["storage.claimRetentionPolicy=Retain"] if _has_own_claim(before) else []
+    new = with_overrides(same, [*overrides, *retained])
+    job, status = validate_job(new), read_status(old)
+    _check(job, before, status)
+    warn(schedule_warnings(job.spec, before.spec, iteration=status.progress.iteration))
+    return new, job
+
+
+def _check(job: GVMTrainingJob, before: GVMTrainingJob, status: JobStatus) -> None:
+    name = before.metadata.name
+    if status.phase not in TERMINAL:
+        fix = "set spec.suspend: false" if status.phase == "Suspended" else "wait until it has ended"
+        raise InvalidJobError([f"{name}: is {status.phase}; {fix}"])
+    is_same_run = (job.metadata.name, job.metadata.namespace) == (name, before.metadata.namespace) and all(
+        getattr(job.spec.storage, field) == getattr(before.spec.storage, field) for field in _OF_VOLUME
+    )
+    changed = [f"spec.{key}" for key in changes(job, before)] + ([] if is_same_run else ["the name or the volume"])
+    if changed:
+        raise InvalidJobError(
+            [f"--set: {what} cannot change while a run continues; create a new job" for what in changed]
+        )
+    if status.phase == "Succeeded":
+        check_longer(job.spec, iteration=status.progress.iteration, name=name)
+        if status.message.startswith(STOPPED) and job.spec.evaluation.stop == before.spec.evaluation.stop:
+            raise InvalidJobError([f"spec.evaluation.stop: has ended {name}, and would again; {STOP_AGAIN}"])
+
+
+def _has_own_claim(job: GVMTrainingJob) -> bool:
+    return not (job.spec.storage.existing_claim or job.spec.storage.volume)
+
+
+def _retain_claim(cluster: Cluster, job: GVMTrainingJob) -> None:
+    """Return once the operator has released the claim. Deleting the job before that would delete the checkpoints."""
+    name, namespace = job.metadata.name, job.metadata.namespace
+
+    def is_released() -> bool:
+        claim = cluster.get(_CLAIM, namespace, names.run_claim(name))["metadata"]
+        if "deletionTimestamp" in claim:
+            raise ValueError(f"{name}: its claim {claim['name']} is being deleted, so the run cannot continue")
+        return not claim.get("ownerReferences")
+
+    if not is_released():
+        cluster.patch(KIND, namespace, name, {"spec": {"storage": {"claimRetentionPolicy": "Retain"}}})
+        _wait(
+            is_released,
+            f"the claim of {name} still has an owner, so the job was left as it is; is the operator running?",
+        )
+
+
+def _replace(cluster: Cluster, old: Manifest, new: Manifest) -> None:
+    name, namespace = old["metadata"]["name"], old["metadata"]["namespace"]
+
+    def is_created() -> bool:
+        try:
+            cluster.create(new)
+        except ClusterError as error:
+            if error.code != 409:  # the old one still has a finalizer
+                raise
+            return False
+        return True
+
+    cluster.delete(KIND, namespace, name, uid=old["metadata"]["uid"])
+    try:
+        _wait(is_created, f"job {name} is still being deleted")
+    except BaseException:  # the cluster may have had the only copy of the job
+        with tempfile.NamedTemporaryFile(
+            "w", prefix=f"{name}-", suffix=".yaml", delete=False, encoding="utf-8"
+        ) as file:
+            file.write(yaml_format.dump(new))
+        typer.echo(
+            f"gvm: {name} was deleted, but not its volume; continue with kubectl create -f {file.name}", err=True
+        )
+        raise
+
+
+def _wait(is_done: Callable[[], bool], otherwise: str) -> None:
+    deadline = time.monotonic() + _WAIT_SECONDS
+    while not is_done():
+        if time.monotonic() > deadline:
+            raise TimeoutError(otherwise)
+        time.sleep(0.5)

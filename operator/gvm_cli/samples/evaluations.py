@@ -1,0 +1,63 @@
+"""`gvm samples --eval`: the responses to the same held-out prompt in several evaluations."""
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from gvm_cli.records.run import open_run
+from gvm_cli.records.sample_query import Query, Row, choose
+from gvm_cli.records.samples import find
+
+
+def evaluation_files(run_dir: Path, asked: str | None) -> dict[int, Path]:
+    """The files of the requested evaluations, by default of the first and the last.
+
+    Raises:
+        ValueError: there are none.
+    """
+    run = open_run(run_dir)
+    if files := run.find_evaluations():
+        return choose(files, asked, what="evaluations") if asked else {at: files[at] for at in (min(files), max(files))}
+    spec = run.read_job().spec
+    if not spec.evaluation.datasets:
+        why = "its job has no spec.evaluation.datasets"
+    elif not spec.storage.save_samples:
+        why = "spec.storage.saveSamples is false"
+    else:
+        why = "none has finished yet, or a release before 0.5.0 ran it"
+    raise ValueError(f"{run_dir}: has no responses of evaluations, because {why}; gvm eval --keep writes some")
+
+
+def by_prompt(
+    run_dir: Path, files: Mapping[int, Path], query: Query, columns: Sequence[str], *, only_changed: bool
+) -> tuple[list[list[Row]], int]:
+    """Each prompt's responses in the order of the evaluations, for `query.limit` prompts, and the number that match.
+
+    A prompt matches if one of its responses in the last of the files does.
+    """
+    last = max(files)
+    matching = find(run_dir, {last: files[last]}, replace(query, limit=0), _keys(query))
+    prompts = list(dict.fromkeys(map(_prompt, matching)))
+    if only_changed:
+        before, after = (_num_accepted(run_dir, {at: files[at]}) for at in (min(files), last))
+        prompts = [prompt for prompt in prompts if before.get(prompt, 0) != after.get(prompt, 0)]
+    chosen: dict[tuple[str, str], list[Row]] = {prompt: [] for prompt in prompts[: query.limit or None]}
+    for row in find(run_dir, files, Query(prompt_id=query.prompt_id, source=query.source), columns):
+        if _prompt(row) in chosen:
+            chosen[_prompt(row)].append(row)
+    return list(chosen.values()), len(prompts)
+
+
+def _keys(query: Query) -> tuple[str, ...]:
+    sortable = ("sample_size", "num_tokens", "accept_rate", "grad_norm", "reward")
+    return ("source", "prompt_id", *(sortable if query.sort else ()))
+
+
+def _prompt(row: Row) -> tuple[str, str]:
+    """IDs are only unique within a set."""
+    return row["source"], row["prompt_id"]
+
+
+def _num_accepted(run_dir: Path, files: Mapping[int, Path]) -> Mapping[tuple[str, str], int]:
+    return Counter(map(_prompt, find(run_dir, files, Query(outcome="accepted"), ("source", "prompt_id"))))

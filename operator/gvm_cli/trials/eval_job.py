@@ -1,0 +1,99 @@
+"""The job that `gvm eval` runs for a model: the user's own, with another model and perhaps other evaluation sets."""
+
+import re
+from collections.abc import Mapping, Sequence
+from pathlib import Path, PurePosixPath
+from typing import Any
+
+from gvm_api import names
+from gvm_api.load import InvalidJobError, validate_job
+from gvm_api.run_directory import RunDirectory
+from gvm_api.spec import GVMTrainingJob
+from gvm_operator.children.site import RUN_DIR
+
+Manifest = dict[str, Any]
+
+_OF_ROWS = ("name", "path", "config", "split", "limit", "holdOut")
+"""Fields of an evaluation set that say which rows it has, and not how they are read and answered."""
+_COLUMNS = ("promptField", "answerField", "idField")
+
+
+def with_sets(job: GVMTrainingJob, datasets: Sequence[str], fields: Mapping[str, object]) -> GVMTrainingJob:
+    """The job with these evaluation sets, by default its own, in all of which `fields` are changed unless None.
+
+    Args:
+        job: the user's job.
+        datasets: names of the job's evaluation sets, or paths. Those are read and answered like its first set.
+        fields: by their names in a job file.
+
+    Raises:
+        InvalidJobError: there is no set, or the fields do not fit together.
+    """
+    manifest = _manifest(job)
+    own = {data["name"]: data for data in manifest["spec"].get("evaluation", {}).get("datasets", ())}
+    chosen = {} if datasets else own
+    for given in dict.fromkeys(datasets):
+        name = _free_name(given, taken=[*chosen, *own]) if given not in own else given
+        chosen[name] = own.get(given) or {**_inherited(job), "name": name, "path": given}
+    if not chosen:
+        raise InvalidJobError(["--dataset: is missing, and the job has no spec.evaluation.datasets; give one of them"])
+    changes = {name: value for name, value in fields.items() if value is not None}
+    sets = [data | changes for data in chosen.values()]
+    if "samples" in changes:
+        sets = [data | {"passAt": [k for k in data.get("passAt", ()) if k <= data["samples"]]} for data in sets]
+    manifest["spec"]["evaluation"] = {"datasets": sets}
+    return validate_job(manifest)
+
+
+def _inherited(job: GVMTrainingJob) -> Manifest:
+    dataset, sets = job.spec.dataset, job.spec.evaluation.datasets
+    if not sets:
+        return {name: value for name, value in _manifest(dataset).items() if name in _COLUMNS}
+    source = sets[0].source_in(dataset)
+    fields = {name: value for name, value in _manifest(sets[0]).items() if name not in _OF_ROWS}
+    return fields if source is None else fields | {"source": dataset.sources[source].name}
+
+
+def _free_name(path: str, *, taken: Sequence[str]) -> str:
+    stem = re.sub(r"[^a-z0-9_]+", "-", Path(path).name.lower().partition(".")[0])[:36].strip("-_") or "data"
+    candidates = (stem, *(f"{stem}-{number}" for number in range(2, len(taken) + 2)))
+    return next(name for name in candidates if name not in taken)
+
+
+def model_path(given: str, *, run_dir: Path, is_here: bool) -> str:
+    """Where a model is. checkpoints/best and the like are in the job's run directory, unless they exist as they are.
+
+    Raises:
+        InvalidJobError: it is a run directory.
+    """
+    if is_here and RunDirectory(Path(given)).checkpoints.is_dir() and not Path(given, "config.json").exists():
+        run = RunDirectory(Path(given))
+        raise InvalidJobError([f"--model: {given} is a run; give {run.best_model} or {run.final_model}"])
+    path = (
+        str(run_dir / given) if given.startswith("checkpoints/") and not (is_here and Path(given).exists()) else given
+    )
+    return str(Path(path, "model")) if re.fullmatch(r"iteration-[0-9]{6}", Path(path).name) else path
+
+
+def with_model(job: GVMTrainingJob, path: str) -> GVMTrainingJob:
+    """The job with another model. If that is in a run directory of a cluster, the job uses that run's volume."""
+    manifest = _manifest(job)
+    spec = manifest["spec"]
+    if path != job.spec.model.path:
+        spec["model"] = {name: value for name, value in spec["model"].items() if name != "revision"} | {"path": path}
+        if job.spec.model.lora is not None:  # an adapter brings its own; the job's resources may not suffice without
+            spec["model"]["lora"] = {"serving": job.spec.model.lora.serving}
+    if PurePosixPath(RUN_DIR) in PurePosixPath(path).parents:
+        owner = PurePosixPath(path).relative_to(RUN_DIR).parts[0]
+        if not (job.spec.storage.existing_claim or job.spec.storage.volume):
+            spec.setdefault("storage", {})["existingClaim"] = names.run_claim(owner)
+        mounts = [mount for mount in job.spec.rollout.volume_mounts if mount["mountPath"] != RUN_DIR]
+        spec.setdefault("rollout", {})["volumeMounts"] = [
+            *mounts,
+            {"name": "run", "mountPath": RUN_DIR, "readOnly": True},
+        ]
+    return validate_job(manifest)
+
+
+def _manifest(part: Any) -> Manifest:
+    return dict(part.model_dump(mode="json", exclude_unset=True, exclude_none=True))

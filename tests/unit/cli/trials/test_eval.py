@@ -1,0 +1,108 @@
+"""`gvm eval` around a learner that is a tiny program, and the jobs that it derives."""
+
+import json
+import signal
+from pathlib import Path
+
+import pytest
+from local_runs import manifest
+from typer.testing import CliRunner
+
+from gvm_api.iteration import EvaluationScore
+from gvm_api.load import validate_job
+from gvm_api.trial import Evaluated, EvaluatedSet, as_line
+from gvm_cli.main import app
+from gvm_cli.trials.eval_job import model_path, with_model, with_sets
+from gvm_cli.trials.running import trial_job
+from gvm_operator.children import manifests
+from gvm_operator.children.site import Images, cluster_site
+
+HELD_OUT = {"name": "dev", "path": "org/dev", "promptField": "q", "holdOut": 5, "samples": 4, "temperature": 1.0}
+
+
+@pytest.fixture(autouse=True)
+def _in_a_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(signal, "signal", lambda *_: None)  # the handlers would outlast the command
+
+
+def job_of(**spec):
+    job = manifest()
+    job["spec"] |= {"model": {"path": "org/model"}, "evaluation": {"datasets": [HELD_OUT]}, **spec}
+    return validate_job(job)
+
+
+def call(num_right, *options):
+    """The learner finds that its model gets the first `num_right[model]` of 40 prompts right."""
+    lines = {}
+    for model, num in num_right.items():
+        score = EvaluationScore(accuracy=num / 40, num_prompts=40, samples=1, response_tokens_mean=7.0)
+        found = EvaluatedSet(score=score, accuracies={str(at): at < num for at in range(40)})
+        lines[model] = as_line(Evaluated(sets={"test": found}))
+    job = manifest(
+        learner="import os, yaml; spec = yaml.safe_load(open(os.environ['GVM_JOB_FILE']))['spec']\n"
+        f"print({lines!r}[spec['model']['path']])"
+    )
+    job["spec"]["model"] = {"path": "org/model"}
+    Path("job.yaml").write_text(json.dumps(job))
+    return CliRunner().invoke(app, ["eval", "job.yaml", *options])
+
+
+def test_models_are_compared_with_the_first_and_nothing_is_left():
+    models = {"org/a": 20, "org/b": 22, "org/c": 30}
+    result = call(models, "--dataset", "org/test", *(f"--model={model}" for model in models))
+    assert result.exit_code == 0, result.output
+    assert "0.500 (0.352 to 0.648)" in result.stdout
+    assert "org/b against the first model: no measurable change on 40 prompts" in result.stdout
+    assert "org/c against the first model: better on 40 prompts" in result.stdout
+    assert list(Path("runs").iterdir()) == []
+
+
+def test_a_model_that_fails_does_not_cost_the_results_before_it():
+    result = call({"org/a": 20}, "--dataset", "org/test", "--model=org/a", "--model=org/b", "--json", "--keep")
+    (found,) = json.loads(result.stdout)
+    assert (result.exit_code, found["model"], found["accuracy"], found["difference"]) == (1, "org/a", 0.5, None)
+    assert "responses of org/a: gvm samples runs/a-eval-" in result.stderr
+
+
+@pytest.mark.parametrize(
+    ("options", "said"),
+    [
+        ((), "--dataset: is missing"),
+        (("--dataset", "missing.jsonl"), "missing.jsonl"),
+        (("--dataset", "org/test", "--model", "checkpoints/best"), "--model: 'runs/a/checkpoints/best' does not exist"),
+        (("--dataset", "org/test", "--samples", "4"), "set a temperature above 0"),
+    ],
+)
+def test_bad_input_starts_nothing(options, said):
+    result = call({}, *options)
+    assert (result.exit_code, Path("runs").exists()) == (2, False)
+    assert said in result.stderr
+
+
+def test_a_file_is_read_and_answered_like_the_first_set_with_all_its_rows():
+    job = with_sets(job_of(), ["My Test.v2.csv", "other/dev.csv", "dev"], {"limit": None, "samples": 2})
+    found = [(each.name, each.prompt_field, each.hold_out, each.samples) for each in job.spec.evaluation.datasets]
+    assert found == [("my-test", "q", None, 2), ("dev-2", "q", None, 2), ("dev", "q", 5, 2)]
+    job = with_sets(job_of(evaluation={}, dataset={"path": "d", "answerField": "label", "limit": 9}), ["t.csv"], {})
+    assert [(each.answer_field, each.limit) for each in job.spec.evaluation.datasets] == [("label", None)]
+
+
+def test_another_model_has_neither_the_job_s_revision_nor_its_rank():
+    job = job_of(model={"path": "org/model", "revision": "v1", "lora": {"rank": 4}})
+    assert with_model(job, "org/model").spec.model == job.spec.model
+    other = with_model(job, "org/other").spec.model
+    assert (other.revision, other.lora.rank) == (None, 16)
+
+
+def test_in_a_cluster_all_pods_mount_the_volume_of_the_run_whose_model_they_load():
+    path = model_path("checkpoints/iteration-000005", run_dir=Path("/gvm/run/a"), is_here=False)
+    assert path == "/gvm/run/a/checkpoints/iteration-000005/model"
+    job = trial_job(with_model(job_of(), path), "eval", timeout=60)
+    children = manifests.children(job, cluster_site(job, Images()), token="t")
+    assert "PersistentVolumeClaim" not in [child["kind"] for child in children]
+    pods = [child["spec"]["template"]["spec"] for child in children if child["kind"] in ("Deployment", "Job")]
+    assert len(pods) == 3
+    for pod in pods:
+        assert {"name": "run", "persistentVolumeClaim": {"claimName": "a-run"}} in pod["volumes"]
+        assert "/gvm/run" in [mount["mountPath"] for mount in pod["containers"][0]["volumeMounts"]]

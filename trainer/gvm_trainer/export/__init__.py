@@ -1,0 +1,1 @@
+"""Converts the model in a LoRA run's checkpoint to the format that the run did not write, for `gvm export`."""

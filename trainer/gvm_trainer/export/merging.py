@@ -1,0 +1,29 @@
+"""Adds an adapter to its model's weights, as the learner does for `model.lora.export: merged`."""
+
+from pathlib import Path
+
+import torch
+
+from gvm_api.model_source import locate
+from gvm_api.spec import JobSpec
+from gvm_trainer.checkpoints import model_files
+from gvm_trainer.engine.pretrained import load_pretrained, save_pretrained
+from gvm_trainer.engine.starting_adapter import StartingAdapter
+from gvm_trainer.tokenizer import end_of_turn, load_tokenizer
+
+
+def merge_adapter(adapter: Path, directory: Path, spec: JobSpec) -> None:
+    """Write a complete model, in the type in which the job trained. The host's memory must hold it once.
+
+    Raises:
+        ValueError: the model that the adapter names does not exist, or does not fit it.
+        HubError: the hub does not deliver that model.
+    """
+    own = spec.model.model_copy(update={"path": str(adapter), "revision": None})
+    is_bfloat16 = own.dtype == "bfloat16" or (own.dtype == "auto" and spec.learner.resources.num_gpus > 0)
+    model = load_pretrained(own, locate(own).weights, dtype=torch.bfloat16 if is_bfloat16 else torch.float32)
+    StartingAdapter.read(str(adapter), model).merge_into(model)
+    save_pretrained(model, directory, model.state_dict())
+    tokenizer = load_tokenizer(own)
+    tokenizer.save_pretrained(directory)
+    model_files.complete(directory, turn_end=end_of_turn(tokenizer, spec.dataset))
