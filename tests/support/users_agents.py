@@ -62,6 +62,12 @@ class Agent:
     async def request(self, messages: list[Any]) -> None:
         await self.ask(**{"messages": messages} | self.data["options"])
 
+    async def inspect(self, messages: list[Any]) -> Any:
+        reply = await self.own.chat.completions.create(
+            model="policy", messages=messages, **self.data.get("options", {})
+        )
+        return eval(self.data["code"], {"reply": reply, "said": reply.choices[0].message, "json": json, "os": os})
+
     async def use_an_old_key(self, messages: list[Any]) -> None:
         self.own = self.own.with_options(api_key=self.keys[-2])
         await self.ask(messages)

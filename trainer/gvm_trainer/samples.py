@@ -57,6 +57,8 @@ class EpisodeRecord:
     """Tokens between the policy's turns."""
     tool_seconds: float = 0.0
     """Time spent in the tools or in the agent."""
+    events: Mapping[str, int] = field(default_factory=dict)
+    """See `IterationRecord.episode_events`."""
 
 
 class _Utf8:

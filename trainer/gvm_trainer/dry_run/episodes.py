@@ -71,7 +71,7 @@ def _attempt(example: Example, text: str, tokenizer: "PreTrainedTokenizerBase | 
         finish_reason="stop",
         policy_version=0,
     )
-    ending = Ending(messages=[{"role": "assistant", "content": text}], transcript=text, reward=None, state={})
+    ending = Ending(messages=[{"role": "assistant", "content": text}], transcript=text, reward=None, state=None)
     return Attempt(example, rollout, ending if is_episode else None)
 
 

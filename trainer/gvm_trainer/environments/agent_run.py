@@ -8,9 +8,12 @@ from typing import Any
 
 from gvm_api.spec.environment import EnvironmentSpec
 from gvm_trainer.environments.chat_format import UnrenderableError
-from gvm_trainer.environments.endpoint import Asked, ChatRequest, Endpoint, Refusal
+from gvm_trainer.environments.chat_request import ChatRequest
+from gvm_trainer.environments.endpoint import Asked, Endpoint, Refusal
 from gvm_trainer.environments.episodes import named
+from gvm_trainer.environments.hosted import AgentResult
 from gvm_trainer.environments.recorder import Recorder, Turn
+from gvm_trainer.rewards.snapshot import ObjectSnapshot
 from gvm_trainer.workers.text import CallError, took_longer
 from gvm_trainer.workers.worker import LostError, Worker
 
@@ -23,35 +26,42 @@ class AgentRun:
     """The `Entrance` for `environment.agent`.
 
     The first request beyond a limit gets an empty turn that is cut off, so that the agent can end in its own way. Later
-    ones are refused. If the agent raises an exception after that, its reward is 0: the policy is to blame.
+    ones are refused. If the agent raises an exception that follows from a mistake of the policy, its reward is 0.
     """
 
     spec: EnvironmentSpec
     endpoint: Endpoint
 
-    async def play(self, worker: Worker, recorder: Recorder) -> tuple[float | None, dict[str, Any]]:
+    async def play(self, worker: Worker, recorder: Recorder) -> tuple[float | None, ObjectSnapshot | None]:
         """See `Entrance.play`."""
+        name = str(self.spec.agent)
         data = {**recorder.prompt.row, "messages": list(recorder.prompt.messages)}
         with self.endpoint.episode() as (key, requests):
             call = worker.call("run", data, self.endpoint.url, key, recorder.seed, seconds=math.inf)
             run = asyncio.create_task(call)
             try:
                 await self._serve(run, requests, recorder)
-                reward = run.result()
-                recorder.note_call(str(self.spec.agent))
+                result = AgentResult(*run.result())
             except CallError as error:
-                if not recorder.has_hit_limit or error.is_timeout or isinstance(error, LostError):
-                    recorder.note_call(str(self.spec.agent), error)
-                    raise named(str(self.spec.agent), error) from error
-                reward = 0.0
+                is_outside = error.is_timeout or isinstance(error, LostError) or error.transient is not None
+                if is_outside or not _mistake(recorder):
+                    recorder.note_call(name, error)
+                    raise named(name, error) from error
+                result = AgentResult(failure=str(error))
             finally:
                 run.cancel()
                 await asyncio.gather(run, return_exceptions=True)
+        if result.failure and not (recorder.num_turns and (_mistake(recorder) or _is_policy_text(result, recorder))):
+            raise CallError(f"{name} {result.failure}")
         if not recorder.num_turns:
-            raise CallError(
-                f"{self.spec.agent} ended without a turn of the policy; pass base_url and api_key to its client"
-            )
-        return reward, {}
+            raise CallError(f"{name} ended without a turn of the policy; pass base_url and api_key to its client")
+        if result.failure:
+            mistake = _mistake(recorder) or "made a mistake"
+            warning = f"an episode gets the reward 0, because the policy {mistake} and {name} then {result.failure}"
+            recorder.events.add("episode_spoiled", warning, subject=mistake)
+            return 0.0, None
+        recorder.note_call(name)
+        return result.reward, None
 
     async def _serve(self, run: asyncio.Task[Any], requests: asyncio.Queue[Asked], recorder: Recorder) -> None:
         """Answer requests until the agent has ended. Only a turn renews its time limit, so no loop goes on forever."""
@@ -74,16 +84,34 @@ class AgentRun:
                     waiting.result().answer.set_result(answer)
 
 
+def _mistake(recorder: Recorder) -> str:
+    return "reached a limit" if recorder.has_hit_limit else recorder.last_mistake
+
+
+def _is_policy_text(result: AgentResult, recorder: Recorder) -> bool:
+    """Whether the text that the agent could not parse, if any, is from the last turn."""
+    if result.unparsed is None:
+        return True
+    text = result.unparsed.strip()
+    return text in recorder.last_text if text else not recorder.last_text.strip()
+
+
 async def _answer(request: ChatRequest, recorder: Recorder) -> Turn | Refusal:
     if recorder.has_hit_limit:
         return _LIMIT
+    given = request.chat_template_kwargs or {}
+    variables = {name: value for name, value in given.items() if recorder.chat.takes_variable(name)}
+    unused = {f"chat_template_kwargs.{name}" for name in given.keys() - variables}
+    recorder.events.ignored_fields |= request.ignored_fields() | unused
     try:
         turn = await recorder.turn(
             request.conversation(),
             request.tools or (),
             max_tokens=request.max_completion_tokens or request.max_tokens,
             stop=request.stop,
-            reads_calls=request.tool_choice != "none",
+            keeps_stop=bool(request.include_stop_str_in_output),
+            max_calls=0 if request.tool_choice == "none" else 1 if request.parallel_tool_calls is False else None,
+            variables=variables,
         )
     except UnrenderableError as error:
         return Refusal(str(error))

@@ -5,6 +5,7 @@ tokens after that turn are kept.
 """
 
 import copy
+import inspect
 import json
 import re
 from collections.abc import Iterable, Mapping, Sequence
@@ -69,6 +70,8 @@ class ChatFormat:
                 name: each for name, each in tokenizer.response_template["fields"].items() if name != "tool_calls"
             }
             self._response_template = _loaded(tokenizer.response_template | {"fields": fields})
+        reserved = {"messages", *inspect.signature(tokenizer.apply_chat_template).parameters}
+        self._template_names = set(re.findall(r"\w+", str(tokenizer.chat_template))) - reserved
         added = tokenizer.added_tokens_decoder
         self._special = {number: token.content for number, token in added.items() if token.special}
         # Tags such as </tool_response>, and in some models those of the roles, are added tokens but not special ones.
@@ -80,6 +83,10 @@ class ChatFormat:
         """The last episode's tools, and the same as text. Most episodes have the same."""
         answered = self._render([_said("user"), _said("assistant")], {})
         self._end_of_turn = answered.rpartition(_STAND_IN)[2].rstrip()
+
+    def takes_variable(self, name: str) -> bool:
+        """Whether the chat template has this variable, and an agent may set it."""
+        return name in self._template_names
 
     def opening(self, messages: Sequence[Message], tools: Tools, variables: Mapping[str, Any]) -> Rendered:
         """A whole conversation, up to where the policy continues. It continues a last message of the assistant.

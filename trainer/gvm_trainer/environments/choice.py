@@ -1,5 +1,7 @@
 """Sets up the environment that a job asks for."""
 
+import logging
+from collections.abc import Callable
 from contextlib import AsyncExitStack
 from typing import NamedTuple
 
@@ -7,12 +9,15 @@ from transformers import PreTrainedTokenizerBase
 
 from gvm_api.spec import JobSpec
 from gvm_trainer.environments.base import Environment
+from gvm_trainer.environments.events import WarnOnce
 from gvm_trainer.environments.repetition import Repeater
 from gvm_trainer.environments.single_turn import SingleTurn
 from gvm_trainer.environments.startup import start_workers
 from gvm_trainer.rewards.base import Reward
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.workers.services import Services
+
+logger = logging.getLogger(__name__)
 
 
 class Opened(NamedTuple):
@@ -30,6 +35,7 @@ async def open_environment(
     text: ResponseText,
     reward: Reward,
     services: Services | None = None,
+    warn: Callable[[str], None] = logger.warning,
 ) -> Opened:
     """The job's environment, for as long as the stack is open. With `services`, episodes wait during outages.
 
@@ -50,13 +56,20 @@ async def open_environment(
     workers, about = await start_workers(stack, spec)
     entrance: Entrance
     if spec.environment.agent is None:
-        entrance = ToolLoop(spec, about.tools)
+        entrance = ToolLoop(spec, dict(about.tools))
     else:
         entrance = AgentRun(spec.environment, await stack.enter_async_context(Endpoint.serving()))
     repeater = None if services is None else Repeater(services, concurrency=workers.size)
     if repeater is not None:
         stack.push_async_callback(repeater.close)
     episodes = Episodes(
-        spec=spec, chat=chat, workers=workers, entrance=entrance, text=text, reward=reward, repeater=repeater
+        spec=spec,
+        chat=chat,
+        workers=workers,
+        entrance=entrance,
+        text=text,
+        reward=reward,
+        warn=WarnOnce(warn),
+        repeater=repeater,
     )
     return Opened(episodes, about.checksum)

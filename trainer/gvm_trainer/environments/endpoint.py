@@ -7,92 +7,21 @@ import socket
 import time
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
-from typing import Annotated, Any, Literal, NamedTuple, Self
+from typing import Any, NamedTuple, Self
 
 import uvicorn
 from fastapi import FastAPI, Request, Response
 from fastapi.responses import JSONResponse
-from pydantic import BaseModel, Field, Json, ValidationError, field_validator
+from pydantic import ValidationError
 from starlette.requests import ClientDisconnect
 
-from gvm_trainer.environments.chat_format import Message
+from gvm_trainer.environments.chat_request import MODEL, ChatRequest
+from gvm_trainer.environments.hosted import RESPONSE_ID
 from gvm_trainer.environments.recorder import Turn
 
-MODEL = "policy"
 _MOST_BYTES = 32 * 2**20
 _MOST_WAITING = 64
 """Requests of one episode."""
-
-
-class _Function(BaseModel):
-    name: str
-    arguments: Json[Any] | dict[str, Any] | Literal[""] = ""
-
-
-class _Call(BaseModel):
-    id: str = ""
-    function: _Function
-
-
-class _Text(BaseModel):
-    type: Literal["text"]
-    text: str
-
-
-class _Message(BaseModel):
-    role: Literal["system", "developer", "user", "assistant", "tool"]
-    content: str | list[_Text] | None = None
-    reasoning_content: str | None = None
-    tool_calls: list[_Call] | None = None
-    tool_call_id: str = ""
-
-    def for_templates(self, names: dict[str, str]) -> Message:
-        """The message as chat templates take it. `names` has the tool's name for the ID of each call."""
-        content = "\n".join(part.text for part in self.content) if isinstance(self.content, list) else self.content
-        message: Message = {"role": "system" if self.role == "developer" else self.role, "content": content or ""}
-        if self.reasoning_content:
-            message["reasoning_content"] = self.reasoning_content
-        if self.tool_calls:
-            functions = [{"name": c.function.name, "arguments": c.function.arguments or {}} for c in self.tool_calls]
-            message["tool_calls"] = [
-                {"type": "function", "function": function, "id": call.id}
-                for call, function in zip(self.tool_calls, functions, strict=True)
-            ]
-        if self.role == "tool":
-            message |= {"name": names.get(self.tool_call_id, ""), "tool_call_id": self.tool_call_id}
-        return message
-
-
-class _Format(BaseModel):
-    type: Literal["text"]
-
-
-class ChatRequest(BaseModel):
-    """What counts of a request. The job decides the distribution, so `temperature`, `seed` and the like are ignored.
-
-    What would force the policy's hand, such as `tool_choice: required` or a JSON schema, is refused.
-    """
-
-    messages: Annotated[list[_Message], Field(min_length=1)]
-    tools: list[dict[str, Any]] | None = None
-    tool_choice: Literal["auto", "none"] | None = None
-    response_format: _Format | None = None
-    n: Literal[1] | None = None
-    max_tokens: Annotated[int, Field(ge=1)] | None = None
-    max_completion_tokens: Annotated[int, Field(ge=1)] | None = None
-    stop: list[str] = []
-    stream: bool | None = None
-    stream_options: dict[str, Any] | None = None
-
-    @field_validator("stop", mode="before")
-    @classmethod
-    def _as_list(cls, stop: Any) -> Any:
-        return [each for each in (stop if isinstance(stop, list) else [stop]) if each]
-
-    def conversation(self) -> list[Message]:
-        """The messages as chat templates take them."""
-        names = {call.id: call.function.name for message in self.messages for call in message.tool_calls or ()}
-        return [message.for_templates(names) for message in self.messages]
 
 
 class Refusal(NamedTuple):
@@ -199,7 +128,7 @@ def _answer(request: ChatRequest, turn: Turn) -> Response:
     ]
     message = turn.message | ({"tool_calls": calls} if calls else {})
     reason = "length" if turn.is_cut_off else "tool_calls" if calls else "stop"
-    head = {"id": f"chatcmpl-{secrets.token_hex(12)}", "created": int(time.time()), "model": MODEL}
+    head = {"id": f"{RESPONSE_ID}{secrets.token_hex(12)}", "created": int(time.time()), "model": MODEL}
     read, written = turn.num_read, turn.num_written
     usage = {"prompt_tokens": read, "completion_tokens": written, "total_tokens": read + written}
     if not request.stream:

@@ -2,16 +2,18 @@
 
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any, Protocol
+from typing import Protocol
 
 from gvm_api.spec import JobSpec
 from gvm_trainer.environments.base import Generate
 from gvm_trainer.environments.chat_format import ChatFormat, UnrenderableError
+from gvm_trainer.environments.events import WarnOnce
 from gvm_trainer.environments.recorder import Recorder
 from gvm_trainer.environments.repetition import Repeater
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.rewards.base import Ending, Reward, judged
 from gvm_trainer.rewards.response_text import ResponseText
+from gvm_trainer.rewards.snapshot import ObjectSnapshot
 from gvm_trainer.samples import Rollout
 from gvm_trainer.workers.forks import Forks
 from gvm_trainer.workers.text import CallError, line
@@ -24,7 +26,7 @@ FAULT = "environment: "
 class Entrance(Protocol):
     """Decides what the policy reads in each turn."""
 
-    async def play(self, worker: Worker, recorder: Recorder) -> tuple[float | None, dict[str, Any]]:
+    async def play(self, worker: Worker, recorder: Recorder) -> tuple[float | None, ObjectSnapshot | None]:
         """Play the episode to its end. Returns `reward` and `state` of its `Ending`.
 
         Raises:
@@ -53,6 +55,7 @@ class Episodes:
     entrance: Entrance
     text: ResponseText
     reward: Reward
+    warn: WarnOnce
     repeater: Repeater | None = None
     """Without it, an outage counts as a failure of the episode."""
 
@@ -61,6 +64,7 @@ class Episodes:
         play = partial(self._play, prompt, seed)
         played = await (play(generate) if self.repeater is None else self.repeater.play(play, generate))
         rollout, result = played.recorder.rollout(self.text), played.result
+        self.warn(played.recorder.events)
         if isinstance(result, Ending):
             return judged(rollout, await self.reward.score(prompt, rollout, result))
         is_timeout = isinstance(result, CallError) and result.is_timeout

@@ -2,7 +2,7 @@
 
 import asyncio
 import inspect
-import json
+import math
 import os
 import random
 import sys
@@ -12,29 +12,50 @@ from typing import Any, NamedTuple
 
 from gvm_api.outages import Transient, as_transient
 from gvm_api.spec.environment import EnvironmentSpec
+from gvm_trainer.environments.policy_errors import is_policy_error, unparsed_text
 from gvm_trainer.rewards.score import as_number
+from gvm_trainer.rewards.snapshot import ObjectSnapshot, snapshot_of
 from gvm_trainer.workers import imports
-from gvm_trainer.workers.credentials import redacted, secrets
 from gvm_trainer.workers.text import CallError, line, raised
 
 ROUTE_COLUMN = "environment"
 """Chooses the class of a row, if `environment.class` names a dictionary of them."""
 
+RESPONSE_ID = "chatcmpl-"
+"""Begins the ID of each of the endpoint's responses."""
+
 MOST_CHARACTERS_PER_TOKEN = 64
-_MOST_STATE_CHARACTERS = 2**20
+_MAX_CHARACTERS = 2**20
 
 
 class Description(NamedTuple):
     """What the learner needs to know before the first episode."""
 
-    tools: dict[str | None, list[dict[str, Any]]]
-    """JSON schemas by the name of the class in its dictionary, or under None."""
+    tools: list[tuple[str | None, list[dict[str, Any]]]]
+    """The name of each class in its dictionary, or None, with the JSON schemas of its tools."""
     has_reward: bool
     checksum: str
 
 
+class AgentResult(NamedTuple):
+    """How an agent ended."""
+
+    reward: float | None = None
+    failure: str = ""
+    """An exception for which the policy is to blame. With `unparsed`, only if it wrote that text."""
+    unparsed: str | None = None
+
+
+def max_result_characters(spec: EnvironmentSpec) -> int:
+    """How much of a result the learner gets. It is more than is kept, so that no key is cut before it is masked."""
+    return 2 * spec.max_tool_result_tokens * MOST_CHARACTERS_PER_TOKEN + 4096
+
+
 def prepare(spec: EnvironmentSpec) -> None:
     """Import the user's modules. Raises ValueError if that fails."""
+    # With any key, also that of an episode, openai-agents sends prompts and responses to OpenAI.
+    if spec.agent and (_sets_variables() or "OPENAI_AGENTS_DISABLE_TRACING" not in os.environ):
+        os.environ["OPENAI_AGENTS_DISABLE_TRACING"] = "1"
     _Imported.of(spec)
     if (openai := sys.modules.get("openai")) is not None:
         with suppress(Exception):  # it only saves each worker the imports that a first client makes
@@ -67,23 +88,23 @@ class Hosted:
     """One episode at a time. An object of the user's class is made once, and reset for each episode."""
 
     def __init__(self, spec: EnvironmentSpec) -> None:
-        self._spec, self._imported, self._secrets = spec, _Imported.of(spec), secrets()
+        self._spec, self._imported = spec, _Imported.of(spec)
         self._objects: dict[Callable[[], Any], Any] = {}
         self._current: Any = None
         self._tools: dict[str, Callable[..., Any]] = {}
         self._runner = asyncio.Runner()  # one loop, because objects keep connections that belong to it
-        self._sets_variables = not {"OPENAI_BASE_URL", "OPENAI_API_KEY"} & os.environ.keys()
+        self._sets_variables = _sets_variables()
 
     def describe(self) -> Description:
         """Check the user's code. This loads transformers, so the process should not be used afterwards."""
-        spec, tools = self._spec, {}
+        spec, tools = self._spec, []
         checksum = "-".join(imports.checksum(path) for path in (*spec.tools, spec.class_, spec.agent) if path)
         if self._imported.agent is not None:
             self._run_method()
-            return Description({}, has_reward=False, checksum=checksum)
+            return Description([], has_reward=False, checksum=checksum)
         for route in self._imported.factories or [None]:
             self._choose(route)
-            tools[route] = [_schema(name, tool) for name, tool in self._tools.items()]
+            tools.append((route, [_schema(name, tool) for name, tool in self._tools.items()]))
         return Description(tools, any(hasattr(each, "get_reward") for each in self._objects.values()), checksum)
 
     def reset(self, route: str | None, row: dict[str, Any], seed: int) -> str:
@@ -95,7 +116,7 @@ class Hosted:
         found = self._finished(self._current.reset(**_accepted(self._current.reset, row)))
         if found is not None and (text := _as_text(found)) is None:
             raise CallError(f"returned {found!r} ({type(found).__name__}); return text or None")
-        return "" if found is None else self._safe(text or "", _MOST_STATE_CHARACTERS)
+        return "" if found is None else (text or "")[:_MAX_CHARACTERS]
 
     def call(self, name: str, arguments: Any) -> tuple[str, str, bool, Transient | None]:
         """A tool's result as TRL writes it, what it raised, whether it ran, and whether its failure may pass.
@@ -113,23 +134,31 @@ class Hosted:
             has_begun = error.__traceback__ is not None and error.__traceback__.tb_next is not None
             text, fault = str({"error": str(error)}), raised(error) if has_begun else ""
             transient = as_transient(error)
-        text = self._safe(text, self._spec.max_tool_result_tokens * MOST_CHARACTERS_PER_TOKEN + 1)
-        return text, fault, has_begun, transient
+        return text[: max_result_characters(self._spec)], fault, has_begun, transient
 
-    def finish(self, wants_reward: bool, wants_state: bool) -> tuple[float | None, dict[str, Any]]:
-        """The result of `get_reward` if there is one, and the attributes of the object that are plain data."""
+    def finish(self, wants_reward: bool, wants_state: bool) -> tuple[float | None, ObjectSnapshot | None]:
+        """The result of `get_reward` if there is one, and the object."""
         has_reward = wants_reward and hasattr(self._current, "get_reward")
         reward = self._finished(self._current.get_reward()) if has_reward else None
-        return None if reward is None else as_number(reward), _state(self._current) if wants_state else {}
+        return None if reward is None else as_number(reward), snapshot_of(self._current) if wants_state else None
 
-    def run(self, data: dict[str, Any], url: str, key: str, seed: int) -> float | None:
-        """Let the agent play an episode. Returns its reward, if it gives one."""
+    def run(self, data: dict[str, Any], url: str, key: str, seed: int) -> AgentResult:
+        """Let the agent play an episode. An exception that does not point to the policy is raised."""
         if self._sets_variables:
             os.environ.update(OPENAI_BASE_URL=url, OPENAI_API_KEY=key)
         run = self._run_method()
         _seed_generators(seed)
-        reward = self._finished(run(data, **_accepted(run, {"base_url": url, "api_key": key, "http_client": None})))
-        return None if reward is None else as_number(reward)
+        try:
+            reward = self._finished(run(data, **_accepted(run, {"base_url": url, "api_key": key, "http_client": None})))
+        except Exception as error:
+            if is_policy_error(error):
+                return AgentResult(failure=raised(error))
+            if (text := unparsed_text(error)) is not None and as_transient(error) is None:
+                return AgentResult(failure=raised(error), unparsed=text[:_MAX_CHARACTERS])
+            raise
+        if isinstance(reward, dict) and reward and all(str(name).startswith(RESPONSE_ID) for name in reward):
+            return AgentResult(math.fsum(map(as_number, reward.values())))  # AReaL's rewards by turn
+        return AgentResult(None if reward is None else as_number(reward))
 
     def _run_method(self) -> Callable[..., Any]:
         agent = self._imported.agent
@@ -165,9 +194,10 @@ class Hosted:
 
         return self._runner.run(awaited()) if inspect.isawaitable(result) else result
 
-    def _safe(self, text: str, length: int) -> str:
-        """The beginning of a text, without keys and without what UTF-8 cannot hold."""
-        return redacted(text[: 2 * length + 4096], self._secrets)[:length].encode(errors="replace").decode()
+
+def _sets_variables() -> bool:
+    """Whether the variables of OpenAI's client are free to name the episode's endpoint."""
+    return not {"OPENAI_BASE_URL", "OPENAI_API_KEY"} & os.environ.keys()
 
 
 def _factories(path: str) -> Mapping[str | None, Callable[[], Any]]:
@@ -207,18 +237,6 @@ def _as_text(value: Any) -> str | None:
     if isinstance(value, list) and value and all(isinstance(p, dict) and p.get("type") == "text" for p in value):
         return "\n".join(str(part.get("text", "")) for part in value)
     return value if isinstance(value, str) else None
-
-
-def _state(environment: Any) -> dict[str, Any]:
-    """Attributes and properties as JSON has them. Those that it cannot hold, or that are very large, are left out."""
-    properties = [name for name, _ in inspect.getmembers(type(environment), lambda each: isinstance(each, property))]
-    state = {}
-    for name in [*getattr(environment, "__dict__", ()), *properties]:
-        with suppress(Exception):  # a reward that needs it says that it is missing
-            text = json.dumps(getattr(environment, name), default=lambda number: number.item())
-            if len(text) <= _MOST_STATE_CHARACTERS:
-                state[name] = json.loads(text)
-    return state
 
 
 def _seed_generators(seed: int) -> None:

@@ -5,8 +5,9 @@ new part of the episode. All parts together are one rollout.
 """
 
 import hashlib
+import json
 from bisect import bisect_left
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
@@ -15,7 +16,10 @@ import numpy as np
 from gvm_api.spec import JobSpec
 from gvm_trainer.environments.base import Generate
 from gvm_trainer.environments.chat_format import ChatFormat, Message, Rendered, Tools, UnrenderableError
+from gvm_trainer.environments.events import Events
 from gvm_trainer.environments.hosted import MOST_CHARACTERS_PER_TOKEN
+from gvm_trainer.environments.tool_calls import fits_a_tool, looks_like_call
+from gvm_trainer.environments.tool_results import ResultFilter
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rollouts.messages import Completion
@@ -37,13 +41,17 @@ class _Part:
     """A conversation that only grew. The three lists have one entry per token."""
 
     tools: Tools
+    variables: Mapping[str, Any]
     messages: list[Message] = field(default_factory=list)
     token_ids: list[int] = field(default_factory=list)
     logprobs: list[float] = field(default_factory=list)
     loss_mask: list[bool] = field(default_factory=list)
 
-    def is_continued_by(self, messages: Sequence[Message], tools: Tools) -> bool:
-        is_longer = len(messages) > len(self.messages) and list(tools) == list(self.tools)
+    def is_continued_by(self, messages: Sequence[Message], tools: Tools, variables: Mapping[str, Any]) -> bool:
+        is_longer = len(messages) > len(self.messages) and (list(tools), variables) == (
+            list(self.tools),
+            self.variables,
+        )
         return is_longer and all(a is b or _gist(a) == _gist(b) for a, b in zip(self.messages, messages, strict=False))
 
     def append(self, context: Sequence[int], completion: Completion) -> None:
@@ -62,7 +70,8 @@ class Recorder:
     def __init__(self, spec: JobSpec, chat: ChatFormat, prompt: Prompt, generate: Generate, seed: int) -> None:
         assert spec.environment is not None
         self.prompt, self.seed = prompt, seed
-        self._chat, self._generate = chat, generate
+        self.chat, self._generate, self._filter = chat, generate, ResultFilter(spec, chat, prompt)
+        self._max_result_characters = spec.environment.max_tool_result_tokens * MOST_CHARACTERS_PER_TOKEN
         self._max_turns, self._max_prompt_tokens = spec.environment.max_turns, spec.dataset.max_prompt_tokens
         self._parts: list[_Part] = []
         self._room = generate.max_tokens
@@ -75,6 +84,10 @@ class Recorder:
         self.num_turns = 0
         self.has_hit_limit = False
         """Whether a turn was refused."""
+        self.last_mistake = ""
+        """What was wrong with the last turn, as in "the policy …"."""
+        self.last_text = ""
+        self.events = Events()
         self.tool_seconds = 0.0
         self.tool_errors: list[str] = []
         self.calls: dict[str, CallError | None] = {}
@@ -102,7 +115,9 @@ class Recorder:
         *,
         max_tokens: int | None = None,
         stop: Sequence[str] = (),
-        reads_calls: bool = True,
+        keeps_stop: bool = False,
+        max_calls: int | None = None,
+        variables: Mapping[str, Any] | None = None,
     ) -> Turn | None:
         """The policy's answer to a conversation. None if the episode has reached one of its limits.
 
@@ -111,18 +126,21 @@ class Recorder:
             tools: what the policy may call.
             max_tokens: limit of this turn.
             stop: the turn ends before the first of these texts.
-            reads_calls: False leaves calls of tools in the text.
+            keeps_stop: it ends after that text instead.
+            max_calls: further calls of tools are dropped. 0 leaves all in the text.
+            variables: for the chat template, in addition to the row's.
 
         Raises:
             UnrenderableError: the chat template rejects the messages, or the opening ones leave no room for a turn.
         """
         if not self.may_go_on():
             return None
-        size = sum(len(each["content"]) for each in messages if each["role"] != "tool")
-        if size > MOST_CHARACTERS_PER_TOKEN * (self._max_prompt_tokens + self._generate.max_tokens):
-            self._no_room(f"{size} characters")  # encoding them would hold up all other episodes
+        size = self._num_characters(messages, tools, variables, stop)
+        if size > (limit := MOST_CHARACTERS_PER_TOKEN * (self._max_prompt_tokens + self._generate.max_tokens)):
+            # Encoding them would hold up all other episodes.
+            self._no_room(f"{size} characters with the descriptions of the tools (at most {limit} are tokenised)")
             return None
-        part, context, new = self._context(messages, tools)
+        part, context, new = self._context(messages, tools, {**self.prompt.variables, **(variables or {})})
         free = 0 if self._parts else min(len(context.token_ids), self._max_prompt_tokens)
         room = self._room + free - len(context.token_ids)
         if room < 1:
@@ -132,18 +150,22 @@ class Recorder:
         drawn = await self._generate(read, _turn_seed(self.seed, self.num_turns), min(room, max_tokens or room))
         completion = self._until(stop, drawn)
         ends_in_text = completion is not drawn or drawn.finish_reason != "stop"
-        message = self._message(completion, context, tools if reads_calls else (), stop)
+        message = self._message(completion, context, () if max_calls == 0 else tools, max_calls)
+        for each in stop:
+            head, found, _ = message["content"].partition(each)
+            message["content"] = head + found if keeps_stop else head
 
         if self._parts:
             self.messages += new
             self._num_tool_tokens += len(context.token_ids) if part.messages else 0
-            self._said.append(self._chat.decode(context.token_ids, is_plain=True) if part.messages else "\n")
+            self._said.append(self.chat.decode(context.token_ids, is_plain=True) if part.messages else "\n")
         if not part.messages:
             self._parts.append(part)
         part.append(context.token_ids, completion)
         part.messages = [*(messages[:-1] if messages[-1]["role"] == "assistant" else messages), message]
         self.messages.append(message)
-        self._said.append(self._chat.decode(completion.token_ids.tolist(), is_plain=True))
+        self.last_text = self.chat.decode(completion.token_ids.tolist(), is_plain=True)
+        self._said.append(self.last_text)
         self._room, self._last = room - len(completion.token_ids), (context, completion, ends_in_text)
         self.num_turns += 1
         return Turn(message, completion.finish_reason != "stop", len(read), len(completion.token_ids))
@@ -178,6 +200,7 @@ class Recorder:
                 tool_error=next(iter(self.tool_errors), ""),
                 num_tool_tokens=self._num_tool_tokens,
                 tool_seconds=self.tool_seconds,
+                events=dict(self.events.counts),
             ),
         )
 
@@ -188,25 +211,32 @@ class Recorder:
             )
         self.has_hit_limit = True
 
-    def _context(self, messages: Sequence[Message], tools: Tools) -> tuple[_Part, Rendered, list[Message]]:
+    def _num_characters(self, messages: Sequence[Message], *others: Any) -> int:
+        """All text that would be tokenised. A tool's result counts as far as it may be kept."""
+        results = [min(len(m["content"]), self._max_result_characters) for m in messages if m["role"] == "tool"]
+        rest = [each | {"content": ""} if each["role"] == "tool" else each for each in messages]
+        return sum(results) + len(json.dumps([rest, others], ensure_ascii=False, default=str))
+
+    def _context(
+        self, messages: Sequence[Message], tools: Tools, variables: Mapping[str, Any]
+    ) -> tuple[_Part, Rendered, list[Message]]:
         """The part that the conversation continues or a new one, what is added to it, and the messages that are new."""
-        chat, variables = self._chat, self.prompt.variables
-        continued = [part for part in self._parts if part.is_continued_by(messages, tools)]
-        if continued:
-            part = max(reversed(continued), key=lambda each: len(each.messages))
-            new = [chat.shortened(each) for each in messages[len(part.messages) :]]
-            if context := chat.continuation(part.messages[-1], part.token_ids[-1], new, variables):
-                return part, context, new
-        short = [chat.shortened(each) for each in messages]
-        last_turn = max((at for at, each in enumerate(short) if each["role"] == "assistant"), default=-1)
-        return _Part(tools), chat.opening(short, tools, variables), short[last_turn + 1 :]
+        continued = [part for part in self._parts if part.is_continued_by(messages, tools, variables)]
+        part = max(reversed(continued), key=lambda each: len(each.messages), default=None)
+        last_turn = max((at for at, each in enumerate(messages) if each["role"] == "assistant"), default=-1)
+        num_known = len(part.messages) if part else last_turn + 1 if self._parts else 0
+        new = [self._filter.apply(each, self.events) for each in messages[num_known:]]
+        if part and (context := self.chat.continuation(part.messages[-1], part.token_ids[-1], new, variables)):
+            return part, context, new
+        whole = [*(self._filter.apply(each, Events()) for each in messages[:num_known]), *new]  # those were counted
+        return _Part(tools, variables), self.chat.opening(whole, tools, variables), whole[last_turn + 1 :]
 
     def _until(self, stop: Sequence[str], drawn: Completion) -> Completion:
         """The tokens up to the one that completes a stop text, as if the server had stopped there."""
         ids = drawn.token_ids.tolist()
 
         def has_stopped(length: int) -> bool:
-            text = self._chat.decode(ids[:length])
+            text = self.chat.decode(ids[:length])
             return any(each in text for each in stop)
 
         if not stop or not has_stopped(len(ids)):
@@ -214,12 +244,22 @@ class Recorder:
         end = bisect_left(range(len(ids)), True, key=has_stopped)
         return replace(drawn, token_ids=drawn.token_ids[:end], logprobs=drawn.logprobs[:end], finish_reason="stop")
 
-    def _message(self, completion: Completion, context: Rendered, tools: Tools, stop: Sequence[str]) -> Message:
-        message = self._chat.read(completion.token_ids.tolist(), after=context.text, tools=tools)
-        for each in stop:
-            message["content"] = message["content"].partition(each)[0]
+    def _message(self, completion: Completion, context: Rendered, tools: Tools, max_calls: int | None) -> Message:
+        message = self.chat.read(completion.token_ids.tolist(), after=context.text, tools=tools)
+        calls, self.last_mistake = message.pop("tool_calls", [])[:max_calls], ""
         if completion.finish_reason != "stop":  # the parser would complete a call that was cut
-            message.pop("tool_calls", None)
+            self.last_mistake = "was cut off"
+        elif calls:
+            message["tool_calls"] = calls
+            if not all(fits_a_tool(call["function"], tools) for call in calls):
+                self.last_mistake = "made a call that fits no tool"
+        elif tools and looks_like_call(message["content"], tools):
+            self.last_mistake = "made a call that cannot be read"
+            self.events.add(
+                "call_unread",
+                "a turn looks like a call of a tool, but cannot be read and counts as text; if it is well-formed, set "
+                f"model.responseTemplate: {message['content'][-150:]!r}",
+            )
         for call in message.get("tool_calls", ()):
             self._num_calls += 1
             call["id"] = f"call{self._num_calls:05d}"  # Mistral's templates want nine letters and digits

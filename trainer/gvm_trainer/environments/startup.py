@@ -31,9 +31,8 @@ async def start_workers(stack: AsyncExitStack, spec: JobSpec) -> tuple[Forks, ho
     name = own.agent or own.class_ or ", ".join(own.tools)
     try:
         async with workers.lent(once=True) as worker:
-            about: hosted.Description = await worker.call(
-                "describe", seconds=own.step_timeout_seconds + _IMPORT_SECONDS
-            )
+            seconds = own.step_timeout_seconds + _IMPORT_SECONDS
+            about = hosted.Description(*await worker.call("describe", seconds=seconds))
     except CallError as error:
         raise ValueError(f"spec.environment.{field}: {name} {error}") from error
     types = {part.type for part in spec.reward.resolved_parts}

@@ -11,12 +11,13 @@ from gvm_trainer.environments.episodes import named
 from gvm_trainer.environments.hosted import ROUTE_COLUMN
 from gvm_trainer.environments.recorder import Recorder
 from gvm_trainer.prompts.prefill import without_prefill
-from gvm_trainer.workers.text import CallError
+from gvm_trainer.rewards.snapshot import ObjectSnapshot
+from gvm_trainer.workers.text import CallError, line
 from gvm_trainer.workers.worker import Worker
 
 
 class ToolLoop:
-    """The `Entrance` for `environment.tools` and `environment.class`. `tools` is that of `hosted.Description`."""
+    """The `Entrance` for `environment.tools` and `environment.class`. `tools` are those of `hosted.Description`."""
 
     def __init__(self, spec: JobSpec, tools: Mapping[str | None, Tools]) -> None:
         assert spec.environment is not None
@@ -24,7 +25,7 @@ class ToolLoop:
         types = {part.type for part in spec.reward.resolved_parts}
         self._wanted = ("environment" in types, "python" in types)
 
-    async def play(self, worker: Worker, recorder: Recorder) -> tuple[float | None, dict[str, Any]]:
+    async def play(self, worker: Worker, recorder: Recorder) -> tuple[float | None, ObjectSnapshot | None]:
         """See `Entrance.play`."""
 
         async def step(name: str, *arguments: Any) -> Any:
@@ -52,6 +53,7 @@ class ToolLoop:
             for call in turn.message["tool_calls"]:
                 name = call["function"]["name"]
                 result, fault, has_begun, transient = await step(name, "call", name, call["function"]["arguments"])
+                fault = fault and line(fault)  # masks the learner's keys
                 messages.append({"role": "tool", "content": result, "name": name, "tool_call_id": call["id"]})
                 if has_begun:
                     error = CallError(fault, transient=transient and Transient(*transient)) if fault else None
@@ -59,7 +61,7 @@ class ToolLoop:
                 if fault:
                     recorder.tool_errors.append(f"{self._full_name(name)} {fault}")
         if self._spec.class_ is None or not any(self._wanted):
-            return None, {}
+            return None, None
         reward, state = await step("get_reward", "finish", *self._wanted)
         return reward, state
 

@@ -4,6 +4,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from gvm_trainer.rewards.snapshot import ObjectSnapshot
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Ending:
@@ -15,8 +17,8 @@ class Ending:
     """All turns as text."""
     reward: float | None
     """From the environment's `get_reward`, or what the agent returned."""
-    state: dict[str, Any]
-    """The environment's plain attributes."""
+    state: ObjectSnapshot | None
+    """The object of `environment.class`, if a function may ask for it."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

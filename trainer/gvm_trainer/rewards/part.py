@@ -58,7 +58,7 @@ class Part:
         if self._pool is None or self.spec.is_built_in:
             return About(needs_answer=self.spec.is_built_in)
         try:
-            about: About = await self._pool.about()
+            about = About(*await self._pool.about())
         except (LostError, OSError) as error:
             raise ValueError(
                 f"{self._field}.function: {self.label} cannot be imported ({error}); correct it"
@@ -76,7 +76,7 @@ class Part:
                 return as_score(context.ending.reward)
             shown = NO_CONTEXT if self.spec.is_built_in else context
             call = partial(self._pool.call, completion, answer, shown, seconds=self._seconds)
-            score: Score = await self._service.call(call, retries=self._retries)
+            score = Score(*await self._service.call(call, retries=self._retries))
         except CallError as error:
             return error
         for name in score.metrics:

@@ -15,6 +15,7 @@ from gvm_trainer.rewards.chat_probe import ProbeText
 from gvm_trainer.rewards.context import NO_CONTEXT, Context
 from gvm_trainer.rewards.score import Score, as_metrics, as_score
 from gvm_trainer.rewards.signature import Parameters, is_async
+from gvm_trainer.rewards.snapshot import Restored
 from gvm_trainer.workers import imports
 from gvm_trainer.workers.text import CallError, raised
 
@@ -181,7 +182,7 @@ def _for_trl(text: str, prompt: Any, context: Context, metrics: dict[str, Any]) 
         "trainer_state": SimpleNamespace(global_step=context.policy_version, max_steps=context.max_iterations),
         "log_metric": lambda name, value: metrics.update({name: value}),
         "log_extra": lambda column, values: metrics.update(zip([column], values, strict=False)),
-        **({"environments": [SimpleNamespace(**ending.state)]} if ending else {}),
+        **({"environments": [Restored(ending.state) if ending.state else SimpleNamespace()]} if ending else {}),
     }
 
 

@@ -19,7 +19,7 @@ _MOST_BYTES = 4 * 2**20
 """Of one attribute."""
 
 
-class Snapshot(TypedDict):
+class ObjectSnapshot(TypedDict):
     """An object at the end of its episode, as JSON."""
 
     type: str
@@ -31,10 +31,10 @@ class Snapshot(TypedDict):
     methods: list[str]
 
 
-def snapshot_of(environment: object) -> Snapshot:
+def snapshot_of(environment: object) -> ObjectSnapshot:
     """Properties are evaluated now, because they may need connections that only this process has."""
     kind = type(environment)
-    snapshot = Snapshot(type=f"{kind.__module__}:{kind.__qualname__}", values={}, failures={}, methods=[])
+    snapshot = ObjectSnapshot(type=f"{kind.__module__}:{kind.__qualname__}", values={}, failures={}, methods=[])
     own = getattr(environment, "__dict__", {})
     for name in dict.fromkeys([*own, *(name for name in dir(kind) if not name.startswith("__"))]):
         if name not in own and inspect.isroutine(getattr(kind, name, None)) and not _is_cached(kind, name):
@@ -60,7 +60,7 @@ class Restored:
 
     __slots__ = ("_loaded_values", "_snapshot_data")
 
-    def __init__(self, snapshot: Snapshot) -> None:
+    def __init__(self, snapshot: ObjectSnapshot) -> None:
         object.__setattr__(self, "_snapshot_data", snapshot)
         object.__setattr__(self, "_loaded_values", {})
 

@@ -1,10 +1,11 @@
 """The code that runs inside a worker process: it loads a handler, and answers calls until the connection ends.
 
-Exceptions become text here, because a user's exception class may not be picklable.
+Replies are JSON, because unpickling them would run what users' code has put there, with the parent's keys.
 """
 
 import asyncio
 import inspect
+import json
 import os
 import pickle
 import signal
@@ -103,9 +104,9 @@ class _Connection:
         if os.getpid() != self._process:
             os._exit(0)  # a copy that the function forked would go on as a second worker
         try:
-            data = pickle.dumps(reply)
+            data = json.dumps(reply).encode()
         except Exception as error:  # noqa: BLE001 - a user's object may raise anything
-            data = pickle.dumps(_failed(reply.number, error))
+            data = json.dumps(_failed(reply.number, error)).encode()
         self._socket.sendall(len(data).to_bytes(SIZE_BYTES) + data)
 
 

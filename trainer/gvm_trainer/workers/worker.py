@@ -3,6 +3,7 @@
 import asyncio
 import io
 import itertools
+import json
 import pickle
 import resource
 import socket
@@ -28,6 +29,7 @@ _START = "import sys; sys.path[:] = sys.argv[2:]; from gvm_trainer.workers.serve
 _LOADING_SECONDS = 900.0
 _GRACE_SECONDS = 1.0
 """For an async handler to report a timeout by itself, which costs no other call."""
+_MAX_REPLY_BYTES = 256 * 2**20
 _OUTPUT_BYTES = 2**20
 """What a process may print per minute."""
 
@@ -102,7 +104,7 @@ class Worker:
         return about
 
     async def call(self, *arguments: Any, seconds: float) -> Any:
-        """What the handler returns for these arguments. Raises CallError if it returns nothing in time."""
+        """The handler's result for these arguments, as JSON has it. Raises CallError if there is none in time."""
         number = next(self._numbers)
         reply = await self._request(number, (number, arguments, seconds), seconds)
         if reply.failure:
@@ -141,15 +143,22 @@ class Worker:
             raise
 
     async def _read(self, reader: asyncio.StreamReader) -> None:
-        with suppress(asyncio.IncompleteReadError, ConnectionError):
+        try:
             while True:
                 size = int.from_bytes(await reader.readexactly(SIZE_BYTES))
-                reply: Reply = pickle.loads(await reader.readexactly(size))
+                if size > _MAX_REPLY_BYTES:
+                    raise ValueError(size)
+                reply = Reply(*json.loads(await reader.readexactly(size)))
                 self._last_reply = time.monotonic()
                 self._is_stuck |= reply.is_stuck
                 if not (waiting := self._calls.pop(reply.number).reply).done():
-                    waiting.set_result(reply)
-        self._is_stuck = True  # `_watch` finds out why
+                    waiting.set_result(
+                        reply._replace(failure=reply.failure and redacted(str(reply.failure), secrets()))
+                    )
+        except (asyncio.IncompleteReadError, ConnectionError):
+            self._is_stuck = True  # `_watch` finds out why
+        except (ValueError, TypeError, KeyError, RecursionError):
+            self._end(f"sent a reply that is malformed, or has more than {_MAX_REPLY_BYTES // 2**20} MiB")
 
     async def _watch(self) -> None:
         while True:

@@ -2,9 +2,11 @@
 
 import asyncio
 import os
+import pickle
 from collections.abc import Iterator
 from contextlib import AsyncExitStack, contextmanager
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 import psutil
@@ -18,6 +20,7 @@ from gvm_trainer.environments.choice import open_environment
 from gvm_trainer.environments.startup import start_workers
 from gvm_trainer.rewards.base import Ending
 from gvm_trainer.rewards.response_text import ResponseText
+from gvm_trainer.rewards.snapshot import Restored
 from gvm_trainer.rewards.verifier import Verdict
 from gvm_trainer.rollouts.servers import RolloutError
 from gvm_trainer.samples import Prompt, Rollout
@@ -39,7 +42,9 @@ class Player:
     def __init__(self, runner: asyncio.Runner, stack: AsyncExitStack, environment: dict[str, Any]) -> None:
         self.runner, self.tokenizer, spec = runner, tokenizer_with(), spec_with(LIMITS | environment, reward=REWARD)
         text = ResponseText(self.tokenizer, spec.reward)
-        self.environment = runner.run(open_environment(stack, spec, self.tokenizer, text, self)).environment
+        self.warnings: list[str] = []
+        opened = open_environment(stack, spec, self.tokenizer, text, self, warn=self.warnings.append)
+        self.environment = runner.run(opened).environment
 
     async def score(self, prompt: Prompt, rollout: Rollout, ending: Ending | None = None) -> Verdict:
         assert ending is not None
@@ -117,8 +122,9 @@ def test_reset_gets_the_row_and_adds_to_the_prompt_and_the_reward_sees_the_objec
     rollout = tools.play(call("add", step=2), "Done.", start=5, on_reset="' Count.'")
     assert "Go. Count.<|im_end|>" in tools.policy.read(0)
     assert rollout.outcome == "accepted"
-    assert (tools.ending.state["count"], tools.ending.state["doubled"]) == (7, 14)
-    assert tools.ending.state["num_resets"] > 1
+    counter = Restored(tools.ending.state)
+    assert (counter.count, counter.doubled) == (7, 14)
+    assert counter.num_resets > 1
 
 
 @pytest.mark.parametrize(
@@ -197,6 +203,35 @@ def test_a_tool_lacks_the_job_s_token_and_its_own_key_is_not_recorded(tools: Pla
     assert "own-key" not in tools.play(call("python", code="int(os.environ['SEARCH_API_KEY'])")).episode.tool_error
 
 
+def test_the_learner_masks_keys_that_a_tool_finds_elsewhere(tools: Player, tmp_path: Path) -> None:
+    (tmp_path / "token").write_text("hf_of_the_user")
+    read = f"open({str(tmp_path / 'token')!r}).read()"
+    assert tools.result_of(read) == "***"
+    assert tools.play(call("python", code=f"int({read})"), "Done.").episode.tool_error.endswith("'***'")
+    assert tools.play(on_reset=f"int({read})").message.endswith("'***'")
+
+
+@pytest.mark.parametrize(
+    ("turn", "event", "words"),
+    [
+        (call("python", code="'x' * 600"), "result_cut", "raise environment.maxToolResultTokens"),
+        (call("python", code="os.environ['SEARCH_API_KEY']"), "result_masked", "the value of SEARCH_API_KEY"),
+        ('<tool_call>\n{"name": "add", "arguments": {step: 1}}\n</tool_call>', "call_unread", "looks like a call"),
+    ],
+)
+def test_a_change_is_counted_each_time_and_warned_of_once(tools: Player, turn: str, event: str, words: str) -> None:
+    assert [tools.play(turn, "Done.").episode.events for _ in range(2)] == [{event: 1}] * 2
+    assert sum(words in each for each in tools.warnings) == 1
+    assert tools.play(*COUNTING).episode.events == {}
+
+
+def test_a_reply_that_is_a_pickle_is_not_loaded(tools: Player) -> None:
+    data = pickle.dumps((1, "text"))
+    connection = "next(each for each in __import__('gc').get_objects() if type(each).__name__ == '_Connection')"
+    code = f"{connection}._socket.sendall({len(data).to_bytes(8) + data!r})"
+    assert "sent a reply that is malformed" in tools.play(call("python", code=code)).message
+
+
 def test_episodes_go_on_after_the_process_that_is_copied_was_killed(tools: Player) -> None:
     original = int(tools.result_of("os.getppid()"))
     assert original != os.getpid()
@@ -270,6 +305,50 @@ def test_an_agent_that_fails_costs_only_its_own_episode(agent: Player) -> None:
 )
 def test_a_request_that_cannot_be_served_says_why(agent: Player, row: dict[str, Any], words: str) -> None:
     assert words in agent.play(**{"does": "request"} | row).message
+
+
+@pytest.mark.parametrize(
+    ("turn", "options", "code"),
+    [
+        ("<a>7</a> more", {"stop": "</a>"}, "said.content == '<a>7'"),
+        ("7</a> b", {"stop": "</a>", "extra_body": {"include_stop_str_in_output": True}}, "said.content == '7</a>'"),
+        (COUNTING[0], {"tools": TOOLS, "parallel_tool_calls": False}, "len(said.tool_calls) == 1"),
+        ("7", {}, "{reply.id: 1.0}"),
+        ("7", {}, "os.environ['OPENAI_AGENTS_DISABLE_TRACING'] == '1'"),
+    ],
+)
+def test_a_requests_fields_are_used(agent: Player, turn: str, options: dict[str, Any], code: str) -> None:
+    rollout = agent.play(turn, does="inspect", options=options, code=code)
+    assert (rollout.message, rollout.reward) == ("", 1)
+
+
+def test_other_fields_are_named_once(agent: Player) -> None:
+    extra = {"structured_outputs": {"choice": ["yes"]}, "chat_template_kwargs": {"tokenize": True}, "min_p": None}
+    agent.warnings.clear()
+    for _ in range(2):
+        assert agent.play(does="inspect", options={"extra_body": extra}, code="1").reward == 1
+    (warning,) = agent.warnings
+    assert warning.endswith("ignored: chat_template_kwargs.tokenize, structured_outputs")
+
+
+@pytest.mark.parametrize(
+    ("turn", "options", "code"),
+    [
+        ('{"answer": 7}', {"max_tokens": 5}, "int(said.content)"),
+        (call("times"), {"tools": TOOLS}, "{}[said.tool_calls[0].function.name]"),
+        (call("add", by=1), {"tools": TOOLS}, "json.loads(said.tool_calls[0].function.arguments)['step']"),
+        ("<tool_call>add", {"tools": TOOLS}, "said.tool_calls[0]"),
+        ("It is 7.", {}, "json.loads(said.content)"),
+    ],
+)
+def test_an_episode_that_the_policy_spoils_gets_0(agent: Player, turn: str, options: Any, code: str) -> None:
+    rollout = agent.play(turn, does="inspect", options=options, code=code)
+    assert (rollout.reward, rollout.outcome, rollout.episode.events["episode_spoiled"]) == (0, "rejected", 1)
+
+
+@pytest.mark.parametrize("text", ["", "<html>"])
+def test_json_that_the_policy_did_not_write_is_the_agents_fault(agent: Player, text: str) -> None:
+    assert "raised JSONDecodeError" in agent.play("7", does="inspect", code=f"json.loads({text!r})").message
 
 
 def test_a_key_ends_with_its_episode(agent: Player) -> None:

@@ -222,6 +222,28 @@ def test_opening_messages_without_room_for_a_response_name_the_limit(length: int
 
 
 @pytest.mark.parametrize(
+    ("messages", "options"),
+    [
+        ([GO], {"tools": [{"type": "function", "function": {"name": "f", "description": "x " * 10**6}}]}),
+        ([GO, {"role": "assistant", "content": "", "reasoning_content": "x " * 10**6}, GO], {}),
+        ([GO, *[result("x " * 10**4)] * 100], {}),
+        ([GO], {"variables": {"documents": "x " * 10**6}}),
+    ],
+    ids=["tools", "thoughts", "results", "variables"],
+)
+def test_a_large_request_is_refused_by_its_characters(messages: Any, options: Any) -> None:
+    with pytest.raises(UnrenderableError, match=r"characters .*at most 390144 are tokenised"):
+        Episode("Done.").turn(*messages, **options)
+
+
+def test_a_request_sets_variables_of_the_chat_template() -> None:
+    episode = Episode("Done.", tokenizer=tokenizer_with("qwen3"))
+    assert episode.recorder.chat.takes_variable("enable_thinking")
+    episode.turn(GO, variables={"enable_thinking": False})
+    assert episode.policy.read().endswith("<think>\n\n</think>\n\n")
+
+
+@pytest.mark.parametrize(
     ("template", "model", "words"),
     [
         ("", {}, "spec.environment: episodes are chats"),

@@ -4,6 +4,7 @@ import asyncio
 import json
 import sys
 from fractions import Fraction
+from types import SimpleNamespace
 
 import pytest
 from tests.support.judging import part_of
@@ -125,7 +126,7 @@ def test_a_function_for_trl_gets_lists_of_one():
 
 def test_a_function_for_trl_gets_an_episodes_messages_and_environment():
     messages = [{"role": "assistant", "content": ""}, {"role": "tool", "content": "4"}]
-    ending = Ending(messages=messages, transcript="4", reward=None, state={"calls": 1})
+    ending = Ending(messages=messages, transcript="4", reward=None, state=snapshot_of(SimpleNamespace(calls=1)))
     scored("everything", "", Context(question=CHAT.question, ending=ending))
     (seen,) = sys.modules["brought"].seen
     assert (seen["prompts"], seen["completions"], seen["environments"][0].calls) == ([CHAT.question], [messages], 1)

@@ -1,0 +1,42 @@
+"""The two changes to what users' code tells the policy: keys are masked, and long results are cut."""
+
+from gvm_api.spec import JobSpec
+from gvm_trainer.environments.chat_format import ChatFormat, Message
+from gvm_trainer.environments.events import Events
+from gvm_trainer.environments.hosted import max_result_characters
+from gvm_trainer.prompt import Prompt
+from gvm_trainer.workers.credentials import redacted, secrets
+
+
+class ResultFilter:
+    """Runs in the learner, which also knows the keys that workers do not get but might find in a file."""
+
+    def __init__(self, spec: JobSpec, chat: ChatFormat, prompt: Prompt) -> None:
+        assert spec.environment is not None
+        self._spec, self._chat = spec.environment, chat
+        known = secrets(spec.reward.header_variables)
+        self._secrets = {value: name for value, name in known.items() if value not in prompt.text}
+
+    def apply(self, message: Message, events: Events) -> Message:
+        """The message as the policy reads it and the run records it."""
+        if message["role"] == "assistant":
+            return message
+        is_result = message["role"] == "tool"
+        text = message["content"][: max_result_characters(self._spec) if is_result else None]
+        # In an agent's instructions, a plain word is not taken for a key.
+        found = [value for value in self._secrets if value in text and (is_result or not value.isalpha())]
+        masked = redacted(text, found).encode(errors="replace").decode()
+        if found:
+            names = ", ".join(sorted(self._secrets[value] for value in found))
+            warning = f"*** replaces the value of {names} in what the policy reads; if that is no key, rename it"
+            events.add("result_masked", warning, subject=names)
+        elif masked != text:
+            events.add("result_masked", "? replaces half a character in a tool's result, which UTF-8 cannot hold")
+        whole = message | {"content": masked}
+        if (kept := self._chat.shortened(whole)) is not whole:
+            events.add(
+                "result_cut",
+                f"a result of {message.get('name') or 'a tool'} was cut after {self._spec.max_tool_result_tokens} "
+                "tokens; raise environment.maxToolResultTokens if the policy needs all of it",
+            )
+        return kept
