@@ -6,18 +6,23 @@ without a chat template, or with another EOS. So everything is loaded from the f
 
 import errno
 import logging
-import random
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from fnmatch import fnmatch
 from pathlib import Path
+from typing import TypeVar
 
 from gvm_api.model_folder import ADAPTER_CONFIG, check_model_files
+from gvm_api.outages import Outage, as_transient
+from gvm_api.outages.errors import with_causes
+from gvm_api.outages.policy import FIRST_CONTACT_SECONDS
 
 logger = logging.getLogger(__name__)
 
-PAUSES = (2.0, 5.0, 15.0, 30.0)
-"""Mean seconds between attempts, each of which includes the hub client's own retries."""
+T = TypeVar("T")
+
+HUB = "the Hugging Face hub"
+"""Its name in messages."""
 
 _SETTINGS = ("*.json", "*.jinja", "*.txt", "*.model", "*.model.v*", "*.tiktoken", "*.py")
 _WEIGHTS = ("model*.safetensors", "*.safetensors", "pytorch_model*.bin", "adapter_model.bin")
@@ -25,37 +30,49 @@ _WEIGHTS = ("model*.safetensors", "*.safetensors", "pytorch_model*.bin", "adapte
 _REFUSED = (400, 401, 403, 404)
 
 
-class HubError(ConnectionError):
-    """The hub did not deliver a model. It may do so later."""
-
-
-def download(repository: str, revision: str | None, *, with_weights: bool = True) -> Path:
+def download(repository: str, revision: str | None, *, with_weights: bool = True, outage: Outage | None = None) -> Path:
     """The folder of a model or adapter in the hub's cache. Its name is the commit.
 
-    If the hub cannot be reached, a model that is complete in the cache is used.
+    If the hub cannot be reached, a model that is complete in the cache is used. Without `outage`, it is waited for a
+    minute.
 
     Raises:
         ValueError: there is no such model or revision, or access is denied.
-        HubError: all attempts failed.
+        OutageError: the hub fails until the deadline.
     """
-    pauses = iter(PAUSES)
-    while True:
+
+    def attempt() -> Path:
         try:
             return _download(repository, revision, with_weights=with_weights)
         except Exception as error:  # the client also raises the errors of its HTTP library and of Xet
             cause = " ".join(f"{type(error).__name__}: {error}".split())[:300]
-            if _is_refusal(error):
-                raise ValueError(
-                    f"spec.model.path: cannot read a model from {repository!r}{f' at {revision}' if revision else ''}; "
-                    "give a directory that exists where the job runs, or a hub ID such as org/name, and HF_TOKEN if "
-                    f"the model is private or gated ({cause})"
-                ) from error
-            if (pause := next(pauses, None)) is None:
-                raise HubError(
-                    f"downloading {repository} from the hub failed {len(PAUSES) + 1} times; last error: {cause}"
-                ) from error
-            logger.warning("downloading %s failed, and is tried again: %s", repository, cause)
-            time.sleep(pause * random.uniform(0.5, 1.5))  # all pods of a job start at the same time
+            if not _is_refusal(error):
+                raise ConnectionError(f"downloading {repository} failed with {cause}") from error
+            raise ValueError(
+                f"spec.model.path: cannot read a model from {repository!r}{f' at {revision}' if revision else ''}; "
+                "give a directory that exists where the job runs, or a hub ID such as org/name, and HF_TOKEN if "
+                f"the model is private or gated ({cause})"
+            ) from error
+
+    return patiently(attempt, outage or Outage(HUB, deadline_seconds=FIRST_CONTACT_SECONDS))
+
+
+def patiently(load: Callable[[], T], outage: Outage) -> T:
+    """The result of something that reads from the hub. It is repeated while the hub or the network fails.
+
+    Raises:
+        OutageError: they fail until the deadline.
+    """
+    while True:
+        try:
+            result = load()
+        except (OSError, ValueError) as error:
+            if (transient := as_transient(error)) is None or any(map(_is_refusal, with_causes(error))):
+                raise
+            time.sleep(outage.failed(" ".join(str(error).split())[:400], transient))
+        else:
+            outage.worked()
+            return result
 
 
 def _download(repository: str, revision: str | None, *, with_weights: bool) -> Path:
@@ -78,7 +95,7 @@ def _download(repository: str, revision: str | None, *, with_weights: bool) -> P
                 raise
             return cached
         if missing := [name for name in names if not (folder / name).is_file()]:
-            raise HubError(f"{missing[0]} did not arrive")
+            raise ConnectionError(f"{missing[0]} did not arrive")
     return folder
 
 
@@ -107,7 +124,7 @@ def _is_read_only(error: OSError) -> bool:
     return error.errno in (errno.EROFS, errno.EACCES)
 
 
-def _is_refusal(error: Exception) -> bool:
+def _is_refusal(error: BaseException) -> bool:
     """Whether asking again would not help."""
     from huggingface_hub.errors import HFValidationError, OfflineModeIsEnabled
 

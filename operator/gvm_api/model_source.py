@@ -2,13 +2,16 @@
 
 import json
 import os
+import re
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass
 
 from gvm_api import hub
 from gvm_api.model_folder import base_of, check_folder, has_tokenizer, is_hub_id
+from gvm_api.outages import Outage
 from gvm_api.spec import ModelSpec
 
+_COMMIT = r"[0-9a-f]{40}"
 _LOCATED = "GVM_LOCATED_MODEL"
 """Environment variable by which the processes of a node learn what their launcher has downloaded."""
 
@@ -31,17 +34,24 @@ class ModelSource:
     """By hub ID."""
 
 
-def locate(model: ModelSpec, *, with_weights: bool = True, commits: Mapping[str, str] | None = None) -> ModelSource:
+def locate(
+    model: ModelSpec,
+    *,
+    with_weights: bool = True,
+    commits: Mapping[str, str] | None = None,
+    outage: Outage | None = None,
+) -> ModelSource:
     """Find the model's files, and download those that are on the hub.
 
     Args:
         model: the job's model.
         with_weights: false downloads only configuration and tokenizer.
-        commits: commits to use in place of revisions, by hub ID.
+        commits: recorded commits to use in place of branches and tags, by hub ID.
+        outage: see `hub.download`.
 
     Raises:
-        ValueError: there is no such model.
-        HubError: the hub does not deliver it.
+        ValueError: there is no such model, or a recorded commit is not the pinned one.
+        OutageError: the hub does not deliver it.
     """
     if (located := _handed_on(model)) is not None:
         return located
@@ -51,7 +61,7 @@ def locate(model: ModelSpec, *, with_weights: bool = True, commits: Mapping[str,
         check_folder(path)
         if not is_hub_id(path):
             return path
-        folder = hub.download(path, (commits or {}).get(path, revision), with_weights=with_weights)
+        folder = hub.download(path, _revision(path, revision, commits or {}), with_weights=with_weights, outage=outage)
         used[path] = folder.name
         return str(folder)
 
@@ -68,6 +78,20 @@ def locate(model: ModelSpec, *, with_weights: bool = True, commits: Mapping[str,
         adapter=None if base is None else own,
         commits=used,
     )
+
+
+def _revision(path: str, revision: str | None, commits: Mapping[str, str]) -> str | None:
+    """Whoever can write to the volume or the mirror must not choose the code that a pinned model brings along."""
+    recorded, named = str(commits.get(path, "")), (revision or "").lower()
+    if not re.fullmatch(_COMMIT, recorded):
+        return revision
+    if re.fullmatch(_COMMIT, named) and recorded != named:
+        raise ValueError(
+            f"spec.model.revision: {path} is pinned to {revision}, but the run's checkpoint records the commit "
+            f"{recorded}; start a new run, or review that commit and pin it instead"
+        )
+    is_abbreviated = re.fullmatch(r"[0-9a-f]{5,39}", named)  # or a tag that looks like it, so the hub decides
+    return revision if is_abbreviated and not recorded.startswith(named) else recorded
 
 
 def base_name(model: ModelSpec) -> tuple[str, str | None]:

@@ -13,9 +13,9 @@ from mirrored_runs import MirroredRun
 from needed import HAS_S3, NO_S3
 from s3_server import BUCKET, KEYS, READ_ONLY_KEYS, s3_server
 
+from gvm_api.outages import OutageError
 from gvm_cli.run.ports import free_ports
-from gvm_trainer.mirror import layout, uploading
-from gvm_trainer.mirror.bucket import MirrorError
+from gvm_trainer.mirror import layout
 from gvm_trainer.termination import InvalidInputError
 
 pytestmark = pytest.mark.skipif(not HAS_S3, reason=NO_S3)
@@ -29,14 +29,11 @@ def server(tmp_path_factory):
 
 @pytest.fixture
 def run_in(server, tmp_path, monkeypatch):
-    monkeypatch.setattr(uploading, "_LAST_PAUSES", ())
-
     def run(name, keys=KEYS, **mirror):
         for variable, value in keys.items():
             monkeypatch.setenv(variable, value)
-        return MirroredRun(
-            tmp_path / name, {"url": f"s3://{BUCKET}/{tmp_path.name}/", "endpoint": server.endpoint} | mirror
-        )
+        mirror = {"url": f"s3://{BUCKET}/{tmp_path.name}/", "endpoint": server.endpoint} | mirror
+        return MirroredRun(tmp_path / name, mirror, {"spec/runPolicy/outageDeadlineSeconds": 1})
 
     return run
 
@@ -68,14 +65,14 @@ def test_a_refusal_ends_a_new_run_in_the_store_s_words_and_without_the_keys(run_
 
 def test_a_store_that_is_down_restarts_a_new_run_instead_of_letting_it_begin(run_in):
     (port,) = free_ports(1)
-    with pytest.raises(MirrorError, match=r"cannot be listed: .*Connection refused"):
-        run_in("a", endpoint=f"http://127.0.0.1:{port}").restore()
+    with pytest.raises(OutageError, match=r"cannot be listed: .*Connection refused"):
+        run_in("a", endpoint=f"http://127.0.0.1:{port}", timeoutSeconds=0.2).restore()
 
 
 def test_a_store_that_hangs_is_reported_until_it_has_caught_up(run_in, server, tmp_path):
     run = run_in("a", timeoutSeconds=0.5)
     run.train(1)
-    with server.hanging(), pytest.raises(MirrorError, match=r"cannot be listed: .*TimedOut"):
+    with server.hanging(), pytest.raises(OutageError, match=r"cannot be listed: .*TimedOut"):
         run.finish()
     assert "TimedOut" in run.troubles[-1]
     patient = run_in("a")

@@ -18,6 +18,7 @@ class FlakyHub:
         self.commits: dict[str, Path] = {}
         self.faults: dict[str, int | str] = {}
         """An HTTP status or CUT, by file name. "api" stands for all listings."""
+        self.fault_headers: dict[str, str] = {}
         self.downloads: Counter[str] = Counter()
         self._server = ThreadingHTTPServer(("127.0.0.1", 0), _Handler)
         self._server.hub = self
@@ -44,7 +45,7 @@ class _Handler(BaseHTTPRequestHandler):
         if "/org/model" not in path:
             self._answer(404, b"", {"X-Error-Code": "RepoNotFound"})
         elif isinstance(fault, int):
-            self._answer(fault, b"", {})
+            self._answer(fault, b"", hub.fault_headers)
         elif "/tree/" in path:
             entries = [{"type": "file", "path": n, "size": len(b), "oid": _hash(b)} for n, b in files.items()]
             self._answer(200, json.dumps(entries).encode(), headers)

@@ -3,6 +3,7 @@
 import asyncio
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 from job_cases import job_with
 
@@ -10,10 +11,11 @@ from gvm_api.load import validate_job
 from gvm_api.spec import AllocationSpec
 from gvm_api.wire import Snapshot
 from gvm_operator.children.manifests import job_file
+from gvm_trainer.checkpointing import prepare
 from gvm_trainer.checkpoints import Checkpoints, LoopState, write_final
 from gvm_trainer.mirror.bucket import connect
-from gvm_trainer.mirror.restoring import restore
 from gvm_trainer.mirror.uploading import Uploader
+from gvm_trainer.records.startup import Startup
 
 
 class MirroredRun:
@@ -25,7 +27,10 @@ class MirroredRun:
         self.bucket = connect.__wrapped__(self.job.spec.storage.mirror)
         self.checkpoints = Checkpoints(path, keep_last=2, keep_best=True)
         self.troubles: list[str] = []
-        self.uploader = Uploader(self.bucket, path, self.checkpoints, on_trouble=self.troubles.append)
+        self.uploader = Uploader(
+            self.bucket, path, self.checkpoints, on_trouble=self.troubles.append, deadline_seconds=0
+        )
+        self.startup = Startup(self.job)
         (path / "plans").mkdir(parents=True, exist_ok=True)
         (path / "job.yaml").write_text(job_file(self.job))
 
@@ -55,8 +60,16 @@ class MirroredRun:
         asyncio.run(self.uploader.finish())
 
     def restore(self) -> str:
-        """Fill the run directory from the mirror."""
-        return asyncio.run(restore(self.bucket, self.job, self.path, self.checkpoints))
+        """Start as a learner does, with the newest checkpoint of the volume and the mirror."""
+        with mock.patch("gvm_trainer.checkpointing.connect", return_value=self.bucket):  # its keys are only read once
+            warning = asyncio.run(prepare(self.job, self.path, self.checkpoints, self.startup))
+        if (found := self.checkpoints.latest()) is not None:
+            self.checkpoints.prune(self.checkpoints.load(found).best_iteration)
+        return warning
+
+    def upload(self) -> None:
+        """One pass of the uploader."""
+        asyncio.run(self.uploader._pass())
 
 
 def checkpoint_names(run_dir: Path) -> list[str]:

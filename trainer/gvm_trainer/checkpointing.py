@@ -2,9 +2,8 @@
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import Sequence
 from concurrent.futures import Future
-from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -14,62 +13,63 @@ from transformers import PreTrainedTokenizerBase
 
 from gvm_api.iteration import IterationRecord
 from gvm_api.spec import GVMTrainingJob, JobSpec
+from gvm_api.status import LearnerCondition
 from gvm_api.summary import RECENT_ITERATIONS
 from gvm_trainer.allocation.client import AllocatorClient
 from gvm_trainer.checkpoints import Checkpoints, LoopState, model_files, write_final
 from gvm_trainer.checkpoints.background import BackgroundSave
+from gvm_trainer.checkpoints.identity import check_identity
 from gvm_trainer.checksums import Sums
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.estimator.replay import ReplayBuffer
 from gvm_trainer.mirror.bucket import connect
+from gvm_trainer.mirror.layout import OWNER
 from gvm_trainer.mirror.restoring import restore
 from gvm_trainer.mirror.uploading import Uploader
 from gvm_trainer.prompts.mixture import prompt_order
 from gvm_trainer.prompts.prompt_set import PromptSet
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.run_directory import Records
+from gvm_trainer.records.startup import Startup
 from gvm_trainer.run_state import RunState
-from gvm_trainer.schedules.base import Schedule
 from gvm_trainer.termination import InvalidInputError, as_invalid_input
 from gvm_trainer.tokenizer import end_of_turn
 
 
-async def prepare(job: GVMTrainingJob, run_dir: Path, checkpoints: Checkpoints) -> str:
-    """Make `checkpoints.latest` the one to resume from, which may come from the mirror. Returns a warning, if any.
+async def prepare(job: GVMTrainingJob, run_dir: Path, checkpoints: Checkpoints, startup: Startup) -> str:
+    """Make `checkpoints.latest` the newest intact one of the volume and the mirror. Returns a warning, if any.
 
     Raises:
-        InvalidInputError: there are only damaged ones, or the mirror cannot be used as it is set up.
-        MirrorError: it is needed, and fails.
+        InvalidInputError: it is another job's, there are only damaged ones, or the mirror cannot be used.
+        OutageError: the mirror is needed, and fails.
     """
     with as_invalid_input():
         bucket = None if job.spec.storage.mirror is None else connect(job.spec.storage.mirror)
+    all_damaged = None
     try:
-        damaged = checkpoints.set_damaged_aside()
-    except InvalidInputError:
-        if bucket is None:
-            raise
-        warning = await restore(bucket, job, run_dir, checkpoints)
-        if checkpoints.latest() is None:
-            raise
-        return "; ".join(filter(None, ["all checkpoints were damaged, so the run continues from the mirror", warning]))
-    if bucket is None or checkpoints.latest() is not None:
-        return damaged
-    return await restore(bucket, job, run_dir, checkpoints)
+        notes = [await asyncio.to_thread(checkpoints.set_damaged_aside, partial(startup.stage, "verifying"))]
+    except InvalidInputError as error:
+        all_damaged, notes = error, ["all checkpoints were damaged, so the run continues from the mirror"]
+    if (found := checkpoints.latest()) is not None:
+        notes.append(check_identity(job, run_dir, found))
+    if bucket is not None:
+        outage = startup.outage("the mirror", has_worked=(run_dir / OWNER).exists(), condition="Mirrored")
+        notes.append(await restore(bucket, job, run_dir, checkpoints, outage, startup.stage))
+    if all_damaged is not None and checkpoints.latest() is None:
+        raise all_damaged
+    return "; ".join(dict.fromkeys(filter(None, notes)))
 
 
-@asynccontextmanager
-async def mirroring(
-    spec: JobSpec, run_dir: Path, checkpoints: Checkpoints, reporter: Reporter
-) -> AsyncIterator[Uploader | None]:
-    """Upload during the block, if the job has a mirror."""
+def uploader_of(
+    spec: JobSpec, run_dir: Path, checkpoints: Checkpoints, troubles: dict[LearnerCondition, str]
+) -> Uploader | None:
+    """None if the job has no mirror. `troubles` gets the result of each upload."""
     if spec.storage.mirror is None:
-        yield None
-        return
-    on_trouble = partial(reporter.trouble, "Mirrored")
-    uploader = Uploader(connect(spec.storage.mirror), run_dir, checkpoints, on_trouble=on_trouble)
-    reporter.mirror = uploader.state
-    async with uploader.in_background():
-        yield uploader
+        return None
+    bucket, on_trouble = connect(spec.storage.mirror), partial(troubles.__setitem__, "Mirrored")
+    return Uploader(
+        bucket, run_dir, checkpoints, on_trouble=on_trouble, deadline_seconds=spec.run_policy.outage_seconds
+    )
 
 
 class Part(Protocol):
@@ -80,6 +80,25 @@ class Part(Protocol):
 
     def load(self, directory: Path) -> None:
         """Read it when the run resumes. A checkpoint of an earlier release, or of other settings, has none."""
+
+
+@dataclass(frozen=True, slots=True)
+class ReplayPart:
+    """The stored responses as a `Part`. They are discarded if the user's code that judged them has changed."""
+
+    spec: JobSpec
+    replay: ReplayBuffer
+    code_checksum: str
+
+    def save(self, directory: Path) -> None:
+        """See `Part.save`."""
+        if self.spec.replays:
+            self.replay.save(directory, reward=self.code_checksum)
+
+    def load(self, directory: Path) -> None:
+        """See `Part.load`."""
+        is_chosen = self.spec.algorithm.replay.responses_per_iteration is not None
+        self.replay.load(directory, reward=self.code_checksum, may_begin=is_chosen)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -94,13 +113,11 @@ class Checkpointer:
     reporter: Reporter
     collective: Collective
     allocator: AllocatorClient
-    schedule: Schedule
-    replay: ReplayBuffer
-    reward_checksum: str
     tokenizer: PreTrainedTokenizerBase
     training: PromptSet
-    mirror: Uploader | None = None
-    parts: Sequence[Part] = ()
+    mirror: Uploader | None
+    parts: Sequence[Part]
+    """All that the run has learned, besides the policy and the allocator's estimates."""
     saving: BackgroundSave = field(default_factory=BackgroundSave)
     started: float = field(default_factory=time.monotonic)
     """Waiting for the servers counts as time of the run, because the learner holds its GPUs meanwhile."""
@@ -138,11 +155,17 @@ class Checkpointer:
 
         await self.saving.start(self.checkpoints, saved, begin, on_saved=self._wake_mirror)
 
+    def check(self) -> None:
+        """Raise what has gone wrong in the background, see `BackgroundSave.check` and `Uploader.check`."""
+        self.saving.check()
+        if self.mirror is not None:
+            self.mirror.check()
+
     async def save_final(self) -> None:
         """Write the trained model, and wait until the mirror has everything.
 
         Raises:
-            MirrorError: it does not take it.
+            MirrorError, OutageError: see `Uploader.finish`.
         """
         await self.saving.finish()
         await self.collective.in_worker(partial(write_final, self.run_dir, self._write_model))
@@ -196,10 +219,8 @@ class Checkpointer:
             )
         self.reporter.stage("resuming")
         await self.collective.call(self.collective.engine.load_state, str(found))
-        is_chosen = self.spec.algorithm.replay.responses_per_iteration is not None
-        await asyncio.to_thread(self.replay.load, found, reward=self.reward_checksum, may_begin=is_chosen)
-        for part in (self.schedule, *self.parts):
-            part.load(found)
+        for part in self.parts:
+            await asyncio.to_thread(part.load, found)
         return saved
 
     def _rewind_records(self, saved: LoopState) -> None:
@@ -215,9 +236,7 @@ class Checkpointer:
 
     def _write_state(self, directory: Path) -> Future[Sums]:
         self._write_model(directory / "model")
-        if self.spec.replays:
-            self.replay.save(directory, reward=self.reward_checksum)
-        for part in (self.schedule, *self.parts):
+        for part in self.parts:
             part.save(directory)
         # Last, so that nothing can fail here while files are being written into the directory.
         written: Future[Sums] = self.collective.gang.call(self.collective.engine, "save_state", str(directory))

@@ -6,6 +6,7 @@ Checkpoints of release 0.1.0 have no such file. Their state consists of zip arch
 import hashlib
 import pickle
 import zipfile
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -35,8 +36,11 @@ def _calculated(directory: Path, known: Sums) -> str:
     return "".join(f"{sums[path]}  {path.relative_to(directory)}\n" for path in sorted(sums))
 
 
-def damage(directory: Path) -> str | None:
-    """The problem with a directory: a missing or changed file. None if it is intact or has no checksums."""
+def damage(directory: Path, on_progress: Callable[[float], None] = lambda _: None) -> str | None:
+    """The problem with a directory: a missing or changed file. None if it is intact or has no checksums.
+
+    `on_progress` gets the share of the files that have been read.
+    """
     file = directory / SUMS
     if not file.exists():
         return _damage_of_first_release(directory)
@@ -48,7 +52,7 @@ def damage(directory: Path) -> str | None:
     missing = next((path for path in expected if not path.is_file()), None)
     if missing is not None:
         return f"{missing.relative_to(directory)} is missing"
-    found = _sums(list(expected))
+    found = _sums(list(expected), on_progress)
     changed = [str(path.relative_to(directory)) for path in expected if found[path] != expected[path]]
     return f"{', '.join(changed)} has changed since it was written" if changed else None
 
@@ -105,9 +109,13 @@ class _Outliner(pickle.Unpickler):
         """Ignore a tensor's data."""
 
 
-def _sums(paths: list[Path]) -> Sums:
+def _sums(paths: list[Path], on_progress: Callable[[float], None] = lambda _: None) -> Sums:
+    sums: Sums = {}
     with ThreadPoolExecutor(_AT_ONCE) as threads:
-        return dict(zip(paths, threads.map(sha256, paths), strict=True))
+        for path, sum_ in zip(paths, threads.map(sha256, paths), strict=True):
+            sums[path] = sum_
+            on_progress(len(sums) / len(paths))
+    return sums
 
 
 def sha256(path: Path) -> str:

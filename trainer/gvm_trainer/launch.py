@@ -17,6 +17,7 @@ from gvm_api.spec import LearnerSpec
 from gvm_trainer.checkpoints import fence
 from gvm_trainer.model_record import recorded_commits
 from gvm_trainer.pod_files import keep_output
+from gvm_trainer.records.startup import with_hub
 from gvm_trainer.termination import as_invalid_input, termination_message
 
 _TORCHRUN_PID = "GVM_TORCHRUN_PID"
@@ -61,7 +62,8 @@ def main() -> None:
     with termination_message():
         check_gpus()
         with as_invalid_input():  # once for all ranks of this node
-            hand_on(locate(job.spec.model, commits=recorded_commits(settings.run_dir)))
+            commits = recorded_commits(settings.run_dir)
+            hand_on(with_hub(job, settings, lambda outage: locate(job.spec.model, commits=commits, outage=outage)))
     os.environ.setdefault("OMP_NUM_THREADS", str(_threads(job.spec.learner)))
     os.environ.setdefault("OMP_WAIT_POLICY", "PASSIVE")  # idle threads would spin, and take cores from the servers
     command = torchrun_command(

@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import os
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
@@ -11,10 +12,12 @@ from transformers import PreTrainedTokenizerBase
 from gvm_api import env
 from gvm_api.cost import prices_of
 from gvm_api.spec import GVMTrainingJob, JobSpec
+from gvm_api.status import LearnerCondition
+from gvm_api.trial import TRIAL
 from gvm_trainer.allocation.client import AllocatorClient
 from gvm_trainer.allocation.known_rates import KnownRates, load_known_rates
 from gvm_trainer.allocation.tuning.tuner import Tuner
-from gvm_trainer.checkpointing import Checkpointer, mirroring, prepare
+from gvm_trainer.checkpointing import Checkpointer, ReplayPart, prepare, uploader_of
 from gvm_trainer.checkpoints import Checkpoints
 from gvm_trainer.colocation import Turns, in_turn
 from gvm_trainer.engine.collective import Collective
@@ -27,6 +30,7 @@ from gvm_trainer.prompts.prompt_set import PromptSet
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.run_directory import Records
+from gvm_trainer.records.startup import Startup
 from gvm_trainer.records.trackers import open_trackers
 from gvm_trainer.rewards import Verifier
 from gvm_trainer.rewards.pool import PoolReward
@@ -41,6 +45,7 @@ from gvm_trainer.update import Updater
 from gvm_trainer.weight_sync import WeightSync
 from gvm_trainer.weight_sync.choice import weight_sync
 from gvm_trainer.weight_sync.policy_sync import PolicySync
+from gvm_trainer.workers.services import Services
 
 logger = logging.getLogger(__name__)
 
@@ -105,15 +110,21 @@ async def lead(
     spec = job.spec
     records = Records(settings.run_dir, saves_samples=spec.storage.save_samples)
     checkpoints = Checkpoints(settings.run_dir, keep_last=spec.storage.keep_last, keep_best=spec.storage.keep_best)
-    damaged = await prepare(job, settings.run_dir, checkpoints)
-    if checkpoints.latest() is None:  # a resumed run records its job once the checkpoint has loaded
-        records.keep_job(settings.job_file)
+    startup = Startup(job, settings.learner_id)
+    troubles: dict[LearnerCondition, str] = {}
     async with AsyncExitStack() as stack:
+        peers = await connect(stack, job, settings, tokenizer)
+        async with startup.reporting(peers.allocator):
+            warning = await prepare(job, settings.run_dir, checkpoints, startup)
+        if checkpoints.latest() is None:  # a resumed run records its job once the checkpoint has loaded
+            records.keep_job(settings.job_file)
+        services = _services(spec, settings, troubles)
         with as_invalid_input():
-            reward = PoolReward(stack.enter_context(Verifier(spec.reward, spec)))
+            reward = PoolReward(stack.enter_context(Verifier(spec.reward, spec, services)))
             trackers = open_trackers(job, settings.run_dir, first_iteration=checkpoints.next_iteration)
         stack.callback(trackers.close)
-        peers = await connect(stack, job, settings, tokenizer)
+        if (mirror := uploader_of(spec, settings.run_dir, checkpoints, troubles)) is not None:
+            await stack.enter_async_context(mirror.in_background())
         client, allocator = peers.client, peers.allocator
         if spec.rollout.colocate:
             turns = Turns(collective, settings.rollout_urls, timeout_seconds=spec.weight_sync.timeout_seconds)
@@ -131,13 +142,15 @@ async def lead(
             metrics=measures,
             trackers=trackers,
             prices=prices,
+            mirror=lambda: None if mirror is None else mirror.state(),
+            best_iteration=lambda: checkpoints.linked,
+            troubles=troubles,
         )
-        reporter.best_iteration = lambda: checkpoints.linked
-        if damaged:
-            reporter.warn(damaged)
+        if warning:
+            reporter.warn(warning)
         text = ResponseText(tokenizer, spec.reward, spec.rollout.stop)
         with as_invalid_input():
-            environment, own_code = await open_environment(stack, spec, tokenizer, text, reward)
+            environment, own_code = await open_environment(stack, spec, tokenizer, text, reward, services)
         known_rates = await _known_rates(spec, reporter)
         estimator = estimator_of(spec, prices=prices)
         tuner = Tuner(spec, prices, estimator.baseline)
@@ -170,15 +183,18 @@ async def lead(
                 job_file=settings.job_file,
                 run_dir=settings.run_dir,
                 checkpoints=checkpoints,
-                mirror=await stack.enter_async_context(mirroring(spec, settings.run_dir, checkpoints, reporter)),
+                mirror=mirror,
                 records=records,
                 reporter=reporter,
                 collective=collective,
                 allocator=allocator,
-                schedule=schedule,
-                replay=updater.replay,
-                parts=[ModelRecord.of(spec.model), tuner, *([known_rates] if known_rates else [])],
-                reward_checksum=reward.checksum + own_code,
+                parts=[
+                    ModelRecord.of(spec.model),
+                    ReplayPart(spec, updater.replay, reward.checksum + own_code),
+                    schedule,
+                    tuner,
+                    *([known_rates] if known_rates else []),
+                ],
                 tokenizer=tokenizer,
                 training=training,
             ),
@@ -189,6 +205,13 @@ async def lead(
                 await peer.wait_until_ready(spec.run_policy.startup_deadline_seconds)
             await train_or_try(loop)
         await reporter.succeeded()
+
+
+def _services(spec: JobSpec, settings: env.LearnerEnv, troubles: dict[LearnerCondition, str]) -> Services | None:
+    """None for `gvm doctor`, which reports a judge or a tool that fails instead of waiting for it."""
+    if os.environ.get(TRIAL) == "doctor":
+        return None
+    return Services(settings.run_dir, deadline_seconds=spec.run_policy.outage_seconds, troubles=troubles)
 
 
 async def _known_rates(spec: JobSpec, reporter: Reporter) -> KnownRates | None:

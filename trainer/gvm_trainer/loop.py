@@ -50,14 +50,14 @@ class TrainingLoop:
         self.reporter.restart_stopwatch()
         with self.reporter.timed("sync", shown_as="sync" if state.iteration else "first sync"):
             await self.sync(state)
+        self.reporter.running(remarks(self.training, self.evaluator.held_out))
         if state.iteration == 0:
             scores = await self.evaluator.run(0) if self.spec.evaluation.before_training else {}
             self.schedule.first_score = next(iter(scores.values()), self.schedule.first_score)
             self.reporter.write(self.reporter.stamped(IterationRecord(iteration=0, step=0, eval=scores), state), [])
-        self.reporter.running(remarks(self.training, self.evaluator.held_out))
         while state.iteration < self.spec.algorithm.max_iterations and not self._stop_message(state):
             await self._iterate(state)
-            self.checkpointer.saving.check()
+            self.checkpointer.check()
         self.reporter.stage("saving")
         await self.checkpointer.save_final()
         if message := self._stop_message(state):

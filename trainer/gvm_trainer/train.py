@@ -3,11 +3,16 @@
 import asyncio
 import gc
 import logging
+from functools import partial
 
-from gvm_api import env
+import torch.distributed as dist
+from transformers import PreTrainedTokenizerBase
+
+from gvm_api import env, hub
 from gvm_api.model_source import locate
-from gvm_api.spec import JobSpec
+from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.user_code import with_code
+from gvm_trainer.checkpoints.shared_volume import check_shared
 from gvm_trainer.colocation import put_to_sleep
 from gvm_trainer.engine.collective import open_collective
 from gvm_trainer.engine.engine import Engine
@@ -16,10 +21,11 @@ from gvm_trainer.engine.model_check import check_model
 from gvm_trainer.hardware import survey
 from gvm_trainer.leader import lead
 from gvm_trainer.mirror.bucket import connect
-from gvm_trainer.prompts.prompt_set import check_tokens, load_prompts
+from gvm_trainer.prompts.prompt_set import PromptSet, check_tokens, load_prompts
 from gvm_trainer.records import prometheus
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.records.run_directory import job_to_run
+from gvm_trainer.records.startup import with_hub
 from gvm_trainer.termination import as_invalid_input, termination_message
 from gvm_trainer.tokenizer import load_tokenizer
 
@@ -46,13 +52,15 @@ def _run() -> None:
     gang = Gang(collective_timeout_seconds=job.spec.learner.collective_timeout_seconds)
     measures = LearnerMetrics(job) if gang.is_leader else None
     stop_serving = _serve(measures, settings) if measures else None
+    if job.spec.learner.replicas > 1:
+        check_shared(settings.run_dir, gang.rank, partial(_all_gather, gang))
     if job.spec.rollout.colocate:
         _clear_gpus(gang, job.spec, settings)
     if job.spec.learner.replicas > 1:
         _log_bandwidth(gang)
     with as_invalid_input():
         tokenizer = load_tokenizer(job.spec.model)
-        training, held_out = load_prompts(job.spec, tokenizer) if gang.is_leader else (None, {})
+        training, held_out = _load_prompts(job, tokenizer, settings) if gang.is_leader else (None, {})
         engine = Engine(job.spec, gang)
         if training is not None:
             num_vocab = engine.policy.model.config.get_text_config().vocab_size
@@ -69,6 +77,20 @@ def _run() -> None:
     gang.close()
     if stop_serving is not None:
         stop_serving()
+
+
+def _load_prompts(
+    job: GVMTrainingJob, tokenizer: PreTrainedTokenizerBase, settings: env.LearnerEnv
+) -> tuple[PromptSet, dict[str, PromptSet]]:
+    """Data sets may come from the hub."""
+    load = partial(load_prompts, job.spec, tokenizer)
+    return with_hub(job, settings, partial(hub.patiently, load))
+
+
+def _all_gather(gang: Gang, own: list[str]) -> list[list[str]]:
+    found = [own] * gang.size
+    dist.all_gather_object(found, own, group=gang.control)
+    return found
 
 
 def _log_bandwidth(gang: Gang) -> None:

@@ -11,8 +11,10 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from gvm_api import gpus
+from gvm_api.hub import HUB
 from gvm_api.model_folder import read_adapter_config
 from gvm_api.model_source import locate
+from gvm_api.outages import DEADLINE_SECONDS, Outage
 from gvm_api.spec.model import SERVED_RANKS, ModelSpec
 
 _SERVER = "vllm.entrypoints.launchers.api_server.entry"
@@ -56,14 +58,15 @@ def serve_arguments(arguments: Sequence[str]) -> list[str]:
 
     Raises:
         ValueError: there is no such model.
-        HubError: the hub does not deliver it.
+        OutageError: the hub does not deliver it.
     """
     parser = argparse.ArgumentParser(allow_abbrev=False, add_help=False)
     for name in ("model", "revision", "tokenizer"):
         parser.add_argument(f"--{name}")
     parser.add_argument("--max-lora-rank", type=int)
     given, others = parser.parse_known_args(arguments)
-    source = locate(ModelSpec(path=given.model, revision=given.revision))
+    outage = Outage(HUB, deadline_seconds=DEADLINE_SECONDS)
+    source = locate(ModelSpec(path=given.model, revision=given.revision), outage=outage)
     found = ["--model", source.weights, "--tokenizer", given.tokenizer or source.tokenizer]
     if given.max_lora_rank is not None:
         rank = max(given.max_lora_rank, read_adapter_config(source.adapter)["r"] if source.adapter else 0)

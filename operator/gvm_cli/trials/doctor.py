@@ -32,7 +32,7 @@ _CULPRITS = {
     "data": r"spec\.(dataset|evaluation|algorithm\.promptsPerIteration)\b",
     "reward": r"spec\.(reward|code)\b",
     "environment": r"spec\.environment\b",
-    "volume": r"--run-dir: |cannot be written|(?i:persistentvolumeclaim)",
+    "volume": r"--run-dir: |spec\.storage: |cannot be written|(?i:persistentvolumeclaim)",
     "servers' GPUs": r"spec\.rollout\.(resources|colocate)\b",
     "learner's GPUs": r"spec\.learner\.resources\b|CUDA_VISIBLE_DEVICES: ",
     "servers": r"\brollout\b|RolloutReady",

@@ -11,10 +11,12 @@ import pytest
 from flaky_hub import CUT, FlakyHub
 from huggingface_hub import constants, hf_api
 
-from gvm_api.hub import PAUSES, HubError
+from gvm_api.hub import patiently
 from gvm_api.model_source import hand_on, locate
-from gvm_api.spec import ModelSpec
+from gvm_api.outages import Outage, OutageError
+from gvm_api.spec import DatasetSpec, ModelSpec
 from gvm_trainer.model_record import ModelRecord, recorded_commits
+from gvm_trainer.prompts.rows import _hub_rows
 from gvm_trainer.termination import InvalidInputError, as_invalid_input
 from gvm_trainer.tokenizer import load_tokenizer
 
@@ -50,8 +52,11 @@ def hub(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[FlakyHub]:
 )
 def test_a_failing_hub_restarts_the_learner_which_then_has_the_right_tokenizer(hub: FlakyHub, name, fault) -> None:
     hub.faults[name] = fault
-    with pytest.raises(HubError, match=f"org/model from the hub failed {len(PAUSES) + 1} times"), as_invalid_input():
-        locate(MODEL)
+    with (
+        pytest.raises(OutageError, match=r"hub has been unavailable .*downloading org/model failed"),
+        as_invalid_input(),
+    ):
+        locate(MODEL, outage=Outage("the hub", deadline_seconds=1))
 
     hub.faults.clear()
     loaded, meant = load_tokenizer(MODEL), load_tokenizer(ModelSpec(path=str(POLICY)))
@@ -62,7 +67,7 @@ def test_a_failing_hub_restarts_the_learner_which_then_has_the_right_tokenizer(h
 def test_a_partial_download_is_not_used_while_the_hub_is_down(hub: FlakyHub) -> None:
     for name in ("chat_template.jinja", "api"):
         hub.faults[name] = 429
-        with pytest.raises(HubError):
+        with pytest.raises(OutageError):
             load_tokenizer(MODEL)
 
 
@@ -71,6 +76,32 @@ def test_a_fault_that_passes_costs_no_restart(hub: FlakyHub, monkeypatch: pytest
     monkeypatch.setattr(time, "sleep", lambda _: hub.faults.clear())
 
     assert (Path(locate(MODEL).weights) / "model.safetensors").is_file()
+
+
+@pytest.mark.parametrize("what", ["model", "data set"])
+def test_a_rate_limit_is_waited_out_for_as_long_as_the_hub_says(hub: FlakyHub, monkeypatch, what) -> None:
+    hub.faults["api"], hub.fault_headers, slept = 429, {"RateLimit": '"api";r=0;t=255'}, []
+    monkeypatch.setattr(time, "sleep", slept.append)
+    monkeypatch.setattr("datasets.config.HF_ENDPOINT", hub.url)
+    monkeypatch.setattr("datasets.config.HF_HUB_OFFLINE", False)
+    monkeypatch.setattr("datasets.config.HF_UPDATE_DOWNLOAD_COUNTS", False)
+    hub.faults["README.md"] = 429
+    outage = Outage("the hub", deadline_seconds=600)
+    with pytest.raises(OutageError, match="unavailable for 600 s"), as_invalid_input():  # noqa: PT012
+        if what == "model":
+            locate(MODEL, outage=outage)
+        patiently(lambda: list(_hub_rows(DatasetSpec(path="org/model"))), outage)
+    assert slept.count(255) == 2
+
+
+def test_a_checkpoint_cannot_override_a_pinned_revision(hub: FlakyHub, tmp_path: Path) -> None:
+    pinned, other = next(iter(hub.commits)), hub.publish(shutil.copytree(POLICY, tmp_path / "newer"))
+    model = ModelSpec(path="org/model", revision=pinned, trust_remote_code=True)
+    with pytest.raises(ValueError, match=rf"^spec\.model\.revision: org/model is pinned to {pinned}, but .* {other}"):
+        locate(model, commits={"org/model": other})
+    assert not hub.downloads
+    for recorded in (pinned, "refs/pr/1"):
+        assert locate(model, commits={"org/model": recorded}).commits == {"org/model": pinned}
 
 
 def test_a_complete_download_needs_no_hub(hub: FlakyHub) -> None:

@@ -14,15 +14,8 @@ from gvm_api import yaml_format
 from gvm_api.load import InvalidJobError, validate_job
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec.mirror import MirrorSpec
-from gvm_trainer.checkpointing import prepare
-from gvm_trainer.mirror import uploading
 from gvm_trainer.mirror.bucket import MirrorError, check_credentials, connect, part_bytes
 from gvm_trainer.termination import InvalidInputError
-
-
-@pytest.fixture(autouse=True)
-def _without_pauses(monkeypatch):
-    monkeypatch.setattr(uploading, "_LAST_PAUSES", (0.0,))
 
 
 @pytest.fixture
@@ -49,7 +42,8 @@ def test_the_mirror_has_records_checkpoints_and_the_model_but_no_logs(run_in, st
         (run.path / name).write_text("x")
     finished(run, 1)
     assert {str(file.relative_to(store)) for file in store.rglob("*") if file.is_file()} == {
-        *(".owner", "job.yaml", "metrics.jsonl", "wandb-id", "plans/000001.json"),
+        *(".owner", "job.yaml", "metrics.jsonl", "wandb-id", "run-id", "plans/000001.json"),
+        *(f"checkpoints/iteration-000001/{name}" for name in ("job.yaml", "run-id")),
         *(f"checkpoints/iteration-000001/{name}" for name in ("SHA256SUMS", "loop.json", "state/weights")),
         *("checkpoints/final/model.safetensors", "checkpoints/final/SHA256SUMS"),
     }
@@ -63,6 +57,8 @@ def test_the_mirror_keeps_the_newest_and_the_best_and_both_come_back(run_in, sto
     assert checkpoint_names(store) == ["final", "iteration-000001", "iteration-000003", "iteration-000004"]
     again = run_in("b", {"metadata/name": "elsewhere", "spec/algorithm/maxIterations": 77})
     assert again.restore() == ""
+    assert checkpoint_names(again.path) == ["iteration-000004"], "training does not wait for the best one"
+    again.upload()
     assert checkpoint_names(again.path) == ["iteration-000001", "iteration-000004"]
     assert (again.path / "metrics.jsonl").read_text() == (run.path / "metrics.jsonl").read_text()
     assert "elsewhere" in (again.path / "job.yaml").read_text()
@@ -76,14 +72,14 @@ def test_a_restarted_learner_sends_no_checkpoint_again(run_in):
     assert again.uploader.state().bytes_uploaded < 10**5
 
 
-def test_a_repeated_iteration_replaces_the_earlier_one_and_those_after_it(run_in, store):
+def test_a_repeated_iteration_replaces_the_earlier_one_but_none_after_it(run_in, store):
     finished(run_in("a"), 1, 2, 3)
     run = run_in("a")
     for name in ("iteration-000002", "iteration-000003"):
         shutil.rmtree(run.path / "checkpoints" / name)
     run.train(2, weights=b"WEIGHTS")
     run.finish(b"MODEL")
-    assert checkpoint_names(store) == ["final", "iteration-000002"]
+    assert checkpoint_names(store) == ["final", "iteration-000002", "iteration-000003"]
     assert (store / "checkpoints/iteration-000002/state/weights").read_bytes() == b"WEIGHTS"
     assert (store / "checkpoints/final/model.safetensors").read_bytes() == b"MODEL"
 
@@ -137,7 +133,7 @@ def test_a_store_that_cannot_keep_up_gets_the_newest_and_the_best(run_in, store)
     for iteration in (1, 2, 3):
         run.train(iteration, best=1)
     run.uploader.wake()
-    asyncio.run(run.uploader._pass())
+    run.upload()
     assert checkpoint_names(store) == ["iteration-000001", "iteration-000003"]
     shutil.rmtree(store / "checkpoints/iteration-000001")
     assert run_in("b").restore().startswith("the best checkpoint, iteration-000001, had not been uploaded")
@@ -147,7 +143,7 @@ def test_checkpoints_that_are_damaged_on_the_volume_come_from_the_mirror(run_in)
     run = finished(run_in("a"), 1)
     weights = run.path / "checkpoints/iteration-000001/state/weights"
     weights.write_bytes(b"rot")
-    assert asyncio.run(prepare(run.job, run.path, run.checkpoints)).endswith("continues from the mirror")
+    assert run.restore().endswith("continues from the mirror")
     assert weights.read_bytes() == b"weights"
 
 

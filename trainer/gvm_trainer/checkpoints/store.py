@@ -6,6 +6,7 @@ docs/run-directory.md describes its files.
 """
 
 import asyncio
+import errno
 import logging
 import shutil
 import threading
@@ -20,10 +21,12 @@ from gvm_api.base import Contract
 from gvm_api.iteration import IterationRecord
 from gvm_api.run_directory import RunDirectory, flush
 from gvm_api.wire import Snapshot
+from gvm_trainer.checkpoints.identity import record_identity
 from gvm_trainer.checkpoints.saved_batch import SavedBatch
+from gvm_trainer.checkpoints.shared_volume import SHARE_IT, missing_files
 from gvm_trainer.checksums import Sums, damage, write_sums
 from gvm_trainer.storage import folder_bytes, writing
-from gvm_trainer.termination import InvalidInputError
+from gvm_trainer.termination import InvalidInputError, StorageError
 
 logger = logging.getLogger(__name__)
 
@@ -108,7 +111,7 @@ class Checkpoints:
                 "from a copy, or start a new run with --new"
             )
 
-    def set_damaged_aside(self) -> str:
+    def set_damaged_aside(self, on_progress: Callable[[float], None] = lambda _: None) -> str:
         """Rename damaged checkpoints, so that `latest` is complete. Returns a message about them, if there are any.
 
         Unfinished ones are deleted, because their space may be needed.
@@ -120,7 +123,7 @@ class Checkpoints:
         faults: list[str] = []
         for iteration in reversed(self._iterations()):
             path = self._run.checkpoint(iteration)
-            fault = damage(path)
+            fault = damage(path, on_progress)
             if fault is None:
                 return f"{'; '.join(faults)}; the run continues from {path.name}" if faults else ""
             aside = path.with_name(path.name + _DAMAGED)
@@ -161,13 +164,17 @@ class Checkpoints:
         """Commit a checkpoint. `write(directory)` adds all but the loop's state, and returns the checksums it knows.
 
         Raises:
-            StorageError: it cannot be written. Nothing of it is left.
+            StorageError: it cannot be written, or one of the known files is not there. Nothing of it is left.
         """
 
         def write_all(directory: Path) -> None:
-            known = write(directory)
+            known = write(directory) or {}
+            if missing := missing_files(known):
+                lost = f"another node has written {missing[0].relative_to(directory)}, which is not in {directory}"
+                raise StorageError(errno.ENOENT, f"spec.storage: the checkpoint is incomplete: {lost}; {SHARE_IT}")
+            record_identity(self._run.path, directory)
             (directory / _LOOP).write_text(state.model_copy(update={"format": FORMAT}).model_dump_json())
-            write_sums(directory, known or {})
+            write_sums(directory, known)
 
         latest = self.latest()
         needed_bytes = None if latest is None else folder_bytes(latest)
@@ -186,6 +193,10 @@ class Checkpoints:
             self._link(best if self.keep_best and best in found else None)
             for iteration in set(found) - self.kept(found) - self._held:
                 _delete(self._run.checkpoint(iteration))
+
+    def delete(self, iteration: int) -> None:
+        """Delete one checkpoint."""
+        _delete(self._run.checkpoint(iteration))
 
     def _link(self, best: int | None) -> None:
         """Make checkpoints/best a relative link to this iteration's model, so that the run directory can be moved."""
@@ -240,14 +251,14 @@ def _commit(final: Path, write: Callable[[Path], None], *, needed_bytes: int | N
     """Let `write` fill a directory, and rename it once everything is on disk. Replaces an existing one."""
     # Failures are explained before the files are removed, while the disk is still full.
     with ExitStack() as stack, writing(final, needed_bytes=needed_bytes):
-        temporary = stack.enter_context(unfinished(final))
+        temporary = stack.enter_context(_unfinished(final))
         write(temporary)
         publish(temporary, final)
     return final
 
 
 @contextmanager
-def unfinished(final: Path) -> Iterator[Path]:
+def _unfinished(final: Path) -> Iterator[Path]:
     """An empty directory beside `final`, of which nothing is left unless the block calls `publish`."""
     temporary = final.with_name(f".writing-{final.name}")
     _sweep(final.parent)
@@ -259,7 +270,7 @@ def unfinished(final: Path) -> Iterator[Path]:
 
 
 def publish(temporary: Path, final: Path) -> None:
-    """Give an `unfinished` directory its name, once everything is on disk. Replaces an existing one."""
+    """Give a directory its name, once everything is on disk. Replaces an existing one."""
     for path in [*temporary.rglob("*"), temporary]:
         flush(path)
     if final.exists():

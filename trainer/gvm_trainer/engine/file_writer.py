@@ -46,6 +46,11 @@ class FileWriter:
         while sum(size for _, size in self._waiting) > self._room:
             self._waiting.popleft()[0].result()
 
+    def add(self, path: Path) -> None:
+        """List a small file that this rank has written itself, so that the checkpoint is not committed without it."""
+        flush(path)
+        self._sums[path] = sha256(path)
+
     def finish(self) -> Future[Sums]:
         """The checksums of all ranks' files, once they are on disk. Otherwise the first rank's `StorageError`."""
         return self._gang.background.submit(self._gather)

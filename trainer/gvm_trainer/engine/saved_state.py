@@ -33,6 +33,7 @@ def save_state(engine: Any, gang: Gang, directory: Path, *, num_updates: int) ->
         save_optimizer(engine, state, writer.write)
         own = {"num_updates": num_updates, "random": random_states(gang.device), "is_linked": True}
         torch.save(own, state / _rank_file(gang.rank))
+        writer.add(state / _rank_file(gang.rank))
     return writer.finish()
 
 

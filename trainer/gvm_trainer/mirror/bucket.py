@@ -5,7 +5,7 @@ import math
 import os
 import re
 from collections import deque
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import timedelta
 from functools import cache
@@ -17,14 +17,19 @@ from obstore.exceptions import BaseError
 from obstore.store import ObjectStore, from_url
 
 from gvm_api.load import one_line
+from gvm_api.outages import Transient
 from gvm_api.spec.mirror import SECRETS, MirrorSpec, is_credential
 
 _PART_BYTES = 8 * 2**20
 _MOST_PARTS = 9000  # S3 allows 10,000
 _AT_ONCE = 8  # parts, which are in memory meanwhile
-_NUM_RETRIES = 3
+_RETRY_WINDOW = 2.5
+"""Timeouts within which the client repeats a request by itself, so also one that has timed out."""
 _VARIABLES = {"s3": "AWS_ACCESS_KEY_ID", "gs": "GOOGLE_SERVICE_ACCOUNT_KEY", "az": "AZURE_STORAGE_ACCOUNT_KEY"}
 _REFUSED = re.compile(r"status code: 40[0134]\b|Permission denied|Read-only file system")
+_PASSES = re.compile(r"<Code>(RequestTimeout|ExpiredToken|TokenRefreshRequired|IncompleteBody)</Code>")
+"""Failures that S3 reports with the status 400."""
+_WRONG_REGION = "incorrectly configured region"
 _NOISE = re.compile(
     r"\s+Debug source:.*| in [0-9.]+[nµm]?s\b|, after [0-9]+ retries.*?(?= - )|<\?xml.*?\?>|\?\S*sig=\S+"
     r"|<(RequestId|HostId|StringToSign\w*|CanonicalRequest\w*|SignatureProvided|Token-0)>.*?</\1>",
@@ -36,8 +41,9 @@ _NOISE = re.compile(
 class MirrorError(RuntimeError):
     """The store cannot be used."""
 
-    def __init__(self, message: str, *, is_lasting: bool = False) -> None:
+    def __init__(self, message: str, *, is_lasting: bool = False, status: int = 0) -> None:
         super().__init__(f"spec.storage.mirror: {message}")
+        self.cause, self.transient = message, Transient(status)
         self.is_lasting = is_lasting
         """Whether the same would happen in a minute, because the store refuses and does not fail."""
 
@@ -75,8 +81,13 @@ class Bucket:
             size = part_bytes((await asyncio.to_thread(file.stat)).st_size)
             await self._store.put_async(key, file, chunk_size=size, max_concurrency=_AT_ONCE)
 
-    async def download(self, key: str, num_bytes: int, file: Path) -> None:
-        """Copy a file of any size. It is read in ranges, because the timeout applies to a whole request.
+    async def download(
+        self, key: str, num_bytes: int, file: Path, on_progress: Callable[[int], None] = lambda _: None
+    ) -> None:
+        """Copy a file of any size, or the rest of it. It is read in ranges, because the timeout applies to a request.
+
+        Args:
+            on_progress: gets the size of `file` whenever it has grown.
 
         Raises:
             OSError: `file` cannot be written.
@@ -84,13 +95,14 @@ class Bucket:
         file.parent.mkdir(parents=True, exist_ok=True)
         parts: deque[asyncio.Task[memoryview]] = deque()
         try:
-            with file.open("wb") as target:
-                for start in range(0, num_bytes, _PART_BYTES):
-                    parts.append(asyncio.create_task(self._range(key, start, min(start + _PART_BYTES, num_bytes))))
-                    if len(parts) == _AT_ONCE:
-                        await asyncio.to_thread(target.write, await parts.popleft())
-                while parts:
+            with file.open("ab") as target:
+                starts = deque(range(target.tell(), num_bytes, _PART_BYTES))
+                while starts or parts:
+                    while starts and len(parts) < _AT_ONCE:
+                        start = starts.popleft()
+                        parts.append(asyncio.create_task(self._range(key, start, min(start + _PART_BYTES, num_bytes))))
                     await asyncio.to_thread(target.write, await parts.popleft())
+                    on_progress(target.tell())
         finally:
             for part in parts:
                 part.cancel()
@@ -153,7 +165,7 @@ def _options(spec: MirrorSpec) -> dict[str, Any]:
     timeout = timedelta(seconds=spec.timeout_seconds)
     options: dict[str, Any] = {
         "client_options": {"timeout": timeout},
-        "retry_config": {"max_retries": _NUM_RETRIES, "retry_timeout": timeout},
+        "retry_config": {"retry_timeout": _RETRY_WINDOW * timeout},
     }
     if spec.endpoint is not None:
         options["config"] = {"base_url" if spec.url.startswith("gs:") else "endpoint": spec.endpoint.rstrip("/")}
@@ -174,5 +186,9 @@ def _explained(what: str, secrets: Sequence[str]) -> Iterator[None]:
         words = _NOISE.sub("", whole[:100_000])
         if "error sending request" in words and cause:
             words += f": {''.join(cause[-1])}"
+        message, status = f"{what}: {one_line(words, 600)}", re.search(r"status code: ([0-9]{3})", whole)
+        is_lasting = bool(_REFUSED.search(whole)) and not _PASSES.search(whole)
+        if _WRONG_REGION in whole:
+            message, is_lasting = f"{message}; set AWS_REGION to the bucket's region", True
         # Without the original error, whose traceback would show the text as it was.
-        raise MirrorError(f"{what}: {one_line(words, 600)}", is_lasting=bool(_REFUSED.search(whole))) from None
+        raise MirrorError(message, is_lasting=is_lasting, status=int(status[1]) if status else 0) from None

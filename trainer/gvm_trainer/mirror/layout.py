@@ -8,12 +8,21 @@ from gvm_trainer.checksums import SUMS
 
 OWNER = ".owner"
 """A file with a random ID. Only a run whose directory has the same ID as the mirror may write to it."""
+HEARTBEAT = ".heartbeat"
+"""Changes with every upload until there is a checkpoint, and so shows another job that this one is running."""
 
 _RECORD = re.compile(
-    r"job\.yaml|metrics\.jsonl|latest_samples\.json|[^./][^/]*-id|(plans|samples|evaluations|tensorboard)(/[^./][^/]*)+"
+    r"job\.yaml|metrics\.jsonl|(latest_samples|services)\.json|[^./][^/]*-id"
+    r"|(plans|samples|evaluations|tensorboard)(/[^./][^/]*)+"
 )
 _COMPLETE = re.compile(rf"checkpoints/iteration-([0-9]{{6}})/{SUMS}")
 _OF_CHECKPOINT = re.compile(r"checkpoints/iteration-([0-9]{6})/.+")
+
+
+def is_owner(run_dir: Path, owner: str) -> bool:
+    """Whether a run directory knows the ID that the mirror has."""
+    file = run_dir / OWNER
+    return file.exists() and owner in file.read_text(errors="replace").split()
 
 
 def is_record(key: str) -> bool:

@@ -1,126 +1,171 @@
-"""Fills a run directory without checkpoints from the mirror."""
+"""Compares the run directory with the mirror at every start. The newest intact checkpoint wins."""
 
 import asyncio
 import logging
+import secrets
 from collections.abc import Mapping
+from dataclasses import dataclass
 from pathlib import Path
 
-from pydantic.alias_generators import to_camel
-
-from gvm_api import changes
-from gvm_api.load import InvalidJobError, one_line, parse_job
-from gvm_api.recorded import resuming
+from gvm_api.outages import Outage, OutageError
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
 from gvm_trainer.checkpoints import Checkpoints
-from gvm_trainer.checkpoints.store import publish, unfinished
-from gvm_trainer.checksums import damage
+from gvm_trainer.checkpoints.identity import JOB, RUN_ID, Identity, run_id
+from gvm_trainer.checksums import SUMS, sums_text
 from gvm_trainer.mirror import layout
 from gvm_trainer.mirror.bucket import Bucket, MirrorError
-from gvm_trainer.storage import writing
+from gvm_trainer.mirror.fetching import Fetch, OnProgress, discard_downloads
+from gvm_trainer.storage import replace_text
 from gvm_trainer.termination import InvalidInputError
 
 logger = logging.getLogger(__name__)
 
-_OWN_URL = "give each run its own url"
+_REFUSAL = {"field": "spec.storage.mirror.url", "fix": "give each run its own url"}
 _PROBE = ".probe"
-_MAY_DIFFER = (
-    *changes.ANY_TIME,
-    *changes.WHILE_SUSPENDED,
-    *("allocator", "evaluation", "managed_by", "storage", "weight_sync"),
-    *("algorithm.max_iterations", "learner.report_to", "rollout.colocate", "rollout.request_retries"),
-    *("dataset.path", "dataset.sources", "reward.workers", "reward.worker_memory_gib"),
-)
-"""What does not make a job another one, besides time limits and concurrency. Prompts are compared by their content."""
+_NUM_LOOKS, _LOOK_SECONDS = 15, 5.0
+"""Together more than two heartbeats of a run that uploads."""
 
 
-async def restore(bucket: Bucket, job: GVMTrainingJob, run_dir: Path, checkpoints: Checkpoints) -> str:
-    """Copy the mirror's records, its newest intact checkpoint and the best one, if it has any.
+async def restore(
+    bucket: Bucket,
+    job: GVMTrainingJob,
+    run_dir: Path,
+    checkpoints: Checkpoints,
+    outage: Outage,
+    on_progress: OnProgress,
+) -> str:
+    """Copy the mirror's newest intact checkpoint with the records, if it is newer than those in the run directory.
+
+    The best checkpoint follows during training, see `Uploader`.
 
     Returns:
         What the user should know, or an empty string.
 
     Raises:
-        InvalidInputError: the store refuses, or it holds another job's run, or only damaged checkpoints.
-        MirrorError: the store fails. Starting from the beginning instead might repeat days of training.
+        InvalidInputError: the mirror holds another job's run. Or there is no checkpoint on the volume, and the store
+            refuses, or has only damaged ones.
+        OutageError: the store has a newer checkpoint or the only one, or may have, and fails until the deadline.
         StorageError: the run directory cannot be written.
     """
-    try:
-        sizes = await bucket.sizes()
-        await bucket.write(_PROBE, b"")  # keys that only read should not cost a whole run
-        await bucket.delete([_PROBE])
-        if not layout.complete_checkpoints(sizes):
+    attempts = _Restore(bucket, job, RunDirectory(run_dir), checkpoints, outage, on_progress)
+    while True:
+        try:
+            warning = await attempts.run()
+        except MirrorError as error:
+            may_go_on = checkpoints.latest() is not None and not attempts.has_seen_newer
+            unread = "the run continues from its volume, although the mirror may have a newer checkpoint"
+            if error.is_lasting and not attempts.has_access:
+                if may_go_on:
+                    return f"{error}; {unread}"
+                raise InvalidInputError(f"{error}; check the url, and the credentials in learner.envFrom") from None
+            try:
+                await asyncio.sleep(outage.failed(error.cause, error.transient))
+            except OutageError as end:
+                if may_go_on:
+                    return f"{end}; {unread}"
+                raise
+        else:
+            outage.worked()
+            return warning
+
+
+@dataclass(slots=True)
+class _Restore:
+    bucket: Bucket
+    job: GVMTrainingJob
+    files: RunDirectory
+    checkpoints: Checkpoints
+    outage: Outage
+    on_progress: OnProgress
+    has_access: bool = False
+    has_seen_newer: bool = False
+
+    async def run(self) -> str:
+        sizes = await self.bucket.sizes()
+        if not self.has_access:
+            await self.bucket.write(_PROBE, b"")  # keys that only read should not cost a whole run
+            await self.bucket.delete([_PROBE])
+            self.has_access = self.outage.has_worked = True
+        owner = await self._text(layout.OWNER, sizes)
+        is_ours, complete = layout.is_owner(self.files.path, owner), layout.complete_checkpoints(sizes)
+        newer = [each for each in complete if each >= self.checkpoints.next_iteration]
+        self.has_seen_newer |= bool(newer)
+        if newer:
+            warning = await self._fetch(newer, sizes, is_ours=is_ours)
+        elif complete:
+            warning = (await self._identity(complete[-1], sizes, is_ours=is_ours)).check(self.job, **_REFUSAL)
+        else:
+            warning = "" if is_ours else await self._replace_other_job(sizes)
+        discard_downloads(self.files)
+        if complete and not owner:
+            await self.bucket.write(layout.OWNER, (owner := secrets.token_hex(16)).encode())
+        if owner and not is_ours:  # the first upload then takes the mirror over
+            replace_text(self.files.path / layout.OWNER, owner)
+        return warning
+
+    async def _fetch(self, newer: list[int], sizes: Mapping[str, int], *, is_ours: bool) -> str:
+        before, notes = self.checkpoints.latest(), []
+        records = {key for key in sizes if layout.is_record(key)}
+        if self.files.job.exists():  # `gvm run` has written the job as it is now
+            records.discard(JOB)
+        for iteration in reversed(newer):
+            changed = (await self._identity(iteration, sizes, is_ours=is_ours)).check(self.job, **_REFUSAL)
+            if fault := await Fetch(self.bucket, self.files, sizes, iteration, records).run(self._advanced):
+                notes.append(fault)
+                continue
+            restored = self.files.checkpoint(iteration)
+            logger.info("restored %s from %s", restored.name, self.bucket.url)
+            if theirs := run_id(restored):
+                replace_text(self.files.path / RUN_ID, theirs)
+            await self._delete_superseded(sizes)
+            if before is not None:
+                notes.append(f"the mirror has a newer checkpoint than the volume's {before.name}")
+            best, here = self.checkpoints.load(restored).best_iteration, self.files.find_checkpoints()
+            if self.checkpoints.keep_best and best not in (None, *here, *layout.complete_checkpoints(sizes)):
+                notes.append(f"the best checkpoint, iteration-{best:06}, had not been uploaded")
+            if notes:
+                notes.append(f"the run continues from {restored.name}")
+            return "; ".join(filter(None, [*notes, changed]))
+        if before is None:
+            raise InvalidInputError(
+                f"spec.storage.mirror: {'; '.join(notes)}, and there is no intact one to resume from; repair one, or "
+                "choose another url to start from the beginning"
+            )
+        return f"{'; '.join(notes)}; the run continues from {before.name}"
+
+    def _advanced(self, stage: str, fraction: float) -> None:
+        self.outage.worked()
+        self.on_progress(stage, fraction)
+
+    async def _delete_superseded(self, sizes: Mapping[str, int]) -> None:
+        """Older checkpoints that the run has written anew elsewhere must not replace those in the mirror."""
+        for iteration, path in list(self.files.find_checkpoints().items())[:-1]:
+            theirs = await self._text(f"checkpoints/{path.name}/{SUMS}", sizes)
+            if theirs and theirs != await asyncio.to_thread(sums_text, path):
+                await asyncio.to_thread(self.checkpoints.delete, iteration)
+
+    async def _identity(self, iteration: int, sizes: Mapping[str, int], *, is_ours: bool) -> Identity:
+        folder = f"checkpoints/{self.files.checkpoint(iteration).name}"
+        if theirs := await self._text(f"{folder}/{RUN_ID}", sizes):
+            key, is_same_run = f"{folder}/{JOB}", theirs == run_id(self.files.path)
+        else:  # releases before 0.5.0 only recorded the job beside the checkpoints
+            key, is_same_run = JOB, is_ours
+        return Identity(place=self.bucket.url, job_text=await self._text(key, sizes), is_same_run=is_same_run)
+
+    async def _replace_other_job(self, sizes: Mapping[str, int]) -> str:
+        """Another job that has no checkpoint yet keeps the mirror if it is still running."""
+        other = Identity(place=self.bucket.url, job_text=await self._text(JOB, sizes), is_same_run=False)
+        if not other.differences(self.job, **_REFUSAL):
             return ""
-        await _check_same_job(bucket, job, sizes)
-        return await _copy(bucket, RunDirectory(run_dir), checkpoints, sizes)
-    except MirrorError as error:
-        if error.is_lasting:
-            raise InvalidInputError(f"{error}; check the url, and the credentials in learner.envFrom") from None
-        raise
+        before = (sizes, await self._text(layout.HEARTBEAT, sizes))
+        for look in range(_NUM_LOOKS):
+            self.on_progress("waiting for another job in the mirror", look / _NUM_LOOKS)
+            await asyncio.sleep(_LOOK_SECONDS)
+            now = await self.bucket.sizes()
+            if (now, await self._text(layout.HEARTBEAT, now)) != before:
+                other.check(self.job, **_REFUSAL)
+        return f"{self.bucket.url} has the records of another job, which ended without a checkpoint; they are replaced"
 
-
-async def _check_same_job(bucket: Bucket, job: GVMTrainingJob, sizes: Mapping[str, int]) -> None:
-    if "job.yaml" not in sizes:
-        return
-    text = (await bucket.read("job.yaml")).decode(errors="replace")
-    try:
-        started = parse_job(text, source=f"{bucket.url}/job.yaml", is_recorded=True)
-    except InvalidJobError as error:
-        raise InvalidInputError(f"spec.storage.mirror.url: {error.problems[0]}; repair it, or {_OWN_URL}") from error
-    before, now = _identity(started), _identity(resuming(job, started))
-    for field in (field for field in before | now if before.get(field) != now.get(field)):
-        raise InvalidInputError(
-            f"spec.storage.mirror.url: {bucket.url} holds a run whose {field} is {_shown(before, field)}, "
-            f"not {_shown(now, field)}; change that back to continue the run, or {_OWN_URL}"
-        )
-
-
-def _shown(values: Mapping[str, object], field: str) -> str:
-    return "unset" if values.get(field) is None else one_line(repr(values[field]), 100)
-
-
-def _identity(job: GVMTrainingJob) -> dict[str, object]:
-    """What a checkpoint belongs to. The job's name and its pods may differ, e.g. in another cluster."""
-    found: dict[str, object] = {}
-    for section, fields in job.spec.model_dump(mode="json", by_alias=False).items():
-        for name, value in (fields or {}).items() if section not in _MAY_DIFFER else ():
-            if f"{section}.{name}" not in _MAY_DIFFER and not name.endswith(("_seconds", "concurrency")):
-                found[f"spec.{to_camel(section)}.{to_camel(name)}"] = value
-    return found
-
-
-async def _copy(bucket: Bucket, run: RunDirectory, checkpoints: Checkpoints, sizes: Mapping[str, int]) -> str:
-    complete, faults = layout.complete_checkpoints(sizes), []
-    kept = {run.job.name} if run.job.exists() else set()  # `gvm run` has written the job as it is now
-    # First, because a run directory with a checkpoint is not restored again.
-    for key in (key for key in sizes.keys() - kept if key == layout.OWNER or layout.is_record(key)):
-        with writing(run.path / key):
-            await bucket.download(key, sizes[key], run.path / key)
-    for iteration in reversed(complete):
-        if fault := await _copy_checkpoint(bucket, run, sizes, iteration):
-            faults.append(fault)
-            continue
-        best = checkpoints.load(run.checkpoint(iteration)).best_iteration
-        if checkpoints.keep_best and best is not None and best != iteration:
-            missing = f"the best checkpoint, {run.checkpoint(best).name}, had not been uploaded"
-            faults.append(await _copy_checkpoint(bucket, run, sizes, best) if best in complete else missing)
-        logger.info("restored %s from %s", run.checkpoint(iteration).name, bucket.url)
-        told = "; ".join(filter(None, faults))
-        return told and f"{told}; the run continues from {run.checkpoint(iteration).name}"
-    raise InvalidInputError(
-        f"spec.storage.mirror: {'; '.join(faults)}, and there is no intact one to resume from; repair one, or choose "
-        "another url to start from the beginning"
-    )
-
-
-async def _copy_checkpoint(bucket: Bucket, run: RunDirectory, sizes: Mapping[str, int], iteration: int) -> str:
-    """Returns what is wrong with it, or an empty string once it is in the run directory."""
-    final = run.checkpoint(iteration)
-    own = {key: size for key, size in sizes.items() if layout.iteration_of(key) == iteration}
-    with writing(final, needed_bytes=sum(own.values())), unfinished(final) as temporary:
-        for key, size in own.items():
-            await bucket.download(key, size, temporary / (run.path / key).relative_to(final))
-        if (fault := await asyncio.to_thread(damage, temporary)) is not None:
-            return f"checkpoint {final.name} in {bucket.url} is damaged ({fault})"
-        await asyncio.to_thread(publish, temporary, final)
-    return ""
+    async def _text(self, key: str, sizes: Mapping[str, int]) -> str:
+        return (await self.bucket.read(key)).decode(errors="replace") if key in sizes else ""

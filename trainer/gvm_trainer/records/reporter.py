@@ -45,7 +45,13 @@ _EVERY_SECONDS = 1.0
 
 
 class Reporter:
-    """Receives everything that the loop reports."""
+    """Receives everything that the loop reports.
+
+    Args:
+        mirror: reads the state of `storage.mirror`.
+        best_iteration: reads the iteration of checkpoints/best, which is written in the background.
+        troubles: where other threads and tasks leave messages for `trouble`.
+    """
 
     def __init__(
         self,
@@ -58,6 +64,9 @@ class Reporter:
         metrics: LearnerMetrics,
         trackers: Trackers,
         prices: Prices,
+        mirror: Callable[[], Mirror | None] = lambda: None,
+        best_iteration: Callable[[], int | None] = lambda: None,
+        troubles: dict[LearnerCondition, str] | None = None,
     ) -> None:
         self._allocator, self._client = allocator, client
         self._records, self._metrics, self._trackers = records, metrics, trackers
@@ -69,10 +78,7 @@ class Reporter:
         """Up to the newest record, which a checkpoint contains. None if an earlier release began the run."""
         self.stopwatch = Stopwatch()
         """Measures the current iteration."""
-        self.mirror: Callable[[], Mirror | None] = lambda: None
-        """Reads the state of `storage.mirror`."""
-        self.best_iteration: Callable[[], int | None] = lambda: None
-        """Reads the iteration of checkpoints/best, which is written in the background."""
+        self._mirror, self._best_iteration, self._troubles = mirror, best_iteration, troubles
 
     @asynccontextmanager
     async def reporting(self) -> AsyncIterator[None]:
@@ -81,8 +87,9 @@ class Reporter:
         async def report() -> None:
             while True:
                 self._count_retries()
+                self._collect_troubles()
                 with suppress(AllocatorError):  # only progress; a lasting failure stops the loop's own requests
-                    now = {"waiting": self._client.waiting, "best_iteration": self.best_iteration()}
+                    now = {"waiting": self._client.waiting, "best_iteration": self._best_iteration()}
                     await self._allocator.progress(self._progress.model_copy(update=now))
                 await asyncio.sleep(_EVERY_SECONDS)
 
@@ -101,13 +108,14 @@ class Reporter:
     async def succeeded(self) -> None:
         """Report that the run has finished. Failures are ignored."""
         self.stage(RESTING)
+        self._collect_troubles()
         self._trackers.has_succeeded = True
         if not self._progress.step and (
             message := unchanged_message(self._records.newest(self._progress.iteration + 1))
         ):
             self.warn(message)
         last = self._progress.model_copy(
-            update={"phase": "Succeeded", "stage": "", "best_iteration": self.best_iteration()}
+            update={"phase": "Succeeded", "stage": "", "best_iteration": self._best_iteration()}
         )
         leave_result(last)
         with suppress(AllocatorError):
@@ -202,7 +210,7 @@ class Reporter:
             cost_total=None if work_total is None else cost_of(work_total, self._prices),
             no_gradient_token_fraction=work.no_gradient_fraction,
             decisions={**batch.plan.decisions, **trained.decisions} or None,
-            mirror=self.mirror(),
+            mirror=self._mirror(),
             eval=scores,
         )
 
@@ -259,6 +267,10 @@ class Reporter:
         new = {target: total - self._retries[target] for target, total in totals.items()}
         self._retries = totals
         return Resent(num_retries_rollout=new[names.ROLLOUT], num_retries_allocator=new[names.ALLOCATOR])
+
+    def _collect_troubles(self) -> None:
+        while self._troubles:
+            self.trouble(*self._troubles.popitem())
 
     def _count_retries(self) -> None:
         self._metrics.retried(names.ROLLOUT, self._client.num_retries)

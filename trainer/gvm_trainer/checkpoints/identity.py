@@ -1,0 +1,140 @@
+"""Whose a checkpoint is. It has copies of its run's job.yaml and run-id, which every resume checks.
+
+A job may change most settings and continue its own run, e.g. when it is created again on its claim. It only takes a
+checkpoint of another run if nothing differs that changes what is learned.
+"""
+
+import secrets
+import shutil
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path, PurePosixPath
+from typing import Any
+
+from pydantic.alias_generators import to_camel
+
+from gvm_api import changes
+from gvm_api.load import InvalidJobError, one_line, parse_job
+from gvm_api.recorded import resuming
+from gvm_api.run_directory import replace_file
+from gvm_api.spec import GVMTrainingJob
+from gvm_trainer.termination import InvalidInputError
+
+JOB, RUN_ID = "job.yaml", "run-id"
+
+_OF_WORKERS = ("url", "headers", "retries", "workers", "worker_memory_gib")
+_MAY_DIFFER = (
+    *changes.ANY_TIME,
+    *changes.WHILE_SUSPENDED,
+    *("allocator", "evaluation", "managed_by", "storage", "weight_sync"),
+    *("algorithm.max_iterations", "learner.report_to", "rollout.colocate", "rollout.request_retries"),
+    *("dataset.path", "dataset.sources"),
+)
+"""What does not make a job another one, besides the settings of workers. Prompts are compared by their content."""
+_NEVER_CHANGES = ("spec.model.path", "spec.algorithm.seed")
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Identity:
+    """The job that wrote a checkpoint."""
+
+    place: str
+    """Names the checkpoint, or the folder that has it, in messages."""
+    job_text: str
+    """Empty if the job is unknown."""
+    is_same_run: bool
+    """Whether it belongs to the run directory that is about to resume."""
+
+    def check(self, job: GVMTrainingJob, *, field: str, fix: str) -> str:
+        """Returns a warning if the job continues its run with other settings.
+
+        Raises:
+            InvalidInputError: the checkpoint is another job's. The message begins with `field`, and ends with `fix`.
+        """
+        differences = self.differences(job, field=field, fix=fix)
+        for name, difference in differences.items():
+            if name in _NEVER_CHANGES or not self.is_same_run:
+                raise InvalidInputError(
+                    f"{field}: {self.place} holds a run whose {name} is {difference}; change that back to continue "
+                    f"the run, or {fix}"
+                )
+        return f"the run continues with other settings than it had: {', '.join(differences)}" if differences else ""
+
+    def differences(self, job: GVMTrainingJob, *, field: str, fix: str) -> dict[str, str]:
+        """By field, the recorded value and the job's, as in "0, not 7". Raises like `check`."""
+        if not self.job_text:
+            return {}
+        try:
+            started = parse_job(self.job_text, source=f"{self.place}/{JOB}", is_recorded=True, skips_unknown=True)
+        except InvalidJobError as error:
+            raise InvalidInputError(f"{field}: {error.problems[0]}; repair it, or {fix}") from error
+        before, now = _settings(started), _settings(resuming(job, started))
+        if _is_moved(started.spec.model.path, job.spec.model.path):
+            before["spec.model.path"] = now["spec.model.path"]
+        changed = (name for name in before | now if before.get(name) != now.get(name))
+        return {name: f"{_shown(before, name)}, not {_shown(now, name)}" for name in changed}
+
+
+def record_identity(run_dir: Path, checkpoint: Path) -> None:
+    """Copy the run's job and ID into a checkpoint that is being written."""
+    if not (run_dir / JOB).exists():
+        return
+    if not run_id(run_dir):
+        replace_file(run_dir / RUN_ID, secrets.token_hex(16))
+    for name in (JOB, RUN_ID):
+        shutil.copyfile(run_dir / name, checkpoint / name)
+
+
+def check_identity(job: GVMTrainingJob, run_dir: Path, checkpoint: Path) -> str:
+    """See `Identity.check`. From now on the run directory has the checkpoint's ID."""
+    theirs = run_id(checkpoint)
+    folder = checkpoint if theirs else run_dir  # releases before 0.5.0 only recorded the job in the run directory
+    identity = Identity(place=str(folder), job_text=_text(folder / JOB), is_same_run=theirs in ("", run_id(run_dir)))
+    if not theirs and not _is_readable(identity.job_text):
+        return ""  # such a run continues with the job as it is now
+    warning = identity.check(job, field="spec.storage", fix="start a new run with --new, or as a job with another name")
+    if not identity.is_same_run:
+        replace_file(run_dir / RUN_ID, theirs)
+    return warning
+
+
+def run_id(folder: Path) -> str:
+    """The ID in a run directory or a checkpoint. Empty if it has none."""
+    return _text(folder / RUN_ID).strip()
+
+
+def _is_readable(text: str) -> bool:
+    try:
+        parse_job(text, source=JOB, is_recorded=True, skips_unknown=True)
+    except InvalidJobError:
+        return False
+    return True
+
+
+def _text(file: Path) -> str:
+    return file.read_text(encoding="utf-8", errors="replace") if file.exists() else ""
+
+
+def _settings(job: GVMTrainingJob) -> dict[str, object]:
+    """What decides what a job learns. Its name and its pods may differ, e.g. in another cluster."""
+    found: dict[str, object] = {}
+    for section, fields in job.spec.model_dump(mode="json", by_alias=False).items():
+        for name, value in _without_limits(fields or {}).items() if section not in _MAY_DIFFER else ():
+            if f"{section}.{name}" not in _MAY_DIFFER:
+                own = list(map(_without_limits, value)) if f"{section}.{name}" == "reward.parts" else value
+                found[f"spec.{to_camel(section)}.{to_camel(name)}"] = own
+    return found
+
+
+def _without_limits(fields: Mapping[str, Any]) -> dict[str, Any]:
+    return {n: v for n, v in fields.items() if n not in _OF_WORKERS and not n.endswith(("_seconds", "concurrency"))}
+
+
+def _is_moved(before: str, now: str) -> bool:
+    """Whether two paths may name one model in two places: they end alike, and are not both hub IDs."""
+    is_alike = PurePosixPath(before).name == PurePosixPath(now).name
+    return is_alike and any(path.count("/") != 1 or path.startswith((".", "/")) for path in (before, now))
+
+
+def _shown(values: Mapping[str, object], field: str) -> str:
+    return "unset" if values.get(field) is None else one_line(repr(values[field]), 100)

@@ -1,0 +1,100 @@
+"""Reports what the learner does before its loop has a `Reporter`: restoring a checkpoint, or waiting for a service.
+
+The operator renews the startup deadline whenever the stage or its fraction changes.
+"""
+
+import asyncio
+import threading
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
+from typing import TypeVar
+
+from gvm_api import env, wire
+from gvm_api.hub import HUB
+from gvm_api.outages import Outage
+from gvm_api.run_directory import RunDirectory
+from gvm_api.spec import GVMTrainingJob
+from gvm_api.status import LearnerCondition
+from gvm_trainer.allocation.client import AllocatorClient, AllocatorError
+from gvm_trainer.tasks import in_background
+from gvm_trainer.termination import InvalidInputError, StorageError
+
+T = TypeVar("T")
+
+_EVERY_SECONDS = 1.0
+
+
+class Startup:
+    """The progress of a learner that is Starting. Any thread may change it."""
+
+    def __init__(self, job: GVMTrainingJob, learner_id: str = "") -> None:
+        self._job, self._has_reported = job, False
+        self.progress = wire.Progress(
+            phase="Starting", learner_id=learner_id, max_iterations=job.spec.algorithm.max_iterations
+        )
+
+    def stage(self, name: str, fraction: float | None = None) -> None:
+        """Report a stage, and how much of it is complete, 0 to 1."""
+        self.progress = self.progress.model_copy(update={"stage": name, "stage_fraction": fraction})
+
+    def outage(self, service: str, *, has_worked: bool, condition: LearnerCondition | None = None) -> Outage:
+        """Each attempt is a stage of its own, so that the outage's deadline applies instead of the startup's."""
+
+        def on_trouble(message: str) -> None:
+            self.stage(f"waiting for {service}, attempt {outage.num_failures + 1}" if message else "")
+            troubles = {} if condition is None else {condition: message}
+            self.progress = self.progress.model_copy(update={"message": message, "troubles": troubles})
+
+        seconds = self._job.spec.run_policy.outage_seconds
+        outage = Outage(service, deadline_seconds=seconds, has_worked=has_worked, on_trouble=on_trouble)
+        return outage
+
+    @asynccontextmanager
+    async def reporting(self, allocator: AllocatorClient) -> AsyncIterator[None]:
+        """Report every second during the block, once there is something to say."""
+
+        async def report() -> None:
+            while True:
+                await asyncio.sleep(_EVERY_SECONDS)
+                if self.progress.stage or self._has_reported:
+                    await self._report(allocator)
+
+        async with in_background(report()):
+            yield
+        if self._has_reported:
+            self.stage("")
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._report(allocator), 5 * _EVERY_SECONDS)
+
+    async def _report(self, allocator: AllocatorClient) -> None:
+        self._has_reported, spec = True, self._job.spec
+        with suppress(AllocatorError, InvalidInputError, StorageError):  # the loop's own requests meet them again
+            try:
+                await allocator.progress(self.progress)
+            except AllocatorError:  # on a new volume it does not know the job yet
+                await allocator.register(spec.allocation, spec.algorithm.family)
+                await allocator.progress(self.progress)
+
+
+def with_hub(job: GVMTrainingJob, settings: env.LearnerEnv, load: Callable[[Outage], T]) -> T:
+    """Call a function that reads from the hub, and report its outages from another thread meanwhile."""
+    startup, is_done = Startup(job, settings.learner_id), threading.Event()
+    has_worked = RunDirectory(settings.run_dir).metrics.exists()
+
+    async def report() -> None:
+        allocator = AllocatorClient(
+            settings.allocator_url,
+            job=job.metadata.name,
+            token=settings.allocator_token,
+            timeout_seconds=job.spec.allocator.request_timeout_seconds,
+        )
+        async with allocator, startup.reporting(allocator):
+            await asyncio.to_thread(is_done.wait)
+
+    thread = threading.Thread(target=lambda: asyncio.run(report()), name="startup")
+    thread.start()
+    try:
+        return load(startup.outage(HUB, has_worked=has_worked))
+    finally:
+        is_done.set()
+        thread.join()
