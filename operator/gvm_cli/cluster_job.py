@@ -65,6 +65,17 @@ class ClusterJob:
                 raise
             return None
 
+    def has_claim(self) -> bool:
+        """Whether the claim with its run directory exists, as a retained one does after the job was deleted."""
+        with _connected() as (api, _):
+            try:
+                claim = Cluster(api).get("PersistentVolumeClaim", self.namespace, names.run_claim(self.name))
+            except ClusterError as error:
+                if error.code not in (403, 404):
+                    raise
+                return False
+        return "deletionTimestamp" not in claim["metadata"]
+
     def suspend(self) -> None:
         """Stop its pods, and keep its checkpoints."""
         with _connected() as (api, _):

@@ -28,6 +28,8 @@ COMMANDS = {
     "probe": ("trials.probe:probe", "Forecast what allocation saves on a job's data."),
     "doctor": ("trials.doctor:doctor", "Check a machine or a cluster before a run."),
     "render": ("job_file:render", "Print the Kubernetes objects of a job."),
+    "upload": ("transfer.command:upload", "Upload a job's code and data to a cluster."),
+    "download": ("transfer.command:download", "Download a job's model from a cluster."),
     "status": ("jobs.status:status", "Show the jobs of a cluster."),
     "page": ("jobs.live_page:page", "Open a job's live page from a cluster."),
     "resume": ("run.resume_in_cluster:resume", "Continue a job that has ended in a cluster."),

@@ -11,6 +11,6 @@ Example:
 
 from gvm_api.load import InvalidJobError
 from gvm_client.job import Job, JobError
-from gvm_client.submitting import attach, submit
+from gvm_client.submitting import attach, submit, upload
 
-__all__ = ["InvalidJobError", "Job", "JobError", "attach", "submit"]
+__all__ = ["InvalidJobError", "Job", "JobError", "attach", "submit", "upload"]

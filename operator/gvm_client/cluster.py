@@ -1,6 +1,6 @@
 """A job in a cluster."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Self
@@ -31,9 +31,11 @@ class JobInCluster(Job):
 
     @classmethod
     def find(cls, name: str, namespace: str | None) -> Self:
-        """A job that exists."""
+        """A job that exists, or whose claim does."""
         found = cls(ClusterJob.named(name, namespace))
-        found.status()
+        with _as_job_error():
+            if not found._resource.has_claim():
+                found.status()
         return found
 
     def status(self) -> JobStatus:
@@ -57,10 +59,14 @@ class JobInCluster(Job):
             status.phase == "Suspended" and bool(manifest["spec"].get("suspend"))
         )
 
-    def _copy(self, path: str, folder: Path) -> None:
+    def _phase(self) -> str:
         with _as_job_error(), JobFiles(self.name, namespace=self.namespace) as files:
-            if files.status.start_time is not None:
-                files.download(folder, [path])
+            return "it was deleted" if files.is_deleted else f"its phase is {files.status.phase}"
+
+    def _copy(self, path: str, folder: Path, on_progress: Callable[[int, int], None] | None = None, /) -> None:
+        with _as_job_error(), JobFiles(self.name, namespace=self.namespace) as files:
+            if files.has_started:
+                files.download(folder, [path], on_progress)
 
 
 @contextmanager

@@ -5,11 +5,14 @@ import os
 import tempfile
 import time
 from abc import ABC, abstractmethod
-from pathlib import Path, PurePosixPath
+from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 from gvm_api.run_directory import RunDirectory
 from gvm_api.status import JobStatus
+from gvm_cli.terminal import progress
+from gvm_cli.transfer.download import download_whole
 
 
 class JobError(RuntimeError):
@@ -63,23 +66,19 @@ class Job(ABC):
             FileNotFoundError: the run directory has no such path, e.g. because the job has not ended.
             ValueError: `path` leads out of the run directory.
         """
-        target, inside = Path(destination).expanduser(), PurePosixPath(path)
-        if inside.is_absolute() or ".." in inside.parts:
-            raise ValueError(f"path {path!r} is not in the run directory; give one such as checkpoints/final")
-        if target.exists():
-            raise FileExistsError(f"{target} exists; remove it, or choose another destination")
-        target.parent.mkdir(parents=True, exist_ok=True)
-        with tempfile.TemporaryDirectory(prefix=".download-", dir=target.parent) as folder:  # all of it or nothing
-            copy = Path(folder, "run")
-            self._copy(str(inside), copy)
-            if not (copy / inside).exists():
-                raise FileNotFoundError(f"job {self.name} has no {path}; its phase is {self.status().phase}")
-            return (copy / inside).rename(target)
+        target = Path(destination).expanduser()
+        with progress("downloading") as on_progress:
+            if not download_whole(path, target, lambda inside, folder: self._copy(inside, folder, on_progress)):
+                raise FileNotFoundError(f"job {self.name} has no {path}; {self._phase()}")
+        return target
+
+    def _phase(self) -> str:
+        return f"its phase is {self.status().phase}"
 
     @abstractmethod
     def _look(self) -> tuple[JobStatus, bool]:
         """Its status, and whether it stays like that unless somebody steps in."""
 
     @abstractmethod
-    def _copy(self, path: str, folder: Path) -> None:
+    def _copy(self, path: str, folder: Path, on_progress: Callable[[int, int], None] | None = None, /) -> None:
         """Copy what is at this path of the run directory, if anything, to the same path in `folder`."""

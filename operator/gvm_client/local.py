@@ -5,6 +5,7 @@ import shutil
 import sys
 import tempfile
 import time
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import Self
@@ -89,7 +90,7 @@ class LocalJob(Job):
             status = status.model_copy(update={"phase": "Suspended", "message": "it was killed; submit it to resume"})
         return status, has_ended
 
-    def _copy(self, path: str, folder: Path) -> None:
+    def _copy(self, path: str, folder: Path, _: Callable[[int, int], None] | None = None, /) -> None:
         source, copy = self.run_dir / path, folder / path
         copy.parent.mkdir(parents=True, exist_ok=True)
         if source.is_dir():

@@ -2,12 +2,17 @@
 
 import json
 import os
+import warnings
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
 from gvm_api.load import load_job, validate_job
-from gvm_client.job import Job
+from gvm_api.spec import GVMTrainingJob
+from gvm_cli.records.kubectl import ClusterFilesError
+from gvm_cli.terminal import progress
+from gvm_cli.transfer.upload import extra_warning, upload_code
+from gvm_client.job import Job, JobError
 from gvm_client.local import LocalJob
 
 
@@ -33,17 +38,49 @@ def submit(
         JobError: it cannot start, e.g. because the cluster has a job of this name.
         ValueError: the arguments contradict each other, or there is no kubeconfig.
     """
-    if isinstance(job, Mapping):
-        valid = validate_job(json.loads(json.dumps(dict(job), default=_plain)))
-    else:
-        valid = load_job(Path(job).expanduser())
+    valid = _valid(job)
     if not cluster and namespace is None:
         return LocalJob.start(valid, run_dir=None if run_dir is None else Path(run_dir).expanduser(), new=new)
     if run_dir is not None or new:
         raise ValueError("run_dir and new are for this machine; in a cluster, give a new run another metadata.name")
     from gvm_client.cluster import JobInCluster  # Kubernetes' client is slow to load
 
+    if (code := valid.spec.code) is not None and not (code.config_map or code.volume or valid.spec.learner.image):
+        warnings.warn(
+            f"spec.code.path: no pod will have the folder {code.path!r}, unless it is in the learner's image; name a "
+            "claim in code.volume, and call gvm_client.upload first",
+            stacklevel=2,
+        )
     return JobInCluster.create(valid, namespace)
+
+
+def upload(
+    job: str | os.PathLike[str] | Mapping[str, Any],
+    *,
+    namespace: str | None = None,
+    size: str | None = None,
+    delete: bool = False,
+) -> None:
+    """Copy the folder `spec.code.path` to the claim in `spec.code.volume`, like `gvm upload`. Call it before `submit`.
+
+    Args:
+        job: the path of a job file, or its content as a dictionary.
+        namespace: by default the job's own, or that of the kubeconfig's context.
+        size: of the claim if it has to be created, e.g. 50Gi. By default twice that of the folder.
+        delete: also delete the files that only the claim has.
+
+    Raises:
+        InvalidJobError: the job is invalid.
+        JobError: the cluster refuses something, or the transfer fails.
+        ValueError: the job names no claim, or the folder cannot be read.
+    """
+    try:
+        with progress("uploading") as on_progress:
+            done = upload_code(_valid(job), namespace, size=size, deletes=delete, on_progress=on_progress)
+    except ClusterFilesError as error:
+        raise JobError(str(error)) from error
+    if done.extra:
+        warnings.warn(extra_warning(done, "delete=True"), stacklevel=2)
 
 
 def attach(job: str | os.PathLike[str], *, cluster: bool = False, namespace: str | None = None) -> Job:
@@ -51,13 +88,19 @@ def attach(job: str | os.PathLike[str], *, cluster: bool = False, namespace: str
 
     Raises:
         InvalidJobError: the directory has no run.
-        JobError: the cluster has no such job.
+        JobError: the cluster has no such job, and no claim that it has left.
     """
     if not cluster and namespace is None:
         return LocalJob(Path(job).expanduser())
     from gvm_client.cluster import JobInCluster  # as above
 
     return JobInCluster.find(os.fspath(job), namespace)
+
+
+def _valid(job: str | os.PathLike[str] | Mapping[str, Any]) -> GVMTrainingJob:
+    if isinstance(job, Mapping):
+        return validate_job(json.loads(json.dumps(dict(job), default=_plain)))
+    return load_job(Path(job).expanduser())
 
 
 def _plain(value: Any) -> Any:

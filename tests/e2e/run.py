@@ -4,7 +4,8 @@ Images are built, the chart is installed by Helm, `kubectl apply` runs the arith
 restricted namespace with a quota. On the way: a wrong image is named in the status, the live page and all metrics are
 looked at, a server that is lost costs what it had not answered, a pause frees all pods and adds memory, a learner
 that is killed goes on from its checkpoint, and the result is right although the token key has changed. Then the
-calculator example learns with its tool and data from a ConfigMap, and `gvm doctor` passes. At the end the jobs and the
+calculator example learns with its tool and data from a ConfigMap, and `gvm doctor` passes on data
+that `gvm upload` has sent. The model is downloaded after its job is gone. At the end the jobs and the
 release are removed, and nothing of them may be left. Prints the time of every step, and one JSON object.
 """
 
@@ -71,7 +72,7 @@ def main() -> None:
 @contextmanager
 def tidied() -> Iterator[Path]:
     """A folder for job files and a volume for the job; removes all at the end, and exits 1 if something failed."""
-    with storage("arithmetic"), storage("calculator"), tempfile.TemporaryDirectory() as folder:
+    with storage("arithmetic-run"), storage("calculator-run"), storage("data"), tempfile.TemporaryDirectory() as folder:
         try:
             yield Path(folder)
         except AssertionError as error:
@@ -139,10 +140,11 @@ def everything(report: Manifest, images: str, folder: Path, store_address: str |
         report |= {key: final["progress"][key] for key in ("accuracy", "acceptRate")} | {"restarts": final["restarts"]}
         until(lambda: not workloads("arithmetic"), 60, "servers and allocator to go")
     report["operator_memory_mib"] = operator_memory_mib()
-    kubectl("delete", "gvmjob", "arithmetic", "--timeout=60s")
+    with step("download after the job is gone", report):
+        download(folder)
     with step("tools from a ConfigMap", report):
         calculator(report, folder, store_address)
-    with step("gvm doctor, with three servers", report):
+    with step("gvm upload, and gvm doctor with three servers", report):
         doctor(folder)
     with step("delete", report):
         uninstall()
@@ -201,13 +203,41 @@ def doctor(folder: Path) -> None:
     job = short_example()
     job["spec"]["rollout"]["replicas"], job["spec"]["weightSync"] = 3, {"medium": "Memory"}
     job["spec"]["rollout"]["resources"]["requests"]["cpu"] = "200m"
-    (folder / "doctor.yaml").write_text(yaml.safe_dump(job))
-    command = [sys.executable, "-m", "gvm_cli.main", "doctor", str(folder / "doctor.yaml"), "-n", NAMESPACE]
+    task = folder / "task"
+    (task / "data").mkdir(parents=True)
+    shutil.copy(ROOT / job["spec"]["dataset"]["path"], task / "data/own.jsonl")
+    (task / "large.bin").write_bytes(os.urandom(2**24))  # more than a ConfigMap holds
+    job["spec"]["code"] = {"path": str(task), "volume": {"persistentVolumeClaim": {"claimName": "data"}}}
+    job["spec"]["dataset"]["path"] = str(task / "data/own.jsonl")
+    (file := folder / "doctor.yaml").write_text(yaml.safe_dump(job))
+    assert "uploaded 2 files" in gvm("upload", str(file))
+    assert "2 unchanged" in gvm("upload", str(file))
+    table = gvm("doctor", str(file))
+    assert "weight sync" in table
+    assert "skipped" not in table
+    kubectl("delete", "pvc", "data", "--wait=false")
+
+
+def download(folder: Path) -> None:
+    """The trained model and its samples are read from the claim of a job that was deleted."""
+    retain = {"spec": {"storage": {"claimRetentionPolicy": "Retain"}}}
+    kubectl("patch", "gvmjob", "arithmetic", "--type=merge", "-p", json.dumps(retain))
+    until(lambda: "ownerReferences" not in kubectl("get", "pvc", "arithmetic-run", "-o", "json"), 30, "the retention")
+    kubectl("delete", "gvmjob", "arithmetic", "--timeout=60s")
+    gvm("download", "arithmetic", str(folder / "model"))
+    assert (folder / "model/config.json").exists()
+    assert list((folder / "model").glob("*.safetensors"))
+    assert gvm("samples", "arithmetic")
+    kubectl("delete", "pvc", "arithmetic-run", "--timeout=60s")
+
+
+def gvm(*arguments: str) -> str:
+    """The output of a command of gvm in the namespace, which must succeed."""
+    command = [sys.executable, "-m", "gvm_cli.main", *arguments, "--namespace", NAMESPACE]
     done = subprocess.run(command, capture_output=True, text=True, timeout=900, check=False)
     print(done.stdout, file=sys.stderr)
     assert done.returncode == 0, done.stderr
-    assert "weight sync" in done.stdout
-    assert "skipped" not in done.stdout
+    return done.stdout
 
 
 def has_ended(name: str) -> bool:
@@ -389,8 +419,8 @@ def leftovers() -> list[str]:
 
 
 @contextmanager
-def storage(job: str) -> Iterator[None]:
-    """A volume for the claim of a job, where the cluster has no default StorageClass to make one."""
+def storage(claim: str) -> Iterator[None]:
+    """A volume for a claim, where the cluster has no default StorageClass to make one."""
     classes = json.loads(run("kubectl", "get", "storageclass", "-o", "json"))["items"]
     default = "storageclass.kubernetes.io/is-default-class"
     if any(each["metadata"].get("annotations", {}).get(default) == "true" for each in classes):
@@ -401,19 +431,19 @@ def storage(job: str) -> Iterator[None]:
     volume = {
         "apiVersion": "v1",
         "kind": "PersistentVolume",
-        "metadata": {"name": f"gvm-e2e-{job}"},
+        "metadata": {"name": f"gvm-e2e-{claim}"},
         "spec": {
             "capacity": {"storage": "200Gi"},
             "accessModes": ["ReadWriteMany"],
             "hostPath": {"path": str(folder)},
-            "claimRef": {"namespace": NAMESPACE, "name": f"{job}-run"},
+            "claimRef": {"namespace": NAMESPACE, "name": claim},
         },
     }
     run("kubectl", "apply", "-f", "-", stdin=yaml.safe_dump(volume))
     try:
         yield
     finally:
-        run("kubectl", "delete", "pv", f"gvm-e2e-{job}", "--wait=false", "--ignore-not-found")
+        run("kubectl", "delete", "pv", f"gvm-e2e-{claim}", "--wait=false", "--ignore-not-found")
         shutil.rmtree(folder, ignore_errors=True)
 
 

@@ -55,10 +55,12 @@ _HINTS = {
     "Error": f"see why it failed: {_LOGS}",
     "OOMKilled": _OUT_OF_MEMORY,
     "Evicted": "its node ran out of memory or disk: raise spec.{role}.resources.requests",
-    "NodeNotReady": "if the node does not return, Kubernetes replaces the pod, by default after 5 minutes",
+    "NodeNotReady": "if the node does not return, the job goes on elsewhere, by default after 5 minutes",
     "Deleted": "the learner restarts by itself",
-    "DisruptionTarget": "the learner restarts when its old pods have stopped. If their node is lost for good, delete "
-    "them: kubectl delete pods -n {namespace} -l " + JOB_LABEL + "={name} --field-selector spec.nodeName=NODE --force",
+    "DisruptionTarget": "the learner restarts when its old pods have stopped. If their node is off and the "
+    "operator does not remove them (settings.lostNodeSeconds): kubectl delete pods -n {namespace} -l "
+    + JOB_LABEL
+    + "={name} --field-selector spec.nodeName=NODE --force",
     "CreateContainerConfigError": "create the Secret or ConfigMap that env or envFrom refers to in "
     "namespace {namespace}; the pod then starts by itself",
     "InvalidInput": "correct what the message names; {how}",
@@ -67,7 +69,7 @@ _HINTS = {
     "BackoffLimitExceeded": "see the last attempt: kubectl logs -n {namespace} job/{name}-learner-{restarts}",
     "DeadlineExceeded": "raise runPolicy.activeDeadlineSeconds; {how}",
     "ServersUnreachable": "the learner continues when a server answers; check whether one is starting: " + _DESCRIBE,
-    "Silent": f"see whether it hangs: {_LOGS}",
+    "Silent": f"see whether it hangs: {_LOGS}; runPolicy.restartAfterSilenceSeconds restarts a silent learner",
     "StartupDeadlineExceeded": "see the message for what did not start; raise runPolicy.startupDeadlineSeconds if "
     "nodes or a large model need more time",
 }
@@ -82,7 +84,7 @@ _AFTER_THE_END = (
 )
 _CLAIM = (
     "the volume claim is missing or not bound; see kubectl describe pvc -n {namespace}, and "
-    "spec.storage.storageClassName"
+    "spec.storage.storageClassName. gvm upload creates that of spec.code"
 )
 
 

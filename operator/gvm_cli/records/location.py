@@ -64,6 +64,8 @@ class Location:
         """See `read_run`."""
         run = RunDirectory(self.directory)
         self.fetch([run.metrics, run.plans] if with_plans else [run.metrics])
+        if self.files is not None and self.files.status.phase == "Failed" and not run.read_metrics().records:
+            raise ValueError(f"{self.name}: has no iteration; {self.files.state}")
         return replace(read_run(self.directory), directory=self.name)
 
 
@@ -87,7 +89,7 @@ def located(name: Path, namespace: str | None = None) -> Iterator[Location]:
             with JobFiles(str(name), namespace) as files:
                 is_found, run = True, RunDirectory(Path(folder))
                 if not files.download(run.path, [run.job.name]):
-                    raise ValueError(f"{name}: has not written anything yet; see gvm status {name}")
+                    raise ValueError(f"{name}: has not written anything; {files.state}")
                 write_status(run.path, files.status)
                 yield Location(name=name, directory=run.path, files=files)
         except ClusterFilesError as error:

@@ -1,8 +1,9 @@
-"""The pod in which the files of a job without an allocator are read.
+"""The pods in which the files of a job without an allocator are read, and those of `gvm upload` are written.
 
-It is the allocator's pod with another command, so whatever that needed to be admitted and to mount the volume applies.
+Each is the allocator's pod with another command, so whatever that needed to be admitted and to mount a volume applies.
 """
 
+import json
 import os
 import secrets
 from collections.abc import Mapping, Sequence
@@ -10,8 +11,9 @@ from typing import Any
 
 from gvm_api import names
 from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob
+from gvm_cli.records.kubectl import ClusterFilesError, Kubectl
 from gvm_operator.children import containers
-from gvm_operator.children.labels import ROLE_LABEL, labels
+from gvm_operator.children.labels import READER_ANNOTATION, ROLE_LABEL, labels
 from gvm_operator.children.pods import Manifest, pod_template
 from gvm_operator.children.site import RUN_DIR, Images, cluster_site
 
@@ -27,6 +29,29 @@ def job_of(resource: Mapping[str, Any]) -> GVMTrainingJob:
     metadata = {key: resource["metadata"][key] for key in ("name", "namespace")}
     content = {"apiVersion": API_VERSION, "kind": KIND, "metadata": metadata, "spec": resource["spec"]}
     return GVMTrainingJob.model_validate(content, extra="ignore")
+
+
+def job_of_claim(name: str, claim: Manifest) -> GVMTrainingJob:
+    """A stand-in for a deleted job, with what its retained claim says about the pods that mounted it."""
+    recorded = json.loads((claim["metadata"].get("annotations") or {}).get(READER_ANNOTATION) or "{}")
+    spec = {"model": {"path": "none"}, "dataset": {"path": "none"}, **recorded}
+    return job_of({"metadata": {"name": name, "namespace": claim["metadata"]["namespace"]}, "spec": spec})
+
+
+def default_images(job: GVMTrainingJob, kubectl: Kubectl) -> Images:
+    """The allocator's image for a job that does not exist in the cluster.
+
+    Raises:
+        ClusterFilesError: neither the caller's environment, nor the job, nor an operator names it.
+    """
+    if image := os.environ.get(IMAGE) or job.spec.allocator.image:
+        return Images(allocator=image)
+    if (answer := kubectl.operator_defaults()) is None or (images := images_of(answer)) is None:
+        raise ClusterFilesError(
+            f"no operator of release 0.5.0 or later has named its image in that namespace; set {IMAGE} to the "
+            "allocator's image"
+        )
+    return images
 
 
 def images_of(resource: Mapping[str, Any]) -> Images | None:
@@ -46,31 +71,52 @@ def images_in(learners: Sequence[Manifest]) -> Images | None:
     return Images(allocator=container["image"], pull_policy=container["imagePullPolicy"], pull_secrets=secret_names)
 
 
-def manifest(job: GVMTrainingJob, images: Images, *, uid: str, sets_user_id: bool) -> Manifest:
-    """A pod with a new name that mounts the job's volume read-only and waits. `uid` is that of the job."""
+def uploader(job: GVMTrainingJob, images: Images, *, claim: Manifest, sets_user_id: bool) -> Manifest:
+    """A pod that mounts another claim in place of the job's volume, and may write to it.
+
+    It runs as the learner's user and on its nodes, because a new volume may be bound to the zone of its first pod.
+    """
+    spec = job.spec
+    shared = ("node_selector", "affinity", "security_context")
+    allocator = spec.allocator.model_copy(update={name: getattr(spec.learner, name) for name in shared})
+    # With ReadWriteOnce, the pod gets the learner's tolerations.
+    mounted = {"existing_claim": claim["metadata"]["name"], "volume": {}, "access_modes": ("ReadWriteOnce",)}
+    parts = {"allocator": allocator, "storage": spec.storage.model_copy(update=mounted)}
+    metadata = job.metadata.model_copy(update={"namespace": claim["metadata"]["namespace"]})
+    writing = job.model_copy(update={"metadata": metadata, "spec": spec.model_copy(update=parts)})
+    return manifest(writing, images, owner=claim, sets_user_id=sets_user_id, role="uploader")
+
+
+def manifest(
+    job: GVMTrainingJob, images: Images, *, owner: Manifest, sets_user_id: bool, role: str = "reader"
+) -> Manifest:
+    """A pod with a new name that mounts the job's volume and waits. It is deleted with `owner` at the latest."""
     site, name = cluster_site(job, images, sets_user_id=sets_user_id), job.metadata.name
     template = pod_template(job, names.ALLOCATOR, job.spec.allocator, containers.allocator(job, site), site)
     spec = template["spec"]
     own, *sidecars = spec["containers"]
     # The token's Secret may be gone, and a reader needs no settings.
     own = {key: value for key, value in own.items() if key not in ("env", "envFrom", "args") and "Probe" not in key}
+    access = {"readOnly": role == "reader"}
     own |= {
         "image": images.allocator,
         "command": ["python", "-c", f"import time; time.sleep({_LIFE_SECONDS})"],
-        "volumeMounts": [m | {"readOnly": True} if m["mountPath"] == RUN_DIR else m for m in own["volumeMounts"]],
+        "volumeMounts": [m | access if m["mountPath"] == RUN_DIR else m for m in own["volumeMounts"]],
     }
     # It does not wait for a learner. Without the job's labels the operator and the Services ignore it.
     affinity = {kind: rule for kind, rule in spec.get("affinity", {}).items() if kind == "nodeAffinity"}
     of_job = labels(job, names.ALLOCATOR)
     kept = {key: value for key, value in template["metadata"]["labels"].items() if key not in of_job}
+    reference = {key: owner[key] for key in ("apiVersion", "kind")}
+    reference |= {key: owner["metadata"][key] for key in ("name", "uid")}
     return {
         "apiVersion": "v1",
         "kind": "Pod",
         "metadata": template["metadata"]
         | {
-            "name": f"{name}-reader-{secrets.token_hex(3)}",
-            "labels": kept | {ROLE_LABEL: "reader"},
-            "ownerReferences": [{"apiVersion": API_VERSION, "kind": KIND, "name": name, "uid": uid}],
+            "name": f"{name}-{role}-{secrets.token_hex(3)}",
+            "labels": kept | {ROLE_LABEL: role},
+            "ownerReferences": [reference],
         },
         "spec": spec
         | {

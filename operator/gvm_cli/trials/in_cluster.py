@@ -1,5 +1,6 @@
 """Runs a trial as a job in a cluster, and deletes that job afterwards."""
 
+import re
 import signal
 import sys
 import time
@@ -21,11 +22,15 @@ from gvm_operator.children.site import RUN_DIR
 from gvm_operator.clients.cluster import ClusterError
 
 _OPERATOR_SECONDS = 60.0
-_HOPELESS = (
-    *("ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName"),
-    *("CreateContainerConfigError", "CrashLoopBackOff"),
-)
-"""Reasons of conditions for which a job would wait until its deadline, although somebody has to step in."""
+_BLOCKED = {
+    **dict.fromkeys(("ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName"), ""),
+    **dict.fromkeys(("CreateContainerConfigError", "CrashLoopBackOff"), ""),
+    **dict.fromkeys(("InvalidSpec", "OperatorNamespace", "InvalidQueue"), ""),
+    **dict.fromkeys(("FailedCreate", "Refused"), "violates PodSecurity|must specify|denied|usage per|is invalid"),
+    "FailedMount": "not found|non-existent",
+    "Unschedulable": r'persistentvolumeclaim "[^"]+(?<!-run)" not found',  # the job's own may only just have been made
+}
+"""Reasons of conditions, and patterns of their messages, for which a job waits until somebody steps in."""
 
 
 def run_in_cluster(job: GVMTrainingJob, *, namespace: str | None, timeout: int) -> Outcome:
@@ -59,15 +64,22 @@ def run_in_cluster(job: GVMTrainingJob, *, namespace: str | None, timeout: int) 
 def _follow(job: ClusterJob, timeout: float) -> tuple[Outcome, JobStatus]:
     """Wait until the job ends, gets stuck, or runs out of time."""
     begun, said, manifest = time.monotonic(), "", job.read()
+    waiting = JobStatus()
     while True:
         status = read_status(manifest)
+        reasons = {condition.reason for condition in status.conditions}
+        waiting = waiting if status.phase in TERMINAL else status  # a finished job no longer says what it waited for
+        if "DeadlineExceeded" in reasons:  # the copy's own deadline is --timeout
+            hints = (*next_steps(manifest, waiting, datetime.now(UTC)), "raise --timeout if it only needs more time")
+            return Outcome(failure=_timed_out(waiting, timeout), hints=hints), status
         if (line := f"{status.phase}: {status.message}".removesuffix(": ")) != said:
             typer.echo(printable(said := line), err=True)
         if status.phase == "Succeeded":
             return Outcome(), status
         if failure := _failure(status, waited=time.monotonic() - begun, timeout=timeout):
-            is_invalid = any(condition.reason == "InvalidInput" for condition in status.conditions)
-            hints = () if is_invalid else tuple(next_steps(manifest, status, datetime.now(UTC)))
+            is_invalid = "InvalidInput" in reasons
+            told = (waiting, status) if "StartupDeadlineExceeded" in reasons else () if is_invalid else (status,)
+            hints = tuple(hint for each in told for hint in next_steps(manifest, each, datetime.now(UTC)))
             return Outcome(failure=failure, is_invalid=is_invalid, hints=hints), status
         time.sleep(min(1 + (time.monotonic() - begun) / 30, 15))  # each look may fetch a token
         manifest = job.poll() or manifest
@@ -77,11 +89,15 @@ def _failure(status: JobStatus, *, waited: float, timeout: float) -> str:
     if status.phase in TERMINAL:
         return status.message or "the job has failed"
     for condition in status.conditions:
-        if condition.reason in _HOPELESS:
+        if condition.reason in _BLOCKED and re.search(_BLOCKED[condition.reason], condition.message):
             return f"{condition.type}: {condition.reason}: {condition.message}"
     if status.observed_generation in (None, -1) and waited > min(timeout, _OPERATOR_SECONDS):
         return f"cluster: no operator has picked up the job in {waited:.0f} s"
-    return f"not finished within --timeout {timeout:g}: {status.message or status.phase}" if waited > timeout else ""
+    return _timed_out(status, timeout) if waited > timeout else ""
+
+
+def _timed_out(status: JobStatus, timeout: float) -> str:
+    return f"not finished within --timeout {timeout:g}: {status.message or status.phase}"
 
 
 def _delete(job: ClusterJob) -> None:

@@ -142,7 +142,10 @@ def _reward(loop: TrainingLoop, batch: SampledBatch) -> Check:
 
 
 async def _update(loop: TrainingLoop, batch: SampledBatch) -> Check:
-    """A step on the responses, and on sequences of the greatest length, which on GPUs fill a micro-batch each."""
+    """Two steps on the responses, and on sequences of the greatest length, which on GPUs fill a micro-batch each.
+
+    The first step creates Adam's moments, so only in the second do they have to fit next to the activations.
+    """
     spec, collective = loop.spec, loop.schedule.collective
     weight = 1 / (len(batch.rollouts) * spec.rollout.max_response_tokens)
     samples = [TrainingSample.of(g.prompt, r, advantage=1.0, weight=weight) for g in batch.groups for r in g.rollouts]
@@ -150,13 +153,15 @@ async def _update(loop: TrainingLoop, batch: SampledBatch) -> Check:
     length = spec.dataset.max_prompt_tokens + spec.rollout.max_response_tokens
     num_each = spec.learner.micro_batch_tokens // length if collective.gang.device.type == "cuda" else 1
     samples += [longest] * num_each * collective.gang.size
-    begun = time.perf_counter()
     stats: UpdateStats = await collective.call(collective.engine.update, samples, 0)
-    found = f"{counted(len(samples), 'sequence')} of up to {length:,} tokens in {time.perf_counter() - begun:.1f} s"
+    begun = time.perf_counter()
+    second: UpdateStats = await collective.call(collective.engine.update, samples, 1)  # clipping may zero its gradient
+    found = f"2 updates on {counted(len(samples), 'sequence')} of up to {length:,} tokens"
+    found += f", the second in {time.perf_counter() - begun:.1f} s"
     memory = max(rank.peak_memory_share for rank in await collective.call(collective.engine.survey))
     found += f", gradient norm {stats.grad_norm:.2g}" + (f", {100 * memory:.0f} % of a GPU's memory" if memory else "")
     check = Check(name="update", found=found)
-    if stats.is_skipped or not stats.grad_norm:
+    if stats.is_skipped or second.is_skipped or not stats.grad_norm:
         return check.failed("the gradient is 0 or not finite; check the model's weights, and try model.dtype: float32")
     return check.warned(f"little memory is left; {_SMALLER}") if memory > _MOST_MEMORY else check
 

@@ -226,7 +226,12 @@ def test_what_is_no_job_or_has_no_files_says_so(cluster):
     )
     assert "runs/a: is not the name of a job" in gvm("report", "runs/a", "-n", "research").stderr
     (cluster.run / "metrics.jsonl").unlink()
+    assert gvm("report", "sums").stderr == "gvm: sums: has no iteration; it has failed: out of disk\n"
+    cluster.set(status={"phase": "Running"})
     assert gvm("report", "sums").stderr.startswith("gvm: sums: has no iteration yet")
+    cluster.set()
+    (cluster.run / "job.yaml").unlink()
+    assert gvm("report", "sums").stderr == "gvm: sums: has not written anything; it has failed: out of disk\n"
     cluster.set(status={"startTime": None})
     assert "job sums has not started" in gvm("samples", "sums").stderr
 
@@ -245,7 +250,7 @@ def test_only_the_samples_that_are_asked_for_are_fetched(cluster):
     fetched = [word for call in cluster.calls("exec") for word in call if word.endswith(".parquet")]
     assert fetched == ["samples/000002.parquet"]
     assert "samples exist for iterations 1-2" in gvm("samples", "sums", "-i", "7").stderr
-    assert "write --namespace research" in gvm("samples", "sums", "-n", "research").stderr
+    assert gvm("samples", "sums", "-n", "research").exit_code == 0
 
 
 def test_a_run_directory_comes_before_a_job_of_its_name(cluster):

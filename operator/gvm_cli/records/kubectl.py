@@ -1,0 +1,168 @@
+"""Calls kubectl with the caller's permissions, and runs the temporary pods through which a volume is reached."""
+
+import json
+import secrets
+import shutil
+import signal
+import subprocess
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from typing import Any, Self
+
+from gvm_api import names
+from gvm_api.load import one_line
+from gvm_api.spec import API_VERSION, KIND
+
+Manifest = dict[str, Any]
+
+ANSWER_SECONDS = 60.0
+"""How long kubectl may be silent."""
+_START_SECONDS = 300.0
+"""How long a pod may take to get a node, its image and the volume."""
+_POLL_SECONDS = 0.5
+_FATAL_REASONS = ("ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName", "CreateContainerConfigError")
+
+
+class ClusterFilesError(RuntimeError):
+    """Files in a cluster cannot be read or written. The message says why."""
+
+
+class Kubectl:
+    """One namespace, for the duration of a `with` block, after which its temporary objects are deleted.
+
+    Entering it and all methods raise `ClusterFilesError`.
+    """
+
+    def __init__(self, namespace: str | None = None, context: str | None = None) -> None:
+        options = {"namespace": namespace, "context": context}
+        self._command = ["kubectl", *(f"--{option}={value}" for option, value in options.items() if value)]
+        self._stack = ExitStack()
+
+    def __enter__(self) -> Self:
+        if shutil.which("kubectl") is None:
+            raise ClusterFilesError("kubectl was not found; install it to reach a job's files in a cluster")
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._stack.close()
+
+    def call(self, *arguments: str, given: str = "") -> str:
+        """The output of kubectl, which reads `given`."""
+        command = [*self._command, *arguments]
+        try:
+            done = subprocess.run(
+                command, input=given, capture_output=True, text=True, timeout=ANSWER_SECONDS, check=False
+            )
+        except subprocess.TimeoutExpired as error:
+            raise ClusterFilesError(f"kubectl did not answer within {ANSWER_SECONDS:g} s") from error
+        if done.returncode:
+            raise ClusterFilesError(f"kubectl {arguments[0]} failed: {cause(done.stderr)}")
+        return done.stdout
+
+    def get(self, kind: str, name: str) -> Manifest | None:
+        """An object, or None if it does not exist."""
+        text = self.call("get", kind, "--ignore-not-found", "-o", "json", "--", name)
+        return json.loads(text) if text.strip() else None
+
+    def create(self, manifest: Manifest) -> None:
+        """Create an object that stays."""
+        self.call("create", "--filename", "-", given=json.dumps(manifest))
+
+    def python(self, pod: str, source: str, *arguments: str, reads_input: bool = False) -> list[str]:
+        """The command that runs a program in an allocator's pod, or in one that was made from its template."""
+        options = ["--container", names.ALLOCATOR, *(["--stdin"] if reads_input else [])]
+        return [*self._command, "exec", pod, *options, "--", "python", "-c", source, *arguments]
+
+    def start(self, manifest: Callable[[bool], Manifest], purpose: str) -> str:
+        """Start a temporary pod, and return its name. `manifest` is told whether it may set a user ID."""
+        try:
+            name = self._create_temporary("pod", manifest(True))
+        except ClusterFilesError as error:
+            if "security context constraint" not in str(error):
+                raise
+            name = self._create_temporary("pod", manifest(False))  # OpenShift assigns the user itself
+        deadline = time.monotonic() + _START_SECONDS
+        while not is_running(pod := json.loads(self.call("get", "pod", name, "-o", "json"))):
+            reason, message = _obstacle(pod)
+            has_ended = pod["status"].get("phase") in ("Succeeded", "Failed")
+            is_claim_gone = "persistentvolumeclaim" in message and "not found" in message
+            if has_ended or is_claim_gone or reason in _FATAL_REASONS or time.monotonic() > deadline:
+                message = message or self._last_warning(name)
+                why = one_line(f"{reason}: {message}" if message else reason)
+                raise ClusterFilesError(f"the pod that {purpose} did not start ({why})")
+            time.sleep(_POLL_SECONDS)
+        return name
+
+    def _last_warning(self, pod: str) -> str:
+        """Only an Event says that a volume cannot be mounted, e.g. because it is attached to another node."""
+        selector = f"--field-selector=involvedObject.name={pod},type=Warning"
+        lines = self.call("get", "events", selector, "-o", r'jsonpath={range .items[*]}{.message}{"\n"}{end}')
+        return cause(lines)
+
+    def operator_defaults(self) -> Manifest | None:
+        """A temporary job whose status names the operator's image. None if no operator answers.
+
+        Users may rarely read the operator's own settings. The job is suspended, so nothing is created for it.
+        """
+        spec = {"suspend": True, "model": {"path": "none"}, "dataset": {"path": "none"}}
+        metadata = {"name": f"gvm-transfer-{secrets.token_hex(3)}"}
+        job = {"apiVersion": API_VERSION, "kind": KIND, "metadata": metadata, "spec": spec}
+        name, deadline = self._create_temporary("gvmtrainingjobs", job), time.monotonic() + ANSWER_SECONDS
+        while (found := self.get("gvmtrainingjobs", name)) is not None and time.monotonic() < deadline:
+            if (found.get("status") or {}).get("observedGeneration", -1) > 0:
+                return found
+            time.sleep(_POLL_SECONDS)
+        return None
+
+    def _create_temporary(self, kind: str, manifest: Manifest) -> str:
+        name: str = manifest["metadata"]["name"]
+        self._stack.enter_context(_exit_on_sigterm())
+        self._stack.callback(self._delete, kind, name)
+        self.create(manifest)
+        return name
+
+    def _delete(self, kind: str, name: str) -> None:
+        with suppress(ClusterFilesError):  # a pod then ends by itself, and is deleted with its owner
+            self.call("delete", kind, name, "--ignore-not-found", "--wait=false")
+
+
+def is_running(pod: Manifest) -> bool:
+    """Whether programs can be run in a pod."""
+    containers = pod["status"].get("containerStatuses") or ()
+    is_up = any(each["name"] == names.ALLOCATOR and "running" in each["state"] for each in containers)
+    return is_up and "deletionTimestamp" not in pod["metadata"]
+
+
+def _obstacle(pod: Manifest) -> tuple[str, str]:
+    """Reason and message why a pod does not run."""
+    status = pod["status"]
+    states = [state for each in status.get("containerStatuses") or () for state in each["state"].values()]
+    conditions = [each for each in status.get("conditions") or () if each["status"] == "False"]
+    found: dict[str, str] = next((each for each in (*states, *conditions, status) if each.get("reason")), {})
+    return found.get("reason", status.get("phase", "Pending")), found.get("message", "")
+
+
+def cause(errors: str) -> str:
+    """The last line that says more than that a command failed."""
+    lines = [line for line in errors.splitlines() if line.strip()]
+    telling = [line for line in lines if not line.startswith("command terminated with exit code")]
+    return one_line((telling or lines or [""])[-1])
+
+
+@contextmanager
+def _exit_on_sigterm() -> Iterator[None]:
+    """Python's default ends the process without leaving its `with` blocks, which would leave the reader running."""
+    if threading.current_thread() is not threading.main_thread() or signal.getsignal(signal.SIGTERM) != signal.SIG_DFL:
+        yield
+        return
+
+    def leave(number: int, _: object) -> None:
+        raise SystemExit(128 + number)
+
+    signal.signal(signal.SIGTERM, leave)
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)

@@ -1,0 +1,175 @@
+"""Copies the folder of `spec.code` to the claim that the job names, through a temporary pod.
+
+Like rsync, it skips files whose size and time are unchanged, so an upload that was interrupted continues.
+"""
+
+import inspect
+import json
+import math
+import os
+import select
+import subprocess
+import tempfile
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from gvm_api import names
+from gvm_api.spec import GVMTrainingJob
+from gvm_api.summary import counted
+from gvm_cli.records import reader_pod
+from gvm_cli.records.kubectl import ANSWER_SECONDS, ClusterFilesError, Kubectl, cause
+from gvm_cli.transfer import receiver
+from gvm_cli.transfer.folder import files_in, stream
+from gvm_operator.children.labels import common
+from gvm_operator.children.site import RUN_DIR
+
+_SILENCE_SECONDS = 10 * ANSWER_SECONDS
+"""How long the pod may accept nothing, e.g. while it flushes a large file."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Uploaded:
+    """What an upload has done."""
+
+    claim: str
+    num_files: int
+    num_bytes: int
+    num_unchanged: int
+    deleted: tuple[str, ...]
+    extra: tuple[str, ...]
+    """Files that stay on the claim, although the folder does not have them."""
+
+
+def upload_code(
+    job: GVMTrainingJob,
+    namespace: str | None,
+    *,
+    size: str | None,
+    deletes: bool,
+    on_progress: Callable[[int, int], None],
+) -> Uploaded:
+    """Upload the folder, and create the claim if it does not exist. The job need not exist either.
+
+    Args:
+        job: names folder and claim.
+        namespace: by default the job's own, or else that of the kubeconfig's context.
+        size: of a new claim. By default twice that of the folder, and at least 1Gi.
+        deletes: whether to delete the claim's files that the folder does not have.
+        on_progress: gets the bytes that were sent, and their total.
+
+    Raises:
+        ValueError: the job names no claim, or the folder cannot be read.
+        ClusterFilesError: the cluster refuses something, or the transfer fails.
+    """
+    folder, name = _folder_and_claim(job)
+    if not (files := files_in(folder)):
+        raise ValueError(
+            f"spec.code.path: {str(folder)!r} has no files, or only hidden ones; give the folder with yours"
+        )
+    own_namespace = job.metadata.namespace if "namespace" in job.metadata.model_fields_set else None
+    with Kubectl(namespace or own_namespace) as kubectl:
+        images = reader_pod.default_images(job, kubectl)
+        if (claim := kubectl.get("persistentvolumeclaims", name)) is None:
+            gibibytes = max(1, math.ceil(2 * sum(file.size for file in files) / 2**30))
+            kubectl.create(_claim(job, name, size or f"{gibibytes}Gi"))
+            claim = json.loads(kubectl.call("get", "persistentvolumeclaims", "-o", "json", "--", name))
+        pod = kubectl.start(
+            lambda sets_user_id: reader_pod.uploader(job, images, claim=claim, sets_user_id=sets_user_id),
+            f"writes to claim {name}",
+        )
+        listing = _run(kubectl, pod, "list", ())
+        there: dict[str, list[int]] = listing["files"]
+        changed = [file for file in files if there.get(file.path) != [file.size, file.mtime_ns]]
+        extra = sorted(there.keys() - {file.path for file in files})
+        deleted, num_bytes = extra if deletes else [], sum(file.size for file in changed)
+        freed = sum(there[path][0] for path in (*deleted, *(file.path for file in changed)) if path in there)
+        if num_bytes - freed > listing["free"]:
+            raise ClusterFilesError(
+                f"claim {name} has {listing['free'] / 1e6:,.0f} MB free, but the upload needs "
+                f"{(num_bytes - freed) / 1e6:,.0f} MB; enlarge it, or name another claim"
+            )
+        if changed or deleted:
+            _run(kubectl, pod, "receive", stream(changed, deleted, on_progress))
+    return Uploaded(
+        claim=name,
+        num_files=len(changed),
+        num_bytes=num_bytes,
+        num_unchanged=len(files) - len(changed),
+        deleted=tuple(deleted),
+        extra=() if deletes else tuple(extra),
+    )
+
+
+def extra_warning(uploaded: Uploaded, option: str) -> str:
+    """What to say about files that only the claim has. `option` is how the caller would delete them."""
+    return (
+        f"claim {uploaded.claim} also has {counted(len(uploaded.extra), 'file')} that the folder does not, such as "
+        f"{uploaded.extra[0]}; {option} removes them"
+    )
+
+
+def _folder_and_claim(job: GVMTrainingJob) -> tuple[Path, str]:
+    code, storage = job.spec.code, job.spec.storage
+    name = code.volume.get("persistentVolumeClaim", {}).get("claimName") if code else None
+    if code is None or not isinstance(name, str) or not name:
+        raise ValueError(
+            "spec.code.volume: names no claim to upload to; write code: {path: FOLDER, volume: {persistentVolumeClaim: "
+            f"{{claimName: {job.metadata.name}-code}}}}}}"
+        )
+    if name == (storage.existing_claim or names.run_claim(job.metadata.name)):
+        raise ValueError(f"spec.code.volume: claim {name} holds the run directory; name another one to upload to")
+    folder = Path(code.path).expanduser()
+    if not folder.is_dir():
+        raise ValueError(f"spec.code.path: {code.path!r} is not a folder in {Path.cwd()}; give the one with your files")
+    return folder, name
+
+
+def _claim(job: GVMTrainingJob, name: str, size: str) -> dict[str, Any]:
+    """Of the same kind as the job's own claim, but without an owner, because other jobs may use it too."""
+    storage = job.spec.storage
+    spec: dict[str, Any] = {"accessModes": list(storage.access_modes), "resources": {"requests": {"storage": size}}}
+    if storage.storage_class_name is not None:
+        spec["storageClassName"] = storage.storage_class_name
+    metadata = {"name": name, **common(job, {})}
+    return {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec}
+
+
+def _run(kubectl: Kubectl, pod: str, action: str, blocks: Iterable[bytes]) -> dict[str, Any]:
+    """Run `receiver` on this input, and return its answer."""
+    command = kubectl.python(pod, inspect.getsource(receiver), action, RUN_DIR, reads_input=action == "receive")
+    with (
+        tempfile.TemporaryFile() as output,
+        tempfile.TemporaryFile() as errors,
+        subprocess.Popen(command, stdin=subprocess.PIPE, stdout=output, stderr=errors, bufsize=0) as process,
+    ):
+        assert process.stdin is not None
+        why = "the transfer broke off"
+        try:
+            with suppress(BrokenPipeError), process.stdin:  # its errors then say why
+                _write(process.stdin.fileno(), blocks)
+            process.wait(_SILENCE_SECONDS)
+        except (TimeoutError, subprocess.TimeoutExpired):
+            why = f"the pod did not respond for {_SILENCE_SECONDS:g} s"
+        finally:
+            process.kill()
+        output.seek(0)
+        errors.seek(0)
+        try:
+            answer: dict[str, Any] = json.load(output)
+        except ValueError as error:
+            why = cause(errors.read().decode(errors="replace")) or why
+            raise ClusterFilesError(f"the upload failed ({why}); repeating it skips the files that arrived") from error
+    return answer
+
+
+def _write(pipe: int, blocks: Iterable[bytes]) -> None:
+    os.set_blocking(pipe, False)
+    for block in blocks:
+        left = memoryview(block)
+        while left:
+            if not select.select([], [pipe], [], _SILENCE_SECONDS)[1]:
+                raise TimeoutError
+            left = left[os.write(pipe, left) :]
