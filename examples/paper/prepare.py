@@ -21,7 +21,7 @@ from tenacity import retry, retry_if_exception_type, stop_after_attempt, wait_ex
 
 from gvm_api.spec import DataSpec
 from gvm_trainer.prompts.rows import read_rows
-from gvm_trainer.rewards.answers import expected_answer
+from gvm_trainer.rewards.math.answers import expected_answer
 
 SOURCE = "ScaleML-RLHF/numina_math_15_all"
 EVALUATION = "https://raw.githubusercontent.com/RLHFlow/GVM/d640a754d8a4e6122a26503792710a345f16e924/eval/data"

@@ -9,7 +9,7 @@ import typer
 
 from gvm_api.spec import JobSpec
 
-_FOR_A_RUN = ("vllm", "torch", "deepspeed", "transformers", "math_verify")
+_FOR_A_RUN = ("vllm", "torch", "deepspeed", "transformers", "mpmath")
 
 
 def bundled(name: str) -> Path:

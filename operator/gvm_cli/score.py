@@ -34,6 +34,9 @@ def score(
         bool | None,
         typer.Option(help="Whether the reward sees <think>...</think>. Default: as reward.includeThinking."),
     ] = None,
+    require_order: Annotated[
+        bool | None, typer.Option(help="Whether math requires the order of a list. Default: as reward.requireOrder.")
+    ] = None,
     timeout: Annotated[float, typer.Option(help="Seconds allowed for judging one response.")] = 5.0,
     workers: Annotated[int, typer.Option(help="Number of processes that judge responses.")] = 2,
     settings: Annotated[str | None, typer.Option(hidden=True, help="A job's `reward` as JSON.")] = None,
@@ -50,7 +53,7 @@ def score(
     try:
         if reward == "math" and not (job or settings):
             _require_math()
-        chosen = {"type": reward, "pattern": pattern, "function": function, "url": url}
+        chosen = {"type": reward, "pattern": pattern, "function": function, "url": url, "requireOrder": require_order}
         chosen_too = {"includeThinking": include_thinking, "timeoutSeconds": timeout, "workers": workers}
         spec = RewardSpec.model_validate_json(settings) if settings else RewardSpec.model_validate(chosen | chosen_too)
         whole = None
@@ -68,7 +71,7 @@ def score(
             # The learner finds functions there, because it is started with `python -m`. Installed commands do not.
             sys.path.insert(0, str(Path.cwd()))
         with Verifier(spec, whole) as verifier:
-            for line in score_lines(read_lines(sys.stdin.buffer), verifier, whole.dataset if whole else None):
+            for line in score_lines(read_lines(sys.stdin.buffer), verifier, whole.dataset if whole else None, _warn):
                 typer.echo(line)
     except ValidationError as error:
         for each in error.errors(include_url=False):
@@ -80,6 +83,10 @@ def score(
         raise typer.Exit(2) from error
 
 
+def _warn(remark: str) -> None:
+    typer.echo(f"gvm: warning: {remark}", err=True)
+
+
 def _require_math() -> None:
-    if importlib.util.find_spec("math_verify") is None:
-        raise ValueError(missing_package("math_verify"))
+    if importlib.util.find_spec("mpmath") is None:
+        raise ValueError(missing_package("mpmath"))

@@ -23,7 +23,7 @@ class Judge(SpecPart):
     """What gives a response a number."""
 
     type: Literal["math", "exact", "regex", "python", "http", "environment"] = "math"
-    """math: compare numbers and LaTeX expressions with math-verify. exact: compare the extracted answer as text. regex:
+    """math: compare the values of numbers and LaTeX expressions. exact: compare the extracted answer as text. regex:
     search the response for a pattern. python: call your own function. http: ask a service. environment: take what the
     environment or the agent gives."""
 
@@ -59,6 +59,10 @@ class Judge(SpecPart):
     """Whether the reward sees a response's thoughts (`<think>...</think>`). If not, it gets what follows them, and
     nothing if they never end. Unset: only the types python and http see them, and a `pattern` that contains one of the
     tags."""
+
+    require_order: bool | None = Field(default=None, exclude_if=lambda value: value is None)
+    """For the type math: whether the items of a list, such as `1, 2, 3`, must be in the answer's order. If so, an
+    answer that is an array is one list, and not a choice of correct answers. Unset: no, with a warning about lists."""
 
     @property
     def is_built_in(self) -> bool:
@@ -195,7 +199,7 @@ class RewardSpec(Judge):
     def resolved_parts(self) -> tuple[RewardPart, ...]:
         """The parts with what they inherit. Without `parts`, the reward is the only one."""
         own = {name: getattr(self, name) for name in Judge.model_fields}
-        inherited = ("include_thinking", "accept_threshold", "timeout_seconds", "concurrency")
+        inherited = ("include_thinking", "require_order", "accept_threshold", "timeout_seconds", "concurrency")
         return tuple(
             part.model_copy(update={name: getattr(self, name) for name in inherited if getattr(part, name) is None})
             for part in self.parts or [RewardPart.model_construct(name="reward", **own)]

@@ -21,6 +21,7 @@ ELSEWHERE = {
     "dataset.sources",
     "environment.agent",
     "reward.function",
+    "reward.requireOrder",
     "reward.signature",
     "storage.volume",
     "runPolicy.suspend",

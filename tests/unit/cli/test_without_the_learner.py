@@ -16,7 +16,7 @@ import importlib.metadata, re, sys
 pinned = set(re.findall(r"^([\\w.-]+)==", open("requirements/cli.txt").read(), re.M)) | {"gvm-operator"}
 owners = importlib.metadata.packages_distributions()
 absent = {name for name, by in owners.items() if not {re.sub(r"[._]", "-", each.lower()) for each in by} & pinned}
-assert {"torch", "vllm", "tenacity", "math_verify"} <= absent
+assert {"torch", "vllm", "tenacity", "mpmath"} <= absent
 
 class Without:
     def __init__(self, finder):

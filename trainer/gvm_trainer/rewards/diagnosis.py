@@ -5,16 +5,19 @@ import shlex
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
 from gvm_api.spec.reward import RewardPart, RewardSpec
 from gvm_trainer.rewards import thinking
-from gvm_trainer.rewards.answers import after_hashes, declares_answer
 from gvm_trainer.rewards.built_in import references
+from gvm_trainer.rewards.math.answers import after_hashes, declares_answer
+from gvm_trainer.rewards.registry import build_reward
 
 LAST_NUMBER = r"(-?\d+(?:,\d{3})*(?:\.\d+)?)\D*$"
 _MOST = 0.5
+_MOST_TRIED = 32  # patterns run here without a time limit, on texts that the workers have judged
 _DECIMAL_COMMA = re.compile(r"-?(?![1-9]\d{0,2},\d{3}(?!\d))\d[\d.]*,\d+(?![\d,])(?:\s*[^\d\s,].*)?")
 
 
@@ -63,6 +66,27 @@ def diagnose(responses: Iterable[JudgedResponse], reward: RewardSpec | RewardPar
             *([*threshold, *found] or [f"{num_containing} of them contain the correct answer"]),
         ]
     return ". ".join([*sentences, f"`gvm samples {shlex.quote(str(run_dir))} --outcome rejected` shows them"])
+
+
+def thoughts_remark(responses: Iterable[tuple[str, Any]], reward: RewardSpec | RewardPart) -> str | None:
+    """A warning if `reward.pattern` fits more of these (text, answer) only with their thoughts than without."""
+    if reward.pattern is None or reward.include_thinking is not None or thinking.is_included(reward):
+        return None
+    whole = reward.model_copy(update={"include_thinking": True})
+    finished = ((text, answer) for text, answer in responses if thinking.reply(text) not in (None, text))
+    counts = Counter((_fits(reward, *each), _fits(whole, *each)) for each in islice(finished, _MOST_TRIED))
+    if counts[False, True] <= counts[True, True] + counts[True, False]:
+        return None
+    return (
+        f"reward.pattern {reward.pattern!r} matches only if the thoughts are included, and the reward gets what "
+        "follows them; set includeThinking: true to judge whole responses, or false if this is intended"
+    )
+
+
+def _fits(reward: RewardSpec | RewardPart, text: str, answer: Any) -> bool:
+    if reward.type == "regex":
+        return bool(build_reward(reward)(text, answer))
+    return bool(re.search(reward.pattern or "", text if reward.include_thinking else thinking.reply(text) or ""))
 
 
 def _causes(response: JudgedResponse, reward: RewardSpec | RewardPart) -> Iterator[str]:

@@ -3,8 +3,8 @@
 import unicodedata
 from dataclasses import dataclass
 
-from gvm_trainer.rewards.answers import after_hashes
 from gvm_trainer.rewards.built_in import BuiltInReward
+from gvm_trainer.rewards.math.answers import after_hashes
 from gvm_trainer.rewards.pattern import AnswerPattern
 
 

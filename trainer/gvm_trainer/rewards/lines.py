@@ -6,14 +6,16 @@ import json
 import re
 import reprlib
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future
 from typing import IO, Any
 
 from gvm_api.limits import numbered_lines, parse_json
-from gvm_api.spec import DatasetSpec
+from gvm_api.spec import DatasetSpec, RewardSpec
 from gvm_trainer.prompts.cells import WrittenFloat, WrittenInt, as_answer, plain, value_of
 from gvm_trainer.rewards.context import Context
+from gvm_trainer.rewards.diagnosis import thoughts_remark
+from gvm_trainer.rewards.math import reference_remarks
 from gvm_trainer.rewards.verifier import Verdict, Verifier
 
 _MOST_IN_FLIGHT = 1024  # lines, so that endless input needs limited memory
@@ -39,26 +41,45 @@ def read_lines(stream: IO[bytes]) -> Iterator[str]:
         yield line
 
 
-def score_lines(lines: Iterable[str], verifier: Verifier, dataset: DatasetSpec | None = None) -> Iterator[str]:
+def score_lines(
+    lines: Iterable[str],
+    verifier: Verifier,
+    dataset: DatasetSpec | None = None,
+    warn: Callable[[str], None] = lambda _: None,
+) -> Iterator[str]:
     """Score lines {"completion": ..., "answer": ...} into {"reward": ..., "outcome": ...}, in their order.
 
     The other keys are the row, whose columns may have the names of `dataset`. "message", "parts" and "metrics" are only
     included if there are any. Blank lines are skipped. Lines before an invalid one are scored before the error.
+    At the end, `warn` gets what the first lines show about the reward's settings.
 
     Raises:
         ValueError: a line is invalid. The message names its number (from 1), the key and the fix.
     """
     waiting: deque[Future[Verdict]] = deque()
+    first: list[tuple[str, Any, Future[Verdict]]] = []
     try:
         for number, line in enumerate(lines, start=1):
             if text := line.lstrip("\ufeff").strip():  # each of several joined files can start with a byte-order mark
-                waiting.append(verifier.submit(*_read(number, text, dataset, needs_answer=verifier.needs_answer)))
+                completion, answer, context = _read(number, text, dataset, needs_answer=verifier.needs_answer)
+                waiting.append(verifier.submit(completion, answer, context))
+                first += [(completion, answer, waiting[-1])] if len(first) < _MOST_IN_FLIGHT else []
             if len(waiting) >= _MOST_IN_FLIGHT:
                 yield _as_line(waiting.popleft().result())
     except ValueError:
         yield from (_as_line(future.result()) for future in waiting)
         raise
     yield from (_as_line(future.result()) for future in waiting)
+    judged = [(completion, answer) for completion, answer, future in first if future.result().reward is not None]
+    for remark in _remarks(judged, verifier.spec):
+        warn(remark)
+
+
+def _remarks(judged: list[tuple[str, Any]], reward: RewardSpec) -> Iterator[str]:
+    for part in reward.resolved_parts:
+        yield from reference_remarks((answer for _, answer in judged), part)
+        if remark := next(filter(None, (thoughts_remark([each], part) for each in judged)), None):
+            yield remark
 
 
 def _read(number: int, line: str, dataset: DatasetSpec | None, *, needs_answer: bool) -> tuple[str, Any, Context]:

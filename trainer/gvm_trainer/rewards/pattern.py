@@ -3,7 +3,7 @@
 import re
 from dataclasses import dataclass
 
-from gvm_trainer.rewards import markdown
+from gvm_trainer.rewards.math import markdown
 
 
 @dataclass(frozen=True, slots=True)

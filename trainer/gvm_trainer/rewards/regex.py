@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from string import ascii_letters
 from typing import Any
 
-from gvm_trainer.rewards import markdown
 from gvm_trainer.rewards.built_in import BuiltInReward
 from gvm_trainer.rewards.exact import expected_texts
+from gvm_trainer.rewards.math import markdown
 
 PLACEHOLDER = "{answer}"
 

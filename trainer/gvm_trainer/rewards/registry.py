@@ -24,7 +24,7 @@ def build_reward(spec: Judge, field: str = "reward") -> Reward:
     include_thinking = thinking.is_included(spec)
     match spec.type:
         case "math":
-            return MathReward(pattern, include_thinking=include_thinking)
+            return MathReward(pattern, bool(spec.require_order), include_thinking=include_thinking)
         case "exact":
             return ExactReward(pattern, include_thinking=include_thinking)
         case "regex":

@@ -36,6 +36,9 @@ class ResponseText:
         self._tokenizer, self._stop = tokenizer, stop
         special = {number: token.content for number, token in tokenizer.added_tokens_decoder.items() if token.special}
         tags = {*thinking.TAGS, *thinking.TAGS.values()}
+        # Other models use some of these marks otherwise, and users' functions expect gpt-oss's text without them.
+        if thinking.CHANNEL_MARKS[0] in special.values() and not all(map(thinking.is_included, reward.resolved_parts)):
+            tags.update(thinking.CHANNEL_MARKS)
         self._shown = {n: text for n, text in special.items() if text in tags or not reward.skip_special_tokens}
         self._removed = {n: text for n, text in special.items() if n not in self._shown}
         self._bytes = TokenBytes.of(tokenizer, self._shown | dict.fromkeys(self._removed, ""))

@@ -12,15 +12,23 @@ TAGS = {
     "◁think▷": "◁/think▷",
     "<|begin_of_thought|>": "<|end_of_thought|>",
     "<|START_THINKING|>": "<|END_THINKING|>",
+    "<|channel>": "<channel|>",
 }
 """The tags that open thoughts, and those that close them."""
 
+CHANNEL_MARKS = ("<|channel|>", "<|message|>", "<|end|>", "<|start|>")
+"""Those of gpt-oss, which writes thoughts and calls of tools in other channels than its reply."""
+
+_FINAL_CHANNEL = re.compile(r"final\b.{0,40}?<\|message\|>(.*?)(?:<\|(?:end|return)\|>|\Z)", re.DOTALL)
 _OPENING = re.compile("|".join(map(re.escape, TAGS)))
 _CLOSING = re.compile("|".join(map(re.escape, TAGS.values())))
 
 
 def reply(completion: str) -> str | None:
     """What follows the last thoughts, or the whole response if it has none. None if it ends inside its thoughts."""
+    if CHANNEL_MARKS[0] in completion:
+        final = _FINAL_CHANNEL.match(completion.rpartition(CHANNEL_MARKS[0])[2])
+        return final[1] if final else None
     *thoughts, text = _CLOSING.split(completion)
     if _OPENING.search(text):
         return None

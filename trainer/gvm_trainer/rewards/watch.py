@@ -7,7 +7,7 @@ from pathlib import Path
 
 from gvm_api.spec import JobSpec
 from gvm_api.spec.reward import RewardPart
-from gvm_trainer.rewards.diagnosis import JudgedResponse, diagnose
+from gvm_trainer.rewards.diagnosis import JudgedResponse, diagnose, thoughts_remark
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rewards.scale import constant_values, lenient_threshold
 from gvm_trainer.samples import Group, Rollout, SampledBatch
@@ -90,7 +90,9 @@ class RewardWatch:
             judged = [each for group, names in asked if part.name in names for each in group.rollouts if each.is_judged]
             responses = (self._judged(group, rollout, part.name) for group, rollout in decided)
             values = [self._value(rollout, part) for rollout in judged]
-            if remark := diagnose(responses, part, self._run_dir) or constant_values(values, part):
+            texts = ((each.text, g.prompt.answer) for g, _ in asked for each in g.rollouts if each.is_judged)
+            remark = thoughts_remark(texts, part) or diagnose(responses, part, self._run_dir)
+            if remark := remark or constant_values(values, part):
                 yield remark
 
     def _value(self, rollout: Rollout, part: RewardPart) -> float | None:

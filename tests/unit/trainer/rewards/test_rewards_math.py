@@ -5,14 +5,17 @@ sets and lists in any order, equations, degrees, radicals, pi, bases, repeating 
 Rejected: the near misses of each.
 """
 
+import re
 from pathlib import Path
 
 import pytest
 
-from gvm_trainer.rewards.answers import expected_answer, readings
+from gvm_api.spec import RewardSpec
 from gvm_trainer.rewards.diagnosis import LAST_NUMBER
-from gvm_trainer.rewards.math import MathReward
+from gvm_trainer.rewards.math import MathReward, is_mathematics, reference_remarks
+from gvm_trainer.rewards.math.answers import expected_answer, readings
 from gvm_trainer.rewards.pattern import AnswerPattern
+from gvm_trainer.rewards.registry import build_reward
 
 ACCEPTED = [
     ("(1,2]", "(1, 2]"),
@@ -431,7 +434,7 @@ def test_the_gold_answer_leads_and_may_be_a_chain_of_names() -> None:
 
 def test_extraction_tells_no_answer_from_an_empty_one() -> None:
     assert readings("nothing\ndeclared") == []
-    assert readings(r"a \boxed{\text{b}} c") == [r"\text{b}"]
+    assert readings(r"So \boxed{\text{b}} it is") == [r"\text{b}"]
     assert expected_answer("3 + 4 = 7\n#### 7") == "7"
 
 
@@ -450,3 +453,67 @@ def _is_judged_rightly(case: str) -> bool:
 def test_responses_are_judged_as_a_careful_grader_would(cases: list[str]) -> None:
     surprises = [case for case in cases if case and _is_judged_rightly(case) == case.startswith("?")]
     assert surprises == []
+
+
+def test_ordinary_answers_are_accepted_in_their_usual_forms_and_near_misses_are_not() -> None:
+    lines = Path(__file__).with_name("math_pairs.txt").read_text(encoding="utf-8").splitlines()
+    surprises = [
+        (answer, given)
+        for answer, *others in (re.split(" (=/?>) ", line) for line in lines if not line.startswith("#"))
+        for verdict, given in zip(others[::2], others[1::2], strict=True)
+        if MathReward()(rf"So $\boxed{{{given}}}$.", answer) != (verdict == "=>")
+    ]
+    assert surprises == []
+
+
+@pytest.mark.parametrize(
+    ("answer", "given", "by_default", "in_order"),
+    [
+        ("1, 2, 3", "1,2,3", 1, 1),
+        ("1, 2, 3", "[1, 2, 3]", 1, 1),
+        ("1, 2, 3", "3, 1, 2", 1, 0),
+        ("1, 2", r"\{2, 1\}", 1, 0),
+        (r"\frac12, 2", "0.5 and 2", 1, 1),
+        ("apple, pear", "Apple, pear", 1, 1),
+        ("apple, pear", "pear, apple", 1, 0),
+        ("x = 1, y = 2", "y = 2, x = 1", 1, 0),
+        (r"\{1, 2\}", "2, 1", 1, 1),
+        ("5", "5.0", 1, 1),
+        ([2, 3, 5], "2", 1, 0),
+        ([2, 3, 5], "2, 3, 5", 0, 1),
+        ([2, 3, 5], "5, 3, 2", 0, 0),
+        (["1, 2", "2, 4"], "2, 4", 1, 1),
+    ],
+)
+def test_the_order_of_a_list_can_be_required(answer: object, given: str, by_default: int, in_order: int) -> None:
+    ordered = RewardSpec.model_validate({"requireOrder": True, "parts": [{"name": "a", "type": "math"}]})
+    rewards = (build_reward(spec) for spec in (RewardSpec(), ordered.deciding))
+    assert [reward(rf"\boxed{{{given}}}", answer) for reward in rewards] == [by_default, in_order]
+
+
+def test_lists_get_a_remark_until_the_job_says_how_to_read_them() -> None:
+    written, array = reference_remarks(["7", "3, 1, 2", "4, 5", [2, 3], {"a": 1}], RewardSpec())
+    assert "'3, 1, 2' are lists" in written
+    assert "[2, 3] are arrays" in array
+    assert "reward.requireOrder" in written
+    assert reference_remarks(["1,234", "(1, 2)", r"\{1, 2\}", ["7"], "2, 4\n#### 6"], RewardSpec()) == []
+    for spec in (RewardSpec(require_order=False), RewardSpec(require_order=True), RewardSpec(type="exact")):
+        assert reference_remarks(["3, 1, 2", [2, 3]], spec) == []
+
+
+def test_words_and_codes_are_not_mathematics() -> None:
+    mathematics = [42, 0.5, "1,234", r"\frac{\pi}{2}", "(1, 2]", "y = 2x", "9 (apples)", "B", "3 + 4\n#### 7", ["1/2"]]
+    others = [
+        "positive",
+        "no",
+        "New York",
+        "red, green",
+        "0x2F",
+        "SELECT * FROM a",
+        "",
+        None,
+        True,
+        {"a": 1},
+        "{" * 900,
+    ]
+    assert [answer for answer in [*mathematics, *others] if is_mathematics(answer)] == mathematics

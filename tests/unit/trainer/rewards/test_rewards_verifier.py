@@ -96,9 +96,8 @@ def test_math_is_judged_in_the_workers() -> None:
 
 
 def test_only_the_answer_that_hangs_is_timed_out_and_has_no_reward() -> None:
-    hang = r"\boxed{9^{9^{9^{9}}}}"
-    with Verifier(RewardSpec(type="math", timeout_seconds=3, workers=2)) as verifier:
-        verdicts = verifier.score([(r"\boxed{5}", "5"), (hang, "5"), (r"\boxed{5}", "5"), (r"\boxed{4}", "5")])
+    with Verifier(RewardSpec(type="math", pattern=r"^(?:a+)+(\d)", timeout_seconds=3, workers=2)) as verifier:
+        verdicts = verifier.score([("a5", "5"), ("a" * 60, "5"), ("a5", "5"), ("a4", "5")])
     timeout = Verdict(reward=None, outcome="timeout", message="reward math took longer than 3 s")
     assert verdicts == [ACCEPTED, timeout, ACCEPTED, REJECTED]
 
@@ -269,16 +268,16 @@ def test_a_worker_cannot_take_more_memory_than_it_may(tmp_path: Path) -> None:
 
 def test_importing_the_rewards_loads_no_heavy_package(tmp_path: Path) -> None:
     code = (
-        "import sys, gvm_trainer.rewards, gvm_trainer.rewards.equality, gvm_trainer.rewards.response_text; "
+        "import sys, gvm_trainer.rewards, gvm_trainer.rewards.math.equality, gvm_trainer.rewards.response_text; "
         "print(sorted({'torch', 'transformers', 'vllm', 'deepspeed', 'datasets'} & set(sys.modules)))"
     )
     assert _run_python("-c", code, cwd=tmp_path) == "[]"
 
 
-def test_only_the_workers_load_sympy(tmp_path: Path) -> None:
+def test_only_the_workers_load_mpmath(tmp_path: Path) -> None:
     code = (
         "import sys; from gvm_api.spec import RewardSpec; from gvm_trainer.rewards.registry import build_reward; "
-        "build_reward(RewardSpec(type='math')); print('sympy' in sys.modules)"
+        "build_reward(RewardSpec(type='math')); print('mpmath' in sys.modules)"
     )
     assert _run_python("-c", code, cwd=tmp_path) == "False"
 

@@ -7,7 +7,7 @@ import re
 import unicodedata
 from collections.abc import Sequence
 
-from gvm_trainer.rewards.units import CHANGES_VALUE
+from gvm_trainer.rewards.math.units import CHANGES_VALUE
 
 _SENTENCE_END = re.compile(r"(?<!\bM[rs])(?<!\b[DR][rs])(?<!\bMrs)\.(?:\s|$)|。|$", re.MULTILINE)
 _SEPARATOR = re.compile(
@@ -150,7 +150,7 @@ def begins_with_value(statement: str) -> bool:
 def is_retraction(rest: str, *, of: str) -> bool:
     """Whether the text after an answer begins by taking it back: "No, wait", "Or maybe 6", "Actually, it is 6"."""
     doubt = _SECOND_THOUGHT.match(rest)
-    return bool(_RETRACTION.match(rest) or (doubt and _corrects(doubt[0], of)))
+    return bool(_RETRACTION.match(rest) or (doubt and (_corrects(doubt[0], of) or is_cut_off(rest.rstrip()))))
 
 
 def is_afterword(text: str) -> bool:

@@ -3,7 +3,7 @@
 import re
 from dataclasses import dataclass
 
-from gvm_trainer.rewards import statements
+from gvm_trainer.rewards.math import statements
 
 # Markers inside a word or a formula are none: 2*3*4, x_1 + y_2.
 _EMPHASIS = re.compile(
@@ -95,7 +95,7 @@ def _opens_work(match: re.Match[str]) -> bool:
     """Whether work goes on below "#### 1", "#### 2 cases" or "#### x = 5". An answer comes after its work."""
     title, text = match[1].strip(), match.string
     number = _NUMBER.search(title)
-    if number is None or not re.search(r"^\d$|=|\d%? [a-z]+$", title):
+    if number is None:
         return False
     line_above = text[max(0, match.start() - 300) : match.start()].rstrip().rpartition("\n")[2]
     section = text[match.end() : match.end() + 1000].partition("\n#")[0].strip()
@@ -104,7 +104,9 @@ def _opens_work(match: re.Match[str]) -> bool:
     if number[0] in _NUMBER.findall(line_above):
         return title != number[0] and statements.is_cut_off(section)
     numbers = _NUMBER.findall(section)
-    is_restated = numbers[-1:] == [number[0]] and "\n" not in section
+    if not re.search(r"^\d$|=|\d%? [a-z]+$", title):  # few sections have such a title, so it takes unfinished work
+        return bool(numbers) and number[0] not in numbers and section[-1].isalpha()
+    is_restated = number[0] in numbers and "\n" not in section and not statements.is_cut_off(section)
     return (bool(numbers) and not is_restated) or statements.is_cut_off(section)
 
 

@@ -8,8 +8,8 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from gvm_trainer.rewards import markdown, statements
-from gvm_trainer.rewards.boxes import Boxes, last_boxes
+from gvm_trainer.rewards.math import markdown, statements
+from gvm_trainer.rewards.math.boxes import Boxes, last_boxes
 
 _ANSWER_IS = re.compile(
     r"""
@@ -68,7 +68,7 @@ def readings(reply: str) -> list[str]:
     _, tag, tagged = reply.replace("\r\n", "\n").rpartition("<answer>")
     text = tagged.partition("</answer>")[0]
     if boxes := last_boxes(text):
-        return _corrected(boxes, text) or boxes.readings
+        return _corrected(boxes, text) or boxes.readings * boxes.is_whole
     if (declared := _declared(text)) is not None:
         return declared
     line = markdown.plain(text).text.strip()

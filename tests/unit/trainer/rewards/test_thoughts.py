@@ -1,0 +1,81 @@
+"""Thoughts in channels, and the warning about a pattern that needs the thoughts."""
+
+import json
+
+import pytest
+from tokenizers import Tokenizer, decoders, models, pre_tokenizers
+from transformers import PreTrainedTokenizerFast
+from typer.testing import CliRunner
+
+from gvm_api.spec import RewardSpec
+from gvm_cli.main import app
+from gvm_trainer.prompt import Prompt
+from gvm_trainer.rewards.diagnosis import thoughts_remark
+from gvm_trainer.rewards.registry import build_reward
+from gvm_trainer.rewards.response_text import ResponseText
+from gvm_trainer.rewards.thinking import CHANNEL_MARKS
+
+THINKING = "<|channel|>analysis<|message|>{}<|end|><|start|>assistant"
+FINAL = THINKING + "<|channel|>final<|message|>{}<|return|>"
+FORMAT = RewardSpec(type="regex", pattern=r"(?s)^<\w+>.+</\w+>\s*{answer}$")
+TAGGED = RewardSpec(type="exact", pattern="<answer>(.*?)</answer>")
+
+
+def decoded(response: str, reward: RewardSpec, special: tuple[str, ...] = CHANNEL_MARKS) -> str:
+    backend = Tokenizer(models.BPE({t: n for n, t in enumerate(sorted(pre_tokenizers.ByteLevel.alphabet()))}, []))
+    backend.pre_tokenizer, backend.decoder = pre_tokenizers.ByteLevel(add_prefix_space=False), decoders.ByteLevel()
+    tokenizer = PreTrainedTokenizerFast(
+        tokenizer_object=backend, eos_token="<|return|>", extra_special_tokens=[*special]
+    )
+    prompt = Prompt(id="a", text="?", token_ids=tuple(tokenizer.encode("?")), answer="7")
+    return ResponseText(tokenizer, reward).decode(prompt, tokenizer.encode(response), is_cut_off=False)
+
+
+@pytest.mark.parametrize("kind", ["math", "exact"])
+def test_only_the_final_channel_is_judged(kind: str) -> None:
+    reward = RewardSpec.model_validate({"type": kind})
+    responses = [
+        FINAL.format("3+4", "7"),
+        FINAL.format(r"Perhaps \boxed{7}.", "I get eight."),
+        r"<|channel|>analysis<|message|>\boxed{7}<|return|>",
+        THINKING.format("") + r"<|channel|>commentary to=functions.run<|message|>\boxed{7}<|return|>",
+    ]
+    assert [build_reward(reward)(decoded(each, reward), "7") for each in responses] == [1, 0, 0, 0]
+
+
+def test_the_marks_are_removed_for_functions_and_for_other_models() -> None:
+    assert decoded(FINAL.format("a", "7"), RewardSpec(type="python", function="a:b")) == "analysisaassistantfinal7"
+    assert decoded("7<|end|><|return|>", RewardSpec(), special=("<|end|>",)) == "7"
+
+
+@pytest.mark.parametrize(
+    ("reward", "text"), [(FORMAT, "<think>2+2</think> 4"), (TAGGED, "<think>so <answer>4</answer></think> Done.")]
+)
+def test_a_pattern_that_needs_the_thoughts_gets_a_warning_until_the_job_decides(reward: RewardSpec, text: str) -> None:
+    assert "includeThinking: true" in str(thoughts_remark([(text, "4")], reward))
+    for decided in (True, False):
+        assert thoughts_remark([(text, "4")], reward.model_copy(update={"include_thinking": decided})) is None
+
+
+def test_a_pattern_that_fits_the_replies_gets_no_warning() -> None:
+    texts = [
+        "<think><answer>4</answer></think>",
+        "<think>a</think><answer>5</answer>",
+        *["<think><answer>4</answer>"] * 3,
+    ]
+    assert thoughts_remark([(text, "4") for text in texts], TAGGED) is None
+
+
+@pytest.mark.parametrize(
+    ("options", "completion", "answer", "named"),
+    [
+        (["--reward", "regex", "--pattern", FORMAT.pattern], "<think>2+2</think> 4", "4", "includeThinking"),
+        ([], r"\boxed{2, 3}", "1, 2", "requireOrder"),
+        (["--require-order"], r"\boxed{2, 1}", "1, 2", None),
+    ],
+)
+def test_gvm_score_warns_once(options: list[str], completion: str, answer: str, named: str | None) -> None:
+    line = json.dumps({"completion": completion, "answer": answer})
+    result = CliRunner().invoke(app, ["score", "--workers", "1", "--timeout", "60", *options], input=f"{line}\n" * 3)
+    assert [json.loads(each)["reward"] for each in result.stdout.splitlines()] == [0, 0, 0]
+    assert [str(named) in each for each in result.stderr.splitlines()] == [True] * bool(named)

@@ -1,0 +1,134 @@
+"""Two answers are equal if their normalised text is, or if both parse completely and have the same value."""
+
+import re
+from collections.abc import Sequence
+from fractions import Fraction
+
+from gvm_trainer.rewards.math import units
+from gvm_trainer.rewards.math.grammar import Node, parse, split_choice
+from gvm_trainer.rewards.math.intervals import is_same_set
+from gvm_trainer.rewards.math.values import is_multiple, is_proportional, is_same_number, real_number, variables
+
+_QUESTION = re.compile(r"(?:[a-zA-Z] ?= ?)?[\d.]+(?: ?[-+] ?[\d.]+)+")  # 48 + 24 is no answer to "What is 48 + 24?"
+_OF_SETS = re.compile(r"[<>≤≥≠∪∩∖]|\\mathbb\{R\}")
+
+
+def is_equal(reference: str, answer: str, *, require_order: bool = False) -> bool:
+    """Whether an answer equals the reference. Not symmetric, because the reference's form shows what was asked for."""
+    (gold_letter, gold), (letter, given) = split_choice(reference), split_choice(answer)
+    pairs = [(gold, given)] if gold_letter and letter else [(gold, given), (gold_letter, given), (gold, letter)]
+    is_other_choice = gold_letter and letter and gold_letter != letter
+    return not is_other_choice and any(_is_same_text(*pair, require_order) for pair in pairs if all(pair))
+
+
+def _is_same_text(gold: str, given: str, require_order: bool) -> bool:
+    if _spelling(gold) == _spelling(given):
+        return True
+    # If one list has spaces, the other's commas may be separators too: 101,102 is then no number.
+    for prefers_lists in {False, ", " in gold or ", " in given}:
+        first, second = parse(gold, prefers_lists=prefers_lists), parse(given, prefers_lists=prefers_lists)
+        if first and second and not (isinstance(first.formula, Fraction) and _QUESTION.fullmatch(given)):
+            is_sequence = require_order and first.kind == "list"
+            if _is_same(first._replace(kind="tuple", signs=()) if is_sequence else first, second):
+                return True
+    return False
+
+
+def _spelling(text: str) -> str:
+    r"""Without \text, spaces that separate no numbers, and capitals that only begin a word."""
+    text = " ".join(re.sub(r"\\text\{([^{}]*)\}", r" \1 ", text).split()).rstrip(".")
+    return re.sub(r"(?<![\d.]) | (?![\d.])", "", re.sub(r"(?<!\\)\b[A-Z][a-z]{2,}\b", lambda m: m[0].lower(), text))
+
+
+def _is_same(gold: Node, given: Node) -> bool:
+    kinds = {gold.kind, given.kind}
+    if "formula" not in kinds and _OF_SETS.search(gold.text + given.text) and is_same_set(gold, given):
+        return True
+    if compare := next((function for kind, function in _BY_KIND.items() if kind in kinds), None):
+        return compare(gold, given)
+    if kinds == {"formula"}:
+        return is_same_number(gold, given)
+    if kinds == {"ratio"} and not re.fullmatch(r"\d{1,2}:\d\d(?::\d\d)?", gold.text):  # 10:30 is not 5:15
+        return is_proportional([part.formula for part in gold.parts], [part.formula for part in given.parts])
+    if kinds == {"inequality"} and gold.signs != given.signs:
+        flipped = "".join(given.signs[::-1]).translate(str.maketrans("<>≤≥", "><≥≤"))
+        given = given._replace(parts=given.parts[::-1], signs=tuple(flipped))
+    is_alike = gold.signs == given.signs or (kinds == {"tuple"} and (len(gold.parts) > 2 or not gold.signs))
+    return len(kinds) == 1 and is_alike and _in_order(gold.parts, given.parts)
+
+
+def _in_order(golds: Sequence[Node], givens: Sequence[Node]) -> bool:
+    return len(golds) == len(givens) and all(map(_is_same, golds, givens))
+
+
+def _lists(gold: Node, given: Node) -> bool:
+    """Lists and sets have no order. Tuples have one, and so have the values of different variables."""
+    gold, given = (n.parts[1] if n.is_assignment and n.parts[1].kind in ("set", "tuple") else n for n in (gold, given))
+    golds, givens = (n.parts if n.kind in ("list", "set") else (n,) for n in (gold, given))
+    if len(golds) == 1 and givens and all(_is_same(golds[0], item) for item in givens):
+        return True  # the same value, perhaps said twice
+    if "tuple" in (gold.kind, given.kind):
+        whole, items = (gold, given) if gold.kind == "tuple" else (given, gold)
+        is_point = items.kind == "list" and (len(whole.parts) > 2 or not {"[", "]"} & {*whole.signs})
+        return is_point and _in_order(*(node.parts if not whole.signs else _by_name(node) for node in (gold, given)))
+    if len(golds) != len(givens) or (_OF_SETS.search(gold.text) and ("or" in gold.signs) != ("or" in given.signs)):
+        return False
+    if len(set(_names(gold))) == len(golds) > 1 and not _names(given) and given.kind == "list":
+        return _in_order(golds, givens)
+    for item in golds:
+        givens = next((givens[:n] + givens[n + 1 :] for n, each in enumerate(givens) if _is_same(item, each)), givens)
+    return not givens
+
+
+def _names(node: Node) -> str:
+    return "".join(item.text[0] if item.text[0] != "\\" else item.text[1] for item in node.parts if item.is_assignment)
+
+
+def _by_name(node: Node) -> Sequence[Node]:
+    """y = 2, x = 1 is the point (1, 2)."""
+    is_sortable = len(_names(node)) == len(node.parts) and re.fullmatch("[x-z]+|[a-d]+", _names(node))
+    return sorted(node.parts, key=lambda item: item.parts[0].text) if is_sortable else node.parts
+
+
+def _equations(gold: Node, given: Node) -> bool:
+    golds, givens = (n.parts if n.kind == "equation" else (n,) for n in (gold, given))
+    if len(golds) == 1:  # "x = 5" and "2 + 3 = 5" give the value 5, but "x^2 = 5" does not
+        return all(_is_same(gold, side) for side in [side for side in givens if not side.is_name] or givens[-1:])
+    if len(givens) == 1:  # but a number is not the line x + y = 5
+        return golds[0].is_name and not re.search(r"x ?\+", golds[0].text) and _is_same(golds[-1], given)
+    if _spelling(golds[0].text) == _spelling(givens[0].text):
+        return all(_is_same(golds[-1], side) for side in givens[1:]) or _in_order(golds[1:], givens[1:])
+    if _in_order(golds, givens) or _in_order(golds, givens[::-1]):
+        return True
+    first, second = (("-", *(side.formula for side in sides)) for sides in (golds, givens))
+    is_solved = isinstance(golds[0].formula, str) and not variables(golds[1].formula)  # 2x = 10 only asks for x = 5
+    return len(golds) == len(givens) == 2 and not is_solved and is_multiple(first, second)
+
+
+def _rounded(gold: Node, given: Node) -> bool:
+    """In "1/3 ≈ 0.33" the first value counts, if the second is near it. In "x ≈ 0.33" the second counts."""
+    golds, givens = (n.parts[n.parts[0].is_name :] if n.kind == "rounded" else (n,) for n in (gold, given))
+    exact, near = (real_number(side.without_unit.formula) or 0 for side in (givens[0], givens[-1]))
+    return abs(near - exact) <= abs(exact) / 10 and all(map(_is_same, golds, givens))
+
+
+def _quantities(gold: Node, given: Node) -> bool:
+    first, second, gold_unit, unit = gold.without_unit, given.without_unit, gold.unit, given.unit
+    if units.is_percent(gold_unit) != units.is_percent(unit):  # 50% is 0.5 and, as in data sets, 50. 0.5% is not 0.5.
+        is_large = abs(real_number(second.formula) or 0) > 1 and not (gold_unit and unit)
+        return is_same_number(_share(gold), _share(given)) or (is_large and is_same_number(first, second))
+    if re.fullmatch(r"[a-zA-Z](?:\^\{\d\})?", gold_unit + unit):  # "3 m" may be 3·m
+        products = [parse(node.text.replace(" ", "")) if node.unit else node for node in (gold, given)]
+        if products[0] and products[1] and is_same_number(products[0], products[1]):
+            return True
+    is_known = units.is_known(unit) or second.text == "1" or bool(units.canonical(gold_unit) and units.canonical(unit))
+    return is_known and units.is_same_unit(gold_unit, unit) and _is_same(first, second)
+
+
+def _share(node: Node) -> Node:
+    value = node.without_unit  # its text gets two more places, which is all that is read of it
+    hundredth = Node("formula", value.text.replace(".", ".00"), formula=("/", value.formula, Fraction(100)))
+    return hundredth if units.is_percent(node.unit) else node
+
+
+_BY_KIND = {"list": _lists, "set": _lists, "equation": _equations, "rounded": _rounded, "quantity": _quantities}

@@ -1,0 +1,131 @@
+r"""Parses a formula in the spelling of `tex`, completely or not at all. It calculates nothing.
+
+sum     = product {("+" | "-") product}
+product = factors {("*" | "/") factors}
+factors = ["+" | "-"] power {power}        no number after the first, except as the base of a power
+power   = atom ["!" | "°"] ["^" group]
+atom    = number | mixed number | variable | (sum) | |sum| | \frac | \sqrt | \binom | function | series
+"""
+
+import re
+from decimal import Decimal
+from fractions import Fraction
+from typing import Any, TypeAlias
+
+Formula: TypeAlias = Fraction | str | tuple[Any, ...]
+"""A number, the name of a variable or constant, or an operation with its operands: ("+", "x", Fraction(1))."""
+
+FUNCTIONS = "(?:arc)?(?:sin|cos|tan|cot)h?|sec|csc|exp|ln|log|gcd|lcm|max|min"
+WORD = r"(?![a-d]+\b)(?:[A-Za-z]{5}|(?=[A-Za-z]{3})(?:[A-Za-z]*[eiou]|[A-Za-z]+a))[A-Za-z]*"
+"""Letters that are no product of variables: five or more, or three with a vowel."""
+
+_GREEK = r"\\(?:var)?(?i:alpha|beta|gamma|delta|epsilon|theta|kappa|lambda|nu|pi|rho|sigma|tau|phi|psi|omega|ell|hbar)"
+_VARIABLE = rf"(?:[A-Z]+|[a-zα-ωµΩ]|{_GREEK}(?![a-zA-Z]))(?:_\{{[^{{}}]+\}})?'*"  # AB is one name, and differs from BA
+_NUMBER = r"[0-9]*\.[0-9]*\\(?:overline|bar)\{[0-9]+\}|[0-9]*\.?[0-9]+"
+_TOKEN = re.compile(
+    rf"\\?(?:{FUNCTIONS})(?![a-zA-Z])|{WORD}|{_VARIABLE}|[0-9]+ ?\\frac\{{\d+\}}\{{\d+\}}|{_NUMBER}|\\[a-zA-Z]+|\S"
+)
+# Codes (0xFF, 1F), ordinals, periods (0.1(3)), and the values of unknown functions, such as f(2).
+_NO_PRODUCT = re.compile(
+    r"(?<![\d.])0 ?(?!i\b)[A-Za-z]|^1[A-Za-z]+$|\d(?:st|nd|rd|th)\b|\.\d+\(\d+\)|\b[fghA-Z] ?\([^-+)]*\)"
+)
+_ENCLOSED = {"(": (")", ""), "[": ("]", ""), "{": ("}", ""), "|": ("|", "abs"), r"\lfloor": (r"\rfloor", "floor"),
+             r"\lceil": (r"\rceil", "ceil")}  # fmt: skip
+_ENDS_FACTORS = {"", *"+-*/,)]}", r"\rfloor", r"\rceil", r"\over", r"\choose"}
+
+
+class NotMathematicsError(ValueError):
+    """The text is outside the grammar."""
+
+
+def parse_formula(text: str) -> Formula:
+    """The tree of a formula. Raises NotMathematicsError unless all of the text is one."""
+    if _NO_PRODUCT.search(text):
+        raise NotMathematicsError(text)
+    return _Parser(text).sum_until("")
+
+
+class _Parser:
+    def __init__(self, text: str) -> None:
+        self._ahead: list[str] = ["", "", *reversed(_TOKEN.findall(text))]
+        self._closing: list[str] = []
+        self._degree: Formula = Fraction(1)  # outside of functions, 90° - x is 90 - x
+
+    def sum_until(self, closing: str) -> Formula:
+        self._closing.append(closing)
+        total = self._product()
+        while sign := self._skip("+", "-"):
+            total = (sign, total, self._product())
+        if infix := self._skip(r"\over", r"\choose"):
+            total = ("/" if infix == r"\over" else "binom", total, self._product())
+        self._expect(self._closing.pop())
+        return total
+
+    def _product(self) -> Formula:
+        product = self._factors()
+        while sign := self._skip("*", "/"):
+            product = (sign, product, self._factors())
+        return product
+
+    def _factors(self, *, is_argument: bool = False) -> Formula:
+        sign, product = self._skip("+", "-"), self._power()
+        while (token := self._ahead[-1]) not in (*_ENDS_FACTORS, self._closing[-1]):
+            if is_argument and re.fullmatch(FUNCTIONS, token.lstrip("\\")):
+                break
+            if re.match(r"[\d.]", token) and (self._ahead[-2] != "^" or isinstance(product, Fraction)):
+                raise NotMathematicsError(token)
+            product = ("*", product, self._power())
+        return ("-", Fraction(0), product) if sign == "-" else product
+
+    def _power(self) -> Formula:
+        base = self._atom()
+        if suffix := self._skip("!", "°"):
+            base = ("factorial", base) if suffix == "!" else ("*", base, self._degree)
+        return ("^", base, self._atom()) if self._skip("^") else base
+
+    def _atom(self) -> Formula:
+        token = self._ahead.pop()
+        if token in _ENCLOSED:
+            closing, function = _ENCLOSED[token]
+            return (function, self.sum_until(closing)) if function else self.sum_until(closing)
+        if token in (r"\frac", r"\binom"):
+            return ("/" if token == r"\frac" else "binom", self._atom(), self._atom())
+        if token == r"\sqrt":
+            return ("root", self._atom() if self._ahead[-1] == "[" else Fraction(2), self._atom())
+        if token == r"\sum":
+            index = self._expect("_", "{", self._ahead[-3] if len(self._ahead) > 3 else "", "=")[2]
+            start, _ = self.sum_until("}"), self._expect("^", "{", r"\infty", "}")
+            return ("series", index, start, self._product())
+        if re.fullmatch(FUNCTIONS, token.lstrip("\\")):
+            return self._function(token.lstrip("\\"))
+        return token if re.fullmatch(_VARIABLE, token) and not re.match("[A-Z]{4}", token) else _number(token)
+
+    def _function(self, name: str) -> Formula:
+        if name in ("gcd", "lcm", "max", "min"):
+            return (name, self._expect("(") and self.sum_until(","), self.sum_until(")"))
+        base = self._atom() if name == "log" and self._skip("_") else Fraction(10)
+        exponent = self._atom() if self._skip("^") else Fraction(1)
+        if exponent == ("-", 0, 1):
+            name, exponent = f"arc{name}", Fraction(1)
+        outside, self._degree = self._degree, ("/", r"\pi", Fraction(180))
+        argument = self._atom() if self._ahead[-1] == "(" else self._factors(is_argument=True)
+        self._degree = outside
+        return ("^", ("/", ("ln", argument), ("ln", base)) if name == "log" else (name, argument), exponent)
+
+    def _skip(self, *tokens: str) -> str:
+        return self._ahead.pop() if self._ahead[-1] in tokens else ""
+
+    def _expect(self, *tokens: str) -> tuple[str, ...]:
+        if any(self._ahead.pop() != token for token in tokens):
+            raise NotMathematicsError(*tokens)
+        return tokens
+
+
+def _number(token: str) -> Fraction:
+    if (mixed := re.fullmatch(r"(\d+) ?\\frac\{(\d+)\}\{(\d+)\}", token)) and int(mixed[2]) < int(mixed[3]):
+        return int(mixed[1]) + Fraction(int(mixed[2]), int(mixed[3]))
+    if not re.fullmatch(_NUMBER, token):
+        raise NotMathematicsError(token)
+    digits, _, period = re.sub(r"\\[a-z]+|\}", "", token).partition("{")
+    step = Fraction(int(period or 0), 10 ** len(digits.partition(".")[2]) * (10 ** len(period) - 1 or 1))
+    return Fraction(Decimal(f"0{digits}")) + step

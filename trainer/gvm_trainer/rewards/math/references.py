@@ -1,0 +1,40 @@
+"""What can be said of a data set's answers before any response is judged. It needs no package of the learner."""
+
+from collections.abc import Iterable
+from contextlib import suppress
+from itertools import islice
+from typing import Any
+
+from gvm_api.spec.reward import Judge
+from gvm_trainer.rewards.built_in import references
+from gvm_trainer.rewards.math.answers import expected_answer
+from gvm_trainer.rewards.math.grammar import Node, parse, split_choice
+
+_MOST_ANSWERS, _LONGEST = 2000, 1000
+
+
+def is_mathematics(answer: Any) -> bool:
+    """Whether a row's answer parses in the grammar, and is more than words. The letter of a choice does."""
+    return any(node and any(part.kind != "words" for part in node.parts or [node]) for node in _parsed(answer))
+
+
+def reference_remarks(answers: Iterable[Any], reward: Judge) -> list[str]:
+    """Warnings about answers that are lists, which `math` may not read as they are meant. It reads the first 2,000."""
+    answers = list(islice(answers, _MOST_ANSWERS)) if reward.type == "math" and reward.require_order is None else []
+    written = [each for each in answers if any(node and node.kind == "list" for node in _parsed(each))]
+    arrays = [each for each in answers if isinstance(each, list | tuple) and len(each) > 1]
+    return [
+        f"answers such as {found[0]!r:.60} are {what}; set reward.requireOrder: true {fix}, or false if that is right"
+        for found, what, fix in (
+            (written, "lists, and math accepts their items in any order", "if the order matters"),
+            (arrays, "arrays, and math accepts any one of their items", "to ask for all items in their order"),
+        )
+        if found
+    ]
+
+
+def _parsed(answer: Any) -> list[Node | None]:
+    with suppress(TypeError, RecursionError):  # an object, or hundreds of brackets
+        texts = map(expected_answer, references(answer))
+        return [parse(split_choice(text)[1]) for text in texts if len(text) <= _LONGEST]
+    return []

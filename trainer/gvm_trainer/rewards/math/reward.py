@@ -1,0 +1,65 @@
+"""The `math` reward: the final answer equals the expected one mathematically."""
+
+import re
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+from gvm_trainer.rewards.built_in import BuiltInReward, references
+from gvm_trainer.rewards.math import markdown, statements
+from gvm_trainer.rewards.math.answers import expected_answer, readings
+
+if TYPE_CHECKING:
+    from gvm_trainer.rewards.pattern import AnswerPattern
+
+# Characters. A model that repeats itself writes thousands, which is wrong and must be cheap to reject.
+_LONGEST_ANSWER = 500
+# Calls of tools as the model families write them, up to their end or that of the reply.
+_TOOL_CALL = re.compile(
+    r"<(tool_call|tool_response|function)\b.*?(?:</\1>|\Z)|```(?:python|py|tool_code)\b.*?(?:```|\Z)"
+    r'|(?:<\|python_tag\|>|<\|tool_call|\[TOOL_CALLS\]|<｜tool▁call|\{\s*"(?:name|type|code|arguments)"\s*:).*',
+    re.DOTALL,
+)
+
+
+@dataclass(frozen=True)
+class MathReward(BuiltInReward):
+    r"""Accepts if the response's final answer equals the correct one.
+
+    A `pattern` says where the answer is. Without one the response has to declare it, see `answers.readings`.
+
+    Example:
+        MathReward()(r"So it is \boxed{0.5}.", "1/2") is 1.0
+    """
+
+    pattern: "AnswerPattern | None" = None
+    require_order: bool = False
+
+    def __call__(self, completion: str, answer: Any) -> float:
+        """Score one completion. If the order counts, an array of single values is one list, and no alternatives."""
+        is_list = self.require_order and isinstance(answer, list | tuple) and "," not in "".join(references(answer))
+        items = [references(item)[0] for item in answer if references(item)] if is_list else []
+        return super().__call__(completion, ", ".join(items) or answer)
+
+    @staticmethod
+    def load() -> Callable[..., bool]:
+        """Import the comparison. It loads mpmath, which only the workers need."""
+        from gvm_trainer.rewards.math.equality import is_equal
+
+        return is_equal
+
+    def accepts(self, text: str, reference: str) -> bool:
+        """Whether the text gives this answer."""
+        is_equal, expected = self.load(), markdown.plain(expected_answer(reference)).text
+        longest = max(_LONGEST_ANSWER, 2 * len(expected))
+        answers = [markdown.plain(given).text for given in self._readings(text) if len(given) <= longest]
+        with suppress(RecursionError):  # hundreds of brackets are no answer
+            return any(is_equal(expected, answer, require_order=self.require_order) for answer in answers)
+        return False
+
+    def _readings(self, text: str) -> list[str]:
+        if self.pattern is None:
+            return readings(_TOOL_CALL.sub("\n", text))
+        found = markdown.plain(self.pattern.find(text) or "").text.strip()
+        return [found, *statements.without_remark(found.removesuffix("."))] if found else []

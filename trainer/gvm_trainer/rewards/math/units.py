@@ -1,0 +1,101 @@
+"""Separates a value from its unit, and decides whether two units agree. Nothing is converted."""
+
+import re
+
+from gvm_trainer.rewards.math.formulas import FUNCTIONS, WORD
+from gvm_trainer.rewards.math.tex import MULTIPLES
+
+CHANGES_VALUE = re.compile(
+    rf"\b(?:(?:{'|'.join(MULTIPLES)}|lakh|crore|(?<!\()dozen)s?|tens|half(?!-)|halves|squared|cubed|factorial"
+    r"|root(?: of|$)|(?:third|fourth|fifth|sixth|seventh|eighth|ninth|tenth|hundredth|thousandth)(?:s|$| of)"
+    r"|power of|\w+ power|plus|minus|divided|than|below|above|not|wrong|(?:times|over) (?:as|the|that|\w+er|[b-z]))\b",
+    re.IGNORECASE,
+)
+"""Words after which a number no longer stands for itself."""
+
+_SYMBOL = r"(?:da|[kMGTmµncdh] ?)?(?:mol|cal|bar|Hz|Pa|eV|Wh|[mgsAKNJWVCFHTLlΩ])|h"
+_SHORT = r"[cmkdn]m|[km]g|m[lL]|ft|in|yd|mi|lbs?|oz|hrs?|[mk]ph|rpm|sq|cu|cc|[aApP]\.?[mM]|USD|EUR|pcs|[KMGT]B|km/h|m/s"
+_POWER = r"(?:\^\{-?\d\})?"
+_CONSTANT = r"(?:[-\d.,/:+*^{}\[\]\s]|\\(?:frac|sqrt|pi)(?![a-zA-Z]))*(?:[\d}]|\\pi)"
+_PHRASE = r"(?:[^\W\d_]|[&'’./ -])*"
+_NOUN = rf"[^\W\d_](?:[&.]|-?[^\W\d_]){_PHRASE}[23]?"
+_SYMBOLS = rf"(?:{_SYMBOL}){_POWER}(?: ?/ ?(?:{_SYMBOL}){_POWER})*"
+_UNITS_AFTER = (
+    # After any value, a unit is a sign or is marked as text. After a constant it can also be a word.
+    rf"(.+?)\s*((?:(?:%|°(?: ?[CF]\b)?|\\text\{{(?:[^{{}}\d]|\^\{{-?\d\}})*\}}){_POWER}[\s/*]*)+)",
+    rf"({_CONSTANT})\s+((?!(?:{FUNCTIONS})\b ?\S)(?:(?:{_SHORT}|per|[^\W\d_]-)\b|{WORD}|[À-ӿ]\w\w){_PHRASE}{_POWER})",
+    rf"({_CONSTANT})\s*((?:{_SHORT}){_POWER}|[€£¥₹]|(?:千[米克]|[一-鿿](?<![万亿千百半多或]))[一-鿿]{{0,3}}(?<![上下多半]))",
+    rf"(-?[\d.]+(?: ?\* ?10\^\{{-?\d+\}})?) ({_SYMBOLS})",  # "3 m" is three metres, and 3m a product
+    rf"({_CONSTANT})(?:\s+|(?=\([a-z]{{4}}))[(\[] ?({_SYMBOLS}|°[CF]?|\\\$|%|{_NOUN}|) ?[)\]]",  # "9 (apples)"
+)
+_CURRENCY = re.compile(r"(-?)\s*(\\\$|[€£¥₹])\s*(?=[\d.\\-])")
+_ALTERNATIVE = re.compile(r"^[^(]*\band\b|\b(?:or|maybe|perhaps|if|most|least)\b|\(and |[万亿]")
+_SAME_UNIT = {
+    "centimeter": "cm", "millimeter": "mm", "kilometer": "km", "meter": "m", "gram": "g", "kilogram": "kg",
+    "milligram": "mg", "foot": "ft", "feet": "ft", "inch": "in", "yard": "yd", "mile": "mi", "pound": "lb",
+    "ounce": "oz", "second": "s", "sec": "s", "minute": "min", "hour": "h", "hr": "h", "liter": "l", "milliliter": "ml",
+    "mph": "mi / h", "kph": "km / h", "usd": "dollar", r"\$": "dollar", "€": "euro", "eur": "euro", "£": "sterling",
+    "celsius": "c", "fahrenheit": "f", "newton": "n", "joule": "j", "watt": "w", "volt": "v", "kelvin": "k",
+    "ohm": "ω", "hertz": "hz", "mole": "mol", "percent": "%", "°": "degree", "deg": "degree", "radian": "rad",
+    "unit": "", "people": "person", "children": "child",
+}  # fmt: skip
+_FILLERS = {"left", "more", "remaining", "altogether", "total", "each"}
+_MEASURES = {*_SAME_UNIT.values(), "/", "day", "week", "month", "year", "cent"} - {"person", "child", "in"}
+# What may follow an answer if the reference has no unit: a listed unit, a plural, or a listed word that needs none.
+_KNOWN = re.compile(
+    rf"(?<![\w'])(?:{_SYMBOL}|{_SHORT}|\w+[^\Wsu]s|\w*(?:men|fish)|(?i:{'|'.join([*_SAME_UNIT, *_FILLERS])}"
+    r"|min|rad|atm|gal|tsp|tbsp|amu|psi|yen|yuan|rmb|day|week|month|year|cent|cup|per|every|daily|weekly|monthly|st|nd"
+    r"|rd|th|teeth|geese|mice|dice|sheep|deer|cattle|shrimp|salmon|fruit|candy|corn|bread|sushi|staff|money|cash|change"
+    r"|profit|increase|interest|one|two|three|four|five|six|seven|eight|nine|ten|o'clock))(?!\w)|[%€£¥₹°一-鿿]"
+)
+
+
+def split_unit(text: str) -> tuple[str, str]:
+    """The value and its unit as written, which is "" if there is none."""
+    if base := re.fullmatch(r"([\dA-F.]*\d[\dA-F.]*)_\{\(?(?:\\text\{)?\s*(\w+)\s*\}?\)?\}", text):
+        return base[1], f"base{base[2]}"
+    if currency := _CURRENCY.match(text):
+        value, unit = split_unit(text[currency.end() :])
+        return currency[1] + value, f"{currency[2]} {unit}"
+    found = next(filter(None, (re.fullmatch(pattern, text) for pattern in _UNITS_AFTER)), None)
+    if not found or CHANGES_VALUE.search(text) or _ALTERNATIVE.search(text):
+        return text, ""
+    return (text, "") if found[2] == "°" and re.search(FUNCTIONS, text) else (found[1], found[2])
+
+
+def is_known(unit: str) -> bool:
+    """Whether a unit contains a listed word or a plural, and so is more than a word that follows a number."""
+    unit = re.sub(r"^(?:\\\$|[€£¥₹]|base\w+) ?|\\text", "", unit)
+    return not unit or bool(_KNOWN.search(unit))
+
+
+def is_percent(unit: str) -> bool:
+    """Whether the value is in hundredths."""
+    return canonical(unit)[:1] == ["%"]
+
+
+def is_same_unit(first: str, second: str) -> bool:
+    """Whether units agree. One may say more, as "red apples" and "cm long" do, but measure nothing else."""
+    shorter, longer = sorted((canonical(first), canonical(second)), key=len)
+    if not shorter or "".join(shorter) == "".join(longer) or shorter == longer[:1] == ["dollar"]:
+        return True
+    more = [word for word in longer if word not in shorter]
+    is_within = any(longer[at : at + len(shorter)] == shorter for at in range(len(longer)))
+    return is_within and bool(more) and not any(word in _MEASURES or word[0] == "^" for word in more)
+
+
+def canonical(unit: str) -> list[str]:
+    """Lower-case words in the singular, with the usual symbols: "square metres per second" is m, ^2, /, s."""
+    unit = re.sub(r"\bM(?=(?:Hz|Pa|eV|Wh?|[JNVΩ])\b)", "mega", re.sub(r"\\text|[{}.()*]", "", unit)).lower()
+    unit = re.sub(r"\b(?:(square|sq)|cubic|cu) ([a-z]+)", lambda m: f"{m[2]}^{2 if m[1] else 3}", unit)
+    unit = re.sub(r"\bper\b", "/", re.sub(r"\bper cent\b", "%", unit.replace("tre", "ter").removesuffix("in total")))
+    words = [_singular(word) for word in re.findall(r"\^ ?-?\d|[/°%]|[^\s/^°%-]+", unit)]
+    if words[:2] in (["degree", "c"], ["degree", "f"], ["dollar", "dollar"]):
+        del words[0]
+    return [] if words[:1] == [""] else " ".join(word for word in words if word not in _FILLERS).strip("/ ").split()
+
+
+def _singular(word: str) -> str:
+    singular = re.sub(r"(?<=[sxz])es$|(?<=[cs]h)es$|(?<=\w[^s])s$", "", re.sub(r"(?<=\w\w)(?:ies|ie)$", "y", word))
+    stem = re.sub(r"(?<=[so])e$", "", singular)  # "horses" has lost its e, and "tomatoes" has not
+    return _SAME_UNIT.get(word, _SAME_UNIT.get(singular, stem))
