@@ -65,9 +65,10 @@ class RolloutLog:
         keys: NDArray[np.uint64] = self.visits["key"][self.starts]
         return keys
 
-    def total(self, column: str) -> NDArray[np.float64]:
-        """The sum of a column over each prompt's visits."""
-        return np.bincount(self.prompts, self.visits[column]).astype(np.float64)
+    @property
+    def results(self) -> NDArray[np.float64]:
+        """Accepted and all samples of each prompt, shape (prompts, 2)."""
+        return np.stack([np.bincount(self.prompts, self.visits[name]) for name in ("accepted", "samples")], axis=1)
 
 
 class Tally:

@@ -17,8 +17,8 @@ from gvm_api.wire import GradientsRequest, ObserveRequest, Plan, PlanRequest, Ru
 class InMemoryAllocator:
     """The allocator of one job."""
 
-    def __init__(self, allocation: AllocationSpec) -> None:
-        self._state = JobState(allocation, Posterior(), Ledger())
+    def __init__(self, allocation: AllocationSpec, posterior: Posterior | None = None) -> None:
+        self._state = JobState(allocation, posterior or Posterior(), Ledger())
 
     def rules(self, request: RulesRequest) -> Rules:
         """Stopping rules for a prompt batch. Their expected cost is added to the budget granted so far."""

@@ -8,17 +8,18 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from gvm_api.load import load_with_warnings
+from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import AlgorithmName
 from gvm_cli.files import check_page_name, replace_file
 from gvm_cli.job_checks import warn
-from gvm_cli.terminal import exit_on_problems, new_console, print_table
+from gvm_cli.terminal import exit_on_problems, new_console, print_table, printable
 
 if TYPE_CHECKING:
     from gvm_cli.simulation.experiment import Setting
     from gvm_cli.simulation.figures import Policy
     from gvm_cli.simulation.jobs import SimulatedJob
 
-_WORLD, _BUDGET = "The prompts", "The budget (default: the job's own, or these values)"
+_LOG, _WORLD, _BUDGET = "The log of a run", "The prompts", "The budget (default: the job's own, or these values)"
 
 
 @exit_on_problems()
@@ -26,6 +27,29 @@ def simulate(
     source: Annotated[
         Path | None,
         typer.Argument(metavar="[FILE|RUN_DIR]", help="A job file, or the directory of a recorded run."),
+    ] = None,
+    log: Annotated[
+        Path | None,
+        typer.Option(
+            help="Replay the job on a recorded run: verl's rollout_data_dir, TRL's completions folder, a gvm run "
+            "directory, or a table with the columns prompt, visit, samples and accepted.",
+            rich_help_panel=_LOG,
+        ),
+    ] = None,
+    reward_column: Annotated[
+        str | None,
+        typer.Option(
+            help="The reward that says if an answer is right. Default: verl's acc or score; TRL's only reward, or the "
+            "one whose name says so.",
+            rich_help_panel=_LOG,
+        ),
+    ] = None,
+    accept_threshold: Annotated[
+        float | None,
+        typer.Option(
+            help="The lowest reward that counts as accepted, if it has more than two values. Default: the job's.",
+            rich_help_panel=_LOG,
+        ),
     ] = None,
     policy: Annotated[
         list[str] | None,
@@ -35,7 +59,7 @@ def simulate(
     ] = None,
     what_if: Annotated[
         list[str] | None,
-        typer.Option(help="With RUN_DIR: fields to change in the run's own job, e.g. policy=uniform. Can be repeated."),
+        typer.Option(help="With RUN_DIR or --log: fields to change in the job, e.g. policy=uniform. Can be repeated."),
     ] = None,
     seeds: Annotated[
         int, typer.Option(help="Number of seeds. Results are means over them, ± their standard deviation.")
@@ -89,7 +113,8 @@ def simulate(
         int | None,
         typer.Option(
             help="Number of prompts in total. Default: 8 times those of an iteration, or the rows of the job's data "
-            "set if it is on this machine and has fewer.",
+            "set if it is on this machine and has fewer. With --log: the log's, or 3.5 times those of an iteration if "
+            "it has too few for one.",
             rich_help_panel=_WORLD,
         ),
     ] = None,
@@ -109,7 +134,7 @@ def simulate(
         float | None,
         typer.Option(
             help="Mean length of responses to a solved prompt, in tokens. Default 400, or less if the job's "
-            "maxResponseTokens demands it.",
+            "maxResponseTokens demands it. With --log: of all responses, in place of the log's lengths.",
             rich_help_panel=_WORLD,
         ),
     ] = None,
@@ -152,6 +177,13 @@ def simulate(
     estimated from its samples and change as they did in the run, and the run's own
     policy is simulated next to the others.
 
+    With --log the job's allocation is replayed on the log of any run, and compared
+    with uniform groups of 8. Neither the job's model nor its data are needed.
+
+    What a job would have gained on a run of verl:
+
+    Example: gvm simulate job.yaml --log rollouts
+
     What the example's budget would do, compared with uniform sampling:
 
     Example: gvm simulate arithmetic.yaml
@@ -186,12 +218,58 @@ def simulate(
     if output is not None:
         check_page_name(output)
     given = {name: value for name, value in budget.items() if value is not None}
-    if source is not None and source.is_dir():
+    of_log = {"reward-column": reward_column, "accept-threshold": accept_threshold}
+    if log is not None:
+        _on_log(log, source, policy or [], what_if or [], given, world | both | of_log, seeds, as_json, output)
+    elif unused := [name for name, value in of_log.items() if value is not None]:
+        raise ValueError(f"--{unused[0]} only applies to --log; add one, or remove it")
+    elif source is not None and source.is_dir():
         _replay(source, [*(policy or ()), *(what_if or ())], given, world, both, seeds, as_json, output)
     elif what_if:
         raise ValueError(f"--what-if {what_if[0]!r} needs a run directory; add one, or use --policy")
     else:
         _made_up(source, policy or [], given, world | both, seeds, as_json, output)
+
+
+def _on_log(
+    path: Path,
+    source: Path | None,
+    policies: list[str],
+    changes: list[str],
+    budget: dict[str, Any],
+    options: dict[str, Any],
+    seeds: int,
+    as_json: bool,
+    output: Path | None,
+) -> None:
+    from gvm_cli.simulation import replay_report as report
+    from gvm_cli.simulation.jobs import base_manifest, own_policy, simulated_jobs
+    from gvm_cli.simulation.log_options import replay_log
+
+    if source is None:
+        raise ValueError(f"--log {path} needs a job to replay; write gvm simulate job.yaml --log {path}")
+    job, warnings = (RunDirectory(source).read_job(), []) if source.is_dir() else load_with_warnings(source)
+    warn(warnings)
+    manifest = base_manifest(job, budget)
+    jobs = simulated_jobs(manifest, list(dict.fromkeys([own_policy(manifest), *policies, *changes])))
+    shown = replay_log(path, jobs, options, [jobs[0].spec.algorithm.seed + each for each in range(seeds)])
+    warn(report.warnings(shown))
+    findings, table, notes = report.findings(shown), report.gain_table(shown), report.assumptions(shown)
+    if output is not None:
+        from gvm_cli.simulation.page import render_replay
+
+        first = [report.HEADLINE, *findings, *report.warnings(shown)]
+        replace_file(output, render_replay(shown.replay.policies, first, table, notes))
+    if as_json:
+        typer.echo(json.dumps(report.as_object(shown), allow_nan=False))
+        return
+    console = new_console()
+    console.print(report.HEADLINE, style="bold", soft_wrap=False)
+    console.print(printable("\n".join(findings)), soft_wrap=False)
+    print_table(console, report.TITLE, table)
+    console.print(printable("\n".join(notes)), soft_wrap=False)
+    if output is not None:
+        typer.echo(output)
 
 
 def _made_up(
@@ -276,7 +354,8 @@ def _played(setting: "Setting", jobs: "Sequence[SimulatedJob]", seeds: Sequence[
 
 
 def _remarks(jobs: "Sequence[SimulatedJob]") -> list[str]:
-    return [remark for job in jobs for remark in job.remarks]
+    unused = ["knownRates are only simulated with --log."] * any(job.spec.allocation.known_rates for job in jobs)
+    return [*(remark for job in jobs for remark in job.remarks), *unused]
 
 
 def _show(

@@ -3,11 +3,12 @@
 import os
 import signal
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
 from multiprocessing import active_children, get_context, parent_process
+from typing import Protocol
 
 from gvm_api.spec.policies import EstimatorKind
 from gvm_cli.simulation.allocator import InMemoryAllocator
@@ -22,6 +23,13 @@ _WORTH_A_PROCESS = 1 << 15
 """Number of prompts, over all iterations and runs, below which a single process is faster than starting others."""
 
 
+class Setting(Protocol):
+    """Prompts on which jobs are compared."""
+
+    def run(self, job: SimulatedJob, place: int, seed: int) -> Run:
+        """Simulate a job with the seed that has this place among the seeds."""
+
+
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Synthetic:
     """Populations of prompts on which the model learns, one for each seed."""
@@ -31,9 +39,10 @@ class Synthetic:
     is_from_file: bool = False
     """Whether the user gave the acceptance rates."""
 
-    def world(self, place: int, seed: int) -> World:
-        """A new world for one run."""
-        return SyntheticWorld(pool=self.pools[place], nature=self.nature, seed=seed)
+    def run(self, job: SimulatedJob, place: int, seed: int) -> Run:
+        """See `Setting`."""
+        world = SyntheticWorld(pool=self.pools[place], nature=self.nature, seed=seed)
+        return _simulated(job, world, seed, job.spec.algorithm.max_iterations)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -43,12 +52,14 @@ class Replayed:
     record: Record
     prediction_quality: float | None
 
-    def world(self, place: int, seed: int) -> World:  # noqa: ARG002 (same signature as `Synthetic`)
-        """A new world for one run."""
-        return RecordedWorld(record=self.record, seed=seed, prediction_quality=self.prediction_quality)
+    def run(self, job: SimulatedJob, place: int, seed: int) -> Run:  # noqa: ARG002 (all seeds have the same record)
+        """See `Setting`. It ends with the record."""
+        world = RecordedWorld(record=self.record, seed=seed, prediction_quality=self.prediction_quality)
+        return _simulated(job, world, seed, min(job.spec.algorithm.max_iterations, len(self.record.batches)))
 
 
-Setting = Synthetic | Replayed
+def _simulated(job: SimulatedJob, world: World, seed: int, num_iterations: int) -> Run:
+    return simulate(job.spec, world, InMemoryAllocator(job.spec.allocation), seed=seed, num_iterations=num_iterations)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -58,26 +69,24 @@ class _Task:
     place: int
     seed: int
 
-    @property
-    def num_iterations(self) -> int:
-        """The number of iterations, which for a recorded run is limited to those recorded."""
-        asked = self.job.spec.algorithm.max_iterations
-        return asked if isinstance(self.setting, Synthetic) else min(asked, len(self.setting.record.batches))
 
-
-def play(setting: Setting, jobs: Sequence[SimulatedJob], seeds: Sequence[int]) -> list[Policy]:
-    """Simulate all jobs, each to its last iteration.
+def play(
+    setting: Setting,
+    jobs: Sequence[SimulatedJob],
+    seeds: Sequence[int],
+    on_progress: Callable[[int, int], None] = lambda _, __: None,
+) -> list[Policy]:
+    """Simulate all jobs, each to its last iteration. `on_progress` gets the numbers of finished runs and of all.
 
     The same seeds give the same figures, independent of the number of processor cores.
     """
     tasks = [
-        _Task(setting=setting, job=job, place=place, seed=seed) for job in jobs for place, seed in enumerate(seeds)
+        _Task(setting=setting, job=job, place=place, seed=seed)
+        for job in jobs
+        for place, seed in enumerate(seeds[: job.max_seeds])
     ]
-    runs = _runs(tasks)
-    return [
-        Policy(label=job.label, runs=tuple(runs[at * len(seeds) : (at + 1) * len(seeds)]))
-        for at, job in enumerate(jobs)
-    ]
+    runs = iter(_runs(tasks, on_progress))
+    return [Policy(label=job.label, runs=tuple(next(runs) for _ in seeds[: job.max_seeds])) for job in jobs]
 
 
 def recorded_policy(record: Record, estimator: EstimatorKind, seeds: Sequence[int]) -> Policy:
@@ -85,17 +94,25 @@ def recorded_policy(record: Record, estimator: EstimatorKind, seeds: Sequence[in
     return Policy(label="recorded", runs=tuple(recorded_outcomes(record, estimator, seed) for seed in seeds))
 
 
-def _runs(tasks: Sequence[_Task]) -> list[Run]:
+def _runs(tasks: Sequence[_Task], on_progress: Callable[[int, int], None]) -> list[Run]:
+    def collected(runs: Iterable[Run]) -> list[Run]:
+        finished = []
+        for run in runs:
+            finished.append(run)
+            on_progress(len(finished), len(tasks))
+        return finished
+
     num_processes = min(os.cpu_count() or 1, len(tasks))
-    work = sum(task.job.spec.algorithm.prompts_per_iteration * task.num_iterations for task in tasks)
+    algorithms = [task.job.spec.algorithm for task in tasks]
+    work = sum(each.prompts_per_iteration * each.max_iterations for each in algorithms)
     if num_processes == 1 or work < _WORTH_A_PROCESS:
-        return [_run(task) for task in tasks]
+        return collected(map(_run, tasks))
     pool = ProcessPoolExecutor(num_processes, mp_context=get_context("spawn"), initializer=_begin, initargs=(tasks,))
     with pool:
         try:
             with _workers_without_sigint():
                 runs = [pool.submit(_run_at, place) for place in range(len(tasks))]
-            return [run.result() for run in runs]
+            return collected(run.result() for run in runs)
         except BaseException:
             # Leaving the pool waits for its workers, which can take minutes.
             pool.shutdown(wait=False, cancel_futures=True)
@@ -146,10 +163,4 @@ def _end_with_parent() -> None:
 
 
 def _run(task: _Task) -> Run:
-    return simulate(
-        task.job.spec,
-        task.setting.world(task.place, task.seed),
-        InMemoryAllocator(task.job.spec.allocation),
-        seed=task.seed,
-        num_iterations=task.num_iterations,
-    )
+    return task.setting.run(task.job, task.place, task.seed)

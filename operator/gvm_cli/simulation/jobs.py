@@ -43,6 +43,9 @@ class SimulatedJob:
     remarks: Sequence[str] = ()
     """Remarks on settings that were chosen automatically."""
 
+    max_seeds: int | None = None
+    """Only the first seeds are simulated, if this is set."""
+
 
 def base_manifest(job: GVMTrainingJob | None, options: Mapping[str, Any]) -> Fields:
     """The job on which all policies are based: a job file or the defaults, changed by options."""
@@ -135,6 +138,7 @@ def _for_another_policy(manifest: Fields) -> Fields:
     allocation, algorithm = (changed["spec"].get(section, {}) for section in ("allocation", "algorithm"))
     if allocation.pop("parity", None) == "reference":  # its pilot is not part of samplesPerPrompt
         allocation["samplesPerPrompt"] += allocation.get("pilotSamples", AllocationSpec().pilot_samples)
+    allocation.pop("knownRates", None)
     for without_effect in ("weights", "maxStaleness"):
         algorithm.pop(without_effect, None)
     return changed

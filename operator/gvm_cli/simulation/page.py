@@ -10,6 +10,7 @@ from gvm_cli.drawing.charts import in_percent, in_short, whole_numbers
 from gvm_cli.drawing.html import page, paragraph, plots, section, table
 from gvm_cli.drawing.plots import SERIES, Plot, add_legend, finished, new_figure
 from gvm_cli.records.allocation import class_name
+from gvm_cli.records.figures import Table
 from gvm_cli.simulation.figures import Policy, samples_by_difficulty
 from gvm_cli.simulation.run import Outcome
 from gvm_cli.simulation.tables import CAPTION, band_table, mean_shares, result_table
@@ -30,6 +31,21 @@ def render(policies: Sequence[Policy], remarks: Sequence[str]) -> str:
             paragraph(CAPTION, kind="note"),
             table(band_table(policies), kind="numbers"),
             plots(simulation_plots(policies)),
+        ),
+    )
+
+
+def render_replay(policies: Sequence[Policy], findings: Sequence[str], gains: Table, notes: Sequence[str]) -> str:
+    """A replay of a log as HTML."""
+    about = "Share of all samples by true acceptance rate p."
+    return page(
+        f"Replay of {policies[0].label}",
+        *(paragraph(finding, kind="remark") for finding in findings),
+        section(
+            "Results",
+            table(gains, kind="numbers"),
+            *(paragraph(note, kind="note") for note in notes),
+            plots(finished(("who_gets_what", "Samples by difficulty", about, _bars(policies)))),
         ),
     )
 

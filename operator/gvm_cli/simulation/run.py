@@ -4,7 +4,7 @@ Follows the same steps as `gvm_trainer.schedules`.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Literal
 
 import numpy as np
@@ -16,6 +16,7 @@ from gvm_api.spec.policies import EstimatorKind, estimator_kind
 from gvm_cli.simulation.allocator import InMemoryAllocator
 from gvm_cli.simulation.drawing import accepted_after, follow
 from gvm_cli.simulation.errors import estimate, even_errors, squared_errors
+from gvm_cli.simulation.learner import Learner, Update
 from gvm_cli.simulation.worlds import Estimate, PromptBatch, World
 from gvm_trainer.estimator.gradient_moments import moments
 from gvm_trainer.schedules.budgets import pilot_sizes
@@ -24,8 +25,11 @@ from gvm_trainer.schedules.requests import Requests
 DIRECTIONS = 50
 """Number of dimensions in which gradients vary, similar to real ones."""
 
-LENGTH_SPREAD = 0.4
-"""Standard deviation of a response's length relative to its mean. Lengths follow a gamma distribution."""
+_MAX_MEASURED = 64
+"""Prompts per iteration whose gradients are compared in a replay. They are enough to measure r."""
+
+_WITHOUT_GRADIENTS = ("gvm_select", "uniform", "dapo_filter", "greso")
+"""Policies whose decisions do not depend on measured gradients."""
 
 _VERDICTS, _LENGTHS, _GRADIENTS = 3, 4, 5
 """Separate the streams of random numbers of one seed."""
@@ -56,6 +60,9 @@ class Outcome:
     mean_rate: float | None
     """Mean p of all prompts after the update. None if the model does not learn."""
 
+    update: Update | None = None
+    """Only in a replay of a log."""
+
 
 def estimator_of(spec: JobSpec) -> EstimatorKind:
     """How the job's samples become a gradient."""
@@ -63,10 +70,16 @@ def estimator_of(spec: JobSpec) -> EstimatorKind:
 
 
 def simulate(
-    spec: JobSpec, world: World, allocator: InMemoryAllocator, *, seed: int, num_iterations: int
+    spec: JobSpec,
+    world: World,
+    allocator: InMemoryAllocator,
+    *,
+    seed: int,
+    num_iterations: int,
+    learner: Learner | None = None,
 ) -> list[Outcome]:
-    """Spend a job's budget on a world."""
-    run = _Run(spec=spec, world=world, allocator=allocator, seed=seed, estimator=estimator_of(spec))
+    """Spend a job's budget on a world. Without a `learner`, only generated tokens have a cost."""
+    run = _Run(spec=spec, world=world, allocator=allocator, seed=seed, estimator=estimator_of(spec), learner=learner)
     return [run.iterate(iteration) for iteration in range(1, num_iterations + 1)]
 
 
@@ -78,6 +91,9 @@ class _Sampled:
     accepted: IntArray
     num_tokens: int
     estimate: Estimate
+    rules: wire.Rules | None
+    used: tuple[IntArray, IntArray]
+    """`sizes` and `accepted` without a pilot that is discarded."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -87,13 +103,14 @@ class _Run:
     allocator: InMemoryAllocator
     seed: int
     estimator: EstimatorKind
+    learner: Learner | None
 
     def iterate(self, iteration: int) -> Outcome:
         batch = self.world.batch(iteration, self.spec.algorithm.prompts_per_iteration)
         by_schedule = self._in_stages if self.spec.allocation.schedule == "two_stage" else self._in_one_stream
         sampled = by_schedule(batch, iteration)
         self.world.learn(batch, sampled.estimate)
-        return outcome(
+        found = outcome(
             self.estimator,
             batch,
             sampled.sizes,
@@ -102,6 +119,8 @@ class _Run:
             sampled.estimate,
             self.world.mean_rate,
         )
+        update = self.learner and self.learner.update(batch, sampled.rules, sampled.used, sampled.sizes)
+        return replace(found, update=update)
 
     def _in_one_stream(self, batch: PromptBatch, iteration: int) -> _Sampled:
         predicted = batch.predicted if self.spec.predicts_accept_rates else ()
@@ -111,21 +130,30 @@ class _Run:
             predicted_rates=predicted,
             expected_rate=float(batch.rates.mean()),
             response_tokens=float(batch.tokens.mean()),
+            costs=self.learner and self.learner.costs(batch),
+            known=((), ()) if batch.known is None else (batch.known[0], batch.known[1]),
         )
         rules = self.allocator.rules(request)
         sizes, accepted = follow(rules, batch.rates, self._generator(iteration, _VERDICTS))
         tokens = self._lengths(batch, sizes, iteration, "main")
         self._observe(batch, iteration, "main", sizes, accepted, tokens, predicted)
-        if self.spec.allocation.measure_variance:
+        if self.spec.allocation.measure_variance and (self.learner is None or self._uses_gradients):
             self._observe_gradients(batch, iteration, sizes, accepted, predicted)
-        stopped = [rules.rule(at) for at in range(sizes.size)] if self.estimator == "rloo" else None
+        is_ruled = self.estimator == "rloo" and not rules.is_settled
+        stopped = [rules.rule(at) for at in range(sizes.size)] if is_ruled else None
         is_filtered = ((accepted == 0) | (accepted == sizes)) & rules.needs_both_verdicts
         return _Sampled(
             sizes=sizes,
             accepted=accepted,
             num_tokens=int(tokens.sum()),
             estimate=estimate(self.estimator, batch, sizes, accepted, stopped).without(is_filtered),
+            rules=rules,
+            used=(sizes, accepted),
         )
+
+    @property
+    def _uses_gradients(self) -> bool:
+        return self.spec.allocation.policy not in _WITHOUT_GRADIENTS
 
     def _in_stages(self, batch: PromptBatch, iteration: int) -> _Sampled:
         allocation, generator = self.spec.allocation, self._generator(iteration, _VERDICTS)
@@ -139,12 +167,14 @@ class _Run:
         main_accepted = _accepted(batch, main, generator)
         main_tokens = self._lengths(batch, main, iteration, "main")
         self._observe(batch, iteration, "main", main, main_accepted, main_tokens, ())
-        kept = (pilot, accepted) if is_pooled else (np.zeros_like(pilot), np.zeros_like(accepted))
+        used = (pilot + main, accepted + main_accepted) if is_pooled else (main, main_accepted)
         return _Sampled(
             sizes=pilot + main,
             accepted=accepted + main_accepted,
             num_tokens=int(pilot_tokens.sum() + main_tokens.sum()),
-            estimate=estimate(self.estimator, batch, kept[0] + main, kept[1] + main_accepted, None),
+            estimate=estimate(self.estimator, batch, *used, None),
+            rules=None,
+            used=used,
         )
 
     def _observe(
@@ -162,6 +192,7 @@ class _Run:
             responses = self._responses(batch, accepted, 1.0 - batch.rates, iteration, stage)
             norms = {at: tuple(np.sqrt((own**2).sum(axis=1)).tolist()) for at, own in responses.items()}
         counts = zip(sizes.tolist(), accepted.tolist(), tokens.tolist(), strict=True)
+        known = np.zeros((2, sizes.size)) if batch.known is None else batch.known
         outcomes = tuple(
             wire.PromptOutcome(
                 id=batch.ids[at],
@@ -170,6 +201,8 @@ class _Run:
                 num_tokens=t,
                 grad_norms=norms.get(at, ()),
                 predicted_rate=predicted[at] if predicted else None,
+                known_accepted=known[0, at],
+                known_samples=known[1, at],
             )
             for at, (n, k, t) in enumerate(counts)
             if n
@@ -181,10 +214,11 @@ class _Run:
         self, batch: PromptBatch, iteration: int, sizes: IntArray, accepted: IntArray, predicted: Sequence[float]
     ) -> None:
         """Sums over sketches, as in the learner: of accepted responses, and of rejected ones if they are trained on."""
-        right = self._responses(batch, accepted, 1.0 - batch.rates, iteration, "accepted")
+        is_measured = np.ones(sizes.size, bool) if self.learner is None else np.cumsum(sizes > 1) <= _MAX_MEASURED
+        right = self._responses(batch, accepted * is_measured, 1.0 - batch.rates, iteration, "accepted")
         wrong: dict[int, FloatArray] = {}
         if self.estimator != "raft":
-            wrong = self._responses(batch, sizes - accepted, -batch.rates, iteration, "rejected")
+            wrong = self._responses(batch, (sizes - accepted) * is_measured, -batch.rates, iteration, "rejected")
         gradients = tuple(
             wire.PromptGradients(
                 id=batch.ids[at], accepted=moments(list(right.get(at, ()))), rejected=moments(list(wrong.get(at, ())))
@@ -223,7 +257,9 @@ class _Run:
 
     def _lengths(self, batch: PromptBatch, sizes: IntArray, iteration: int, stage: str) -> IntArray:
         """Total response tokens of each prompt's samples, shape (m,)."""
-        shape = 1.0 / LENGTH_SPREAD**2
+        if not batch.length_spread:
+            return np.rint(sizes * batch.tokens).astype(np.int64)
+        shape = 1.0 / batch.length_spread**2
         drawn = self._generator(iteration, _LENGTHS, _KINDS.index(stage)).standard_gamma(np.maximum(sizes, 1) * shape)
         return np.where(sizes > 0, np.maximum(np.rint(drawn / shape * batch.tokens), sizes), 0).astype(np.int64)
 

@@ -9,7 +9,7 @@ from typing import Any
 from gvm_api.spec import DataSpec, JobSpec
 from gvm_api.summary import counted
 from gvm_cli.records.run import Run
-from gvm_cli.simulation.experiment import Replayed, Setting, Synthetic
+from gvm_cli.simulation.experiment import Replayed, Synthetic
 from gvm_cli.simulation.rates_file import read_pool
 from gvm_cli.simulation.record import read_record
 from gvm_cli.simulation.worlds import POPULATIONS, Mixture, Nature, Pool, Spread, draw_pool
@@ -39,7 +39,7 @@ def synthetic(
     Raises:
         ValueError: an option is invalid.
     """
-    _check(options)
+    check_options(options)
     chosen = [name for name in ("population", "beta", "rates") if options[name] is not None]
     if len(chosen) > 1:
         raise ValueError(f"--{chosen[0]} and --{chosen[1]} both describe the prompts; remove one")
@@ -80,7 +80,7 @@ def _num_rows(data: DataSpec, *, most: int) -> int:
         return most
 
 
-def headline(setting: Setting) -> str:
+def headline(setting: Synthetic | Replayed) -> str:
     """What the figures are, to be said before them."""
     if isinstance(setting, Replayed):
         return "Simulated from the prompts of a recorded run. Only the counts in the row 'recorded' were measured."
@@ -95,7 +95,7 @@ def replayed(run: Run, options: Options, widths: Sequence[int], *, most_iteratio
     Raises:
         ValueError: an option is invalid, the run has no samples, or a prompt batch is larger than the recorded ones.
     """
-    _check(options)
+    check_options(options)
     record = read_record(run, options["noise"])
     record = replace(record, batches=record.batches[:most_iterations])
     widest = min(len(batch.ids) for batch in record.batches)
@@ -110,7 +110,7 @@ def replayed(run: Run, options: Options, widths: Sequence[int], *, most_iteratio
     return Replayed(record=record, prediction_quality=quality)
 
 
-def describe(setting: Setting) -> list[str]:
+def describe(setting: Synthetic | Replayed) -> list[str]:
     """The assumptions, one per line."""
     if isinstance(setting, Replayed):
         batches, known = setting.record.batches, setting.record.known
@@ -164,7 +164,8 @@ def _pool(options: Options, spread: Spread, size: int, seed: int) -> Pool:
     return draw_pool(POPULATIONS[name], size, spread, seed)
 
 
-def _check(options: Options) -> None:
+def check_options(options: Options) -> None:
+    """Raise ValueError if a number is out of its range."""
     for name, value in options.items():
         if value is not None and name in _BOUNDS:
             low, high, wanted = _BOUNDS[name]

@@ -51,7 +51,7 @@ def result_table(policies: Sequence[Policy]) -> Table:
     ]
     rows: Table = [("policy", *(title for title, _, _ in found))]
     for at, policy in enumerate(policies):
-        rows.append((policy.label, *(_cell(spreads[at], form) for _, form, spreads in found)))
+        rows.append((policy.label, *(cell(spreads[at], form) for _, form, spreads in found)))
     return rows
 
 
@@ -118,7 +118,8 @@ def _json(spread: Spread) -> dict[str, Any]:
     return {"mean": spread.mean, "deviation": spread.deviation, "values": list(spread.values)}
 
 
-def _cell(spread: Spread | None, form: Callable[[float], str]) -> str:
+def cell(spread: Spread | None, form: Callable[[float], str]) -> str:
+    """A mean ± its standard deviation."""
     if spread is None:
         return "–"
     text = form(spread.mean)

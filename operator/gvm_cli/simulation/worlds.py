@@ -17,6 +17,9 @@ from gvm_trainer.prompts.order import PromptOrder
 LARGEST_LOGIT = 12.0
 """Limit for the log odds, p within 6e-6 of 0 and 1, so that a prompt with a rate of 0 can still be learned."""
 
+LENGTH_SPREAD = 0.4
+"""Standard deviation of a response's length relative to its mean. Lengths follow a gamma distribution."""
+
 _POPULATION, _PREDICTION = 1, 2
 """Separate the streams of random numbers of one seed."""
 
@@ -40,6 +43,11 @@ class PromptBatch:
 
     predicted: tuple[float, ...] = ()
     """Predictions of p; empty if there are none."""
+
+    length_spread: float = LENGTH_SPREAD
+    prompt_tokens: FloatArray | None = None
+    known: FloatArray | None = None
+    """Accepted and all samples from before the run, shape (2, m)."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -128,11 +128,15 @@ def look_up(keys: NDArray[np.uint64], results: Floats, wanted: Iterable[int | No
     return np.where((keys[places] == asked)[:, None], results[places], 0.0)
 
 
+class OtherPromptsError(ValueError):
+    """A log has the job's IDs, but for other questions."""
+
+
 class LogMatcher:
     """Finds a job's problems in a log: by their text in those of verl and TRL, otherwise by their ID."""
 
     def __init__(self, sets: Sequence[Problems]) -> None:
-        self._sets = sets
+        self.sets = sets
         self._by_text = TextMatcher(problem.texts for each in sets for problem in each)
         self._first_texts: dict[int, str] = {}
 
@@ -147,19 +151,19 @@ class LogMatcher:
         """The key that each problem would have in the log.
 
         Raises:
-            ValueError: it is a gvm run whose IDs stand for other questions.
+            OtherPromptsError: it is a gvm run whose IDs stand for other questions.
         """
         if log.kind in ("verl", "TRL"):
             return self._by_text.keys()
         keys: list[int | None] = []
         others, num_compared = [], 0
-        for problem in itertools.chain.from_iterable(self._sets):
+        for problem in itertools.chain.from_iterable(self.sets):
             keys.append(key := key_of(problem.id))
             if key in self._first_texts:
                 num_compared += 1
                 others += [] if contains(self._first_texts[key], problem.texts) else [problem.id]
         if 10 * len(others) > num_compared:
-            raise ValueError(
+            raise OtherPromptsError(
                 f"{len(others)} of {num_compared} prompts that were compared had another question in that run, first "
                 f"the ID {others[0]!r}; use the same rows in the same order, or the same dataset.idField"
             )
@@ -188,7 +192,7 @@ def _of_log(spec: JobSpec, sets: Sequence[Problems], on_progress: Progress) -> t
     assert known.path is not None
     path, acceptance = Path(known.path).expanduser(), Acceptance.of(spec.reward)
     log = read_log(path, acceptance, latest=known.samples, on_prompt=matcher.add, on_progress=on_progress)
-    results = look_up(log.keys, np.stack([log.total("accepted"), log.total("samples")], axis=1), matcher.keys(log))
+    results = look_up(log.keys, log.results, matcher.keys(log))
     by = "text" if log.kind in ("verl", "TRL") else "ID: dataset.idField, or else the row's number from 1"
     used = f"each one's latest visits until they have {known.samples} results"
     about = "; ".join([f"{log.keys.size:,} prompts, matched by {by}", used, *log.notes])
