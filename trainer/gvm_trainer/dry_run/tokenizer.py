@@ -40,11 +40,12 @@ def find_tokenizer(request: Request, say: Callable[[Finding], None]) -> "PreTrai
         from gvm_trainer.tokenizer import load_tokenizer
 
         return load_tokenizer(model.model_copy(update={"path": folder}))
-    except ModuleNotFoundError as error:
-        say(Finding("warning", not_installed("the chat template was", error.name)))
     except Exception as error:  # noqa: BLE001 - `tokenizers` raises this very class, and the hub's client many others
         cause = one_line(error)[:200]
-        if Path(model.path, "tokenizer.json").is_file() and not isinstance(error, ImportError):
+        may_need_torch = isinstance(error, ImportError | NameError | AttributeError)
+        if isinstance(error, ModuleNotFoundError) and error.name != "torch":
+            say(Finding("warning", not_installed("the chat template was", error.name)))
+        elif Path(model.path, "tokenizer.json").is_file() and not may_need_torch:
             say(Finding("problem", f"spec.model.path: its tokenizer cannot be loaded ({cause}); save it again"))
         else:
             say(Finding("untried", f"the chat template, because {model.path!r} gave no tokenizer ({cause})"))
