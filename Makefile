@@ -16,6 +16,8 @@ PARALLEL := --numprocesses auto --maxprocesses 8 --no-loadscope-reorder
 
 # A whole MLflow server does not fit the pins, so it has an environment of its own.
 MLFLOW := build/mlflow-server/bin/mlflow
+# openai-agents is only needed by one test. The pins have all its dependencies but one.
+AGENTS := build/openai-agents
 
 # What `make test` and `make test-integration` leave out because it takes long, or a GPU.
 APART := not slow and not gpu
@@ -54,12 +56,15 @@ test-quick: $(READY) ## the unit tests alone
 test-integration: $(READY) ## all other tests on real servers, in a browser and on a Kubernetes control plane
 	$(BIN)/python -m pytest $(PARALLEL) -m "$(APART)" tests/cluster tests/integration
 
-test-slow: $(READY) $(MLFLOW) ## real architectures through a whole iteration, one at a time: an hour, and most of 24 GB of memory
-	GVM_TEST_MLFLOW=$(CURDIR)/$(MLFLOW) $(BIN)/python -m pytest -m slow tests
+test-slow: $(READY) $(MLFLOW) $(AGENTS) ## real architectures through a whole iteration, one at a time: an hour, and most of 24 GB of memory
+	GVM_TEST_MLFLOW=$(CURDIR)/$(MLFLOW) GVM_TEST_AGENTS=$(CURDIR)/$(AGENTS) $(BIN)/python -m pytest -m slow tests
 
 $(MLFLOW): | $(READY)
 	$(BIN)/python -m venv $(dir $(@D))
 	$(@D)/pip install --quiet mlflow==3.18.2
+
+$(AGENTS): | $(READY)
+	$(BIN)/python -m pip install --quiet --no-deps --target $@ openai-agents==0.30.0 griffelib==2.5.0
 
 gpu: ## on a machine with NVIDIA GPUs: tests, a job (MODEL=folder) and benchmarks, into docs/gpu-results.md
 	@ls /proc/driver/nvidia/gpus/* >/dev/null 2>&1 || { echo "make: no NVIDIA GPU here; run make gpu on a machine that has one"; exit 1; }
