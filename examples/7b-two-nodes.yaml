@@ -76,5 +76,6 @@ spec:
     checkpointEveryIterations: 10
     claimRetentionPolicy: Retain            # the checkpoints outlive the job
   runPolicy:
+    restartAfterSilenceSeconds: 600         # restarts a frozen learner
     backoffLimit: 10
     startupDeadlineSeconds: 3600            # it may take a while until 24 GPUs are free

@@ -54,3 +54,5 @@ spec:
       idField: unique_id
   storage:
     size: 200Gi
+  runPolicy:
+    restartAfterSilenceSeconds: 600         # restarts a frozen learner

@@ -67,3 +67,5 @@ spec:
       limit: 500
   storage:
     existingClaim: runs                     # jobs can share a claim; each uses the directory with its name
+  runPolicy:
+    restartAfterSilenceSeconds: 600         # restarts a frozen learner

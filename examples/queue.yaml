@@ -50,3 +50,5 @@ spec:
   storage:
     size: 100Gi
     checkpointEveryIterations: 2            # limits what is lost when the job makes room
+  runPolicy:
+    restartAfterSilenceSeconds: 600         # restarts a frozen learner

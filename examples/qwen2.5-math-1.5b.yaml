@@ -60,5 +60,6 @@ spec:
     accessModes: [ReadWriteMany]            # ReadWriteOnce is enough if all pods share a node
     checkpointEveryIterations: 10
   runPolicy:
+    restartAfterSilenceSeconds: 600         # restarts a frozen learner
     backoffLimit: 5
     ttlSecondsAfterFinished: 604800         # a week; this also deletes the claim, so copy the model first

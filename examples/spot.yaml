@@ -59,5 +59,6 @@ spec:
     checkpointEveryIterations: 1
     keepLast: 2
   runPolicy:
+    restartAfterSilenceSeconds: 600         # restarts a frozen learner
     backoffLimit: 100
     startupDeadlineSeconds: 7200            # there may be no free node for a while

@@ -62,3 +62,5 @@ spec:
     size: 1Ti
     accessModes: [ReadWriteMany]
     checkpointEveryIterations: 5
+  runPolicy:
+    restartAfterSilenceSeconds: 600         # restarts a frozen learner

@@ -88,4 +88,5 @@ spec:
     checkpointEveryIterations: 10
     claimRetentionPolicy: Retain            # the checkpoints outlive the job
   runPolicy:
+    restartAfterSilenceSeconds: 600         # restarts a frozen learner
     backoffLimit: 5

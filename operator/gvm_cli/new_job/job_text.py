@@ -98,6 +98,8 @@ spec:
 {_evaluation(source, plan)}
   storage:
     checkpointEveryIterations: 5
+  runPolicy:
+    restartAfterSilenceSeconds: 600 # restarts a frozen learner
 """
 
 

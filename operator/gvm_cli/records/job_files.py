@@ -45,7 +45,7 @@ class NoSuchJobError(ClusterFilesError):
 class JobFiles:
     """The run directory of a job, for the duration of a `with` block.
 
-    Entering it and all methods raise `ClusterFilesError`.
+    Entering it and all methods raise `ClusterFilesError`. `claim` is the `existingClaim` of a job that was deleted.
 
     Example:
         with JobFiles("arithmetic", namespace="research") as files:
@@ -56,8 +56,11 @@ class JobFiles:
     """Of a deleted job only the name, the namespace and how to mount its claim are known."""
     is_deleted: bool
 
-    def __init__(self, name: str, namespace: str | None = None, context: str | None = None) -> None:
+    def __init__(
+        self, name: str, namespace: str | None = None, context: str | None = None, *, claim: str | None = None
+    ) -> None:
         self.name = name
+        self._claim = claim or names.run_claim(name)
         self._kubectl = Kubectl(namespace, context)
         self._pod = ""
         self._is_reader = False
@@ -65,7 +68,7 @@ class JobFiles:
     def __enter__(self) -> Self:
         self._kubectl.__enter__()
         resource = self._kubectl.get("gvmtrainingjobs", self.name)
-        self.is_deleted, claim = resource is None, names.run_claim(self.name)
+        self.is_deleted, claim = resource is None, self._claim
         owner = resource or self._kubectl.get("persistentvolumeclaims", claim)
         if owner is None or (self.is_deleted and "deletionTimestamp" in owner["metadata"]):
             raise NoSuchJobError(

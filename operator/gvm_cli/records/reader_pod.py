@@ -35,6 +35,7 @@ def job_of_claim(name: str, claim: Manifest) -> GVMTrainingJob:
     """A stand-in for a deleted job, with what its retained claim says about the pods that mounted it."""
     recorded = json.loads((claim["metadata"].get("annotations") or {}).get(READER_ANNOTATION) or "{}")
     spec = {"model": {"path": "none"}, "dataset": {"path": "none"}, **recorded}
+    spec["storage"] = {"existingClaim": claim["metadata"]["name"]}
     return job_of({"metadata": {"name": name, "namespace": claim["metadata"]["namespace"]}, "spec": spec})
 
 

@@ -56,6 +56,7 @@ def download(
     namespace: Annotated[
         str | None, typer.Option("--namespace", "-n", help="Namespace. Default: that of the kubeconfig's context.")
     ] = None,
+    claim: Annotated[str | None, typer.Option(help="The storage.existingClaim of a job that was deleted.")] = None,
 ) -> None:
     """Download a job's trained model, or other files, from a cluster.
 
@@ -65,7 +66,7 @@ def download(
     """
     with _exit_on_errors():
         names.check_job_name(name)
-        with JobFiles(name, namespace) as files, progress("downloading") as on_progress:
+        with JobFiles(name, namespace, claim=claim) as files, progress("downloading") as on_progress:
             if not download_whole(
                 path, destination, lambda inside, folder: files.download(folder, [inside], on_progress)
             ):

@@ -131,6 +131,12 @@ def test_the_private_model_is_mounted_read_only_where_the_job_looks_for_it() -> 
         assert role.image_pull_secrets == ({"name": "images"},)
 
 
+@pytest.mark.parametrize("path", EXAMPLES, ids=NAMES)
+def test_an_example_with_gpus_restarts_a_frozen_learner(path: Path) -> None:
+    spec = load_job(path).spec
+    assert spec.run_policy.restart_after_silence_seconds == 600 or not spec.learner.resources.num_gpus
+
+
 def test_the_spot_example_loses_little_and_goes_on() -> None:
     spec = spec_of("spot")
     assert spec.storage.checkpoint_every_iterations == 1

@@ -166,3 +166,6 @@ def test_a_download_of_what_is_not_there_names_what_is(cluster):
     assert (result.exit_code, Path("model").exists()) == (2, False)
     assert "(it was deleted); --path can be checkpoints/iteration-000005" in result.stderr
     assert "no claim b-run" in gvm("download", "b", "model").stderr
+    write(cluster / "volume/b/checkpoints/final", FILES)
+    assert gvm("download", "b", "model", "--claim", "a-run").exit_code == 0
+    assert {"name": "run", "persistentVolumeClaim": {"claimName": "a-run"}} in last("Pod")["spec"]["volumes"]
