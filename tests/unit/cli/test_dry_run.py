@@ -96,6 +96,15 @@ def test_a_reward_that_needs_a_missing_column_is_refused_before_anything_starts(
     assert not Path("runs").exists()
 
 
+@pytest.mark.parametrize(
+    ("answer", "says"), [("positive", "most answers in rows.csv are not, such as 'positive'"), ("1, 2", "requireOrder")]
+)
+def test_answers_that_math_may_misjudge_get_a_warning(answer, says):
+    Path("rows.csv").write_text(f'prompt,label\n?,"{answer}"\n')
+    result = gvm("validate", reward={"type": "math", "timeoutSeconds": 60})
+    assert (result.exit_code, says in result.stderr) == (0, True), result.output
+
+
 def test_static_checks_run_none_of_the_jobs_code():
     assert gvm("validate", "--static", reward=parts("misnamed")).exit_code == 0
     assert not Path("imported").exists()

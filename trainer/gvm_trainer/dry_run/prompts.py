@@ -11,13 +11,14 @@ from gvm_trainer.prompt import Prompt
 from gvm_trainer.prompts.file_checks import check_files, check_problems, is_here
 from gvm_trainer.prompts.problems import TOOLS_COLUMN, VARIABLES_COLUMN, Problem, Problems, read_problems
 from gvm_trainer.prompts.rows import by_field, is_missing
+from gvm_trainer.rewards.math import is_mathematics, reference_remarks
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
 
 _READING_SECONDS = 240.0
 """Enough for several million rows."""
-_NUM_EXAMPLES = 3
+_NUM_EXAMPLES, _NUM_ANSWERS = 3, 500
 _LONGEST_SHOWN = 3000
 
 
@@ -70,6 +71,7 @@ def _examples(
     examples: list[Example] = []
     for at, (each, pairs) in enumerate(zip(sets, chosen, strict=True)):
         examples += [Example(prompt, each.rows.where(one.number), at < len(problems.training)) for one, prompt in pairs]
+        warnings += _remarks_on_answers(spec, each)
         if tokenizer is not None:
             warnings += itertools.islice(_lost_text(each, pairs, tokenizer), 1)
     for warning in warnings:
@@ -92,9 +94,8 @@ def shown_prompt(where: str, token_ids: Sequence[int], tokenizer: "PreTrainedTok
     return Finding("shown", f"{where}, as the model reads it ({len(token_ids)} tokens):\n{lines}")
 
 
-def _spread(numbers: Sequence[int]) -> list[int]:
-    steps = range(_NUM_EXAMPLES) if numbers else ()
-    return sorted({numbers[(len(numbers) - 1) * step // (_NUM_EXAMPLES - 1)] for step in steps})
+def _spread(numbers: Sequence[int], most: int = _NUM_EXAMPLES) -> list[int]:
+    return sorted({numbers[(len(numbers) - 1) * step // (most - 1)] for step in range(most) if numbers})
 
 
 def _lost_text(
@@ -123,3 +124,18 @@ def _unseen_columns(problems: Problems, *, has_tools: bool) -> list[str]:
     named = [data.answer_field, *([data.prompt_field] if "{prompt}" in problems.template else [])]
     taken = {part.casefold() for name in named for part in (name, name.partition(".")[0])}
     return [name for name in problems.rows.columns if name not in used and name.casefold() not in taken][:50]
+
+
+def _remarks_on_answers(spec: JobSpec, problems: Problems) -> Iterator[str]:
+    numbers = _spread(problems.chosen or problems.rows.numbers, _NUM_ANSWERS)
+    answers = [problem.answer for problem in map(problems.at, numbers) if problem is not None]
+    for part in spec.reward.resolved_parts:
+        if part.type != "math" or (problems.rewards and part.name not in problems.rewards):
+            continue
+        yield from reference_remarks(answers, part)
+        words = [each for each in answers if not is_mathematics(each)]
+        if 2 * len(words) > len(answers) and not problems.first_object:
+            yield (
+                f"spec.reward: type math is for numbers and formulas, but most answers in {problems.rows.source} are "
+                f"not, such as {str(words[0])[:40]!r}; use type exact, or a function of your own"
+            )

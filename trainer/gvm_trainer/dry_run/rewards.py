@@ -58,8 +58,8 @@ def _why_not(request: Request, part: RewardPart, field: str) -> Finding | None:
         return Finding("untried", f"the service of {field}, because the variable {unset[0]} is not set here")
     if part.type == "python" and not request.has_code:
         return Finding("untried", f"{part.function}, because spec.code.path is not on this machine")
-    if part.type == "math" and find_spec("math_verify") is None:
-        return Finding("warning", not_installed(f"{field} was", "math_verify"))
+    if part.type == "math" and find_spec("mpmath") is None:
+        return Finding("warning", not_installed(f"{field} was", "mpmath"))
     return None
 
 
