@@ -22,16 +22,19 @@ _ONE_CHOICE = re.compile(r"(?:(?:option|choice|op)[ _]?)?([a-j])|(?:option|choic
 _NUM_SAMPLED = 1000
 
 
-def choose_columns(rows: Rows, *, question: str, answer: str) -> tuple[str, str]:
+def choose_columns(rows: Rows, *, question: str, answer: str, needs_answer: bool) -> tuple[str, str]:
     """The columns given as options, or else those of verl's layout, or the first of the usual names, in any case.
+
+    The answer's is empty if there is none, and none is needed.
 
     Raises:
         ValueError: a given column does not exist, or none has a usual name.
     """
     is_verl = rows.has(_VERL_ANSWER)
+    has_none = not (needs_answer or answer or is_verl or _named(rows, ANSWERS))
     return (
         _choose("--prompt-field", question, ("prompt", *QUESTIONS) if is_verl else QUESTIONS, rows),
-        _choose("--answer-field", answer or (_VERL_ANSWER if is_verl else ""), ANSWERS, rows),
+        "" if has_none else _choose("--answer-field", answer or (_VERL_ANSWER if is_verl else ""), ANSWERS, rows),
     )
 
 
@@ -77,7 +80,7 @@ class TemplateBuilder:
         return [name for name in others if self._is_filled(name) and not self._is_in_question(name)]
 
     def _answered(self) -> Iterator[Row]:
-        return (row for row in self.rows.rows if not is_empty(value_of(row, self.answer)))
+        return (row for row in self.rows.rows if not (self.answer and is_empty(value_of(row, self.answer))))
 
     def _is_filled(self, column: str) -> bool:
         are_empty = [is_empty(value_of(row, column)) for row in self._answered()]
@@ -140,7 +143,7 @@ class TemplateBuilder:
             return []
         if all(map(self._is_in_question, labels.values())):  # a and b may be the numbers that it was made from
             return []
-        for row in self._answered():
+        for row in self._answered() if self.answer else ():
             possible = {*labels, *(as_text(value_of(row, name)).upper() for name in labels.values())}
             if as_text(value_of(row, self.answer)).upper() not in possible:
                 self._note_other_answers(", ".join(labels.values()))

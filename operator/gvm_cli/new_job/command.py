@@ -1,13 +1,14 @@
 """The command: it asks for what is missing, writes the file, and says what it has chosen."""
 
 from pathlib import Path
-from typing import Annotated, Literal
+from typing import Annotated
 
 import typer
 
 from gvm_api.load import InvalidJobError, parse_job
 from gvm_cli.files import replace_file
 from gvm_cli.new_job.job_text import job_text
+from gvm_cli.terminal import printable
 
 
 def init(
@@ -27,13 +28,15 @@ def init(
     gpus: Annotated[int, typer.Option(prompt="GPUs (0 to use the CPU)", min=0, help="Number of GPUs.")] = 8,
     prompt_field: Annotated[str, typer.Option(help="Column with the question. Default: detected in local files.")] = "",
     answer_field: Annotated[str, typer.Option(help="Column with the answer. Default: detected in local files.")] = "",
-    reward: Annotated[Literal["math", "exact"], typer.Option(help="How answers are compared.")] = "math",
+    reward: Annotated[
+        str, typer.Option(help="math, exact, or your own as module:function. Default: math or exact, by the answers.")
+    ] = "",
     force: Annotated[bool, typer.Option("--force", help="Replace an existing file.")] = False,
 ) -> None:
     """Create a job file for your model and data.
 
     Asks for the settings that are not given as options. All other fields have
-    defaults, described in docs/job-reference.md and kubectl explain gvmjob.spec.
+    defaults, described in the job reference and by kubectl explain gvmjob.spec.
 
     Example: gvm init --model Qwen/Qwen2.5-Math-1.5B --dataset train.jsonl --gpus 8
     """
@@ -41,23 +44,34 @@ def init(
         raise InvalidJobError([f"{file} already exists; choose another name, or use --force to replace it"])
     # Imported here, so that the command's help does not have to wait for pyarrow.
     from gvm_cli.new_job.data import plan_data
+    from gvm_cli.new_job.reward import check_option, choose_reward
 
     try:
         if not dataset:
             raise ValueError("--dataset is empty; give a file, a directory or a hub ID")
+        check_option(reward)
         most = 500 if gpus else 64
-        plan = plan_data(dataset, dataset_config, question=prompt_field, answer=answer_field, most_held_out=most)
+        plan = plan_data(
+            dataset,
+            dataset_config,
+            question=prompt_field,
+            answer=answer_field,
+            needs_answer=":" not in reward,
+            most_held_out=most,
+        )
     except ValueError as error:
         raise InvalidJobError([str(error)]) from error
-    text = job_text(model, dataset, dataset_config, plan, reward=reward, gpus=gpus)
+    chosen = choose_reward(reward, plan)
+    text = job_text(model, dataset, dataset_config, plan, reward=chosen, gpus=gpus)
     parse_job(text, source=str(file))
     try:
         replace_file(file, text)
     except ValueError as error:
         raise InvalidJobError([str(error)]) from error
     source = "" if plan.lengths else " (not checked, because the data set is not a file here)"
-    typer.echo(f"wrote {file} with questions from column {plan.question!r} and answers from {plan.answer!r}{source}.")
-    for note in plan.notes:
-        typer.echo(note)
-    typer.echo(f"Check it, then run gvm run {file} or kubectl apply -f {file}")
+    answers = f"answers from {plan.answer!r}" if plan.answer else "no answers"
+    typer.echo(f"wrote {file} with questions from column {plan.question!r} and {answers}{source}.")
+    for note in (chosen.note, *plan.notes):
+        typer.echo(printable(note))
+    typer.echo(f"Try it with gvm validate {file}, then run gvm run {file} or kubectl apply -f {file}")
     typer.echo(f"Before a long run, gvm doctor {file} checks the machine, and gvm probe {file} suggests settings")

@@ -8,14 +8,22 @@ from pathlib import Path
 from gvm_api.spec import DatasetSpec, EvaluationDataset
 from gvm_cli.new_job.columns import TemplateBuilder, choose_columns
 from gvm_cli.new_job.plan import ANSWERS, QUESTIONS, DataPlan
-from gvm_trainer.prompts.problems import VARIABLES_COLUMN, Problems, evaluation_problems
+from gvm_trainer.prompts.problems import TOOLS_COLUMN, VARIABLES_COLUMN, Problems, evaluation_problems
 from gvm_trainer.prompts.rows import check_path, open_rows
 from gvm_trainer.prompts.template import find_placeholders
 
-_ASKS_FOR_A_FORM = re.compile(r"\\boxed\{\s*\}|\"####\"|Answer: \$Answer")
+_FORMS = {
+    r"\\boxed\{\s*\}": r"\\boxed\{(?:\\text\{)?([^{}]*)\}",
+    '"####"': "#### (.+)",
+    r"Answer: \$Answer": "Answer: (.+)",
+}
+"""How a question asks for a form of the answer, and the pattern that finds such an answer."""
+_NUM_ANSWERS = 1000
 
 
-def plan_data(path: str, config: str, *, question: str, answer: str, most_held_out: int) -> DataPlan:
+def plan_data(
+    path: str, config: str, *, question: str, answer: str, needs_answer: bool, most_held_out: int
+) -> DataPlan:
     """Columns, template and evaluation for a data set. `question` and `answer` are columns, or empty to find them.
 
     Raises:
@@ -32,7 +40,7 @@ def plan_data(path: str, config: str, *, question: str, answer: str, most_held_o
         )
     rows = open_rows(data, field="spec.dataset", columns=[*filter(None, (question, answer)), *QUESTIONS, *ANSWERS])
     is_given = bool(question)
-    question, answer = choose_columns(rows, question=question, answer=answer)
+    question, answer = choose_columns(rows, question=question, answer=answer, needs_answer=needs_answer)
     builder = TemplateBuilder(rows=rows, question=question, answer=answer)
     template = "{prompt}" if is_given else builder.build()
     data = data.model_copy(update={"prompt_field": question, "answer_field": answer, "prompt_template": template})
@@ -42,11 +50,13 @@ def plan_data(path: str, config: str, *, question: str, answer: str, most_held_o
     plan, evaluated = _with_evaluation(DataPlan(question=question, answer=answer), training, most_held_out)
     known = {file.resolve() for file, _ in evaluated.rows.files}
     warnings = [*rows.remarks_on_files(field="spec.dataset", known=known), *training.remarks()]
+    spread = map(training.at, rows.numbers[:: -(-len(rows.rows) // _NUM_ANSWERS)])
     return replace(
         plan,
         template=template,
-        says_how_to_answer=any(map(_ASKS_FOR_A_FORM.search, first.texts)),
-        notes=[*_notes_on_columns(training), *builder.notes, *plan.notes, *warnings],
+        answer_pattern=next((found for asked, found in _FORMS.items() if re.search(asked, " ".join(first.texts))), ""),
+        answers=[problem.answer for problem in spread if problem is not None],
+        notes=[*_notes_on_columns(training, is_compared=needs_answer), *builder.notes, *plan.notes, *warnings],
     )
 
 
@@ -88,15 +98,16 @@ def _lengths(problems: Problems) -> list[int]:
     return sorted(sum(map(len, problem.texts)) for problem in problems)
 
 
-def _notes_on_columns(training: Problems) -> Iterator[str]:
+def _notes_on_columns(training: Problems, *, is_compared: bool) -> Iterator[str]:
     data, used = training.data, [each.column for each in training.placeholders]
     if used:
         yield f"The prompt also contains: {', '.join(used)}."
+    used += [TOOLS_COLUMN] if next(iter(training)).tools else []
     taken = {"", VARIABLES_COLUMN, *used, *(name.partition(".")[0] for name in (data.prompt_field, data.answer_field))}
     if unused := [name for name in training.rows.columns if name not in taken | {data.prompt_field, data.answer_field}]:
         yield (
             f"The model does not see these columns: {', '.join(unused)}. If one is part of the question, add it to "
             "promptTemplate in braces."
         )
-    if training.first_object:
-        yield "The answers are objects, which only a reward of your own can judge; set reward.type: python."
+    if training.first_object and is_compared:
+        yield "The answers are objects, which only a reward of your own can judge; give --reward module:function."

@@ -9,14 +9,13 @@ from pathlib import Path
 
 from gvm_api import names
 from gvm_cli.new_job.model import longest_sequence, takes_system_prompt
-from gvm_cli.new_job.plan import DataPlan
+from gvm_cli.new_job.plan import DataPlan, RewardPlan
 
-_INSTRUCTION = r"Please reason step by step, and put your final answer within \boxed{}."
 _CHARACTERS_PER_TOKEN = 2
 """Low on purpose: prose has about four, but formulas and numbers fewer, and the templates add tokens."""
 
 
-def job_text(model: str, dataset: str, config: str, plan: DataPlan, *, reward: str, gpus: int) -> str:
+def job_text(model: str, dataset: str, config: str, plan: DataPlan, *, reward: RewardPlan, gpus: int) -> str:
     """The job file, with sizes that fit the model, the data and the number of GPUs."""
     configuration = f"\n    config: {_text(config)}" if config else ""
     name = re.sub(r"[^a-z0-9]+", "-", Path(model).name.lower()).lstrip("-0123456789")[: names.MAX_JOB_NAME].strip("-")
@@ -32,19 +31,14 @@ def job_text(model: str, dataset: str, config: str, plan: DataPlan, *, reward: s
     num_prompts = max(1, min(4096 if gpus else 256, num_rows - num_rows // 10))  # more may be too long
     num_updates = f"\n    updatesPerIteration: {num_prompts}" if num_prompts < 4 else ""
     template = plan.template
-    system = f"    systemPrompt: {_INSTRUCTION}\n" if reward == "math" and not plan.says_how_to_answer else ""
-    if system and not takes_system_prompt(model, _INSTRUCTION):
-        system, template = "", f"{template} {_INSTRUCTION}"
+    system = f"    systemPrompt: {_literal(reward.instruction)}\n" if reward.instruction else ""
+    if system and not takes_system_prompt(model, reward.instruction):
+        system, template = "", f"{template} {reward.instruction}"
     ask = system + ("" if template == "{prompt}" else f"    promptTemplate: {_text(template)}\n")
     source = f"""path: {_text(dataset)}{configuration}
     promptField: {_text(plan.question)}
     answerField: {_text(plan.answer)}"""
     num_uniform = num_prompts // 2 or 1
-    pattern = (
-        ""
-        if reward == "math"
-        else "\n    # pattern: '#### (.+)'          # finds the answer; unset: all of the response"
-    )
     servers = f"""
   rollout:
     replicas: {num_servers}                     # vLLM servers{shared}
@@ -73,7 +67,7 @@ def job_text(model: str, dataset: str, config: str, plan: DataPlan, *, reward: s
     microBatchTokens: 8192          # lower it to save memory
     # In a cluster, give rollout and learner the memory that gvm plan names: resources: {{limits: {{memory: 8Gi}}}}"""
     return f"""\
-# All other fields have defaults, see docs/job-reference.md or kubectl explain gvmjob.spec
+# All other fields have defaults. In a cluster, kubectl explain gvmjob.spec describes them.
 apiVersion: gvm.rlhflow.dev/v1alpha1
 kind: GVMTrainingJob
 metadata:
@@ -85,7 +79,7 @@ spec:
     {source}
 {ask}    maxPromptTokens: {prompt_tokens}           # longer prompts are dropped
   reward:
-    type: {reward}                      # math | exact | regex | python{pattern}
+    type: {reward.type:26}# math | exact | regex | python | http{_settings(reward)}
   algorithm:
     name: raftpp                    # raft | raftpp | grpo | dr_grpo | rloo | maxrl
     # baseline: weighted            # lets grpo, dr_grpo and rloo work without groups
@@ -103,6 +97,15 @@ spec:
 """
 
 
+def _settings(reward: RewardPlan) -> str:
+    if reward.function:
+        return f"\n    function: {_text(reward.function)}"
+    if reward.pattern:
+        return f"\n    pattern: {_literal(reward.pattern)}"
+    example = "\n    # pattern: '#### (.+)'          # finds the answer; unset: all of the response"
+    return example if reward.type == "exact" else ""
+
+
 def _evaluation(source: str, plan: DataPlan) -> str:
     header = "  evaluation:                       # accuracy on prompts that are not trained on\n    datasets:\n"
     if not plan.evaluation:
@@ -116,6 +119,11 @@ def _evaluation(source: str, plan: DataPlan) -> str:
 def _tokens_for_most(lengths: Sequence[int]) -> int:
     """A power of two that should be enough for 95 % of the prompts."""
     return 1 << (lengths[len(lengths) * 95 // 100] // _CHARACTERS_PER_TOKEN).bit_length() if lengths else 0
+
+
+def _literal(text: str) -> str:
+    """One line in single quotes, where a backslash is no escape."""
+    return "'" + text.replace("'", "''") + "'"
 
 
 def _text(value: str | int) -> str:

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import Any
 
 QUESTIONS = ("problem", "prompt", "question", "instruction", "input", "query", "messages")
 ANSWERS = (
@@ -18,10 +19,25 @@ class DataPlan:
     question: str
     answer: str
     template: str = "{prompt}"
-    says_how_to_answer: bool = False
-    """Whether the questions already ask for a form of the answer."""
+    answer_pattern: str = ""
+    """Finds the answer, if the questions already ask for a form of it."""
+    answers: Sequence[Any] = ()
+    """Those of up to a thousand rows, spread over the data set. Empty if unknown."""
     evaluation: Mapping[str, str | int] = field(default_factory=dict)
     """The fields in which the evaluation set differs from the training set. Empty: there is none."""
     lengths: Sequence[int] = ()
     """Characters of each training prompt, without the templates, in ascending order. Empty if unknown."""
     notes: Sequence[str] = ()
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RewardPlan:
+    """How a job judges responses."""
+
+    type: str
+    function: str = ""
+    pattern: str = ""
+    instruction: str = ""
+    """Tells the model how to answer."""
+    note: str
+    """Tells the user what was chosen, and why."""

@@ -1,6 +1,7 @@
 """`gvm init`: the job is valid and fits machine, model and data; what cannot be used is named."""
 
 import json
+import re
 from pathlib import Path
 from typing import Any
 
@@ -257,3 +258,47 @@ def test_init_does_not_give_up_a_column_for_a_row_that_is_left_out(tmp_path: Pat
     (tmp_path / "a.csv").write_text("body,question,answer\nIda has 9.,How many?,9\n,1 question in all,\n")
     assert init(tmp_path, "--dataset", str(tmp_path / "a.csv"), "--model", "org/model", "--gpus", "0")[0] == 0
     assert load_job(tmp_path / "job.yaml").spec.dataset.prompt_template == "{body}\n\n{prompt}"
+
+
+def rows_with(*answers: Any, question: str = "?") -> list[dict[str, Any]]:
+    return [{"prompt": f"{at}{question}", "label": answer} for at, answer in enumerate(answers)]
+
+
+@pytest.mark.parametrize(
+    ("answers", "kind", "told", "says"),
+    [
+        ((3, r"\frac{1}{2}", "x^2+1", "B"), "math", r"within \boxed{}.", "math, because the answers are mathematics"),
+        ((1, 2, "Evelyn"), "math", r"within \boxed{}.", "although 1 of 3 answers are not numbers or formulas"),
+        (("positive", "negative") * 2, "exact", "nothing else: negative, positive", "such as 'positive'"),
+        (("yes", "no") * 2, "exact", "nothing else: no, yes", "The reward is exact"),
+        ((True, False) * 2, "exact", "nothing else: false, true", "The reward is exact"),
+        (("Oslo", "Rome"), "exact", "the answer, and nothing else.", "--reward math, exact or module:function"),
+    ],
+)
+def test_init_chooses_the_reward_by_the_answers_and_says_so(
+    tmp_path: Path, answers: tuple[Any], kind: str, told: str, says: str
+) -> None:
+    spec, said = init_for(tmp_path, rows_with(*answers))
+    assert (spec.reward.type, str(spec.dataset.system_prompt).endswith(told)) == (kind, True)
+    assert says in said
+    assert told in said
+
+
+def test_init_finds_words_in_the_form_that_the_questions_ask_for(tmp_path: Path) -> None:
+    spec, _ = init_for(tmp_path, rows_with("Oslo", question=r"? Put it in \boxed{}."))
+    assert (spec.reward.type, spec.dataset.system_prompt) == ("exact", None)
+    assert re.findall(str(spec.reward.pattern), r"\boxed{Rome} \boxed{\text{Oslo}}") == ["Rome", "Oslo"]
+
+
+@pytest.mark.parametrize(("columns", "answer"), [({"label": "good"}, "label"), ({"A": "x", "B": "y"}, "")])
+def test_init_takes_a_function_which_may_need_no_answers(tmp_path: Path, columns: dict[str, str], answer: str) -> None:
+    spec, said = init_for(tmp_path, [{"prompt": f"{at}?", **columns} for at in range(20)], "--reward", "own:correct")
+    assert (spec.reward.type, spec.reward.function, spec.dataset.system_prompt) == ("python", "own:correct", None)
+    assert spec.dataset.answer_field == spec.evaluation.datasets[0].answer_field == answer
+    assert "your function own:correct" in said
+
+
+@pytest.mark.parametrize(("given", "meant"), [("python", "rewards:correct"), ("task/own.py:score", "own:score")])
+def test_init_says_how_to_name_a_function(tmp_path: Path, given: str, meant: str) -> None:
+    code, said = init(tmp_path, "--model", "m", "--gpus", "0", "--reward", given)
+    assert (code, said.endswith(f"module:function; write, for example, {meant}\n")) == (2, True), said
