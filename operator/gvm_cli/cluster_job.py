@@ -41,15 +41,17 @@ class ClusterJob:
         manifest = job.model_dump(mode="json", exclude_unset=True, exclude_none=True, exclude={"status"})
         own = cls.named(job.metadata.name, namespace or manifest["metadata"].get("namespace"))
         manifest["metadata"]["namespace"] = own.namespace
+        if job.metadata.is_generated:
+            del manifest["metadata"]["name"]
         with _connected() as (api, _):
             try:
-                Cluster(api).create(manifest)
+                created = Cluster(api).create(manifest)
             except ClusterError as error:
                 if error.reason != "NotJson" or error.code != 404:  # a missing namespace is named in JSON
                     raise
                 message = "the cluster has no GVMTrainingJobs; install the operator (docs/install.md)"
                 raise ClusterError(error.code, error.reason, message) from error
-        return own
+        return cls(created["metadata"]["name"], own.namespace)
 
     def read(self) -> Manifest:
         """The job with its status."""

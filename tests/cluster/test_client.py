@@ -44,6 +44,13 @@ def test_the_client_follows_a_job_through_a_stop_to_its_end(bench, operator, wai
         gvm_client.submit(JOB, namespace="gvm-test-none")
 
 
+def test_each_job_with_generate_name_gets_a_name_of_its_own(bench) -> None:
+    job = JOB | {"metadata": {"generateName": "sweep-"}}
+    first, second = (gvm_client.submit(job, namespace=bench.namespace).name for _ in range(2))
+    assert first != second
+    assert [bench.job(name)["metadata"]["generateName"] for name in (first, second)] == ["sweep-"] * 2
+
+
 def test_the_doctor_names_an_image_that_cannot_be_pulled_and_deletes_its_job(bench, operator, wait, tmp_path) -> None:
     (tmp_path / "job.yaml").write_text(json.dumps(JOB))
     command = [sys.executable, "-m", "gvm_cli", "doctor", "job.yaml", "-n", bench.namespace, "--json", "--timeout=120"]
