@@ -38,7 +38,6 @@ from gvm_trainer.environments.single_turn import SingleTurn
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.prompts.prompt_set import load_prompts
 from gvm_trainer.rewards import Verifier
-from gvm_trainer.rewards.pool import PoolReward
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.rollouts.messages import Completion, SampleRequest
@@ -123,7 +122,7 @@ async def measure(job: GVMTrainingJob, url: str, options: argparse.Namespace) ->
         return round(num_tokens / len(rollouts))
 
     async with AsyncExitStack() as stack:
-        text, reward = ResponseText(tokenizer, spec.reward), PoolReward(stack.enter_context(Verifier(spec.reward)))
+        text, reward = ResponseText(tokenizer, spec.reward), stack.enter_context(Verifier(spec.reward))
         environments = {}
         for name in options.entrances:
             how = EnvironmentSpec.model_validate(ENTRANCES[name] | {"concurrency": options.concurrency, "maxTurns": 6})

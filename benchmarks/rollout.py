@@ -33,7 +33,6 @@ from gvm_api.spec import GVMTrainingJob
 from gvm_trainer.environments.single_turn import SingleTurn
 from gvm_trainer.prompts.prompt_set import load_prompts
 from gvm_trainer.rewards import Verifier
-from gvm_trainer.rewards.pool import PoolReward
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.samples import Group, Prompt
@@ -194,7 +193,7 @@ def main() -> None:
         rollout_server(job, Path(scratch) / "server.log", options.device) as url,
         Verifier(job.spec.reward) as verifier,
     ):
-        environment = SingleTurn(ResponseText(tokenizer, job.spec.reward), PoolReward(verifier))
+        environment = SingleTurn(ResponseText(tokenizer, job.spec.reward), verifier)
         learner = Learner(job=job, url=url, environment=environment)
         asyncio.run(learner.visit(groups))  # warms up server and verifier
         Found().measure(learner, groups, 0, by_rounds=by_rounds)  # and the peer's endpoint

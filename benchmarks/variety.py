@@ -19,7 +19,7 @@ from transformers import AutoModelForCausalLM, AutoTokenizer
 
 from gvm_api.load import load_job
 from gvm_api.spec import JobSpec
-from gvm_trainer.rewards.registry import build_reward
+from gvm_trainer.rewards.worker import build_reward
 
 # Upper limits of the ranges of p that share a line.
 BUCKETS = (0.05, 0.2, 0.5, 0.8, 0.95, 1.0)

@@ -36,7 +36,6 @@ from gvm_trainer.engine import adapter
 from gvm_trainer.environments.choice import open_environment
 from gvm_trainer.prompts.prompt_set import PromptSet, load_prompts
 from gvm_trainer.rewards import Verifier
-from gvm_trainer.rewards.pool import PoolReward
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.samples import Group
@@ -183,7 +182,7 @@ async def accuracies(spec: JobSpec, held_out: PromptSet, policies: list[dict[str
             transport=httpx.ASGITransport(server.app),
         )
         await stack.enter_async_context(client)
-        text, reward = ResponseText(tokenizer, spec.reward), PoolReward(stack.enter_context(Verifier(spec.reward)))
+        text, reward = ResponseText(tokenizer, spec.reward), stack.enter_context(Verifier(spec.reward))
         environment = (await open_environment(stack, spec, tokenizer, text, reward)).environment
         rules = [StoppingRule(looks=(data.samples,))] * len(groups)
         for weights in policies:

@@ -169,6 +169,7 @@ def _algorithm(spec: JobSpec) -> Iterator[_Unused]:
     judges = {"reward": spec.reward} | {f"reward.parts.{at}": part for at, part in enumerate(spec.reward.parts)}
     for section, judge in judges.items():
         yield _Unused(section, "retries" if judge.type != "http" else "", "unless it is next to type http")
+        yield _Unused(section, "signature" if judge.type != "python" else "", "unless it is next to type python")
         yield _Unused(section, "requireOrder" if judge.type != "math" else "", "unless it is next to type math")
     if not spec.replays:
         yield _Unused("algorithm", "replay.maxAge", "without replay", "set replay.responsesPerIteration above 0")

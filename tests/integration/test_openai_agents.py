@@ -13,7 +13,6 @@ from scripted_episodes import Scripted, call, prompt_of, spec_with, tokenizer_wi
 
 from gvm_trainer.environments.choice import open_environment
 from gvm_trainer.rewards import Verifier
-from gvm_trainer.rewards.pool import PoolReward
 from gvm_trainer.rewards.response_text import ResponseText
 
 FOLDER = os.environ.get("GVM_TEST_AGENTS")
@@ -51,7 +50,7 @@ def test_the_recipe_is_judged_whatever_the_policy_does_and_traces_nothing(tmp_pa
 
     async def play():
         async with AsyncExitStack() as stack:
-            reward, text = PoolReward(stack.enter_context(Verifier(spec.reward))), ResponseText(tokenizer, spec.reward)
+            reward, text = stack.enter_context(Verifier(spec.reward)), ResponseText(tokenizer, spec.reward)
             environment, _ = await open_environment(stack, spec, tokenizer, text, reward, warn=warnings.append)
             prompt = prompt_of(tokenizer, answer=7)
             return [await environment.rollout(prompt, Scripted(tokenizer, each[0]), seed=0) for each in EPISODES]

@@ -33,7 +33,6 @@ from gvm_trainer.records.run_directory import Records
 from gvm_trainer.records.startup import Startup
 from gvm_trainer.records.trackers import open_trackers
 from gvm_trainer.rewards import Verifier
-from gvm_trainer.rewards.pool import PoolReward
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rewards.watch import RewardWatch
 from gvm_trainer.rollouts.client import RolloutClient
@@ -120,7 +119,7 @@ async def lead(
             records.keep_job(settings.job_file)
         services = _services(spec, settings, troubles)
         with as_invalid_input():
-            reward = PoolReward(stack.enter_context(Verifier(spec.reward, spec, services)))
+            reward = stack.enter_context(Verifier(spec.reward, spec, services))
             trackers = open_trackers(job, settings.run_dir, first_iteration=checkpoints.next_iteration)
         stack.callback(trackers.close)
         if (mirror := uploader_of(spec, settings.run_dir, checkpoints, troubles)) is not None:
@@ -150,7 +149,9 @@ async def lead(
             reporter.warn(warning)
         text = ResponseText(tokenizer, spec.reward, spec.rollout.stop)
         with as_invalid_input():
-            environment, own_code = await open_environment(stack, spec, tokenizer, text, reward, services)
+            environment, own_code = await open_environment(
+                stack, spec, tokenizer, text, reward, services, warn=reporter.warn
+            )
         known_rates = await _known_rates(spec, reporter)
         estimator = estimator_of(spec, prices=prices)
         tuner = Tuner(spec, prices, estimator.baseline)

@@ -11,7 +11,6 @@ from gvm_api.spec.reward import RewardPart
 from gvm_trainer.dry_run.episodes import Attempt
 from gvm_trainer.dry_run.findings import STEP_SECONDS, Finding, Request, not_installed, of_loading
 from gvm_trainer.rewards import Verdict, Verifier
-from gvm_trainer.rewards.pool import PoolReward
 
 _MOST_TIMEOUTS = 2
 _LONGEST_SHOWN = 50
@@ -35,7 +34,7 @@ async def try_rewards(request: Request, attempts: Sequence[Attempt], say: Callab
             say(of_loading(f"spec.{error}", request, field=f"{field}.function", name=part.function))
             continue
         with verifier:
-            judged = await _judged(PoolReward(verifier), part, own)
+            judged = await _judged(verifier, part, own)
         for finding in _failures(field, judged):
             say(finding)
         values[part.name] = {
@@ -79,12 +78,12 @@ def _alone(reward: RewardSpec, at: int) -> RewardSpec:
     return reward.model_copy(update={"parts": parts, "workers": 1})
 
 
-async def _judged(reward: PoolReward, part: RewardPart, attempts: Sequence[Attempt]) -> list[tuple[Attempt, Verdict]]:
+async def _judged(reward: Verifier, part: RewardPart, attempts: Sequence[Attempt]) -> list[tuple[Attempt, Verdict]]:
     judged: list[tuple[Attempt, Verdict]] = []
     for each in attempts:
         prompt = replace(each.example.prompt, rewards=(part.name,))
         verdict = await reward.score(prompt, each.rollout, each.ending)
-        decides = (each.example.prompt.rewards or reward.verifier.spec.deciding_first)[0] == part.name
+        decides = (each.example.prompt.rewards or reward.spec.deciding_first)[0] == part.name
         if decides or not verdict.message.endswith("returned None, so nothing decides"):  # TRL's "does not apply"
             judged.append((each, verdict))
         if sum(verdict.outcome == "timeout" for _, verdict in judged) >= _MOST_TIMEOUTS:

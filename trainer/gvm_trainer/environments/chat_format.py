@@ -56,20 +56,19 @@ class ChatFormat:
 
     def __init__(self, spec: JobSpec, tokenizer: PreTrainedTokenizerBase) -> None:
         assert spec.environment is not None
-        self._why_no_tools = _prepare(spec, tokenizer)
+        trl_template = _trl_template(tokenizer)
+        self._why_no_tools = _prepare(spec, tokenizer, trl_template)
         if self._why_no_tools and spec.environment.agent is None:
             raise ValueError(self._why_no_tools)
         self._tokenizer = copy.deepcopy(tokenizer)  # other threads change the settings of the original
         self._variables = {"strftime_now": datetime.now().strftime, **spec.model.template_variables}
         self._most_result_tokens = spec.environment.max_tool_result_tokens
         self._response_template = _loaded(tokenizer.response_template)
-        is_usual = tokenizer.response_template and not spec.model.response_template
-        self._family = family_of(tokenizer.response_template) if is_usual else None
-        if self._family is not None:
-            fields = {
-                name: each for name, each in tokenizer.response_template["fields"].items() if name != "tool_calls"
-            }
-            self._response_template = _loaded(tokenizer.response_template | {"fields": fields})
+        usual = None if spec.model.response_template else trl_template or tokenizer.response_template
+        self._family = family_of(usual) if usual else None
+        if usual and self._family is not None:
+            fields = {name: each for name, each in usual["fields"].items() if name != "tool_calls"}
+            self._response_template = _loaded(usual | {"fields": fields})
         reserved = {"messages", *inspect.signature(tokenizer.apply_chat_template).parameters}
         self._template_names = set(re.findall(r"\w+", str(tokenizer.chat_template))) - reserved
         added = tokenizer.added_tokens_decoder
@@ -209,17 +208,23 @@ class ChatFormat:
         return [token_id for piece in pieces for token_id in piece]
 
 
-def _prepare(spec: JobSpec, tokenizer: PreTrainedTokenizerBase) -> str:
+def _trl_template(tokenizer: PreTrainedTokenizerBase) -> dict[str, Any] | None:
+    """TRL's response template for the chat template, also if the tokenizer has one of its own."""
+    with suppress(ValueError):  # TRL does not know the chat template
+        trl_templates.add_response_schema(other := copy.copy(tokenizer))
+        template: dict[str, Any] = other.response_template
+        return template
+    return None
+
+
+def _prepare(spec: JobSpec, tokenizer: PreTrainedTokenizerBase, trl_template: dict[str, Any] | None) -> str:
     """Give the tokenizer its two templates. Returns why the model cannot call tools, or ""."""
     if not (tokenizer.chat_template and spec.dataset.use_chat_template):
         raise ValueError(
             f"spec.environment: episodes are chats, but no chat template is applied for {spec.model.path}; set "
             "spec.model.chatTemplate, and leave spec.dataset.useChatTemplate on"
         )
-    tokenizer.response_template = spec.model.response_template or tokenizer.response_template
-    if tokenizer.response_template is None:
-        with suppress(ValueError):  # TRL does not know the chat template
-            trl_templates.add_response_schema(tokenizer)
+    tokenizer.response_template = spec.model.response_template or tokenizer.response_template or trl_template
     if not trl_templates.supports_tool_calling(tokenizer):
         return (
             f"spec.model.chatTemplate: the chat template of {spec.model.path} leaves out calls of tools or their "

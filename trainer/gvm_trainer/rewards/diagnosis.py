@@ -13,7 +13,7 @@ from gvm_api.spec.reward import RewardPart, RewardSpec
 from gvm_trainer.rewards import thinking
 from gvm_trainer.rewards.built_in import references
 from gvm_trainer.rewards.math.answers import after_hashes, declares_answer
-from gvm_trainer.rewards.registry import build_reward
+from gvm_trainer.rewards.worker import build_reward
 
 LAST_NUMBER = r"(-?\d+(?:,\d{3})*(?:\.\d+)?)\D*$"
 _MOST = 0.5

@@ -3,19 +3,24 @@
 import asyncio
 import math
 import threading
+from array import array
 from collections.abc import Mapping, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any, Literal, Self
+from typing import TYPE_CHECKING, Any, Literal, Self
 
 from gvm_api.spec import JobSpec, RewardSpec
-from gvm_trainer.rewards.context import NO_CONTEXT, Context
+from gvm_trainer.prompt import Prompt
+from gvm_trainer.rewards.context import NO_CONTEXT, Context, Ending
 from gvm_trainer.rewards.part import Part
 from gvm_trainer.rewards.score import Score
 from gvm_trainer.workers import credentials
 from gvm_trainer.workers.services import Services
 from gvm_trainer.workers.text import CallError
+
+if TYPE_CHECKING:  # it loads NumPy, which workers do not need
+    from gvm_trainer.samples import Rollout
 
 Outcome = Literal["accepted", "rejected", "timeout", "error"]
 
@@ -44,7 +49,7 @@ class Verdict:
 
 
 class Verifier:
-    r"""Scores completions in `reward.workers` processes for each part. Users' code is only imported there.
+    r"""The `Reward` of a run. Each part has `reward.workers` processes, and users' code is only imported there.
 
     Args:
         job: the job that the reward belongs to, whose credentials the workers do not get.
@@ -52,7 +57,7 @@ class Verifier:
 
     Example:
         with Verifier(RewardSpec(type="math")) as verifier:
-            verifier.score([(r"so \boxed{5}", "5")]) == [Verdict(reward=1.0, outcome="accepted")]
+            verifier.score_texts([(r"so \boxed{5}", "5")]) == [Verdict(reward=1.0, outcome="accepted")]
 
     Raises:
         ValueError: a function or a header cannot be used.
@@ -115,7 +120,26 @@ class Verifier:
         future.add_done_callback(self._waiting.discard)
         return future
 
-    def score(self, pairs: Sequence[tuple[str, Any]]) -> list[Verdict]:
+    async def score(self, prompt: Prompt, rollout: "Rollout", ending: Ending | None = None) -> Verdict:
+        """See `Reward.score`."""
+        # An episode begins with the context of its first turn, which is no part of the response.
+        start = int(rollout.loss_mask.argmax()) if len(rollout.loss_mask) else 0
+        context = Context(
+            question=prompt.question,
+            row=prompt.row,
+            source=prompt.source,
+            rewards=prompt.rewards,
+            token_ids=array("i", rollout.token_ids[start:].astype("intc", copy=False).tobytes()),
+            policy_version=rollout.policy_version,
+            ending=ending,
+        )
+        verdict = await asyncio.wrap_future(self.submit(rollout.text, prompt.answer, context))
+        if self.spec.require_finished and rollout.finish_reason != "stop":
+            # Where wrong answers get -1, a flat 0 would teach the model never to finish.
+            return replace(verdict, reward=min(verdict.reward or 0.0, 0.0), outcome="rejected", message="")
+        return verdict
+
+    def score_texts(self, pairs: Sequence[tuple[str, Any]]) -> list[Verdict]:
         """Judge (completion, answer) pairs, in their order."""
         futures = [self.submit(completion, answer) for completion, answer in pairs]
         return [future.result() for future in futures]

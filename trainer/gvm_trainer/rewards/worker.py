@@ -5,11 +5,14 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, NamedTuple
 
-from gvm_api.spec.reward import RewardPart
+from gvm_api.spec.reward import Judge, RewardPart
+from gvm_trainer.rewards import thinking
 from gvm_trainer.rewards.context import Context
+from gvm_trainer.rewards.exact import ExactReward
 from gvm_trainer.rewards.math import MathReward
+from gvm_trainer.rewards.pattern import AnswerPattern
 from gvm_trainer.rewards.python import PythonReward
-from gvm_trainer.rewards.registry import build_reward
+from gvm_trainer.rewards.regex import RegexReward
 from gvm_trainer.rewards.score import Score, as_score
 from gvm_trainer.workers.serve import in_thread
 
@@ -47,6 +50,27 @@ def load(part: RewardPart, field: str, has_threads: bool) -> tuple[Callable[...,
         reward.load()
     resource.setrlimit(resource.RLIMIT_AS, (_MEMORY_BYTES, _MEMORY_BYTES))
     return (lambda completion, answer, _: as_score(reward(completion, answer))), About()
+
+
+def build_reward(spec: Judge, field: str = "reward") -> Callable[..., object]:
+    """The function of (completion, answer) for a spec, or for one of its parts, in this process.
+
+    Raises:
+        ValueError: a pattern or function cannot be used. The message names field, value and fix.
+    """
+    pattern = AnswerPattern(spec.pattern) if spec.pattern is not None and spec.type in ("math", "exact") else None
+    include_thinking = thinking.is_included(spec)
+    match spec.type:
+        case "math":
+            return MathReward(pattern, bool(spec.require_order), include_thinking=include_thinking)
+        case "exact":
+            return ExactReward(pattern, include_thinking=include_thinking)
+        case "regex":
+            return RegexReward(spec.pattern, include_thinking=include_thinking)
+        case "python":
+            return PythonReward(spec.function or "", include_thinking, spec.arguments, field, spec.signature)
+        case _:
+            raise ValueError(f"{field}.type: {spec.type} is no function of a response and its answer; use a Verifier")
 
 
 def _call_function(reward: PythonReward, completion: str, answer: Any, context: Context) -> Score:

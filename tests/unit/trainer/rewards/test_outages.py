@@ -133,7 +133,7 @@ def test_a_real_service_that_restarts_is_named_in_a_condition_and_judges_everyth
     with judging_service() as service:
         spec = RewardSpec(type="http", url=service.url, workers=1, timeout_seconds=60)
         with Verifier(spec, services=Services(tmp_path, deadline_seconds=120, troubles=troubles)) as verifier:
-            verifier.score([("say 1", "")])
+            verifier.score_texts([("say 1", "")])
             service.is_down = True
             waiting = [verifier.submit(response, "") for response in ("say 1", "say 0", "status 500")]
             while len(service.requests) < 12 and not waiting[0].done():

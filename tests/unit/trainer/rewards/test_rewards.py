@@ -14,9 +14,9 @@ from gvm_trainer.rewards.exact import ExactReward
 from gvm_trainer.rewards.pattern import AnswerPattern
 from gvm_trainer.rewards.python import PythonReward
 from gvm_trainer.rewards.regex import RegexReward
-from gvm_trainer.rewards.registry import build_reward
 from gvm_trainer.rewards.score import as_score
 from gvm_trainer.rewards.thinking import TAGS
+from gvm_trainer.rewards.worker import build_reward
 
 
 def test_exact_compares_the_whole_stripped_completion() -> None:

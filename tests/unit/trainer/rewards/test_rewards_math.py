@@ -15,7 +15,7 @@ from gvm_trainer.rewards.diagnosis import LAST_NUMBER
 from gvm_trainer.rewards.math import MathReward, is_mathematics, reference_remarks
 from gvm_trainer.rewards.math.answers import expected_answer, readings
 from gvm_trainer.rewards.pattern import AnswerPattern
-from gvm_trainer.rewards.registry import build_reward
+from gvm_trainer.rewards.worker import build_reward
 
 ACCEPTED = [
     ("(1,2]", "(1, 2]"),

@@ -11,9 +11,9 @@ from gvm_api.spec import RewardSpec
 from gvm_cli.main import app
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.rewards.diagnosis import thoughts_remark
-from gvm_trainer.rewards.registry import build_reward
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rewards.thinking import CHANNEL_MARKS
+from gvm_trainer.rewards.worker import build_reward
 
 THINKING = "<|channel|>analysis<|message|>{}<|end|><|start|>assistant"
 FINAL = THINKING + "<|channel|>final<|message|>{}<|return|>"
