@@ -49,7 +49,8 @@ class GradientReporter:
         usable = {key: sketch for key, sketch in sketches.items() if np.isfinite(sketch).all()}
         if not usable:
             return None
-        gradients = [_of_group(group, usable) for group in groups] + [_of_stored(each, usable) for each in replayed]
+        gradients = [_of_group(group, usable) for group in groups if group.rollouts]
+        gradients += [_of_stored(each, usable) for each in replayed]
         answer = await self.allocator.gradients(
             wire.GradientsRequest(
                 iteration=iteration,
