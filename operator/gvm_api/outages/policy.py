@@ -52,6 +52,11 @@ class Outage:
         self._since = self._paused_seconds = 0.0
         self._has_answered = False
 
+    @property
+    def seconds(self) -> float:
+        """How long the current outage has lasted, with the pause that `failed` has just asked for."""
+        return max(time.monotonic() - self._since, self._paused_seconds) if self.num_failures else 0.0
+
     def failed(self, cause: str, transient: Transient | None = None) -> float:
         """Note a failure. Returns the seconds to wait before the next attempt.
 
@@ -66,7 +71,7 @@ class Outage:
         deadline = self._deadline_seconds
         if not (self.has_worked or self._has_answered):
             deadline = min(deadline, FIRST_CONTACT_SECONDS)
-        seconds = max(time.monotonic() - self._since, self._paused_seconds)
+        seconds = self.seconds
         if seconds >= deadline:
             limit = " (runPolicy.outageDeadlineSeconds)" if deadline == self._deadline_seconds else ""
             raise OutageError(f"{self.service} has been unavailable for {deadline:g} s{limit}: {cause}")
@@ -82,5 +87,11 @@ class Outage:
         """Note a success, which ends the outage."""
         if self.num_failures:
             logger.info("%s works again after %.0f s", self.service, time.monotonic() - self._since)
+        self.has_worked = True
+        self.end()
+
+    def end(self) -> None:
+        """Stop waiting, and withdraw the message."""
+        if self.num_failures:
             self._on_trouble("")
-        self.num_failures, self.has_worked = 0, True
+        self.num_failures = 0

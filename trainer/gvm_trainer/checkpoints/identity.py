@@ -28,7 +28,7 @@ _MAY_DIFFER = (
     *changes.WHILE_SUSPENDED,
     *("allocator", "evaluation", "managed_by", "storage", "weight_sync"),
     *("algorithm.max_iterations", "learner.report_to", "rollout.colocate", "rollout.request_retries"),
-    *("dataset.path", "dataset.sources"),
+    *("dataset.path", "dataset.sources", "allocation.known_rates"),
 )
 """What does not make a job another one, besides the settings of workers. Prompts are compared by their content."""
 _NEVER_CHANGES = ("spec.model.path", "spec.algorithm.seed")

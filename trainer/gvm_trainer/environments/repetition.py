@@ -7,7 +7,8 @@ from typing import Generic, Protocol, TypeVar
 
 from gvm_trainer.environments.base import Generate
 from gvm_trainer.rollouts.messages import Completion
-from gvm_trainer.workers.services import Service, Services
+from gvm_trainer.workers.outages import Service
+from gvm_trainer.workers.services import Services
 from gvm_trainer.workers.text import CallError
 
 

@@ -11,8 +11,9 @@ from gvm_trainer.rewards.context import NO_CONTEXT, Context
 from gvm_trainer.rewards.score import MOST_METRICS, Score, as_score
 from gvm_trainer.rewards.worker import About, load
 from gvm_trainer.workers import credentials
+from gvm_trainer.workers.outages import Service
 from gvm_trainer.workers.pool import Pool
-from gvm_trainer.workers.services import Service, Services
+from gvm_trainer.workers.services import Services
 from gvm_trainer.workers.text import CallError
 from gvm_trainer.workers.worker import LostError, Worker
 

@@ -1,203 +1,24 @@
-"""Pauses the calls of a judge or a tool during an outage, and tells an outage from a call that always fails.
+"""The judges and tools of a run, each with the settings by which its outages are found."""
 
-After a failure, probes repeat calls that have succeeded before. If those fail too, the service is down, and all calls
-wait for it. Otherwise the call itself is at fault.
-"""
-
-import asyncio
-import itertools
 import json
 import logging
-import random
 import threading
-from collections.abc import Awaitable, Callable, MutableMapping
+from collections.abc import MutableMapping
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Literal, TypeVar
 
-from gvm_api.outages import Outage, OutageError, backoff_seconds
+from gvm_api.outages import Outage
 from gvm_api.run_directory import RunDirectory, replace_file
 from gvm_api.status import LearnerCondition
-from gvm_trainer.workers.text import CallError
+from gvm_trainer.workers.outages import Service
 
 logger = logging.getLogger(__name__)
-
-T = TypeVar("T")
-Call = Callable[[], Awaitable[object]]
-"""Raises CallError if it fails, and can be repeated."""
-_Finding = Literal["working", "recovered", "unknown"]
 
 WORKED = "services.json"
 """A file in the run directory, with the names of the judges and tools that have worked in this run."""
 _NUM_PROBES = 6
 """For a user's code, not all of whose calls need the server behind it."""
-_RETRY_ALL_EVERY = 10
-"""Failed probes after which the waiting calls are tried, in case the service is back and rejects only the probes."""
-_MOST_OUTAGES = 4
-"""A call that meets more, and the last two while it is repeated alone, is what crashes the service."""
-
-
-class Service:
-    """A judge or a tool, in one event loop.
-
-    Args:
-        outage: None never waits, and only repeats calls as often as they allow.
-        concurrency: most calls at a time. The others wait here, where a pause reaches them.
-        num_probes: number of successful calls that are kept as probes, as a uniform sample of all.
-        needs_majority: whether most probes have to fail in an outage, or only one. A tool may reach many servers.
-        on_first_success: called once, unless the service is known to have worked.
-    """
-
-    def __init__(
-        self,
-        outage: Outage | None = None,
-        *,
-        concurrency: int,
-        num_probes: int = 1,
-        needs_majority: bool = False,
-        on_first_success: Callable[[], None] = lambda: None,
-    ) -> None:
-        self._outage, self._on_first_success = outage, on_first_success
-        self._num_probes, self._needs_majority = num_probes, needs_majority
-        self._probes: list[Call] = []
-        self._lot = random.Random(0)
-        self._check: asyncio.Task[_Finding] | None = None
-        self._is_paused = self._has_advanced = self._is_given_up = False
-        self._num_running = self._num_successes = self._num_recoveries = 0
-        together, few, alone = (asyncio.Semaphore(size) for size in (concurrency, 16, 1))
-        self._places = (together, together, few, alone, alone)
-        """By the number of outages that a call has met."""
-
-    async def call(self, call: Callable[[], Awaitable[T]], *, retries: int, failure: CallError | None = None) -> T:
-        """The result of a call, which is repeated for as long as the service is down.
-
-        Args:
-            retries: further attempts after a timeout or a transient failure, while the service works for other calls.
-            failure: the error of an attempt that the caller has just made.
-
-        Raises:
-            CallError: the call is at fault, or the service has never worked.
-            OutageError: the outage has lasted until the deadline.
-        """
-        num_failures = num_outages = 0
-        while True:
-            async with self._places[num_outages]:
-                await self.until_available()
-                before = self._num_recoveries
-                try:
-                    if failure is None:
-                        return await self._attempt(call)
-                except CallError as error:
-                    failure = error
-                assert failure is not None
-                finding = "recovered" if self._num_recoveries > before else await self._examine(failure)
-            num_outages += finding == "recovered"
-            num_failures += finding == "working"
-            may_pass = failure.is_timeout or failure.transient is not None
-            if num_failures > (retries if may_pass else 0) or num_outages > _MOST_OUTAGES:
-                raise failure
-            if finding == "working":
-                await asyncio.sleep(backoff_seconds(num_failures))
-            failure = None
-
-    async def until_available(self) -> None:
-        """Wait for the end of a pause. Raises OutageError if it ends at the deadline."""
-        while self._is_paused and self._check is not None:
-            await asyncio.shield(self._check)
-
-    def worked(self, call: Call) -> None:
-        """Note a success. The call may be kept as a probe."""
-        if self._outage is None:
-            return
-        self._has_advanced, self._is_given_up = True, False
-        self._num_successes += 1
-        if len(self._probes) < self._num_probes:
-            self._probes.append(call)
-        elif (place := self._lot.randrange(self._num_successes)) < self._num_probes:
-            self._probes[place] = call
-        if not self._outage.has_worked:
-            self._on_first_success()
-        if not self._is_paused:
-            self._outage.worked()
-        self._outage.has_worked = True
-
-    async def close(self) -> None:
-        """End the probes."""
-        if self._check is not None:
-            self._check.cancel()
-            await asyncio.gather(self._check, return_exceptions=True)
-
-    async def _attempt(self, call: Callable[[], Awaitable[T]]) -> T:
-        self._num_running += 1
-        try:
-            result = await call()
-        finally:
-            self._num_running -= 1
-        self.worked(call)
-        return result
-
-    async def _examine(self, failure: CallError) -> _Finding:
-        """Calls that fail together share one check."""
-        if self._outage is None or self._is_given_up:
-            return "working"
-        if not self._probes and failure.transient is None and not (failure.is_timeout and self._outage.has_worked):
-            return "working"
-        for is_fresh in (False, True):  # a probe that was sent before the failure does not show that the service works
-            if self._check is None or self._check.done():
-                self._check, is_fresh = asyncio.create_task(self._run_check(self._outage, failure)), True
-            if (finding := await asyncio.shield(self._check)) != "working" or is_fresh:
-                break
-        return finding
-
-    async def _run_check(self, outage: Outage, failure: CallError) -> _Finding:
-        try:
-            if not self._probes or (failure.transient is not None and failure.transient.is_throttled):
-                await self._pause(outage, failure)
-                if self._has_advanced:
-                    outage.worked()
-                self._has_advanced = False
-                # Under a rate limit, a probe would use up the quota of the calls that wait.
-                if not self._probes or outage.num_failures < 2 or self._num_running:
-                    return "unknown"
-            finding = await self._probe(outage)
-        except OutageError:
-            if outage.has_worked:
-                raise
-            self._is_given_up, finding = True, "working"
-        finally:
-            self._is_paused = False
-        self._num_recoveries += finding == "recovered"
-        return finding
-
-    async def _probe(self, outage: Outage) -> _Finding:
-        probes = list(self._probes)
-        errors = await asyncio.gather(*map(_error_of, probes))
-        failing = [probe for probe, error in zip(probes, errors, strict=True) if error]
-        is_down = len(failing) > (len(probes) / 2 if self._needs_majority else 0)
-        error = next(filter(None, errors)) if is_down else None
-        in_turn = itertools.cycle(failing)
-        while error is not None:
-            await self._pause(outage, error)
-            error = await _error_of(next(in_turn))
-            if error is not None and outage.num_failures % _RETRY_ALL_EVERY == 0:
-                return "unknown"
-        outage.worked()
-        return "recovered" if is_down else "working"
-
-    async def _pause(self, outage: Outage, failure: CallError) -> None:
-        self._is_paused = True
-        await asyncio.sleep(
-            outage.failed(f"it {str(failure).removeprefix(outage.service).lstrip()}", failure.transient)
-        )
-
-
-async def _error_of(call: Call) -> CallError | None:
-    try:
-        await call()
-    except CallError as error:
-        return error
-    return None
 
 
 class Services:
@@ -223,6 +44,7 @@ class Services:
             self._outage(name, "RewardJudging", has_worked=self._is_of_earlier_release or name in self._worked),
             concurrency=concurrency,
             num_probes=1 if is_http else _NUM_PROBES,
+            is_remote=is_http,
             on_first_success=partial(self._remember, name),
         )
 

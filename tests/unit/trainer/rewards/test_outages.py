@@ -116,15 +116,23 @@ def test_an_outage_is_found_although_a_function_answers_some_responses_by_itself
 def test_the_deadline_restarts_the_learner_whose_successor_waits_again(tmp_path, pauses):
     for first in (["first"], []):
         pauses.clear()
-        (result,) = judge_all(tmp_path, Judge(0, 10**6), [0], first=first)
+        result, *_ = judge_all(tmp_path, Judge(0, 10**6), range(5), first=first)
         assert isinstance(result, OutageError)
         assert str(result).endswith("for 1800 s (runPolicy.outageDeadlineSeconds): it gave no reply")
         assert sum(pauses) == pytest.approx(1800)
 
 
 def test_a_judge_that_has_never_answered_is_bad_input_after_a_minute(tmp_path, pauses):
-    assert judge_all(tmp_path, Judge(0, 10**6), [0], first=()) == [GONE]
-    assert 60 <= sum(pauses) < 62
+    assert judge_all(tmp_path, Judge(0, 10**6), range(5), first=()) == [GONE] * 5
+    assert 60 <= sum(pauses) <= 65
+
+
+@pytest.mark.usefixtures("pauses")
+def test_after_a_restart_a_refusal_is_an_outage_but_one_response_that_fails_is_not(tmp_path):
+    judge_all(tmp_path, Judge(None, 0), [])
+    refusing = Judge(0, 40, CallError("replied with status 404"))
+    assert judge_all(tmp_path, refusing, range(5), first=()) == list(range(5))
+    assert judge_all(tmp_path, Judge(None, 0), ["poison"], first=()) == [GONE]
 
 
 def test_a_real_service_that_restarts_is_named_in_a_condition_and_judges_everything(tmp_path, monkeypatch):
