@@ -35,6 +35,7 @@ def test_init_writes_a_job_that_is_valid_and_uses_all_gpus(tmp_path: Path, gpus:
     assert servers + learners == (gpus if gpus != 1 else 2), "one GPU is shared"
     assert job.spec.learner.resources.num_gpus <= 8, "more than a node has"
     assert (job.spec.learner.adam_epsilon, job.spec.allocation.cost) == (1e-15, "total")
+    assert job.spec.run_policy.restart_after_silence_seconds == 600
 
 
 @pytest.mark.parametrize(("model", "name"), [("openai-community/gpt2", "gpt2"), ("org/1.5B-Chat", "b-chat")])
