@@ -70,15 +70,15 @@ def _design(found: Forecast, *, keeps_groups: bool, is_raft: bool) -> tuple[str,
     if keeps_groups:
         return "uniform", found.width, "groups cost no more than single samples here, so use them"
     if found.realised.low > 1:
-        return "gvm", found.share, "the predictor finds the prompts that are worth a sample"
+        return "gvm", found.share, "predicting the prompts' difficulty finds those that are worth a sample"
     if found.breadth.value < 1 and is_raft:
-        return "gvm", 0.5, "prefill is a large part of the cost; a run lets samples share it as far as that pays"
+        return "gvm", 0.5, "reading prompts is costly here; a run draws several samples of each if that pays"
     if found.ceiling.value < _WORTH_IT:
         return "uniform", 1, "the prompts are too alike for a choice among them to pay"
     return (
         "gvm",
         0.5,
-        "a choice could pay, but the predictor does not show it yet; a run stops predicting if it never does",
+        "choosing prompts could pay, but not yet with these predictions; a run stops predicting if it never does",
     )
 
 

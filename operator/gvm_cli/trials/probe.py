@@ -2,6 +2,7 @@
 
 import json
 import textwrap
+from collections.abc import Sequence
 from dataclasses import asdict
 from pathlib import Path
 from typing import Annotated
@@ -30,6 +31,7 @@ from gvm_cli.trials.running import (
 )
 
 _BAR = 30
+_FEW_MIXED = 0.05
 
 
 def probe(
@@ -79,7 +81,8 @@ def print_probe(console: Console, found: Probe, advice: Advice) -> None:
     rows = [
         (f"{k} of {len(counts) - 1}", f"{num:,}", "█" * round(_BAR * num / max(counts))) for k, num in enumerate(counts)
     ]
-    print_table(console, "acceptance", [("accepted", "prompts", ""), *rows])
+    console.print(f"{_opening(counts)}\n", soft_wrap=False)
+    print_table(console, "", [("responses accepted", "prompts", ""), *rows])
     kinds = {"accepted": found.accepted, "rejected": found.rejected}
     described = [(name, f"{r.count:,}", _spread(r.tokens), _spread(r.grad_norm)) for name, r in kinds.items() if r]
     print_table(console, "responses: median (10 to 90 %)", [("", "number", "tokens", "gradient norm"), *described])
@@ -100,18 +103,43 @@ def print_probe(console: Console, found: Probe, advice: Advice) -> None:
         console.print(textwrap.indent(yaml_format.dump(advice.settings), "  "), end="")
 
 
-def _print_forecast(console: Console, found: Forecast, prices: dict[str, float]) -> None:
-    rows = [
-        ("design", "saving (90 % interval)"),
-        (f"breadth: 1 sample per prompt instead of {found.width}", _saving(found.breadth)),
-        ("then choosing prompts, at most: rates known", _saving(found.ceiling)),
-        ("then choosing prompts by the predictor, paid for", _saving(found.realised)),
-    ]
-    print_table(console, "times less total cost for the same gradient noise", rows)
-    console.print(
-        f"A prefilled token costs {prices['prefilled']:g} generated ones, and a trained one {prices['trained']:g}.\n"
-        "The forecast is for the initial model, without replay."
+def _opening(counts: Sequence[int]) -> str:
+    """Whether there is anything to learn. `counts` are the numbers of prompts with 0, 1, … accepted responses."""
+    num_prompts, num_each = sum(counts), len(counts) - 1
+    rate = sum(k * num for k, num in enumerate(counts)) / (num_prompts * num_each)
+    mixed = sum(counts[1:-1]) / num_prompts
+    if rate in (0, 1):
+        then = "so training has nothing to learn from" if rate == 0 else "so there is nothing left to learn"
+        return f"The reward accepts {'none' if rate == 0 else 'all'} of the model's responses, {then}."
+    amount = "little" if mixed < _FEW_MIXED else "something"
+    return (
+        f"The reward accepts {percent(rate)} of the model's responses, and {percent(mixed)} of the prompts get both "
+        f"accepted and rejected ones, so there is {amount} to learn from."
     )
+
+
+def _print_forecast(console: Console, found: Forecast, prices: dict[str, float]) -> None:
+    ways = {
+        f"1 sample each of more prompts, instead of groups of {found.width}": found.breadth,
+        "on top: choosing prompts by their predicted difficulty": found.realised,
+        "or, at best: if their difficulty were known for free": found.ceiling,
+    }
+    rows = [(way, _saving(saving), _verdict(saving)) for way, saving in ways.items()]
+    header = ("way of sampling", "times cheaper (90 % interval)", "verdict")
+    print_table(console, "total cost of an equally precise gradient", [header, *rows])
+    console.print(
+        f"Reading a prompt's token costs {prices['prefilled']:g} times as much as generating one, and training on a "
+        f"token {prices['trained']:g} times. The forecast is for the initial model, without replay.",
+        soft_wrap=False,
+    )
+
+
+def _verdict(found: Interval) -> str:
+    if found.low <= 1 <= found.high:
+        return "no clear difference"
+    if found.value >= 1:
+        return f"saves {percent(1 - 1 / found.value)}"
+    return f"a loss: costs {100 * (1 / found.value - 1):,.0f} % more" if found.value > 0 else "a loss"
 
 
 def _spread(found: Quantiles) -> str:

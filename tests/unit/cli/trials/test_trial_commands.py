@@ -1,20 +1,23 @@
 """`gvm probe` and `gvm doctor` around processes that are tiny programs."""
 
 import json
+import re
 import signal
 from pathlib import Path
 
 import pytest
 from job_cases import ROOT, job_with
 from local_runs import FOREVER, manifest
+from rich.console import Console
 from typer.testing import CliRunner
 
 from gvm_api import names
 from gvm_api.load import load_job, validate_job
 from gvm_api.trial import Check, Forecast, Interval, Probe, Quantiles, Responses, as_line, read_findings
 from gvm_cli.main import app
-from gvm_cli.trials.advice import advise
+from gvm_cli.trials.advice import Advice, advise
 from gvm_cli.trials.doctor import STEPS
+from gvm_cli.trials.probe import print_probe
 from gvm_cli.trials.running import trial_job
 
 
@@ -67,6 +70,18 @@ def test_a_probe_prints_forecast_and_settings_and_leaves_the_run_alone():
     assert "1.30 (1.20 to 1.40)" in result.stdout
     assert "samplesPerPrompt: 0.25" in result.stdout
     assert [str(path) for path in sorted(Path("runs").rglob("*"))] == ["runs/a", "runs/a/metrics.jsonl"]
+
+
+def test_a_probe_first_says_whether_there_is_something_to_learn_and_calls_a_loss_a_loss():
+    console = Console(record=True, width=200)
+    print_probe(console, probe_of(ceiling=1.05, realised=0.65), Advice(settings={}, reasons=[]))
+    text = console.export_text()
+    assert text.startswith("The reward accepts 23 % of the model's responses, and 44 % of the prompts get both")
+    assert re.findall(r"saves \d+ %|a loss: .* more|no clear difference", text) == [
+        "saves 50 %",
+        "a loss: costs 54 % more",
+        "no clear difference",
+    ]
 
 
 def test_a_probe_without_a_forecast_says_why_in_json_and_keeps_its_samples():
