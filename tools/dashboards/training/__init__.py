@@ -12,7 +12,7 @@ def board() -> Board:
     """The whole dashboard."""
     return Board(
         uid=TRAINING,
-        says="One training job: convergence, sample budgets, variance of the gradient, cost, health.",
+        says="One training job: learning, sample budgets, variance of the gradient, cost, health.",
         variables=(
             datasource(),
             label_values("namespace", "Namespace", f"label_values({_KNOWN}, namespace)"),
@@ -21,10 +21,10 @@ def board() -> Board:
         ),
         rows=(
             learning.glance(),
-            spending.row(),
             learning.convergence(),
             task.row(),
             *allocation.rows(),
+            spending.row(),
             *cost.rows(),
             *servers.rows(),
         ),

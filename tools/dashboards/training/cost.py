@@ -18,13 +18,15 @@ def rows() -> tuple[Row, Row]:
 def _drawn() -> tuple[panels.Lines, ...]:
     says = "Evaluations cost samples too, but are not trained on."
     return (
-        stacked(
+        lines(
             Frame(
                 "Samples drawn",
-                f"Samples per second, by stage, averaged over whole iterations. {says}",
+                f"Samples per second by stage, averaged over whole iterations, and while the servers sample. {says}",
                 panels.SAMPLES_PER_SECOND,
             ),
             Query(JOB.rate("gvm_samples_total", "stage"), "{{stage}}"),
+            Query(JOB.newest("gvm_samples_per_second"), "while sampling"),
+            low=0,
         ),
         stacked(
             Frame(

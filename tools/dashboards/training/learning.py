@@ -1,4 +1,4 @@
-"""Panels with an overview, and on convergence."""
+"""Panels with an overview, and on learning."""
 
 from functools import partial
 
@@ -9,6 +9,8 @@ from tools.dashboards.promql import ONE_JOB as JOB
 from tools.dashboards.promql import WINDOW
 
 _ITERATIONS_LEFT = f"({JOB.newest('gvm_max_iterations')} - {JOB.newest('gvm_iteration')})"
+_REWARD, _LENGTH = JOB.newest("gvm_reward_mean"), JOB.mean("gvm_response_tokens")
+_ENTROPY, _KL = JOB.newest("gvm_entropy_nats"), JOB.newest("gvm_policy_kl_nats")
 _QUANTILES = ((0.5, "p50"), (0.9, "p90"), (0.99, "p99"))
 
 
@@ -19,7 +21,7 @@ def glance() -> Row:
 
 def convergence() -> Row:
     """The row on accuracy and the updates."""
-    return Row("Convergence", (*_outcomes(), *_updates()))
+    return Row("Learning", (*_outcomes(), *_updates()))
 
 
 def _phase() -> panels.Number:
@@ -65,39 +67,19 @@ def _standing() -> tuple[panels.Number, ...]:
                 "Accuracy",
                 "Held-out accuracy at the last evaluation, by set. Normal: above its initial value.",
                 panels.SHARE,
+                width=4,
             ),
             Query(JOB.newest("gvm_accuracy", "set"), "{{set}}"),
             steps=((None, "green"),),
         ),
-        number(
-            small(
-                "Acceptance rate",
-                "Share of the last iteration's samples that were accepted. Normal: it rises. Near 0 or 1 there is "
-                "little to learn.",
-                panels.SHARE,
-            ),
-            Query(JOB.newest("gvm_accept_rate")),
-            steps=((None, "red"), (0.02, "yellow"), (0.1, "green"), (0.95, "yellow")),
-        ),
-        number(
-            small(
-                "Tokens without gradient",
-                "Share of all tokens generated so far that moved no weight: in rejected responses under RAFT, in "
-                "groups with equal rewards under GRPO, not judged, or masked. Lower is better.",
-                panels.SHARE,
-                none="unknown",
-            ),
-            Query(JOB.newest("gvm_no_gradient_token_fraction", where=('span="run"',))),
-            steps=((None, "text"),),
-        ),
-        number(
-            small(
-                "Samples per second",
-                "Training samples divided by the time it took to generate them, last iteration. Normal: steady, and "
-                "near the servers' limit (row “vLLM servers”).",
-                panels.SAMPLES_PER_SECOND,
-            ),
-            Query(JOB.newest("gvm_samples_per_second")),
+        *(
+            number(small(title, says, unit, width=2), Query(query), steps=((None, "text"),))
+            for title, says, unit, query in (
+                ("Reward", "Mean reward of the last iteration's samples. Normal: it rises.", "none", _REWARD),
+                ("Length", "Mean tokens of a training sample. Normal: no sudden growth.", panels.TOKENS, _LENGTH),
+                ("Entropy now", "Nats per token. Normal: it falls slowly, and stays above 0.", panels.NATS, _ENTROPY),
+                ("KL", "How far the last iteration moved the policy. Normal: below 0.1.", panels.NATS, _KL),
+            )
         ),
     )
 
@@ -120,16 +102,13 @@ def _outcomes() -> tuple[panels.Lines, ...]:
         ),
         lines(
             Frame(
-                "Acceptance rate and reward",
-                "Accepted share and mean reward of the judged training samples. With gvm it is lower than with "
-                "uniform sampling, because hard prompts get more samples. Compare runs by accuracy instead.",
-                panels.SHARE,
+                "Mean reward",
+                "Of the judged training samples. With gvm it is lower than with uniform sampling, because hard "
+                "prompts get more samples. Compare runs by accuracy instead.",
+                "none",
                 width=12,
             ),
-            Query(JOB.newest("gvm_accept_rate"), "accepted"),
-            Query(JOB.newest("gvm_reward_mean"), "mean reward"),
-            low=0,
-            high=1,
+            Query(_REWARD, "mean reward"),
         ),
     )
 
@@ -140,12 +119,22 @@ def _updates() -> tuple[panels.Lines, ...]:
     return (
         lines(
             quarter(
-                "Loss",
-                "Mean loss of the last iteration's updates. Its level says little; look for jumps. A gap means NaN or "
-                "infinity, which fires an alert.",
-                "none",
+                "Response length",
+                "Tokens per training sample; quantiles are approximate. Normal: no drift towards maxResponseTokens.",
+                panels.TOKENS,
             ),
-            Query(JOB.newest("gvm_loss"), "loss"),
+            *lengths,
+            Query(_LENGTH, "mean"),
+            low=0,
+        ),
+        lines(
+            quarter(
+                "Entropy",
+                "Nats per token. Normal: it falls slowly. Near 0 all samples are alike, and learning ends.",
+                panels.NATS,
+            ),
+            Query(_ENTROPY, "entropy"),
+            low=0,
         ),
         lines(
             quarter(
@@ -154,18 +143,30 @@ def _updates() -> tuple[panels.Lines, ...]:
                 "far it is from the reference (measured if klCoefficient is above 0). Normal: the first is below 0.1.",
                 panels.NATS,
             ),
-            Query(JOB.newest("gvm_policy_kl_nats"), "from the sampling policy"),
+            Query(_KL, "from the sampling policy"),
             # Learners before 0.3.0 expose 0 if they do not measure it.
             Query(f"{JOB.newest('gvm_reference_kl_nats')} != 0", "from the reference"),
         ),
         lines(
             quarter(
-                "Entropy",
-                "Nats per token. Normal: it falls slowly. Near 0 all samples are alike, and learning ends.",
-                panels.NATS,
+                "Acceptance rate",
+                "Share of the last iteration's samples that the reward accepted as correct. Normal: it rises. Near 0 "
+                "or 1 there is little to learn.",
+                panels.SHARE,
             ),
-            Query(JOB.newest("gvm_entropy_nats"), "entropy"),
+            Query(JOB.newest("gvm_accept_rate"), "accepted"),
             low=0,
+            high=1,
+        ),
+        lines(
+            quarter(
+                "Loss",
+                "Mean loss of the last iteration's updates. Its level says little; look for jumps. A gap means NaN or "
+                "infinity, which fires an alert.",
+                "none",
+                width=4,
+            ),
+            Query(JOB.newest("gvm_loss"), "loss"),
         ),
         lines(
             quarter(
@@ -173,6 +174,7 @@ def _updates() -> tuple[panels.Lines, ...]:
                 "L2 norm before clipping, averaged over the updates; learner.maxGradNorm is the limit after clipping. "
                 "Normal: no trend. Updates are skipped if their loss or gradient is NaN or infinite. Normal: none.",
                 "none",
+                width=5,
             ),
             Query(JOB.newest("gvm_grad_norm"), "norm"),
             Query(JOB.newest("gvm_updates_skipped"), "updates skipped"),
@@ -195,27 +197,21 @@ def _updates() -> tuple[panels.Lines, ...]:
         ),
         lines(
             quarter(
-                "Response length",
-                "Tokens per training sample; quantiles are approximate. Normal: no drift towards maxResponseTokens.",
-                panels.TOKENS,
-            ),
-            *lengths,
-            Query(JOB.mean("gvm_response_tokens"), "mean"),
-            low=0,
-        ),
-        lines(
-            quarter(
                 "Truncated responses",
                 "Share of samples cut off at maxResponseTokens. They are judged as they are and mostly rejected. "
                 "Normal: a few per cent.",
                 panels.SHARE,
+                width=5,
             ),
             Query(JOB.newest("gvm_truncated_fraction"), "truncated"),
             low=0,
         ),
         lines(
             quarter(
-                "Learning rate", "Learning rate of the last update: rising during the warm-up, then constant.", "sci"
+                "Learning rate",
+                "Learning rate of the last update: rising during the warm-up, then constant.",
+                "sci",
+                width=4,
             ),
             Query(JOB.newest("gvm_learning_rate"), "learning rate"),
             low=0,

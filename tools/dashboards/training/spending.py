@@ -1,4 +1,4 @@
-"""Panels on where the cost went, and on the levers that the run sets by it."""
+"""Panels on where the cost went, and on what the run sets by it."""
 
 from functools import partial
 
@@ -38,9 +38,10 @@ def row() -> Row:
         ),
         lines(
             frame(
-                "Levers",
-                "Prompts that the predictor read, and stored responses that were replayed. With allocation.cost total "
-                "each falls to 0 if it does not pay. The learner's log says why.",
+                "Set by the run",
+                "Prompts read to predict their difficulty (predictor), stored responses trained on again (replay), "
+                "and samples per chosen prompt (width). With allocation.cost total, the first two "
+                "fall to 0 if they do not pay. The learner's log says why.",
                 panels.COUNT,
                 none="none in use",
             ),
