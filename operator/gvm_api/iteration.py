@@ -233,6 +233,9 @@ class Sampled(Figures):
     reward_mean: float | None = None
     """Mean reward of the judged samples."""
 
+    reward_std: float | None = None
+    """Standard deviation of their rewards. Null in runs of releases before 0.5.0."""
+
     response_tokens_mean: float | None = None
     """Mean length of a response, in tokens."""
 

@@ -44,6 +44,7 @@ class RunDirectory:
         self.metrics = path / "metrics.jsonl"
         self.plans = path / "plans"
         self.samples = path / "samples"
+        self.previews = path / "previews"
         self.latest_samples = path / "latest_samples.json"
         self.evaluations = path / "evaluations"
         self.checkpoints = path / "checkpoints"
@@ -76,6 +77,10 @@ class RunDirectory:
         """Each prompt's accuracy in the evaluation after an iteration, and a few responses."""
         return self.evaluations / f"{iteration:06}.json"
 
+    def preview_file(self, iteration: int) -> Path:
+        """Some samples of an iteration, as in latest_samples.json. The live page's server cannot read Parquet."""
+        return self.previews / f"{iteration:06}.json"
+
     def checkpoint(self, iteration: int) -> Path:
         """The state after an iteration."""
         return self.checkpoints / f"iteration-{iteration:06}"
@@ -99,6 +104,10 @@ class RunDirectory:
     def find_evaluation_results(self) -> dict[int, Path]:
         """The files with evaluations' results that exist, by ascending iteration."""
         return _numbered(self.evaluations, r"([0-9]+)\.json")
+
+    def find_previews(self) -> dict[int, Path]:
+        """The preview files that exist, by ascending iteration."""
+        return _numbered(self.previews, r"([0-9]+)\.json")
 
     def find_checkpoints(self) -> dict[int, Path]:
         """The committed checkpoints, by ascending iteration."""

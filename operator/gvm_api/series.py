@@ -10,7 +10,7 @@ from typing import Any, Literal
 
 from gvm_api.spending import PARTS
 
-Section = Literal["convergence", "cost", "task", "allocation", "time", "health"]
+Section = Literal["convergence", "task", "health", "allocation", "cost", "time"]
 Scale = Literal["free", "from zero", "count", "share", "whole"]
 """The y-axis. free: depends on the values. count: whole numbers, from zero. share: percent, from zero. whole: percent,
 0 to 100."""
@@ -54,6 +54,11 @@ class Chart:
 
     series: tuple[Series, ...]
 
+    @property
+    def is_of_evaluations(self) -> bool:
+        """Whether it has a point for each evaluation instead of each training iteration."""
+        return self.series[0].key.startswith("eval.")
+
 
 def values(series: Series, records: Sequence[Mapping[str, Any]]) -> dict[str, list[float | None]]:
     """The lines of a series by their labels, with one value for each of the records, which are given as JSON."""
@@ -76,6 +81,71 @@ def _matches(value: Any, path: Sequence[str]) -> Iterator[tuple[tuple[str, ...],
 CHARTS = (
     Chart(
         section="convergence",
+        on_page="reward",
+        in_report="reward",
+        title="Reward",
+        caption="Of the training samples. It should rise, but sampling harder prompts lowers it even while accuracy "
+        "rises.",
+        unit="reward",
+        scale="free",
+        series=(
+            Series("reward_mean", "mean"),
+            Series("reward_std", "standard deviation", remark="Without spread there is little to learn from."),
+        ),
+    ),
+    Chart(
+        section="convergence",
+        on_page="length",
+        in_report="response_length",
+        title="Response length",
+        caption="Mean length of the training samples. It should not grow suddenly.",
+        unit="tokens",
+        series=(Series("response_tokens_mean", "response length"),),
+    ),
+    Chart(
+        section="convergence",
+        on_page="entropy",
+        in_report="entropy",
+        title="Entropy of the policy",
+        caption="It falls slowly as the model becomes more certain. Near 0, all samples of a prompt are alike.",
+        unit="nats / token",
+        series=(Series("entropy", "entropy"),),
+    ),
+    Chart(
+        section="convergence",
+        on_page="kl",
+        in_report="kl",
+        title="KL divergence",
+        caption="How far an iteration’s updates move the policy. It should be small, without jumps.",
+        unit="nats / token",
+        scale="free",
+        series=(
+            Series("kl", "update"),
+            # Releases before 0.3.0 recorded 0 if they did not measure it.
+            Series(
+                "reference_kl",
+                "reference",
+                needs_nonzero=True,
+                remark="Reference is its distance from the initial policy.",
+            ),
+        ),
+    ),
+    Chart(
+        section="convergence",
+        on_page="acceptance",
+        in_report="accept_rate",
+        title="Accepted samples",
+        caption="Training samples that the reward accepted as correct, and sampled prompts that contributed no "
+        "gradient.",
+        unit="share",
+        scale="whole",
+        series=(
+            Series("accept_rate", "samples accepted"),
+            Series("zero_gradient_fraction", "prompts without gradient"),
+        ),
+    ),
+    Chart(
+        section="convergence",
         on_page="pass-at",
         in_report="pass_at_k",
         title="pass@k on held-out prompts",
@@ -90,7 +160,7 @@ CHARTS = (
         on_page="cost-parts",
         in_report="cost_by_part",
         title="Cost of each iteration",
-        caption="At the job’s prices, without evaluations.",
+        caption="Each part as the number of generated tokens that would cost as much, without evaluations.",
         unit="cost in generated tokens",
         scale="count",
         is_stacked=True,
@@ -101,8 +171,8 @@ CHARTS = (
         on_page="no-gradient",
         in_report="tokens_without_gradient",
         title="Tokens without gradient",
-        caption="Generated tokens that moved no weight: in rejected responses under RAFT, in groups with equal rewards "
-        "under GRPO, not judged, or masked. Lower is better.",
+        caption="Generated tokens that the model learned nothing from: in rejected responses under RAFT, "
+        "in groups with equal rewards under GRPO, not judged, or masked. Lower is better.",
         unit="share of the generated tokens",
         scale="whole",
         series=(Series("no_gradient_token_fraction", "no gradient"),),
@@ -236,18 +306,6 @@ CHARTS = (
     ),
     Chart(
         section="health",
-        in_report="accept_rate",
-        title="Accept rate",
-        caption="Share of accepted training samples, and of sampled prompts that contributed no gradient.",
-        unit="share",
-        scale="whole",
-        series=(
-            Series("accept_rate", "samples accepted"),
-            Series("zero_gradient_fraction", "prompts without gradient"),
-        ),
-    ),
-    Chart(
-        section="health",
         on_page="loss",
         in_report="loss",
         title="Loss",
@@ -255,43 +313,6 @@ CHARTS = (
         unit="loss",
         scale="free",
         series=(Series("loss", "loss"),),
-    ),
-    Chart(
-        section="health",
-        on_page="kl",
-        in_report="kl",
-        title="KL divergence",
-        caption="How far an iteration’s updates move the policy. It should be small, without jumps.",
-        unit="nats / token",
-        scale="free",
-        series=(
-            Series("kl", "update"),
-            # Releases before 0.3.0 recorded 0 if they did not measure it.
-            Series(
-                "reference_kl",
-                "reference",
-                needs_nonzero=True,
-                remark="Reference is its distance from the initial policy.",
-            ),
-        ),
-    ),
-    Chart(
-        section="health",
-        on_page="entropy",
-        in_report="entropy",
-        title="Entropy of the policy",
-        caption="It falls slowly as the model becomes more certain. Near 0, all samples of a prompt are alike.",
-        unit="nats / token",
-        series=(Series("entropy", "entropy"),),
-    ),
-    Chart(
-        section="health",
-        on_page="length",
-        in_report="response_length",
-        title="Response length",
-        caption="Mean length of the training samples. It should not grow suddenly.",
-        unit="tokens",
-        series=(Series("response_tokens_mean", "response length"),),
     ),
     Chart(
         section="health",

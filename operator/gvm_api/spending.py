@@ -52,6 +52,11 @@ class Spending:
         return {part: getattr(cost, part) / cost.total for part in PARTS}
 
     @property
+    def total_text(self) -> str:
+        """The whole cost in words, which must not be taken for a count of tokens."""
+        return f"as much as generating {self.cost.total:,.0f} tokens"
+
+    @property
     def basis(self) -> str:
         """The prices in words."""
         return (

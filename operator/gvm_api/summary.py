@@ -7,7 +7,7 @@ from operator import attrgetter
 from typing import get_args
 
 from gvm_api.iteration import Decision, IterationRecord, VarianceKind
-from gvm_api.spending import spending
+from gvm_api.spending import PARTS, spending
 
 VARIANCES: tuple[VarianceKind, ...] = get_args(VarianceKind)
 """Variance of the gradient under a plan, as measured from its samples and as predicted by the allocator."""
@@ -15,6 +15,16 @@ RECENT_ITERATIONS = 10
 """Number of iterations that `variance_ratio` covers, because the measurement of a single one scatters widely."""
 VARIANCE_CAVEAT = "skipping prompts can lower it without any gain, so judge the run by its accuracy"
 UNCHANGED = "no update was made; the model is unchanged"
+LEGEND = (
+    "accuracy is measured on held-out prompts; reward, len (tokens) and entropy are\n"
+    "means over the training samples; KL is how far an iteration moved the model"
+)
+_DECISION_NAMES = {
+    "predictor": "prompts read to predict their difficulty",
+    "width": "samples per chosen prompt",
+    "replay": "stored responses trained on again",
+    "baseline": "baseline for the advantages",
+}
 _STAGE_NAMES = {
     "pilot": "pilot sampling",
     "grad_norms": "gradient norms",
@@ -53,6 +63,14 @@ def variance_saved(lines: Iterable[IterationRecord], kind: VarianceKind) -> floa
     return None if ratio is None else 1 - ratio
 
 
+def variance_verdict(ratio: float) -> str:
+    """A variance ratio in words. For example: a loss: 30 % more gradient noise than uniform sampling."""
+    if not (change := round(100 * (ratio - 1))):
+        return "as much gradient noise as uniform sampling"
+    amount = f"a loss: {change:,} % more" if change > 0 else f"{-change} % less"
+    return f"{amount} gradient noise than uniform sampling"
+
+
 def variance_basis(lines: Sequence[IterationRecord]) -> str:
     """The iterations that `variance_ratio` covers, in words."""
     num = sum(line.iteration > 0 for line in _recent(lines))
@@ -68,42 +86,39 @@ def _recent_variances(lines: Sequence[IterationRecord], kind: VarianceKind) -> l
     return [(own, uniform) for own, uniform in pairs if own is not None and uniform is not None and uniform > 0]
 
 
-def summary_line(
-    line: IterationRecord, max_iterations: int, *, earlier: Iterable[IterationRecord] = (), width: int | None = None
-) -> str:
+def summary_line(line: IterationRecord, max_iterations: int, *, width: int | None = None) -> str:
     """One iteration as text. Columns keep their position, with a dash for what was not measured.
 
-    The most important columns come first, and those beyond `width` are left out. `accuracy` is that of the first
-    evaluation set, and `no grad` the share of the generated tokens that produced no gradient. The realised variance
-    ratio also covers the `earlier` records. `remarks` has the rest.
+    The most important columns come first, and those beyond `width` are left out. `LEGEND` explains the first five, and
+    `remarks` has the rest.
 
     Example:
-        iteration  4/20  accuracy 0.807  accept 0.677   6.1 s  no grad 45%  19.2k tokens  loss -0.395
-          91 samples/s  variance ratio 0.74  (sampling 2.9, training 2.7)
+        iteration  4/20  accuracy 0.807  reward 0.677  len   48  entropy 0.033  KL 0.005   6.1 s  accepted 0.677
+          loss -0.395  19.2k tokens     91 samples/s  (sampling 2.9, training 2.7)
     """
-    accuracy = next(iter(_accuracies(line).values()), None)
+    accuracy, length = next(iter(_accuracies(line).values()), None), _finite(line.response_tokens_mean)
+    seconds = f"{_seconds(_finite(line.stage_seconds('total'))):>6}"
     columns = [
         f"iteration {line.iteration:>{len(str(max_iterations))}}/{max_iterations}".ljust(len(_BEFORE)),
         f"accuracy {_padded(accuracy, '.3f', 5)}",
-        f"accept {_padded(_finite(line.accept_rate), '.3f', 5)}",
-        f"{_seconds(_finite(line.stage_seconds('total'))):>6}",
-        f"no grad {_short_percent(_finite(line.no_gradient_token_fraction)):>3}",
+        f"reward {_fitted(line.reward_mean, 5)}",
+        f"len {_MISSING if length is None else _length(length):>4}",
+        f"entropy {_fitted(line.entropy, 5)}",
+        f"KL {_fitted(line.kl, 5)}",
+        seconds,
+        *([f"KL to start {_fitted(line.reference_kl, 5)}"] if line.reference_kl is not None else []),
+        f"accepted {_padded(_finite(line.accept_rate), '.3f', 5)}",
+        f"loss {_fitted(line.loss, 6, sign='+')}",
         f"{compact(_generated_tokens(line)):>5} tokens",
-        f"loss {_loss(_finite(line.loss)):<6}",
         f"{compact(_finite(line.samples_per_second)):>5} samples/s",
-        f"variance ratio {_padded(_ratio_up_to(line, earlier), '.2f', 4)}",
     ]
     if not line.iteration:
-        columns = [_BEFORE.ljust(len(columns[0])), columns[1], " " * len(columns[2]), columns[3]]
+        columns = [_BEFORE.ljust(len(columns[0])), columns[1], seconds]
     if stages := list(largest_stages([line]).items())[:_NUM_STAGES]:
         columns.append(f"({', '.join(f'{name} {seconds:.1f}' for name, seconds in stages)})")
     while width is not None and len(columns) > 1 and len("  ".join(columns)) > width:
         columns.pop()
     return "  ".join(columns).rstrip()
-
-
-def _ratio_up_to(line: IterationRecord, earlier: Iterable[IterationRecord]) -> float | None:
-    return variance_ratio([*(each for each in earlier if each.iteration < line.iteration), line], "realised")
 
 
 def remarks(line: IterationRecord, earlier: Iterable[IterationRecord] = ()) -> list[str]:
@@ -112,7 +127,8 @@ def remarks(line: IterationRecord, earlier: Iterable[IterationRecord] = ()) -> l
         (each for each in earlier if each.iteration < line.iteration), key=attrgetter("iteration"), default=None
     )
     is_due = line.iteration == 1 or line.iteration % RECENT_ITERATIONS == 0
-    return [*_evaluations(line), *(_overview(line) if is_due else ()), *_new_decisions(line, before), *_warnings(line)]
+    decisions = [decision_text(name, decision) for name, decision in changed_decisions(line, before).items()]
+    return [*_evaluations(line), *(_overview(line) if is_due else ()), *decisions, *_warnings(line)]
 
 
 def _evaluations(line: IterationRecord) -> list[str]:
@@ -127,8 +143,8 @@ def _evaluations(line: IterationRecord) -> list[str]:
 
 def _overview(line: IterationRecord) -> list[str]:
     spent = spending(line)
-    shares = [f"{part} {percent(share)}" for part, share in (spent.shares if spent else {}).items() if share]
-    found = {"cost so far": ", ".join(shares), **task_facts([line])}
+    shares = [f"{percent(share)} {PARTS[part]}" for part, share in (spent.shares if spent else {}).items() if share]
+    found = {**task_facts([line]), "cost so far": ", ".join(shares)}
     return [f"{name}: {text}" for name, text in found.items() if text]
 
 
@@ -202,11 +218,15 @@ def decision_value(decision: Decision) -> str:
     return _MISSING if decision.value is None else decision.value
 
 
-def _new_decisions(line: IterationRecord, before: IterationRecord | None) -> list[str]:
-    return [
-        f"{lever} {decision_value(decision)}" + (f": {_cut(decision.reason)}" if decision.reason else "")
-        for lever, decision in changed_decisions(line, before).items()
-    ]
+def decision_text(name: str, decision: Decision) -> str:
+    """What was decided and why. For example: samples per chosen prompt: 2 (they share the cost of reading it)."""
+    reason = f" ({_cut(decision.reason)})" if decision.reason else ""
+    return f"{decision_name(name)}: {decision_value(decision)}{reason}"
+
+
+def decision_name(name: str) -> str:
+    """What readers are told for a key of `decisions`."""
+    return _DECISION_NAMES.get(name, name.replace("_", " "))
 
 
 def _warnings(line: IterationRecord) -> list[str]:
@@ -302,13 +322,6 @@ def percent(fraction: float) -> str:
     return f"{shown} %" if float(shown) else "less than 0.1 %"
 
 
-def _short_percent(fraction: float | None) -> str:
-    """Three characters: 0%, 45%, all. Only none at all is 0%."""
-    if fraction is None:
-        return _MISSING
-    return "all" if fraction >= 1 else f"{min(max(round(100 * fraction), fraction > 0), 99):d}%"
-
-
 def compact(value: float | None) -> str:
     """At most five characters: 412, 19.1k, 8.40M."""
     if value is None:
@@ -342,12 +355,19 @@ def _padded(value: float | None, form: str, width: int) -> str:
     return (_MISSING if value is None else format(value, form)).ljust(width)
 
 
-def _loss(value: float | None) -> str:
-    """Six characters: -0.395, +12.25, +4e-05."""
-    if value is None:
-        return _MISSING
-    fitting = (text for digits in (3, 2, 1, 0) if len(text := f"{value:+.{digits}f}") <= 6)
-    return f"{value:+.0e}" if 0 < abs(value) < 1e-3 else next(fitting, f"{value:+.0e}")
+def _fitted(value: float | None, width: int, *, sign: str = "") -> str:
+    """As many decimals as fit, up to three: 0.395, 12.25, -0.25. A tiny value has an exponent: 4e-05."""
+    if (value := _finite(value)) is None:
+        return _MISSING.ljust(width)
+    fitting = (text for digits in (3, 2, 1, 0) if len(text := f"{value:{sign}.{digits}f}") <= width)
+    with_exponent = f"{value:{sign}.0e}"
+    is_tiny = 0 < abs(value) < 1e-3 and len(with_exponent) <= width
+    return (with_exponent if is_tiny else next(fitting, with_exponent)).ljust(width)
+
+
+def _length(tokens: float) -> str:
+    """At most four characters: 48, 3072, 16k."""
+    return f"{tokens:.0f}" if tokens < 9999.5 else f"{tokens / 1000:.0f}k"
 
 
 def _seconds(value: float | None) -> str:

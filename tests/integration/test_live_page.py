@@ -112,8 +112,10 @@ def test_a_run_is_shown_and_a_new_iteration_appears_by_itself(run: Run, open_pag
         page = open_page()
         expect(page, "#name", "arithmetic")
         expect(page, "#facts", "model tiny · raftpp · allocation gvm_paper · 4 samples per prompt")
-        expect(page, "#numbers", "50.0 %")
-        expect(page, "#numbers", "40K")
+        expect(page, "#numbers", "50.0 %95 % interval 43.9 % to 56.1 %")
+        names = ["Accuracy, heldout", "Reward", "Response length", "Entropy", "KL"]
+        assert page.locator("#numbers dt").all_inner_texts() == names
+        expect(page, "#speed-numbers", "40K")
         for chart in ("accuracy", "acceptance", "variance", "sizes", "histogram", "stages", "loss", "length"):
             playwright_api.expect(page.locator(f"#{chart}-plot .main-svg").first).to_be_visible()
         assert page.locator("#idle-chart").is_hidden(), "this run's learner did not record it"
@@ -205,12 +207,12 @@ def test_the_variance_ratio_is_that_of_the_recent_iterations_together(run: Run, 
     )
     with run.served():
         page = open_page()
-        card = "#numbers .card:has-text('Variance ratio')"
+        card = "#allocation-numbers .card:has-text('Variance ratio')"
         expect(page, card, "0.40")  # (9·0.01 + 0.07) / (10·0.04)
-        expect(page, card, "to uniform sampling, last 10 iterations; predicted 0.50")
+        expect(page, card, "60 % less gradient noise than uniform sampling, last 10 iterations; predicted 0.50")
         expect(page, card, "Uniform sampling itself measures 0.8 to 0.9")
         assert table_of(page, "variance")[-1] == ["12", "0.4", "0.5"]
-        assert "saved" not in page.locator("#numbers").inner_text()
+        assert "saved" not in page.locator(card).inner_text()
 
 
 def test_the_distance_from_the_reference_is_drawn_only_if_it_was_measured(run: Run, open_page: Open) -> None:
@@ -251,7 +253,7 @@ def test_a_run_under_a_price_shows_whom_it_left_out_and_nothing_that_it_has_not(
         learner.say(stage="plan", iteration=2)
         page = open_page()
         expect(page, "#stage-help", "which prompts are worth sampling")
-        expect(page, "#numbers .card:has-text('Variance ratio')", "not measured; predicted 0.50")
+        expect(page, "#allocation-numbers .card:has-text('Variance ratio')", "not measured; predicted 0.50")
         assert table_of(page, "variance") == [
             ["iteration", "predicted variance ratio"],
             ["1", "0.5"],
@@ -263,7 +265,7 @@ def test_a_run_under_a_price_shows_whom_it_left_out_and_nothing_that_it_has_not(
             ["2", "25.0 %", "3.1 %"],
         ]
         assert table_of(page, "reliability")[:2] == [
-            ["estimated acceptance rate p", "accepted", "as estimated"],
+            ["estimated acceptance rate", "accepted", "as estimated"],
             ["0.0 %", "–", "0.0 %"],
         ]
         assert ["45.0 %", "50.0 %", "–"] in table_of(page, "reliability")
@@ -362,12 +364,21 @@ def test_all_that_can_be_done_can_be_done_by_keyboard(run: Run, open_page: Open)
         seen = focused_by_tab(page, 60)
         assert [name for name in seen if name.startswith("#")][:5] == [
             "#convergence",
-            "#allocation",
-            "#time",
-            "#health",
             "#samples",
+            "#health",
+            "#allocation",
+            "#cost",
         ]
-        for name in ("progress-by", "toggle accuracy", "toggle shares", "hold", "verdict", "search", "list"):
+        for name in (
+            "progress-by",
+            "toggle accuracy",
+            "toggle shares",
+            "iteration",
+            "hold",
+            "verdict",
+            "search",
+            "list",
+        ):
             assert name in seen
 
         page.locator("input[name=progress-by]").first.focus()
@@ -410,7 +421,7 @@ def test_every_chart_has_a_name_in_words_and_a_table(run: Run, open_page: Open) 
         page = open_page()
         expect(page, "#detail", "accepted")
         charts = [chart for chart in page.locator("figure.chart").all() if chart.is_visible()]
-        assert len(charts) == 14
+        assert len(charts) == 15
         for chart in charts:
             label = chart.locator(".plot").get_attribute("aria-label")
             title = chart.locator("h3").inner_text()
@@ -434,7 +445,7 @@ def test_every_axis_says_what_it_measures(run: Run, open_page: Open) -> None:
         page = open_page()
         expect(page, "#detail", "accepted")
         plots = page.locator(".plot:visible").all()
-        assert len(plots) == 14
+        assert len(plots) == 15
         for plot in plots:
             for axis in (".xtitle", ".ytitle"):
                 assert plot.locator(axis).text_content() != ""
@@ -453,7 +464,7 @@ def test_samples_are_filtered_by_verdict_and_text(run: Run, open_page: Open) -> 
         page.get_by_label("Find text").fill("#36")
         assert shown.count() == 1
         expect(page, "#detail", "train-0011")
-        expect(page, "#detail", "6 (uniform: 4)")
+        expect(page, "#detail", "6 (budget: 4 on average)")
         page.get_by_label("Find text").fill("no such text")
         assert page.locator("#none-found").is_visible()
         assert page.locator("#detail").is_hidden()
@@ -472,6 +483,28 @@ def test_samples_that_are_held_wait_with_their_successors(run: Run, open_page: O
         expect(page, "#detail", "train-0040")
 
 
+def test_earlier_samples_and_the_same_question_before_and_after_are_shown(run: Run, open_page: Open) -> None:
+    run.fill(4)
+    for folder in ("previews", "evaluations"):
+        (run.folder / folder).mkdir()
+    run.put("previews/000002.json", {"iteration": 2, "samples": [sample(40)]})
+    for iteration, outcome in ((0, "rejected"), (4, "accepted")):
+        preview = [sample(i, outcome=outcome, completion=f"<b>{i} of {iteration}</b>") for i in range(2)]
+        results = {"accuracies": {"train-0000": iteration / 4}, "preview": preview}
+        run.put(f"evaluations/{iteration:06}.json", {"iteration": iteration, "sets": {"heldout": results}})
+    with run.served():
+        page = open_page(may_fail=True, width=390)
+        expect(page, "#numbers", "no measurable change on 1 prompt")
+        page.locator("#question").select_option(index=1)
+        expect(page, "#pair", "Before training: ✗ rejectedCompletion<b>1 of 0</b>After iteration 4: ✓ accepted")
+        for entered, said in (("2", "of iteration 2. Kept"), ("1", "has none of iteration 1"), ("9", "from 1 to 4")):
+            page.locator("#iteration").fill(entered)
+            page.keyboard.press("Enter")
+            expect(page, "#samples-of", said)
+        expect(page, "#detail", "train-0040")
+        assert page.evaluate("document.documentElement.scrollWidth") <= 390
+
+
 def test_what_a_model_writes_is_text_and_never_markup(run: Run, open_page: Open) -> None:
     evil = '<img src=x onerror="window.hacked = true"><script>window.hacked = true</script><b>bold</b>'
     run.fill(2)
@@ -483,7 +516,7 @@ def test_what_a_model_writes_is_text_and_never_markup(run: Run, open_page: Open)
         expect(page, "#detail", evil)
         expect(page, "#list", evil[:80])
         page.locator("#sizes-plot .points path").hover(force=True)
-        expect(page, "#sizes-plot .hoverlayer", "n 3")
+        expect(page, "#sizes-plot .hoverlayer", "3 samples")
         assert table_of(page, "sizes")[1][0] == evil
         assert page.locator("main img, main b, main script").count() == 0
         assert page.evaluate("window.hacked") is None
@@ -580,20 +613,20 @@ def test_of_several_jobs_one_is_chosen(run: Run, open_page: Open) -> None:
         assert page.locator("#recorded").is_hidden()
 
 
-def test_cost_levers_sources_and_episodes_are_shown(run: Run, open_page: Open) -> None:
+def test_cost_decisions_sources_and_episodes_are_shown(run: Run, open_page: Open) -> None:
     run.fill(2)
     with run.served():
         page = open_page()
         expect(page, "#spending", "Unknown: an earlier release started this run")
-        expect(page, "#numbers", "No gradientunknown")
+        expect(page, "#allocation-numbers", "Tokens without gradientunknown")
         assert page.locator("#task").is_hidden()
         assert page.locator("nav a[href='#task']").is_hidden()
         with (run.folder / "metrics.jsonl").open("a") as file:
             file.writelines(json.dumps(featured(metrics_line(i))) + "\n" for i in (3, 4))
         run.write_samples(4, [sample(0, transcript=transcript(MESSAGES), reward_parts={"right": 1.0})])
         expect(page, "#spending-parts", "11.1 % prefill22.2 % generation44.4 % training on new responses22.2 %")
-        expect(page, "#decisions", "replay 0: replay does not pay")
-        expect(page, "#numbers", "No gradient40.0 %")
+        expect(page, "#decisions", "stored responses trained on again: 0 (replay does not pay)")
+        expect(page, "#allocation-numbers", "Tokens without gradient40.0 %")
         expect(page, "#notes", "3 tool calls failed: tools:Calculator.divide raised ZeroDivisionError · the mirror has")
         expect(page, "#detail", "right1Prompt0+25=calladd(a=2, b=3)tool add<b>5</b>assistantIt is")
         widths = page.evaluate("[...document.querySelectorAll('#spending-bar span')].map(span => span.offsetWidth)")

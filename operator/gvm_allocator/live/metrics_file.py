@@ -11,7 +11,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from gvm_api.iteration import read_record
+from gvm_allocator.live.views import Derived
+from gvm_api.figures.intervals import score_estimate
+from gvm_api.iteration import IterationRecord, read_record
+from gvm_api.summary import RECENT_ITERATIONS, VARIANCES, variance_ratio
 
 _TAIL_BYTES = 256
 
@@ -24,6 +27,11 @@ class Line:
     is_evaluated: bool
     text: str
     """JSON without NaN."""
+    derived: Derived
+
+    def record(self) -> IterationRecord:
+        """The parsed line."""
+        return IterationRecord.model_validate_json(self.text)
 
 
 class MetricsFile:
@@ -43,6 +51,11 @@ class MetricsFile:
     def lines(self) -> Sequence[Line]:
         """One line per iteration, ascending. If an iteration was repeated, the last line counts."""
         return self._lines
+
+    @property
+    def newest(self) -> IterationRecord | None:
+        """The last line, parsed."""
+        return self._recent[-1] if self._recent else None
 
     def refresh(self) -> None:
         """Read new lines. An incomplete last line is left for the next time."""
@@ -72,31 +85,37 @@ class MetricsFile:
 
     def _forget(self) -> None:
         self._lines, self._offset, self._tail, self._seen = [], 0, b"", (0, 0, 0)
+        self._recent: list[IterationRecord] = []
         self.num_unreadable = 0
         self.revision = secrets.token_hex(6)
 
     def _add(self, text: bytes) -> None:
-        line = parse(text) if text.strip() else None
-        if line is None:
+        record = read_record(text)
+        if record is None:
             self.num_unreadable += bool(text.strip())
             return
-        if self._lines and line.iteration <= self._lines[-1].iteration:
-            self._lines = [kept for kept in self._lines if kept.iteration < line.iteration]
+        if self._lines and record.iteration <= self._lines[-1].iteration:
+            self._lines = [kept for kept in self._lines if kept.iteration < record.iteration]
+            self._recent = [kept.record() for kept in self._lines[-RECENT_ITERATIONS:]]
             self.revision = secrets.token_hex(6)
-        self._lines.append(line)
+        self._recent = [*self._recent, record][-RECENT_ITERATIONS:]
+        self._lines.append(_line(self._recent))
 
 
 def _identity(stat: os.stat_result) -> tuple[int, int, int]:
     return stat.st_ino, stat.st_mtime_ns, stat.st_size
 
 
-def parse(text: bytes) -> Line | None:
-    """A line, or None if it is invalid."""
-    record = read_record(text)
-    if record is None:
-        return None
+def _line(recent: Sequence[IterationRecord]) -> Line:
+    """The last of these records."""
+    record = recent[-1]
+    estimates = {name: score_estimate(score) for name, score in record.scores.items()}
+    derived = Derived(
+        variance_ratios={kind: variance_ratio(recent, kind) for kind in VARIANCES},
+        accuracy_intervals={name: (each.low, each.high) for name, each in estimates.items() if each},
+    )
     content = json.dumps(record.figures(), ensure_ascii=False, separators=(",", ":"))
-    return Line(iteration=record.iteration, is_evaluated=bool(record.eval), text=content)
+    return Line(iteration=record.iteration, is_evaluated=bool(record.eval), text=content, derived=derived)
 
 
 def thinned(lines: Sequence[Line], most: int) -> list[Line]:

@@ -1,14 +1,14 @@
 """A recorded plan for the page: a limited number of points, and a histogram of all sizes."""
 
-from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import Any
 
 from gvm_allocator.live.metrics_file import spread
-from gvm_allocator.live.views import PlanView, ReliabilityBin, SizeBin
+from gvm_allocator.live.views import PlanView, ReliabilityBin
+from gvm_api.figures.calibration import calibration
+from gvm_api.figures.histogram import histogram
 
 MOST_POINTS = 2000
-_MOST_BINS = 48
 
 
 def view_plan(plan: Mapping[str, Any]) -> PlanView:
@@ -31,6 +31,8 @@ def view_plan(plan: Mapping[str, Any]) -> PlanView:
     sizes = [first + second for first, second in zip(pilot, plan["sample_sizes"], strict=True)]
     rows = sorted(zip(sizes, rates, norms, ids, strict=True), key=lambda row: (row[0], row[1] or 0.0))
     shown = [rows[at] for at in spread(range(len(rows)), min(len(rows), MOST_POINTS))]
+    judged, accepted = plan.get("first_judged"), plan.get("first_accepted")
+    first_rounds = () if judged is None or accepted is None else zip(rates, judged, accepted, strict=True)
     return PlanView(
         iteration=plan["iteration"],
         policy=str(plan.get("policy", "")),
@@ -41,46 +43,8 @@ def view_plan(plan: Mapping[str, Any]) -> PlanView:
         sample_sizes=tuple(row[0] for row in shown),
         mean_size=sum(sizes) / max(len(sizes), 1),
         histogram=histogram(sizes),
-        reliability=reliability(rates, plan.get("first_judged"), plan.get("first_accepted")),
+        reliability=tuple(
+            ReliabilityBin(believed=each.estimated, realised=each.accepted, num_judged=each.num_judged)
+            for each in calibration(first_rounds)
+        ),
     )
-
-
-def histogram(sizes: Sequence[int]) -> tuple[SizeBin, ...]:
-    """The number of prompts by n, in at most 48 bins of equal width, including empty ones.
-
-    Example:
-        [1, 1, 3] → 1: 2, 2: 0, 3: 1
-    """
-    if not sizes:
-        return ()
-    low, high = min(sizes), max(sizes)
-    width = -(-(high - low + 1) // _MOST_BINS)
-    counts = Counter((size - low) // width for size in sizes)
-    return tuple(
-        SizeBin(low=low + at * width, high=low + (at + 1) * width - 1, num_prompts=counts[at])
-        for at in range(max(counts) + 1)
-    )
-
-
-def reliability(
-    rates: Sequence[float | None], judged: Sequence[int] | None, accepted: Sequence[int] | None
-) -> tuple[ReliabilityBin, ...]:
-    """Estimated and actual acceptance rates by tenths of p, Σk/Σn over first rounds; only tenths with samples.
-
-    Args:
-        rates: estimated p of each prompt before it was sampled.
-        judged: judged samples of its first round; None if nothing was recorded.
-        accepted: accepted samples among them.
-    """
-    if judged is None or accepted is None:
-        return ()
-    tenths: dict[int, list[tuple[float, int, int]]] = {}
-    for p, n, k in zip(rates, judged, accepted, strict=True):
-        if p is not None and n:
-            tenths.setdefault(min(int(10 * p), 9), []).append((p, n, k))
-    bins = []
-    for _, rows in sorted(tenths.items()):
-        total = sum(n for _, n, _ in rows)
-        believed = sum(p * n for p, n, _ in rows) / total
-        bins.append(ReliabilityBin(believed=believed, realised=sum(k for _, _, k in rows) / total, num_judged=total))
-    return tuple(bins)

@@ -1,4 +1,4 @@
-"""What the learner wrote to the run directory, for the live page: iterations, last plan, latest samples, the job.
+"""What the learner wrote to the run directory, for the live page: iterations, last plan, samples, evaluations, job.
 
 A poll without news costs a few stats. This never takes the lock of the allocator's own state. Directories written by
 other versions may lack some of the files.
@@ -14,11 +14,12 @@ from typing import Any
 from gvm_allocator.live.kept_file import KeptFile, version_of
 from gvm_allocator.live.metrics_file import Line, MetricsFile, thinned
 from gvm_allocator.live.plan_points import view_plan
-from gvm_allocator.live.views import RunFacts, SamplesView
+from gvm_allocator.live.views import EvaluationsView, RunFacts, SamplesView, SetView
+from gvm_api.figures.before_and_after import BeforeAndAfter, before_and_after
 from gvm_api.iteration import read_object
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
-from gvm_api.summary import RECENT_ITERATIONS
+from gvm_api.summary import RECENT_ITERATIONS, decision_text, variance_verdict
 
 MOST_LINES = 2000
 """Largest number of records in one answer."""
@@ -37,6 +38,9 @@ class Excerpt:
     num_unreadable: int
     plan_version: str | None
     samples_version: str | None
+    evaluations_version: str | None = None
+    variance_text: str = ""
+    decision_texts: tuple[str, ...] = ()
 
 
 class RunRecord:
@@ -81,8 +85,7 @@ class RunRecord:
     def excerpt(self, *, after: int, revision: str) -> Excerpt:
         """The lines after an iteration, or all lines if `revision` is outdated.
 
-        More than MOST_LINES lines are thinned out, but the first, those with evaluations and the last
-        ones, over which the variance ratio is summed, are kept.
+        More than MOST_LINES lines are thinned out, but the first, those with evaluations and the last ones are kept.
         """
         with self._lock:
             self._metrics.refresh()
@@ -90,6 +93,8 @@ class RunRecord:
             lines = self._metrics.lines
             first = 0 if is_whole else bisect_right(lines, after, key=lambda line: line.iteration)
             recent = max(first, len(lines) - RECENT_ITERATIONS)
+            ratio = lines[-1].derived.variance_ratios["realised"] if lines else None
+            decisions = (self._metrics.newest and self._metrics.newest.decisions) or {}
             return Excerpt(
                 lines=[*thinned(lines[first:recent], MOST_LINES - RECENT_ITERATIONS), *lines[recent:]],
                 is_whole=is_whole,
@@ -98,6 +103,9 @@ class RunRecord:
                 num_unreadable=self._metrics.num_unreadable,
                 plan_version=version_of(self._newest_plan()),
                 samples_version=version_of(self._directory.latest_samples),
+                evaluations_version=self._evaluations_version(),
+                variance_text="" if ratio is None else variance_verdict(ratio),
+                decision_texts=tuple(decision_text(name, decision) for name, decision in decisions.items()),
             )
 
     def plan(self) -> tuple[str, bytes] | None:
@@ -107,10 +115,27 @@ class RunRecord:
             path = self._newest_plan()
             return _versioned(path, self._plan_file.of(path))
 
-    def samples(self) -> tuple[str, bytes] | None:
-        """Version and JSON (a SamplesView) of the latest samples, or None if there are no readable ones."""
+    def samples(self, iteration: int | None = None) -> tuple[str, bytes] | None:
+        """Version and JSON (a SamplesView) of an iteration's or the latest samples. None if none can be read."""
+        path = self._directory.latest_samples if iteration is None else self._directory.preview_file(iteration)
         with self._lock:
-            return _versioned(self._directory.latest_samples, self._samples_file.of(self._directory.latest_samples))
+            return _versioned(path, self._samples_file.of(path))
+
+    def evaluations(self) -> tuple[str, bytes] | None:
+        """Version and JSON (an EvaluationsView) of the first and the last evaluation, or None if there was none."""
+        with self._lock:
+            self._metrics.refresh()
+            version, lines = self._evaluations_version(), [line for line in self._metrics.lines if line.is_evaluated]
+        if version is None:
+            return None
+        found = before_and_after(self._directory, [line.record() for line in lines])
+        view = EvaluationsView(sets={name: _set_view(each) for name, each in found.items()})
+        return version, view.model_dump_json().encode()
+
+    def _evaluations_version(self) -> str | None:
+        """An evaluation's files are written before its line."""
+        last = next((line for line in reversed(self._metrics.lines) if line.is_evaluated), None)
+        return None if last is None else f"{self._metrics.revision}-{last.iteration}"
 
     def _read_job_file(self) -> GVMTrainingJob | None:
         with self._lock:
@@ -143,6 +168,17 @@ def _read_samples(content: bytes) -> bytes:
         raise ValueError("samples or iteration: is missing in the latest samples")
     cut = tuple(_cut(sample) for sample in samples[:_MOST_SAMPLES] if isinstance(sample, Mapping))
     return SamplesView(iteration=iteration, samples=cut).model_dump_json().encode()
+
+
+def _set_view(found: BeforeAndAfter) -> SetView:
+    change, difference = found.change, found.change.difference
+    return SetView(
+        since=change.since,
+        iteration=change.iteration,
+        change=(difference.value, difference.low, difference.high),
+        verdict=change.verdict,
+        pairs=tuple((_cut(before), _cut(after)) for before, after in found.pairs[:_MOST_SAMPLES]),
+    )
 
 
 def _cut(sample: Mapping[str, Any]) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""The live page's routes: jobs, iterations, last plan and latest samples. GET only."""
+"""The live page's routes: jobs, iterations, last plan, samples and evaluations. GET only."""
 
 import json
 import time
@@ -8,7 +8,7 @@ from fastapi import APIRouter, Depends, Query, Request, Response
 
 from gvm_allocator.live.answers import json_answer
 from gvm_allocator.live.run_record import Excerpt, RunRecord
-from gvm_allocator.live.views import JobList, PlanView, RunFacts, RunView, SamplesView
+from gvm_allocator.live.views import EvaluationsView, JobList, PlanView, RunFacts, RunView, SamplesView
 from gvm_allocator.service.bearer import Bearer
 from gvm_allocator.service.jobs import Jobs, NotFoundError
 from gvm_api.wire import Progress
@@ -52,13 +52,22 @@ def run_routes(jobs: Jobs, record: RunRecord | None, bearer: Bearer) -> APIRoute
         return json_answer(request, found[1], version=found[0])
 
     @of_job.get("/samples", response_model=SamplesView)
-    def samples(job: str, request: Request) -> Response:
-        found = reader.record_of(job).samples()
+    def samples(job: str, request: Request, iteration: Annotated[int | None, Query(ge=1, le=10**9)] = None) -> Response:
+        found = reader.record_of(job).samples(iteration)
+        if found is None and iteration is not None:
+            raise NotFoundError(f"job {job!r} has no selection of samples for iteration {iteration}; try gvm samples")
         if found is None:
             raise NotFoundError(
                 f"job {job!r} has no samples in its run directory; wait for its first iteration, or set "
                 "storage.saveSamples: true"
             )
+        return json_answer(request, found[1], version=found[0])
+
+    @of_job.get("/evaluations", response_model=EvaluationsView)
+    def evaluations(job: str, request: Request) -> Response:
+        found = reader.record_of(job).evaluations()
+        if found is None:
+            raise NotFoundError(f"job {job!r} has not been evaluated; wait, or set evaluation.datasets")
         return json_answer(request, found[1], version=found[0])
 
     router.include_router(of_job)
@@ -111,6 +120,10 @@ class _Reader:
             num_recorded=excerpt.num_recorded,
             num_unreadable=excerpt.num_unreadable,
             lines=tuple(json.loads(line.text) for line in excerpt.lines),
+            derived=tuple(line.derived for line in excerpt.lines),
+            variance_text=excerpt.variance_text,
+            decision_texts=excerpt.decision_texts,
+            evaluations_version=excerpt.evaluations_version,
             plan_version=excerpt.plan_version,
             samples_version=excerpt.samples_version,
         )

@@ -3,6 +3,8 @@
 from typing import Any
 
 from gvm_api.base import Contract
+from gvm_api.figures.histogram import SizeBin
+from gvm_api.iteration import VarianceKind
 from gvm_api.wire import Count, Progress
 
 
@@ -29,6 +31,16 @@ class RunFacts(Contract):
     max_iterations: int | None = None
     evaluation_sets: tuple[str, ...] = ()
     """In the order of the job. The first one's accuracy is the job's accuracy."""
+
+
+class Derived(Contract):
+    """Figures that follow from a line of metrics.jsonl and those before it."""
+
+    variance_ratios: dict[VarianceKind, float | None]
+    """See `gvm_api.summary.variance_ratio`."""
+
+    accuracy_intervals: dict[str, tuple[float, float]]
+    """95 % interval by evaluation set."""
 
 
 class RunView(Contract):
@@ -58,19 +70,23 @@ class RunView(Contract):
     lines: tuple[dict[str, Any], ...]
     """Lines of metrics.jsonl, with the same keys. null means not measured."""
 
+    derived: tuple[Derived, ...] = ()
+    """One for each of `lines`."""
+
+    variance_text: str = ""
+    """The newest realised variance ratio in words. Empty if it was not measured."""
+
+    decision_texts: tuple[str, ...] = ()
+    """The newest line's `decisions` in words."""
+
     plan_version: str | None
     """Changes with every new plan. None if there is none."""
 
     samples_version: str | None
     """The same for the latest samples."""
 
-
-class SizeBin(Contract):
-    """Number of prompts with n from `low` to `high`, inclusive."""
-
-    low: int
-    high: int
-    num_prompts: Count
+    evaluations_version: str | None = None
+    """The same for the evaluations."""
 
 
 class ReliabilityBin(Contract):
@@ -115,8 +131,27 @@ class PlanView(Contract):
 
 
 class SamplesView(Contract):
-    """GET /v1/jobs/{job}/run/samples: a selection of the last iteration's samples."""
+    """GET /v1/jobs/{job}/run/samples: a selection of an iteration's samples, by default of the last one."""
 
     iteration: Count
     samples: tuple[dict[str, Any], ...]
     """With the keys of latest_samples.json."""
+
+
+class SetView(Contract):
+    """The first and the last evaluation on one set."""
+
+    since: Count
+    iteration: Count
+    change: tuple[float, float, float]
+    """The change in accuracy, and the ends of its 95 % interval."""
+
+    verdict: str
+    pairs: tuple[tuple[dict[str, Any], dict[str, Any]], ...]
+    """Responses to the same prompt, before and after, with the keys of latest_samples.json."""
+
+
+class EvaluationsView(Contract):
+    """GET /v1/jobs/{job}/run/evaluations: the sets that were evaluated at least twice."""
+
+    sets: dict[str, SetView]

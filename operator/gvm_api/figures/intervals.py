@@ -13,6 +13,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from statistics import NormalDist, fmean
 
+from gvm_api.iteration import EvaluationScore
 from gvm_api.summary import counted
 
 LEVEL = 0.95
@@ -46,6 +47,17 @@ class Estimate:
 def accuracy_estimate(accuracies: Sequence[float]) -> Estimate:
     """The accuracy on a set, from that of each prompt."""
     return _adjusted(fmean(accuracies), fmean(x * x for x in accuracies), len(accuracies), lowest=0.0, z=_z(1))
+
+
+def score_estimate(score: EvaluationScore) -> Estimate | None:
+    """The same from a recorded score. None without its number of prompts.
+
+    If it has no standard error, each prompt is taken to be all right or all wrong, which errs on the wide side.
+    """
+    mean, num, error = score.accuracy, score.num_prompts, score.standard_error
+    if mean is None or not num:
+        return None
+    return _adjusted(mean, mean if error is None else mean**2 + error**2 * (num - 1), num, lowest=0.0, z=_z(1))
 
 
 def paired_difference(before: Mapping[str, float], after: Mapping[str, float], *, best_of: int = 1) -> Estimate | None:

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
+from gvm_api.figures.calibration import Tenth, calibration
 from gvm_cli.records.figures import Table
 from gvm_cli.records.run import RecordedPlan
 from gvm_metrics.catalogue import DIFFICULTIES, DIFFICULTY_BOUNDS
@@ -45,52 +46,13 @@ def shares_by_difficulty(plan: RecordedPlan) -> Shares:
     )
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Reliability:
-    """Estimated p of prompts, by tenths, and the results of their first rounds; shape (t,) each."""
-
-    believed: FloatArray
-    """Mean estimate of p, weighted by each prompt's judged samples."""
-
-    realised: FloatArray
-    """Accepted share of the judged samples of all prompts in the tenth."""
-
-    error: FloatArray
-    """Standard error of `realised` over prompts; NaN for a single prompt."""
-
-    num_judged: FloatArray
-
-
-def reliability(plans: Sequence[RecordedPlan]) -> Reliability:
-    """Estimated and actual acceptance rates, over plans with known results. Tenths without samples are left out.
-
-    The actual rate is Σk/Σn over first rounds. All samples together would be biased: if a success ends the sampling,
-    harder prompts with the same estimate have more samples, and the k/n of a single prompt is too high.
-    """
-    columns = [
-        np.array([plan.accept_rates, plan.first_judged, plan.first_accepted], dtype=float)
+def reliability(plans: Sequence[RecordedPlan]) -> list[Tenth]:
+    """Estimated and actual acceptance rates, over the plans with known results."""
+    return calibration(
+        prompt
         for plan in plans
         if plan.first_judged is not None and plan.first_accepted is not None
-    ]
-    p, n, k = np.concatenate([np.zeros((3, 0)), *columns], axis=1)
-    is_counted = (n > 0) & ~np.isnan(p)
-    p, n, k = p[is_counted], n[is_counted], k[is_counted]
-    tenths = np.minimum((10 * p).astype(int), 9)
-
-    def total(values: FloatArray) -> FloatArray:
-        return np.bincount(tenths, weights=values, minlength=10).astype(float)
-
-    found = total(n) > 0
-    judged, prompts = total(n)[found], total(np.ones_like(n))[found]
-    rates = np.divide(total(k), total(n), out=np.zeros(10), where=found)
-    # Standard error of a ratio of sums over independent prompts, because the samples of a prompt are correlated.
-    squares = total((k - rates[tenths] * n) ** 2)[found]
-    several = np.where(prompts > 1, prompts, np.nan)
-    return Reliability(
-        believed=total(p * n)[found] / judged,
-        realised=rates[found],
-        error=np.sqrt(squares * several / (several - 1.0)) / judged,
-        num_judged=judged,
+        for prompt in zip(plan.accept_rates, plan.first_judged, plan.first_accepted, strict=True)
     )
 
 
@@ -103,7 +65,7 @@ def difficulty_table(plan: RecordedPlan) -> Table:
             zip(shares.prompts, shares.samples, shares.mean_size, strict=True)
         )
     ]
-    return [("estimated acceptance rate p", "prompts", "samples", "mean n_i"), *rows]
+    return [("estimated acceptance rate", "prompts", "samples", "samples per prompt"), *rows]
 
 
 def class_name(place: int) -> str:

@@ -3,8 +3,8 @@
 import math
 from collections.abc import Sequence
 
-from gvm_api.iteration import EvaluationScore, IterationRecord
-from gvm_cli.records.run import Read, Run, or_nan
+from gvm_api.iteration import IterationRecord
+from gvm_cli.records.run import Read, Run
 
 Table = list[tuple[str, ...]]
 """Header and rows."""
@@ -32,18 +32,6 @@ def is_estimated_low(run: Run) -> bool:
 def is_uniform(run: Run) -> bool:
     """Whether all prompts got the same number of samples, so that no allocation could have helped."""
     return run.job.spec.allocation.policy == "uniform"
-
-
-def standard_error(score: EvaluationScore) -> float:
-    """Standard error of an accuracy over the prompts of its set; NaN if their number is unknown.
-
-    Earlier releases did not record it. For their runs it is √(a(1 − a)/prompts), which is too large if there are
-    several samples per prompt.
-    """
-    if score.standard_error is not None:
-        return score.standard_error
-    accuracy, num_prompts = or_nan(score.accuracy), score.num_prompts
-    return math.sqrt(accuracy * (1 - accuracy) / num_prompts) if num_prompts else math.nan
 
 
 def total_samples(line: IterationRecord) -> int:

@@ -6,6 +6,7 @@ from typing import Annotated
 
 import typer
 
+from gvm_api.figures.before_and_after import before_and_after
 from gvm_api.run_directory import RunDirectory
 from gvm_cli.files import check_page_name, replace_file
 from gvm_cli.records.location import NAMESPACE_HELP, Location, RunArgument, located
@@ -24,9 +25,9 @@ def report(
     """Write a report of a run.
 
     Writes RUN_DIR/report.html and its plots as PNG files to RUN_DIR/plots. The page
-    is a single file that works offline. It shows accuracy, cost, how samples were
-    divided among prompts, the variance of the gradient, training health, time,
-    failures, some samples, and how to reproduce the run. Runs that are still going
+    is a single file that works offline. It shows accuracy, reward, length, entropy
+    and KL, responses before and after training, how samples were divided among
+    prompts, cost, failures, and how to reproduce the run. Runs that are still going
     or were stopped are reported as far as they got.
 
     The report of a job in a cluster goes to JOB.html. This needs kubectl, and also
@@ -62,11 +63,13 @@ def _write(location: Location, output: Path | None) -> Path:
     from gvm_cli.report.samples import newest_samples
 
     run, run_dir = location.read(), location.directory
-    location.fetch([RunDirectory(run_dir).latest_samples])
+    files = RunDirectory(run_dir)
+    ends = {run.curve(name)[end][0].iteration for name in run.evaluation_sets for end in (0, -1)}
+    location.fetch([files.latest_samples, *map(files.evaluation_results, sorted(ends))])
     samples, num_torn = newest_samples(run_dir)
     run = replace(run, num_unreadable=run.num_unreadable + num_torn)
     drawn = {
-        "accuracy": plots.accuracy_plots(run),
+        "learning": plots.learning_plots(run),
         "cost": plots.cost_plots(run),
         "task": plots.series_plots(run, "task"),
         "allocation": plots_allocation.allocation_plots(run),
@@ -75,10 +78,12 @@ def _write(location: Location, output: Path | None) -> Path:
         "time": plots.time_plots(run),
         "problems": plots.failure_plots(run),
     }
-    path = output or RunDirectory(run_dir).report
+    path = output or files.report
     # With --output nothing is written to the run directory, which may be read-only.
     folder = run_dir / "plots" if output is None else path.with_name(f"{path.stem}-plots")
-    replace_file(path, page.render(run, drawn, samples, arguments=location.arguments))
+    replace_file(
+        path, page.render(run, drawn, samples, before_and_after(files, run.lines), arguments=location.arguments)
+    )
     for plot in (plot for section in drawn.values() for plot in section):
         replace_file(folder / f"{plot.name}.png", plot.png)
     convergence = plots.convergence(run)

@@ -21,11 +21,11 @@ TERMS = (
     (
         "pilot, main",
         "Stages of sampling. Under schedule sequential there is only main. Under two_stage the pilot draws a few "
-        "samples of new prompts to estimate p and G, and main is the rest of the budget. Samples and tokens count "
-        "both stages unless stated otherwise.",
+        "samples of new prompts to estimate their difficulty, and main is the rest of the budget. Samples and "
+        "tokens count both stages unless stated otherwise.",
     ),
     (
-        "price",
+        "threshold for drawing a sample",
         "Under schedule sequential a prompt is sampled as long as the next sample is expected to reduce the gradient's "
         "error enough for its cost. A few others are sampled at random, for exploration.",
     ),
@@ -38,19 +38,17 @@ TERMS = (
         "How well acceptance rates were estimated before sampling, in nats per judged sample. Lower is better; a coin "
         "toss has 0.69.",
     ),
-    ("p, acceptance rate", "Probability that a sample of a prompt is accepted, as estimated before sampling."),
-    ("G", "Norm of the gradient of an accepted sample of a prompt, as estimated before sampling."),
-    ("n_i", "Number of samples of prompt i in an iteration; 0 if it was skipped."),
+    ("acceptance rate", "Probability that the reward accepts a response to a prompt as correct."),
     (
         "uniform sampling",
         "Equally many samples for every prompt at the same cost. The allocation is compared with this.",
     ),
     (
         "variance ratio",
-        "Variance of the gradient divided by that of uniform sampling, each summed over the last 10 iterations. Under "
-        "schedule sequential it is the mean squared error, including the prompts that are skipped. A skipped prompt "
-        "adds no noise, so if responses vary a lot, skipping prompts lowers the ratio even if they are chosen at "
-        "random. It is not a saving of tokens or time.",
+        "Variance of the gradient divided by that of uniform sampling, each summed over the last 10 iterations. Above "
+        "1 is a loss. Under schedule sequential it is the mean squared error, including the prompts that are "
+        "skipped. A skipped prompt adds no noise, so if responses vary a lot, skipping prompts lowers the ratio even "
+        "if they are chosen at random. It is not a saving of tokens or time.",
     ),
     (
         "predicted, realised",
@@ -62,7 +60,10 @@ TERMS = (
         "Sampled prompts that contribute nothing to training, because no sample was accepted or, with GRPO, all "
         "samples had the same reward.",
     ),
-    ("Gini coefficient", "Inequality of n_i: 0 if all prompts get equally many samples, near 1 if one gets them all."),
+    (
+        "Gini coefficient",
+        "0 if all prompts get equally many samples, near 1 if one gets them all.",
+    ),
     ("KL divergence", "How far the policy moved from the one that drew the samples, or from the initial one, in nats."),
     ("entropy", "How undecided the policy is about the next token, in nats. Near 0 it stops exploring."),
     ("clip fraction", "Share of tokens whose importance ratio left the clip range, so that they are not trained on."),

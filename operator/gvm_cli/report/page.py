@@ -26,24 +26,26 @@ from gvm_cli.records.sample_query import Row
 from gvm_cli.report import cost, spending, summary
 from gvm_cli.report.glossary import TERMS
 from gvm_cli.report.job import job_yaml, operator_version
-from gvm_cli.report.samples import sample_card, varied
+from gvm_cli.report.samples import before_and_after_cards, sample_card, varied
 
 Plots = Mapping[str, Sequence[Plot]]
-"""By section: accuracy, cost, task, allocation, variance, health, time, problems."""
+"""By section: learning, cost, task, allocation, variance, health, time, problems."""
 
 
-def render(run: Run, drawn: Plots, samples: Sequence[Row], *, arguments: str) -> str:
+def render(
+    run: Run, drawn: Plots, samples: Sequence[Row], compared: summary.Compared = summary.NONE, *, arguments: str
+) -> str:
     """The report as HTML. `arguments` name the run in a command."""
     sections = {
-        "Accuracy": _accuracy(run, drawn),
-        "Cost": _cost(run, drawn),
+        "Learning": _learning(run, drawn, compared),
+        "Before and after": _before_and_after(compared, arguments),
+        "Samples": _samples(samples, arguments),
         "Rewards, sources and tools": [table(summary.source_table(run), kind="numbers"), plots(drawn["task"])],
-        "Allocation": _allocation(run, drawn),
-        "Gradient variance": [plots(drawn["variance"])],
         "Training health": [plots(drawn["health"], size="small")],
+        "Allocation": _allocation(run, drawn),
+        "Cost": _cost(run, drawn),
         "Time by stage": [beside(table(cost.stage_table(run), kind="numbers"), plots(drawn["time"]))],
         "Failures": [table(cost.problem_table(run), has_header=False), plots(drawn["problems"])],
-        "Samples": _samples(samples, arguments),
         "How to reproduce": _reproduction(run),
         "Glossary": [definitions(TERMS)],
     }
@@ -51,10 +53,9 @@ def render(run: Run, drawn: Plots, samples: Sequence[Row], *, arguments: str) ->
     return page(
         f"{run.job.metadata.name}: training report",
         paragraph(_facts(run), kind="muted"),
-        paragraph(summary.headline(run), kind="lead"),
-        paragraph(spending.headline(run), kind="lead"),
+        paragraph(summary.headline(run, compared), kind="lead"),
         *(paragraph(remark, kind="remark") for remark in _remarks(run)),
-        tiles(summary.tiles(run)),
+        tiles(summary.tiles(run, compared)),
         contents(heading for heading, text in shown.items() if text),
         *shown.values(),
     )
@@ -90,23 +91,22 @@ def _remarks(run: Run) -> list[str]:
     return remarks
 
 
-def _accuracy(run: Run, drawn: Plots) -> list[str]:
-    if not run.evaluation_sets:
-        return []
-    scores = [score for name in run.evaluation_sets for _, score, _ in run.curve(name)]
-    note = "± is one standard error, in points: the standard deviation of the prompts' accuracies over √prompts."
-    if all(score.standard_error is None for score in scores):
-        note = "± is √(a(1 − a)/prompts) in points, an upper bound for the standard error, which was not recorded."
-    elif any(score.standard_error is None for score in scores):
-        note += " Where that was not recorded it is √(a(1 − a)/prompts), an upper bound."
+def _learning(run: Run, drawn: Plots, compared: summary.Compared) -> list[str]:
+    note = "In brackets: the 95 % interval over the set's prompts. It does not cover what another seed would do."
     if unchanged_message(run.lines):
         note += " The model is unchanged, so differences between evaluations are chance."
     return [
-        table(summary.accuracy_table(run), kind="numbers"),
-        paragraph(note, kind="note"),
-        plots(drawn["accuracy"]),
+        table(summary.accuracy_table(run, compared), kind="numbers"),
+        paragraph(note if run.evaluation_sets else "", kind="note"),
+        plots(drawn["learning"], size="small"),
         table(summary.evaluation_table(run), kind="numbers"),
     ]
+
+
+def _before_and_after(compared: summary.Compared, arguments: str) -> list[str]:
+    shown = [card for name, found in compared.items() for card in before_and_after_cards(name, found)]
+    about = f"Held-out prompts, chosen regardless of their results. To see all: gvm samples {arguments} --eval"
+    return [paragraph(about, kind="muted"), cards(shown)] if shown else []
 
 
 def _cost(run: Run, drawn: Plots) -> list[str]:
@@ -118,9 +118,9 @@ def _cost(run: Run, drawn: Plots) -> list[str]:
     if not run.trained:
         return []
     return [
+        paragraph(spending.headline(run)),
         table(spending.cost_table(run), kind="numbers"),
         paragraph(spending.cost_note(run), kind="note"),
-        table(spending.decision_table(run), kind="prose"),
         beside(
             table(cost.sampling_table(run), kind="numbers"),
             table(cost.cost_table(run), has_header=False),
@@ -131,21 +131,18 @@ def _cost(run: Run, drawn: Plots) -> list[str]:
 
 
 def _allocation(run: Run, drawn: Plots) -> list[str]:
-    if not run.plans:
-        return []
-    last = run.plans[-1]
-    return [
-        paragraph(f"Samples of iteration {last.iteration:,} by difficulty:"),
-        table(allocation.difficulty_table(last), kind="numbers"),
-        plots(drawn["allocation"]),
-    ]
+    parts = [tiles(summary.allocation_tiles(run)), table(spending.decision_table(run), kind="prose")]
+    if run.plans:
+        parts.append(paragraph(f"Samples of iteration {run.plans[-1].iteration:,} by difficulty:"))
+        parts.append(table(allocation.difficulty_table(run.plans[-1]), kind="numbers"))
+    return [*parts, plots([*drawn["variance"], *drawn["allocation"]])]
 
 
 def _samples(samples: Sequence[Row], arguments: str) -> list[str]:
     if not samples:
         return []
     command = f"gvm samples {arguments}"
-    about = f"Some samples of iteration {samples[0]['iteration']}, from hard to easy prompts. To see all: {command}"
+    about = f"Some training samples of iteration {samples[0]['iteration']}, from hard to easy. To see all: {command}"
     return [paragraph(about, kind="muted"), cards([sample_card(row) for row in varied(samples)])]
 
 

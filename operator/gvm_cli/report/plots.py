@@ -7,31 +7,24 @@ import numpy as np
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
+from gvm_api.figures.intervals import score_estimate
 from gvm_api.series import CHARTS, Chart, Scale, Section, values
 from gvm_cli.drawing.charts import MOST_DOTS, in_percent, in_short, line_chart, stacked_chart, whole_numbers
 from gvm_cli.drawing.plots import SERIES, Plot, Size, add_legend, finished, new_figure
-from gvm_cli.records.figures import has_pilot, standard_error, total_tokens
+from gvm_cli.records.figures import has_pilot, total_tokens
 from gvm_cli.records.run import Read, Run, or_nan
 from gvm_cli.report.cost import stage_seconds
 
 
-def accuracy_plots(run: Run) -> list[Plot]:
-    """Accuracy by iteration and by generated tokens, and pass@k."""
-    return finished(
-        (
-            "accuracy_by_iteration",
-            "Accuracy by iteration",
-            "Share of correct responses on held-out prompts. "
-            "Lines join the evaluations, and the band is one standard error over the prompts.",
-            _accuracy(run, by_tokens=False),
-        ),
-        (
-            "accuracy_by_tokens",
-            "Accuracy by generated tokens",
-            "The same by the tokens generated for training, which are only a part of the cost.",
-            _accuracy(run, by_tokens=True),
-        ),
-    ) + series_plots(run, "convergence")
+def learning_plots(run: Run) -> list[Plot]:
+    """Accuracy, then reward, length, entropy, KL and the like, and accuracy again by generated tokens."""
+    about = "Share of correct responses on held-out prompts. Lines join the evaluations; the band is the 95 % interval."
+    by_tokens = "The tokens generated for training are only a part of the cost."
+    return [
+        *finished(("accuracy_by_iteration", "Accuracy by iteration", about, _accuracy(run, by_tokens=False))),
+        *series_plots(run, "convergence"),
+        *finished(("accuracy_by_tokens", "Accuracy by generated tokens", by_tokens, _accuracy(run, by_tokens=True))),
+    ]
 
 
 def convergence(run: Run) -> Figure | None:
@@ -55,10 +48,10 @@ def cost_plots(run: Run) -> list[Plot]:
 
 def series_plots(run: Run, section: Section, size: Size = "normal") -> list[Plot]:
     """The charts of a section of `gvm_api.series`."""
-    lines, plots = run.evaluated if section == "convergence" else run.trained, []
-    records = [line.figures() for line in lines]
+    records, plots = {line.iteration: line.figures() for line in run.lines}, []
     for chart in (chart for chart in CHARTS if chart.section == section and chart.in_report):
-        found = {each: values(each, records) for each in chart.series}
+        lines = run.evaluated if chart.is_of_evaluations else run.trained
+        found = {each: values(each, [records[line.iteration] for line in lines]) for each in chart.series}
         series = {label: list(map(or_nan, own)) for each in found.values() for label, own in each.items()}
         caption = " ".join([chart.caption, *(each.remark for each in found if each.remark and found[each])])
         figure = _chart(chart, [line.iteration for line in lines], series, size)
@@ -116,8 +109,9 @@ def _draw_accuracy(run: Run, axes: Axes, *, by_tokens: bool) -> None:
         scored = run.curve(name)
         x = [total_tokens(line) if by_tokens else line.iteration for line, _, _ in scored]
         y = np.array([accuracy for _, _, accuracy in scored])
-        error = np.array([standard_error(score) for _, score, _ in scored])
-        axes.fill_between(x, y - error, y + error, color=colour, alpha=0.18, linewidth=0)
+        estimates = [score_estimate(score) for _, score, _ in scored]
+        low, high = np.array([(each.low, each.high) if each else (np.nan, np.nan) for each in estimates]).T
+        axes.fill_between(x, low, high, color=colour, alpha=0.18, linewidth=0)
         axes.plot(x, y, color=colour, marker="o" if len(scored) <= MOST_DOTS else None, markersize=3, label=name)
     axes.set_xlabel("generated tokens" if by_tokens else "iteration")
     axes.xaxis.set_major_locator(whole_numbers(6))

@@ -9,6 +9,7 @@ from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 from matplotlib.ticker import FixedLocator, FuncFormatter, MaxNLocator, NullLocator
 
+from gvm_api.figures.histogram import histogram
 from gvm_api.iteration import IterationRecord
 from gvm_api.summary import RECENT_ITERATIONS, VARIANCE_CAVEAT, VARIANCES, variance_ratio
 from gvm_cli.drawing.charts import bar_edges, in_percent, line_chart, scale_axes, stacked_chart, whole_numbers
@@ -18,7 +19,6 @@ from gvm_cli.records.figures import READ_AGAINST, is_estimated_low, is_priced, i
 from gvm_cli.records.run import Read, RecordedPlan, Run, or_nan
 from gvm_cli.report.plots import by_iteration, series_plots
 
-_MOST_BARS = 32
 _LARGEST_DOT = 90.0
 """Area of the dot for the largest number of samples, in points²."""
 _SMALLEST_BUBBLE, _SINGLE_BUBBLE, _LARGEST_BUBBLE = 4.0, 9.0, 400.0
@@ -36,32 +36,32 @@ def allocation_plots(run: Run) -> list[Plot]:
         finished(
             (
                 "sample_sizes",
-                "Samples per prompt, n_i",
+                "Samples per prompt",
                 "Including prompts without a sample. The bands contain the middle 50 % and 80 % of the prompts.",
                 _sample_sizes(run.plans),
             ),
             (
                 "budget_by_difficulty",
                 "Share of the budget by difficulty",
-                "Share of an iteration's samples by the prompts' estimated acceptance rate p.",
+                "Share of an iteration's samples by the prompts' estimated acceptance rate.",
                 stacked_chart(iterations, by_class, y="share of the samples", scale="whole", colours=CLASSES),
             ),
             (
                 "sample_size_by_accept_rate",
-                f"n_i against p, iteration {last.iteration}",
-                "Last iteration. The area of a bubble is the number of prompts with this p and n_i.",
+                f"Samples by difficulty, iteration {last.iteration}",
+                "Last iteration. The area of a bubble is its number of prompts.",
                 _sizes_by_accept_rate(last),
             ),
             (
                 "sample_size_histogram",
-                f"Distribution of n_i, iteration {last.iteration}",
+                f"Prompts by their samples, iteration {last.iteration}",
                 "Last iteration; 0 are prompts that were skipped.",
                 _histogram(last),
             ),
             (
                 "gini",
                 "Inequality of the budget",
-                "Gini coefficient of n_i: 0 if all prompts get equally many samples, near 1 if one gets them all.",
+                "Gini coefficient: 0 if all prompts get equally many samples, near 1 if one gets them all.",
                 by_iteration(run, {"": lambda line: line.sample_size_gini}, y="Gini coefficient", scale="from zero"),
             ),
         )
@@ -106,9 +106,9 @@ def _price_plots(run: Run) -> list[Plot]:
         ),
         (
             "price",
-            "Price of a sample",
+            "Threshold for drawing a sample",
             "Smallest expected benefit per unit of cost for which a sample is drawn. Chosen so that the budget is met.",
-            by_iteration(run, {"": lambda line: line.price}, y="price", scale="from zero"),
+            by_iteration(run, {"": lambda line: line.price}, y="benefit / cost", scale="from zero"),
         ),
     )
 
@@ -138,15 +138,18 @@ def _belief_plots(run: Run) -> list[Plot]:
 
 def _reliability(plans: Sequence[RecordedPlan]) -> Figure | None:
     found = reliability(plans)
-    if not found.num_judged.size:
+    if not found:
         return None
-    figure, (axes,) = new_figure(x="estimated acceptance rate p", y="accepted share")
+    estimated, accepted, error, num_judged = np.array(
+        [(t.estimated, t.accepted, t.error, t.num_judged) for t in found]
+    ).T
+    figure, (axes,) = new_figure(x="estimated acceptance rate", y="accepted share")
     axes.plot([0, 1], [0, 1], color=INK, linewidth=1, linestyle="--")
-    interval = np.nan_to_num(1.96 * found.error)
-    low, high = np.minimum(interval, found.realised), np.minimum(interval, 1.0 - found.realised)
-    axes.errorbar(found.believed, found.realised, yerr=[low, high], fmt="none", ecolor=SERIES[0], elinewidth=1.2)
-    areas = np.maximum(_SMALLEST_BUBBLE, _LARGEST_DOT * found.num_judged / found.num_judged.max())
-    axes.scatter(found.believed, found.realised, s=areas, color=SERIES[0], linewidths=0)
+    interval = np.nan_to_num(1.96 * error)
+    low, high = np.minimum(interval, accepted), np.minimum(interval, 1.0 - accepted)
+    axes.errorbar(estimated, accepted, yerr=[low, high], fmt="none", ecolor=SERIES[0], elinewidth=1.2)
+    areas = np.maximum(_SMALLEST_BUBBLE, _LARGEST_DOT * num_judged / num_judged.max())
+    axes.scatter(estimated, accepted, s=areas, color=SERIES[0], linewidths=0)
     for set_limits, axis in ((axes.set_xlim, axes.xaxis), (axes.set_ylim, axes.yaxis)):
         set_limits(-0.02, 1.02)
         axis.set_major_formatter(in_percent())
@@ -156,22 +159,22 @@ def _reliability(plans: Sequence[RecordedPlan]) -> Figure | None:
 def variance_plots(run: Run) -> list[Plot]:
     """Variance of the gradient relative to the uniform plan's."""
     caption = (
-        f"Variance of the gradient divided by that of equal sample sizes, each summed over {RECENT_ITERATIONS} "
+        f"Noise in the gradient, relative to giving every prompt equally many samples, over {RECENT_ITERATIONS} "
         "iterations; logarithmic. Predicted is what the allocator expects."
     )
     if variance_ratio(run.trained, "realised") is not None:
         against = f"; {READ_AGAINST}" if is_estimated_low(run) else ""
         caption += f" Realised is measured from the samples, and the dots are single iterations{against}."
     if not is_uniform(run):
-        caption += (
-            f" Below 1 is better, but {VARIANCE_CAVEAT}." if skips_prompts(run.trained) else " Below 1 is better."
+        caption += " Above 1 is a loss. Below 1 is better" + (
+            f", but {VARIANCE_CAVEAT}." if skips_prompts(run.trained) else "."
         )
     return finished(("gradient_variance", "Variance ratio", caption, _variance(run.trained)))
 
 
 def _sample_sizes(plans: Sequence[RecordedPlan]) -> Figure:
     """Distribution of n_i over prompts by iteration: median, quartiles, and 10th to 90th percentile."""
-    figure, (axes,) = new_figure(x="iteration", y="samples per prompt, n_i")
+    figure, (axes,) = new_figure(x="iteration", y="samples per prompt")
     levels = np.array([np.percentile(plan.sample_sizes, [10, 25, 50, 75, 90]) for plan in plans])
     edges = bar_edges([plan.iteration for plan in plans])
     for low, high, alpha, label in ((0, 4, 0.2, "10–90%"), (1, 3, 0.4, "25–75%")):
@@ -194,12 +197,12 @@ def _sizes_by_accept_rate(plan: RecordedPlan) -> Figure | None:
     )
     if not counts:
         return None
-    figure, (axes,) = new_figure(x="estimated acceptance rate p", y="samples per prompt, n_i")
+    figure, (axes,) = new_figure(x="estimated acceptance rate", y="samples per prompt")
     rates, sizes = np.array(list(counts)).T
     area = max(_SMALLEST_BUBBLE, min(_SINGLE_BUBBLE, _LARGEST_BUBBLE / max(counts.values())))
     areas = area * np.array(list(counts.values()))
     axes.scatter(rates, sizes, s=areas, color=SERIES[0], alpha=0.55, linewidths=0)
-    axes.axhline(float(np.mean(plan.sample_sizes)), color=INK, linewidth=1, linestyle="--", label="mean n_i")
+    axes.axhline(float(np.mean(plan.sample_sizes)), color=INK, linewidth=1, linestyle="--", label="mean")
     _double_up(axes, max(plan.sample_sizes))
     axes.set_xlim(-0.02, 1.02)
     axes.xaxis.set_major_formatter(in_percent())
@@ -218,29 +221,15 @@ def _double_up(axes: Axes, largest: int) -> None:
 
 
 def _histogram(plan: RecordedPlan) -> Figure:
-    """One bar for each n_i, or for 1, 2, 3–4, 5–8, … if there are many."""
-    sizes = np.array(plan.sample_sizes)
-    mean = f"mean {sizes.mean():.1f}"
-    figure, (axes,) = new_figure(x="samples per prompt, n_i", y="prompts")
-    if sizes.max() - sizes.min() < _MOST_BARS:
-        values, counts = np.unique(sizes, return_counts=True)
-        axes.bar(values, counts, color=SERIES[0], width=0.9)
-        axes.axvline(float(sizes.mean()), color=INK, linewidth=1, linestyle="--", label=mean)
-        axes.xaxis.set_major_locator(whole_numbers(10))
-    else:
-        classes = np.where(sizes > 0, np.ceil(np.log2(np.maximum(sizes, 1))) + 1, 0).astype(int)
-        counts = np.bincount(classes)
-        axes.bar([_doubling(place) for place in range(counts.size)], counts, color=SERIES[0], width=0.9)
-        axes.plot([], [], linestyle="", label=mean)
+    bins, mean = histogram(plan.sample_sizes), float(np.mean(plan.sample_sizes))
+    figure, (axes,) = new_figure(x="samples per prompt", y="prompts")
+    centres, counts = [(each.low + each.high) / 2 for each in bins], [each.num_prompts for each in bins]
+    axes.bar(centres, counts, color=SERIES[0], width=0.9 * (bins[0].high - bins[0].low + 1))
+    axes.axvline(mean, color=INK, linewidth=1, linestyle="--", label=f"mean {mean:.1f}")
+    axes.xaxis.set_major_locator(whole_numbers(10))
     axes.yaxis.set_major_locator(whole_numbers(6))
     add_legend(axes)
     return figure
-
-
-def _doubling(place: int) -> str:
-    """0, 1, 2, 3–4, 5–8, …"""
-    low, high = 2 ** (place - 2) + 1, 2 ** (place - 1)
-    return str(place) if place < 3 else f"{low}–{high}"
 
 
 def _variance(lines: Sequence[IterationRecord]) -> Figure | None:

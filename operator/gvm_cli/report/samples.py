@@ -1,8 +1,10 @@
 """Selects some samples for the report: every kind of result, from hard to easy prompts."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 
+from gvm_api.figures.before_and_after import BeforeAndAfter
 from gvm_api.iteration import read_object
 from gvm_api.run_directory import RunDirectory
 from gvm_api.summary import counted
@@ -11,7 +13,7 @@ from gvm_cli.records.sample_query import COLUMNS, OPTIONAL_COLUMNS, Query, Row
 from gvm_cli.records.samples import find, scores_of, texts_of
 from gvm_cli.terminal import printable
 
-_NUM_SAMPLES = 8
+_NUM_SAMPLES, _NUM_PAIRS = 8, 4
 _MOST_CHARACTERS = 1500
 _OUTCOMES = ("accepted", "rejected", "timeout", "error")
 _VERDICTS = {"accepted": "good", "rejected": "bad"}
@@ -50,7 +52,6 @@ def sample_card(row: Row) -> Card:
     length = "– tokens" if row.get("num_tokens") is None else counted(row["num_tokens"], "token")
     facts = [
         length + (f" ({row['finish_reason']})" if row.get("finish_reason") else ""),
-        f"{row.get('stage', '–')} stage",
         *(f"{name} {row[key]:.3g}" for name, key in _NUMBERS if row.get(key) is not None),
         *map(printable, scores_of(row)),
     ]
@@ -63,7 +64,23 @@ def sample_card(row: Row) -> Card:
     )
 
 
-_NUMBERS = (("p", "accept_rate"), ("G", "grad_norm"), ("n_i", "sample_size"))
+_NUMBERS = (("samples of this prompt", "sample_size"), ("its estimated acceptance rate", "accept_rate"))
+
+
+def before_and_after_cards(name: str, found: BeforeAndAfter) -> list[Card]:
+    """For a few prompts of a set, the response in the first evaluation, and that in the last."""
+    whens = [
+        f"after iteration {each:,}" if each else "before training"
+        for each in (found.change.since, found.change.iteration)
+    ]
+    return [
+        replace(
+            sample_card(row | {key: None for _, key in _NUMBERS}),
+            heading=printable(f"{name} {row.get('prompt_id')}, {when}"),
+        )
+        for pair in found.pairs[:_NUM_PAIRS]
+        for row, when in zip(pair, whens, strict=True)
+    ]
 
 
 def _latest(path: Path) -> list[Row]:

@@ -1,15 +1,15 @@
-"""Where the cost of a run went, and what it decided about its levers, as text and tables. Pure."""
+"""Where the cost of a run went, and what it decided by itself, as text and tables. Pure."""
 
 from itertools import pairwise
 
 from gvm_api.cost import GPU_LIKE
 from gvm_api.spending import PARTS, UNKNOWN, Spending, spending
-from gvm_api.summary import changed_decisions, decision_value, percent
+from gvm_api.summary import changed_decisions, decision_name, decision_value, percent
 from gvm_cli.records.figures import Table
 from gvm_cli.records.run import Run
 
 _MOST_DECISIONS = 12
-"""Changes that are listed for each lever: the first ones and the last."""
+"""Changes that are listed for each setting: the first ones and the last."""
 
 
 def headline(run: Run) -> str:
@@ -28,7 +28,9 @@ def tiles(run: Run) -> list[tuple[str, str, str]]:
     """Name, value and remark of the tokens without gradient, if they were counted."""
     work = run.lines[-1].work_total
     unused = None if work is None else work.no_gradient_fraction
-    return [] if unused is None else [("no gradient", percent(unused), "of the generated tokens")]
+    return (
+        [] if unused is None else [("tokens without gradient", percent(unused), "the model learned nothing from them")]
+    )
 
 
 def cost_table(run: Run) -> Table:
@@ -55,23 +57,25 @@ def cost_note(run: Run) -> str:
         return ""
     predicted = f" The predictor read {own.work.predicted:,} of the prefilled tokens." if own.work.predicted else ""
     return (
+        f"Cost is the number of generated tokens that would cost as much. "
         f"In this job {own.basis}; at GPU-like prices {GPU_LIKE.prefilled:g} and {GPU_LIKE.trained:g}. Prices follow "
         f"from the job and the model's size, not from a clock.{predicted} Evaluations are not included."
     )
 
 
 def decision_table(run: Run) -> Table:
-    """Header and a row for each time that a lever was set differently, or for another reason."""
+    """Header and a row for each time that a setting was set differently, or for another reason."""
     changes: dict[str, Table] = {}
     for before, line in pairwise([None, *run.trained]):
         assert line is not None
-        for lever, decision in changed_decisions(line, before).items():
-            changes.setdefault(lever, []).append(
-                (lever, f"{line.iteration:,}", decision_value(decision), decision.reason)
+        for name, decision in changed_decisions(line, before).items():
+            setting = decision_name(name)
+            changes.setdefault(setting, []).append(
+                (setting, f"{line.iteration:,}", decision_value(decision), decision.reason)
             )
-    rows: Table = [("lever", "from iteration", "chosen", "reason")]
-    for lever, own in changes.items():
+    rows: Table = [("set by the run", "from iteration", "chosen", "reason")]
+    for setting, own in changes.items():
         if (num_hidden := len(own) - _MOST_DECISIONS) > 1:
-            own[_MOST_DECISIONS - 1 : -1] = [(lever, "…", "", f"{num_hidden:,} more changes are in metrics.jsonl")]
+            own[_MOST_DECISIONS - 1 : -1] = [(setting, "…", "", f"{num_hidden:,} more changes are in metrics.jsonl")]
         rows += own
     return rows

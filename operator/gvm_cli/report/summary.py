@@ -1,8 +1,11 @@
 """What a run achieved, as text and tables. Pure."""
 
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from types import MappingProxyType
 
+from gvm_api.figures.before_and_after import BeforeAndAfter
+from gvm_api.figures.intervals import score_estimate
 from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_api.summary import (
     VARIANCE_CAVEAT,
@@ -12,6 +15,7 @@ from gvm_api.summary import (
     unchanged_message,
     variance_basis,
     variance_ratio,
+    variance_verdict,
 )
 from gvm_cli.records.figures import (
     READ_AGAINST,
@@ -23,19 +27,28 @@ from gvm_cli.records.figures import (
     is_uniform,
     share,
     skips_prompts,
-    standard_error,
     total,
     total_samples,
     total_tokens,
 )
-from gvm_cli.records.run import Run, or_nan
+from gvm_cli.records.run import Read, Run, or_nan
 from gvm_cli.report import spending
 
+Compared = Mapping[str, BeforeAndAfter]
+"""By evaluation set."""
+NONE: Compared = MappingProxyType({})
+
+_TRAINING: dict[str, tuple[Read, str]] = {
+    "reward": (lambda line: line.reward_mean, "mean of the training samples"),
+    "response length": (lambda line: line.response_tokens_mean, "tokens"),
+    "entropy": (lambda line: line.entropy, "nats per token"),
+    "KL": (lambda line: line.kl, "how far an iteration moved the model"),
+}
 _MOST_EVALUATIONS = 24
 """Number of rows in the table of evaluations. If there are more evaluations, evenly spaced ones are shown."""
 
 
-def headline(run: Run) -> str:
+def headline(run: Run, compared: Compared = NONE) -> str:
     """What the run achieved. Without an update, a change of accuracy is chance, and so it is not told."""
     if unchanged := unchanged_message(run.lines):
         return f"{unchanged[0].upper()}{unchanged[1:]}. The run took {_cost(run.lines[-1])}."
@@ -50,7 +63,8 @@ def headline(run: Run) -> str:
     # An interrupted run continued after its last evaluation, and that cost did not contribute to the accuracy.
     beyond = "" if line is run.lines[-1] else f" The run was recorded up to {cost}."
     when = f" after iteration {start.iteration:,}" if start.iteration else ""
-    return f"Accuracy on {name} went from {first:.1%}{when} to {last:.1%} in {_cost(line)}.{beyond}"
+    change = f" That is {_change(compared[name])}." if name in compared else ""
+    return f"Accuracy on {name} went from {first:.1%}{when} to {last:.1%} in {_cost(line)}.{change}{beyond}"
 
 
 def _cost(line: IterationRecord) -> str:
@@ -60,24 +74,27 @@ def _cost(line: IterationRecord) -> str:
     return text if math.isnan(seconds) else f"{text} and {duration(seconds)}"
 
 
-def tiles(run: Run) -> list[tuple[str, str, str]]:
+def tiles(run: Run, compared: Compared = NONE) -> list[tuple[str, str, str]]:
     """The most important figures, each with (name, value, remark)."""
-    last, lines = run.lines[-1], run.trained
     shown: list[tuple[str, str, str]] = []
     for name in run.evaluation_sets[:2]:
-        scored = run.curve(name)
-        (_, first, before), (_, latest, after) = scored[0], scored[-1]
-        if len(scored) == 1:
-            shown.append((f"accuracy, {name}", f"{before:.1%}", "measured once"))
-        else:
-            shown.append((f"accuracy, {name}", f"{before:.1%} → {after:.1%}", _change(first, latest)))
-    if lines:
-        shown += [*spending.tiles(run), *_spent(last, lines), _variance_tile(run)]
-    wall = duration(or_nan(last.elapsed_seconds))
-    shown.append(
-        ("wall time", wall, f"{len(lines):,} of {counted(run.job.spec.algorithm.max_iterations, 'iteration')}")
-    )
-    return shown
+        before, *later = (accuracy for _, _, accuracy in run.curve(name))
+        value = f"{before:.1%} → {later[-1]:.1%}" if later else f"{before:.1%}"
+        shown.append((f"accuracy, {name}", value, _change(compared.get(name)) if later else "measured once"))
+    for name, (read, remark) in _TRAINING.items():
+        if values := [_short(value) for line in run.trained if (value := read(line)) is not None]:
+            shown.append((name, f"{values[0]} → {values[-1]}" if len(values) > 1 else values[0], remark))
+    done = f"{len(run.trained):,} of {counted(run.job.spec.algorithm.max_iterations, 'iteration')}"
+    return [*shown, ("wall time", duration(or_nan(run.lines[-1].elapsed_seconds)), done)]
+
+
+def _short(value: float) -> str:
+    return f"{value:,.0f}" if abs(value) >= 100 else f"{value:.3g}" if abs(value) >= 0.1 else f"{value:.2g}"
+
+
+def allocation_tiles(run: Run) -> list[tuple[str, str, str]]:
+    """The same for what was sampled, and with which effect."""
+    return [*_spent(run.lines[-1], run.trained), *spending.tiles(run), _variance_tile(run)] if run.trained else []
 
 
 def _spent(last: IterationRecord, lines: Sequence[IterationRecord]) -> list[tuple[str, str, str]]:
@@ -110,7 +127,7 @@ def _variance_tile(run: Run) -> tuple[str, str, str]:
     foretold = [] if predicted is None else [f"predicted {predicted:.2f}"]
     if realised is None:
         return "variance ratio", "not measured", "".join(foretold)
-    remarks = [f"{variance_basis(lines)}, relative to equal sample sizes", *foretold]
+    remarks = [f"{variance_verdict(realised)}, {variance_basis(lines)}", *foretold]
     if is_uniform(run):
         remarks.append("this run samples uniformly")
     elif skips_prompts(lines):
@@ -122,8 +139,8 @@ def _variance_tile(run: Run) -> tuple[str, str, str]:
     )
 
 
-def accuracy_table(run: Run) -> Table:
-    """Header and a row for each evaluation set: before, after, best. ± is one standard error over prompts."""
+def accuracy_table(run: Run, compared: Compared = NONE) -> Table:
+    """Header and a row for each evaluation set: before, after, best."""
     start = min((line.iteration for line in run.evaluated), default=0)
     table: Table = [
         (
@@ -145,7 +162,7 @@ def accuracy_table(run: Run) -> Table:
             (
                 name,
                 _accuracy(first),
-                *((_accuracy(last), _change(first, last)) if len(scored) > 1 else ("–", "–")),
+                *((_accuracy(last), _change(compared.get(name)).partition(", ")[0]) if len(scored) > 1 else ("–", "–")),
                 f"{best:.1%}",
                 f"{best_line.iteration:,}",
                 _count(last.num_prompts),
@@ -185,18 +202,19 @@ def evaluation_table(run: Run) -> Table:
     return [header, *rows]
 
 
-def _change(first: EvaluationScore, last: EvaluationScore) -> str:
-    """Difference between two evaluations in points. ± is one standard error, assuming independent samples."""
-    error = math.hypot(standard_error(first), standard_error(last))
-    points = f"{100 * (or_nan(last.accuracy) - or_nan(first.accuracy)):+.1f}"
-    return f"{points} points" if math.isnan(error) else f"{points} ± {100 * error:.1f} points"
+def _change(found: BeforeAndAfter | None) -> str:
+    """For example: +30.0 points (+18.0 to +41.0), better on 100 prompts."""
+    if found is None:
+        return ""
+    change, verdict = found.change.difference, found.change.verdict
+    return f"{100 * change.value:+.1f} points ({100 * change.low:+.1f} to {100 * change.high:+.1f}), {verdict}"
 
 
 def _accuracy(score: EvaluationScore | None) -> str:
     if score is None or score.accuracy is None:
         return "–"
-    error = standard_error(score)
-    return f"{score.accuracy:.1%}" + ("" if math.isnan(error) else f" ± {100 * error:.1f}")
+    estimate = score_estimate(score)
+    return f"{score.accuracy:.1%}" + (f" ({100 * estimate.low:.1f} to {100 * estimate.high:.1f})" if estimate else "")
 
 
 def _count(value: float | None) -> str:

@@ -11,6 +11,7 @@ from rich.table import Table
 from rich.text import Text
 
 from gvm_allocator.live.kept_file import version_of
+from gvm_api import names
 from gvm_api.early_stop import STOPPED
 from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_api.run_directory import RunDirectory
@@ -18,6 +19,7 @@ from gvm_api.spec import JobSpec
 from gvm_api.spending import PARTS, UNKNOWN, spending
 from gvm_api.status import JobStatus
 from gvm_api.summary import (
+    LEGEND,
     RECENT_ITERATIONS,
     VARIANCE_CAVEAT,
     VARIANCES,
@@ -36,12 +38,13 @@ from gvm_api.summary import (
 from gvm_api.wire import Progress as LearnerProgress
 from gvm_api.wire import Waiting
 from gvm_cli.records.figures import READ_AGAINST, duration, skips_prompts, total
+from gvm_cli.run.startup import startup_step
 from gvm_cli.terminal import printable
 
 _REMINDER_SECONDS = 30.0
 """Interval after which a log gets a line of progress if nothing else was printed."""
-_LOG_COLUMNS = 80
-"""Width of an iteration's line in a file or pipe, which may well be read in a terminal."""
+_LOG_COLUMNS = 100
+"""Width of an iteration's line in a file or pipe: enough for the five main figures and the time."""
 _BAR_COLUMNS = 12
 
 
@@ -56,7 +59,7 @@ class Display:
     console: Console
     run_dir: Path
     spec: JobSpec | None = None
-    """If given, the start says what is being loaded."""
+    """If given, the start says what is being loaded, and what the columns mean."""
     as_json: bool = False
     quiet: bool = False
     clock: Callable[[], float] = time.monotonic
@@ -77,9 +80,11 @@ class Display:
     _last: tuple[float, int] = (0.0, 0)
     """The same for the last completed iteration."""
     _printed_at: float = field(init=False)
+    _began_at: float = field(init=False)
+    _has_legend: bool = False
 
     def __post_init__(self) -> None:
-        self._printed_at = self.clock()
+        self._printed_at = self._began_at = self.clock()
 
     def __enter__(self) -> "Display":
         self._seen = len(self._read_lines())
@@ -123,7 +128,8 @@ class Display:
             room = self.console.width - len(where) - _BAR_COLUMNS - len("   0:00:00")
             self._bar.update(self._task, completed=done, description=where, facts=_within(room, self._facts(progress)))
         elif not self.quiet and self.clock() - self._printed_at >= _REMINDER_SECONDS:
-            self._print(_within(_LOG_COLUMNS, [where, *self._facts(progress)]))
+            elapsed = f"({duration(self.clock() - self._began_at)} elapsed)" if status.phase == "Starting" else ""
+            self._print(_within(_LOG_COLUMNS, [where, elapsed, *self._facts(progress)]))
 
     def _read_lines(self) -> list[IterationRecord]:
         """The run's records. The file is only read if it has changed, because a long run has thousands of lines."""
@@ -153,16 +159,20 @@ class Display:
             print(line.to_json(), flush=True)
             return
         width = self.console.width if self.console.is_terminal else _LOG_COLUMNS
-        self._print(summary_line(line, max_iterations, earlier=earlier, width=width))
+        if self.spec is not None and not self._has_legend:
+            self._has_legend = True
+            self._print(LEGEND, style="dim")
+        self._print(summary_line(line, max_iterations, width=width))
         for remark in remarks(line, earlier):
             self._print(f"  {remark}", style="yellow" if remark.startswith("warning") else "")
 
     def _where(self, status: JobStatus, progress: LearnerProgress | None) -> str:
         """The current iteration and its stage, e.g. iteration 3/20 sampling 45 %."""
-        if progress is None or not progress.max_iterations:  # the learner reports once it has loaded
-            return "loading the model and the prompts" if status.phase == "Starting" else status.phase.lower()
-        if not progress.stage:
-            return "waiting for vLLM to load the model" if progress.phase == "Starting" else status.phase.lower()
+        if status.phase == "Starting" and (progress is None or progress.stage in ("", "resuming", "first sync")):
+            log = RunDirectory(self.run_dir).log(f"{names.LEARNER}-0")
+            return startup_step(progress, log, is_colocated=self.spec is not None and self.spec.rollout.colocate)
+        if progress is None or not progress.max_iterations or not progress.stage:
+            return status.phase.lower()
         fraction = "" if progress.stage_fraction is None else f" {100 * progress.stage_fraction:.0f} %"
         stage = stage_name(progress.stage) + fraction
         if not self._seen and not progress.iteration:
@@ -178,7 +188,7 @@ class Display:
             self._wait(progress.waiting),
             self._time_left(progress),
             _fact("accuracy", progress.accuracy, ".3f"),
-            _fact("accept", progress.accept_rate, ".2f"),
+            _fact("accepted", progress.accept_rate, ".2f"),
             "" if progress.samples_per_second is None else f"samples/s {compact(progress.samples_per_second)}",
         ]
 

@@ -6,7 +6,7 @@ from featured_records import COST, WORK, featured
 from gvm_api.cost import Prices
 from gvm_api.iteration import IterationRecord, Work, read_record
 from gvm_api.spending import cost_of, spending
-from gvm_api.summary import remarks, summary_line, task_facts, tool_trouble
+from gvm_api.summary import remarks, task_facts, tool_trouble
 
 
 def line(iteration, **changes):
@@ -34,20 +34,12 @@ def test_what_was_not_counted_or_not_spent_has_no_shares():
     assert Work().no_gradient_fraction is None
 
 
-@pytest.mark.parametrize(
-    ("fraction", "text"), [(None, "  –"), (0.0, " 0%"), (0.001, " 1%"), (0.454, "45%"), (0.999, "99%"), (1.0, "all")]
-)
-def test_the_share_without_gradient_fits_eighty_columns_and_is_never_rounded_to_nothing(fraction, text):
-    for max_iterations in (20, 10_000):
-        assert f"no grad {text}" in summary_line(line(4, no_gradient_token_fraction=fraction), max_iterations, width=80)
-
-
 def test_the_first_iteration_and_every_tenth_get_an_overview():
     overview = [
-        "cost so far: prefill 11 %, generation 22 %, training 44 %, replay 22 %",
         "reward parts: correct 0.500, format 0.900",
         "sources: code 25 % of prompts, 5.0 % of samples; math 75 % of prompts, 95 % of samples",
         "per episode: 2.5 turns, 1.5 calls, 12 tool tokens, 0.05 s in tools",
+        "cost so far: 11 % prefill, 22 % generation, 44 % training on new responses, 22 % training on stored responses",
     ]
     assert remarks(line(1, decisions=None)) == remarks(line(20), [line(19)]) == overview
     assert remarks(line(21), [line(20)]) == []
@@ -55,10 +47,10 @@ def test_the_first_iteration_and_every_tenth_get_an_overview():
 
 def test_a_decision_is_told_when_more_than_its_numbers_change():
     assert remarks(line(2), [line(1), line(2)]) == []
-    assert remarks(line(3), [line(1), line(2)]) == ["replay 0: replay does not pay"]
+    assert remarks(line(3), [line(1), line(2)]) == ["stored responses trained on again: 0 (replay does not pay)"]
     assert remarks(line(2)) == [
-        "replay 52: replay pays: worth 72% of a new one",
-        "baseline token: fitted on earlier iterations",
+        "stored responses trained on again: 52 (replay pays: worth 72% of a new one)",
+        "baseline for the advantages: token (fitted on earlier iterations)",
     ]
 
 

@@ -17,6 +17,7 @@ from gvm_api.summary import (
     variance_basis,
     variance_ratio,
     variance_saved,
+    variance_verdict,
 )
 
 SECONDS = {"pilot": 1.0, "main": 2.5, "plan": 0.01, "train": 4.0, "sync": 0.4, "total": 8.0}
@@ -25,6 +26,10 @@ SECONDS = {"pilot": 1.0, "main": 2.5, "plan": 0.01, "train": 4.0, "sync": 0.4, "
 def line(iteration: int, **changes: Any) -> IterationRecord:
     measured = {
         "accept_rate": 0.25,
+        "reward_mean": 0.4,
+        "response_tokens_mean": 48.2,
+        "entropy": 0.033,
+        "kl": 0.005,
         "loss": -0.5,
         "samples_per_second": 412.3,
         "predicted_variance": 0.6,
@@ -45,22 +50,21 @@ BEFORE = IterationRecord(
 )
 
 
-def test_a_line_says_accuracy_first_then_cost_loss_speed_variance_and_the_largest_stages() -> None:
+def test_a_line_leads_with_accuracy_reward_length_entropy_and_kl() -> None:
     assert summary_line(line(4, eval={"held-out": {"accuracy": 0.8071}}), 20) == (
-        "iteration  4/20  accuracy 0.807  accept 0.250   8.0 s  no grad 45%  19.1k tokens  loss -0.500  "
-        "  412 samples/s  variance ratio 0.75  (training 4.0, sampling 2.5, pilot sampling 1.0)"
+        "iteration  4/20  accuracy 0.807  reward 0.400  len   48  entropy 0.033  KL 0.005   8.0 s  accepted 0.250  "
+        "loss -0.500  19.1k tokens    412 samples/s  (training 4.0, sampling 2.5, pilot sampling 1.0)"
     )
-    assert summary_line(BEFORE, 20) == "before training  accuracy 0.125                 1.0 s  (weight sync 0.2)"
+    assert summary_line(BEFORE, 20) == "before training  accuracy 0.125   1.0 s  (weight sync 0.2)"
+    assert "  KL to start 0.120  " in summary_line(line(4, reference_kl=0.12), 20)
 
 
-@pytest.mark.parametrize("loss", [0.0, 3e-5, -0.396, 9.9996, -123.456, 99_999.7, -1e30])
-@pytest.mark.parametrize("seconds", [0.04, 99.96, 9_999.6, 200_000.0])
-def test_eighty_columns_hold_the_tokens_and_93_the_loss_whatever_the_values(loss: float, seconds: float) -> None:
-    record = line(4, loss=loss, seconds={"total": seconds}, tokens_generated_main=10**9)
-    assert summary_line(record, 20, width=80).endswith("no grad 45%  1.00G tokens")
-    text = summary_line(record, 20, width=93)
-    assert len(text) <= 93
-    assert float(text.partition("  loss ")[2]) == pytest.approx(loss, rel=0.01)
+@pytest.mark.parametrize("value", [0.0, 3e-5, -0.396, 9.9996, -123.456, 99_999.7])
+def test_eighty_columns_hold_the_five_main_figures_whatever_the_values(value: float) -> None:
+    record = line(4, reward_mean=value, kl=value, loss=value, entropy=11.9, response_tokens_mean=abs(value))
+    text = summary_line(record, 20, width=80)
+    for figure in (text.partition("  KL ")[2], text.split()[5], summary_line(record, 20).split("loss ")[1][:6]):
+        assert float(figure) == pytest.approx(value, rel=0.02)
 
 
 def test_a_narrower_line_loses_whole_columns_from_its_end() -> None:
@@ -69,7 +73,6 @@ def test_a_narrower_line_loses_whole_columns_from_its_end() -> None:
         text = summary_line(line(4), 100_000, width=width)
         assert len(text) <= width
         assert whole.startswith(f"{text}  ")
-    assert "variance" not in summary_line(line(4), 20, width=110)
 
 
 def test_further_evaluation_sets_have_a_line_of_their_own() -> None:
@@ -81,21 +84,31 @@ def test_further_evaluation_sets_have_a_line_of_their_own() -> None:
 def test_columns_stand_under_one_another_whatever_was_measured() -> None:
     lines = [
         line(1),
-        line(9, loss=None, accept_rate=None, realised_variance=None),
+        line(
+            9,
+            reward_mean=None,
+            response_tokens_mean=None,
+            entropy=None,
+            kl=None,
+            loss=None,
+            accept_rate=None,
+            realised_variance=None,
+        ),
         line(20, loss=12.25, samples_per_second=3.4, tokens_generated_main=8_400_000),
         line(3, eval={"held-out": {"accuracy": 1.0}}, samples_per_second=15_000.0),
         line(3, predicted_variance_uniform=0.0),
     ]
     texts = [summary_line(each, 20) for each in lines]
-    for word in ("accuracy", "accept", "no grad", "loss", "variance", "samples/s", "tokens", " s ", "("):
+    for word in ("accuracy", "reward", "len", "entropy", "KL", "accepted", "loss", "samples/s", "tokens", " s ", "("):
         assert len({text.index(word) for text in texts}) == 1, (word, texts)
 
 
-def test_a_variance_that_is_not_measured_is_a_dash_and_not_the_prediction() -> None:
-    unmeasured = {"realised_variance": None, "realised_variance_uniform": None}
-    for price in (None, 0.03):
-        assert "  variance ratio –     (" in summary_line(line(4, price=price, **unmeasured), 20)
-    assert "  variance ratio 0.75  (" in summary_line(line(4, price=0.03), 20)
+def test_more_variance_than_uniform_sampling_is_called_a_loss() -> None:
+    assert [variance_verdict(ratio).partition(" gradient")[0] for ratio in (0.75, 1.001, 1.3)] == [
+        "25 % less",
+        "as much",
+        "a loss: 30 % more",
+    ]
 
 
 def test_samples_without_a_verdict_get_a_warning_with_their_share_and_the_reason() -> None:
@@ -161,12 +174,11 @@ def test_the_variance_saved_is_of_sums_over_the_lines_that_were_measured() -> No
     assert variance_saved([], "predicted") is None
 
 
-def test_the_variance_ratio_is_that_of_the_last_ten_iterations_in_the_line_too() -> None:
+def test_the_variance_ratio_is_that_of_the_last_ten_iterations() -> None:
     early = [line(n, realised_variance=100.0, realised_variance_uniform=100.0) for n in range(1, 6)]
     lines = [BEFORE, *early, *(line(n) for n in range(6, 16))]
     assert variance_ratio(lines, "realised") == pytest.approx(0.75)
     assert variance_ratio(lines[:-1], "realised") == pytest.approx(127 / 136)
-    assert "variance ratio 0.93" in summary_line(lines[-2], 20, earlier=lines)
     assert variance_ratio([*early, lines[-1]], "realised") == pytest.approx(0.75), "lost records do not widen it"
     assert [variance_basis(lines[:end]) for end in (2, 4, 16)] == [
         "last iteration",

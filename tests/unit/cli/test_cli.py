@@ -344,7 +344,7 @@ def test_quiet_prints_the_table_only(tmp_path: Path) -> None:
     assert (done.returncode, done.stderr) == (0, "")
     assert "starting" not in done.stdout
     assert "live page" not in done.stdout
-    assert "accept 0.500" not in done.stdout
+    assert "iteration   1/100" not in done.stdout
     assert "128 (pilot 48)" in done.stdout
 
 
@@ -369,8 +369,8 @@ def test_a_run_into_a_file_prints_no_control_characters_even_where_colours_are_f
     lines = text.splitlines()
     assert lines[0].startswith("starting a in runs/a")
     assert re.fullmatch(LIVE_PAGE, lines[1])
-    (iteration,) = [line for line in lines if line.startswith("iteration   1/100  accuracy 0.500  accept 0.500")]
-    assert len(iteration) <= 80
+    (iteration,) = [line for line in lines if line.startswith("iteration   1/100  accuracy 0.500  reward ")]
+    assert len(iteration) <= 100
     assert any("accuracy held-out" in line and "0.500 at iteration 1" in line for line in lines[3:])
 
 
@@ -408,7 +408,7 @@ def test_a_run_on_a_terminal_draws_a_bar_and_leaves_the_iteration_in_one_line(tm
     assert re.search(LIVE_PAGE, text)
     (iteration,) = re.findall(r"iteration   1/100  accuracy 0\.500[^\r\n]*", text)
     assert 80 < len(re.sub(r"\x1b\[[\d;]*m", "", iteration)) <= 100
-    assert iteration.endswith("no grad   –  1.00k tokens  loss +0.250")
+    assert iteration.endswith(" 2.0 s")
     assert "━" in text
 
 

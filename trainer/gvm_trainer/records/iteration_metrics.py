@@ -43,13 +43,15 @@ def sample_metrics(groups: Sequence[Group], sampling_seconds: float) -> Sampled:
     """Metrics of the samples and their results. `sampling_seconds` includes both stages."""
     samples = [s for group in groups for s in group.rollouts]
     judged = [s for s in samples if s.is_judged]
+    rewards = [s.reward for s in judged if s.reward is not None]
     tokens = {stage: sum(s.num_generated for s in samples if s.stage == stage) for stage in STAGES}
     # All samples of a prompt share its prefill.
     prompt_tokens = {stage: sum(len(g.prompt.token_ids) for g in groups if g.size(stage)) for stage in STAGES}
     seconds = max(sampling_seconds, 1e-9)
     return Sampled(
         accept_rate=_mean([s.is_accepted for s in judged]),
-        reward_mean=_mean([s.reward for s in judged if s.reward is not None]),
+        reward_mean=_mean(rewards),
+        reward_std=float(np.std(rewards)) if rewards else None,
         response_tokens_mean=_mean([s.num_generated for s in samples]),
         truncated_fraction=_mean([s.finish_reason == "length" for s in samples]),
         num_prompts=len(groups),

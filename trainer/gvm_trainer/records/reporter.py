@@ -254,7 +254,7 @@ class Reporter:
         self.show(line)
         self._metrics.count(line, response_lengths)
         self._trackers.log(line)
-        summary = summary_line(line, self._progress.max_iterations, earlier=self._recent)
+        summary = summary_line(line, self._progress.max_iterations)
         for text in (summary, *remarks(line, self._recent)):
             logger.info("%s", text)
         if (trouble := tool_trouble(line)) or line.num_tool_calls is not None:

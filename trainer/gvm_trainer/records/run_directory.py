@@ -79,7 +79,8 @@ class Records:
 
     def remove_samples(self, *, after_iteration: int) -> None:
         """Remove the samples of iterations that will be repeated, so that nobody takes them for the run's own."""
-        found = (self._run.find_samples(), self._run.find_evaluations(), self._run.find_evaluation_results())
+        run = self._run
+        found = (run.find_samples(), run.find_previews(), run.find_evaluations(), run.find_evaluation_results())
         for iteration, path in (each for files in found for each in files.items()):
             if iteration > after_iteration:
                 with writing(path):
@@ -126,7 +127,10 @@ class Records:
         path = self._run.sample_file(iteration)
         with writing(path):
             write_parquet(path, iteration, groups)
-        replace_text(self.latest, _strict_json({"iteration": iteration, "samples": preview_rows(groups)}))
+            self._run.previews.mkdir(exist_ok=True)
+        preview = _strict_json({"iteration": iteration, "samples": preview_rows(groups)})
+        replace_text(self._run.preview_file(iteration), preview)
+        replace_text(self.latest, preview)
 
     def write_evaluation(self, iteration: int, sets: Mapping[str, Sequence[Group]]) -> None:
         """Write each prompt's accuracy and, with saveSamples, all responses. `sets` has the groups by set."""

@@ -25,6 +25,7 @@ from fastapi import Request, Response
 from gvm_allocator.live.answers import accepts_gzip, has_content, not_modified
 from gvm_api.series import CHARTS
 from gvm_api.spending import PARTS
+from gvm_api.summary import RECENT_ITERATIONS
 
 STYLES = ("page.css",)
 SCRIPTS = (
@@ -39,6 +40,7 @@ SCRIPTS = (
     "numbers.js",
     "overview.js",
     "samples.js",
+    "evaluations.js",
     "page.js",
 )
 """In this order, because scripts use those before them."""
@@ -117,10 +119,13 @@ def assemble() -> Document:
     own = resources.files(__name__)
     plotly = _text(_plotly())
     plotly_name = f"plotly-{hashlib.sha256(plotly.encode()).hexdigest()[:16]}.js"
-    charts = json.dumps([asdict(chart) for chart in CHARTS if chart.on_page])
+    charts = json.dumps(
+        [asdict(chart) | {"is_of_evaluations": chart.is_of_evaluations} for chart in CHARTS if chart.on_page]
+    )
     scripts = [
         f"const SERIES_CHARTS = {charts};",
         f"const COST_PARTS = {json.dumps(PARTS)};",
+        f"const RECENT = {RECENT_ITERATIONS};",
         *(_text(own / name) for name in SCRIPTS),
     ]
     parts = {

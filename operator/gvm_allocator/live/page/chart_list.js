@@ -13,26 +13,19 @@ const CHARTS = [
     id: "accuracy",
     section: "convergence",
     title: "Accuracy on held-out prompts",
-    caption: "Share of correct answers on held-out prompts. It should rise.",
+    caption: "Share of correct answers on held-out prompts, with its 95 % interval. It should rise.",
     read: accuracy,
   },
-  {
-    id: "acceptance",
-    section: "convergence",
-    title: "Acceptance rate and reward in training",
-    caption: "Share of accepted training samples, and their mean reward. Sampling harder prompts lowers them, even while accuracy rises.",
-    read: acceptance,
-  },
   ...fromTable("convergence"),
-  ...fromTable("cost"),
   ...fromTable("task"),
+  ...fromTable("health"),
   {
     id: "variance",
     section: "allocation",
     title: "Variance ratio",
     caption:
-      "Variance of the gradient divided by that of equal sample sizes, each summed over 10 iterations. Predicted is " +
-      "what the allocator expects, and realised is measured from the samples.",
+      `Noise in the gradient, relative to giving every prompt equally many samples, over ${RECENT} iterations. Above 1 ` +
+      "is a loss. Realised is measured from the samples, and predicted is what the allocator expects.",
     read: varianceRatio,
   },
   {
@@ -40,7 +33,7 @@ const CHARTS = [
     section: "allocation",
     title: "Samples by difficulty",
     caption:
-      "Prompts of the last iteration, coloured by their gradient norm G if it was measured. Hard " +
+      "Prompts of the last iteration, coloured by their gradient norm if it was measured. Hard " +
       "prompts that can still be solved should be above the mean, and solved ones at 0 or 1.",
     read: sizesByDifficulty,
   },
@@ -48,7 +41,7 @@ const CHARTS = [
     id: "histogram",
     section: "allocation",
     title: "Samples per prompt",
-    caption: "Prompts of the last iteration by number of samples n; 0 are skipped prompts. Uniform sampling has a single bar.",
+    caption: "Prompts of the last iteration by number of samples; 0 are skipped prompts. Uniform sampling has a single bar.",
     read: sizeHistogram,
   },
   {
@@ -70,6 +63,7 @@ const CHARTS = [
     read: reliability,
   },
   ...fromTable("allocation"),
+  ...fromTable("cost"),
   ...fromTable("time"),
   {
     id: "stages",
@@ -80,5 +74,4 @@ const CHARTS = [
       "Duration of each iteration, by stage. Most of it should be sampling and training.",
     read: stageSeconds,
   },
-  ...fromTable("health"),
 ];

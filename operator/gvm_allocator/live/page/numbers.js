@@ -1,10 +1,17 @@
 /* The headline numbers: a card each, with its course as a small curve. */
 
 function showNumbers(state) {
-  const cards = numbers(state).map(({ name, value, more, caveat, curve }) =>
+  const lines = trained(state);
+  showCards("numbers", numbers(state));
+  showCards("allocation-numbers", lines.length ? [ratioNumber(lines, state.varianceText), noGradientNumber(lines)] : []);
+  showCards("speed-numbers", lines.length ? speedNumbers(lines) : []);
+}
+
+function showCards(id, shown) {
+  const cards = shown.map(({ name, value, more, caveat, curve, isWide }) =>
     make(
       "div",
-      { class: "card number" },
+      { class: `card number${isWide ? " wide" : ""}` },
       make("dt", {}, name),
       make("dd", { class: "value" }, value),
       more ? make("dd", { class: "muted" }, more) : null,
@@ -12,7 +19,7 @@ function showNumbers(state) {
       curve ? makeSparkline(curve) : null,
     ),
   );
-  byId("numbers").replaceChildren(...cards);
+  byId(id).replaceChildren(...cards);
 }
 
 /** Name, value, a remark and the course of each; what was not measured has no card, or a dash. */
@@ -22,32 +29,41 @@ function numbers(state) {
     .slice(0, 2)
     .map((name) => accuracyNumber(state, name));
   if (!lines.length) return accuracies;
-  return [...accuracies, noGradientNumber(lines), acceptNumber(lines), ...speedNumbers(lines), ratioNumber(lines)];
+  return [...accuracies, ...TRAINING_NUMBERS.map(([name, field, more]) => trainingNumber(lines, name, field, more))];
 }
+
+const TRAINING_NUMBERS = [
+  ["Reward", "reward_mean", "mean of the last iteration"],
+  ["Response length", "response_tokens_mean", "tokens"],
+  ["Entropy", "entropy", "nats per token"],
+  ["KL", "kl", "how far the last iteration moved the model"],
+];
+
+const trainingNumber = (lines, name, field, more) => ({ name, value: short(last(lines)[field]), more, curve: lines.map(key(field)) });
+
+const signed = (change) => points(change).replace(" points", "");
 
 function accuracyNumber(state, name) {
-  const curve = evaluated(state)
-    .map((line) => line.eval[name]?.accuracy)
-    .filter(isNumber);
-  const newest = curve[curve.length - 1];
-  const once = evaluated(state)[0].iteration === 0 ? "before training" : "measured once";
-  const more = curve.length > 1 ? `from ${percent(curve[0])}: ${points(newest - curve[0])}` : once;
-  return { name: `Accuracy, ${name}`, value: percent(newest), more, curve };
-}
-
-function acceptNumber(lines) {
+  const lines = evaluated(state).filter((line) => isNumber(line.eval[name]?.accuracy));
+  const curve = lines.map((line) => line.eval[name].accuracy);
+  const interval = last(lines).derived?.accuracyIntervals[name];
+  const once = last(lines).iteration === 0 ? "before training" : "measured once";
+  const set = state.evaluations?.sets[name];
+  const change = set && `: ${points(set.change[0])} (${signed(set.change[1])} to ${signed(set.change[2])}), ${set.verdict}`;
   return {
-    name: "Accept rate",
-    value: percent(last(lines).accept_rate),
-    more: "of the last iteration’s samples",
-    curve: lines.map(key("accept_rate")),
+    name: `Accuracy, ${name}`,
+    value: percent(curve.at(-1)),
+    more: interval && `95 % interval ${percent(interval[0])} to ${percent(interval[1])}`,
+    caveat: curve.length > 1 ? `from ${percent(curve[0])}${change ?? ""}` : once,
+    curve,
+    isWide: true,
   };
 }
 
 /** As realised. A prediction is only a remark, also where nothing was measured. */
-function ratioNumber(lines) {
-  const curve = lines.map((_, at) => ratioAt(lines, at, "realised"));
-  const [realised, predicted] = [curve.at(-1), ratioAt(lines, lines.length - 1, "predicted")];
+function ratioNumber(lines, verdict) {
+  const curve = lines.map(ratioOf("realised"));
+  const [realised, predicted] = [curve.at(-1), ratioOf("predicted")(last(lines))];
   const of = lines.length > 1 ? `last ${Math.min(RECENT, lines.length)} iterations` : "last iteration";
   const foretold = isNumber(predicted) ? `; predicted ${predicted.toFixed(2)}` : "";
   const skips = lines.some((line) => isNumber(line.num_sampled) && line.num_sampled < line.num_prompts);
@@ -57,9 +73,10 @@ function ratioNumber(lines) {
   return {
     name: "Variance ratio",
     value: realised.toFixed(2),
-    more: `to uniform sampling, ${of}${foretold}`,
+    more: `${verdict}, ${of}${foretold}`,
     caveat: skips ? "Skipping prompts can lower it without any gain, so judge by accuracy." : bias,
     curve,
+    isWide: true,
   };
 }
 

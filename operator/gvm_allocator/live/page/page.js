@@ -14,14 +14,21 @@ const state = {
   planVersion: null,
   samples: null,
   samplesVersion: null,
+  evaluations: null,
+  evaluationsVersion: null,
+  varianceText: "",
+  decisionTexts: [],
   progressAgeSeconds: null,
   serverSeconds: 0,
   answeredAt: null,
 };
 const MOST_LINES = 4000;
 const charts = CHARTS.map((definition) => new Chart(definition));
-const samples = new Samples();
+const samples = new Samples((iteration) => askIfThere(`${runPath()}/samples?iteration=${iteration}`, state.token));
+const evaluations = new Evaluations();
 const poll = new Poll(look, tellFailure);
+
+const runPath = () => `v1/jobs/${encodeURIComponent(state.job)}/run`;
 
 /** One look: the job's list where it is not known yet, the run's progress and new lines, what else has changed. */
 async function look() {
@@ -35,7 +42,7 @@ async function look() {
     }
   }
   const job = state.job;
-  const here = `v1/jobs/${encodeURIComponent(job)}/run`;
+  const here = runPath();
   const after = state.lines.length ? last(state.lines).iteration : -1;
   const view = await ask(`${here}?after=${after}&revision=${encodeURIComponent(state.revision)}`, state.token);
   const [hasNewPlan, hasNewSamples] = [
@@ -44,10 +51,16 @@ async function look() {
   ];
   const plan = hasNewPlan && view.planVersion ? await askIfThere(`${here}/plan`, state.token) : null;
   const latest = hasNewSamples && view.samplesVersion ? await askIfThere(`${here}/samples`, state.token) : null;
+  const hasNewEvaluations = view.evaluationsVersion !== state.evaluationsVersion;
+  const compared = hasNewEvaluations && view.evaluationsVersion ? await askIfThere(`${here}/evaluations`, state.token) : null;
   if (job !== state.job) return 0; // another one was chosen meanwhile
   const hasNewLines = take(view);
   if (hasNewPlan) Object.assign(state, { plan, planVersion: view.planVersion });
   if (hasNewSamples) Object.assign(state, { samples: latest, samplesVersion: view.samplesVersion });
+  if (hasNewEvaluations) {
+    Object.assign(state, { evaluations: compared, evaluationsVersion: view.evaluationsVersion });
+    evaluations.draw(compared);
+  }
   show({ hasNewLines, hasNewPlan, hasNewSamples });
   return POLL_MS;
 }
@@ -56,6 +69,8 @@ async function look() {
 function take(view) {
   const { facts, progress, progressAgeSeconds, revision, numRecorded, numUnreadable } = view;
   Object.assign(state, { facts, progress, progressAgeSeconds, revision, numRecorded, numUnreadable });
+  Object.assign(state, { varianceText: view.varianceText, decisionTexts: view.decisionTexts });
+  view.lines.forEach((line, at) => Object.assign(line, { derived: view.derived[at] }));
   state.answeredAt = new Date();
   state.serverSeconds = view.serverSeconds;
   const had = state.lines.length;
@@ -69,7 +84,7 @@ function show({ hasNewLines, hasNewPlan, hasNewSamples }) {
   byId("token-form").hidden = true;
   byId("run").hidden = false;
   showOverview(state);
-  byId("recorded").hidden = !state.lines.length && !state.plan;
+  byId("recorded").hidden = !state.lines.length && !state.plan && !state.samples;
   if (hasNewSamples) samples.draw(state.samples, state.facts);
   tell("live", isOver(state) ? "Connected. The run has finished." : "Live, updated every 2 s.");
   if (hasNewLines || hasNewPlan) drawCharts();
@@ -153,6 +168,7 @@ function start() {
       samplesVersion: null,
       plan: null,
       samples: null,
+      evaluationsVersion: undefined,
     });
     poll.soon();
   });

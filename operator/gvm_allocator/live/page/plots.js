@@ -22,7 +22,8 @@ function readColours() {
 
 function tracesOf(content, colours) {
   const makers = { lines: lineTrace, points: pointTrace, bars: barTrace, stack: stackTrace };
-  const drawn = content.traces.map((trace) => makers[content.form](trace, content, colours));
+  const bands = content.traces.filter((trace) => trace.band).map((trace) => bandTrace(trace, colours));
+  const drawn = [...content.traces.map((trace) => makers[content.form](trace, content, colours)), ...bands];
   return content.reference ? [...drawn, referenceTrace(content, colours)] : drawn;
 }
 
@@ -39,6 +40,24 @@ function referenceTrace({ reference, traces, x }, colours) {
     x: x.range ?? [Math.min(...places), Math.max(...places)],
     y: [reference.at, reference.at],
     line: { color: colours.ink, width: 1, dash: "dash" },
+    hoverinfo: "skip",
+  };
+}
+
+/** A curve's intervals as one outline: along their lower ends, and back along the upper ones. */
+function bandTrace({ x, band, colour }, colours) {
+  const known = x.map((place, at) => [place, band[at]]).filter(([, ends]) => ends);
+  const outline = [...known.map(([place, [low]]) => [place, low]), ...known.reverse().map(([place, [, high]]) => [place, high])];
+  return {
+    type: "scatter",
+    mode: "lines",
+    x: outline.map(([place]) => place),
+    y: outline.map(([, end]) => end),
+    fill: "toself",
+    fillcolor: colours.series[colour % colours.series.length],
+    line: { color: colours.series[colour % colours.series.length], width: known.length > 1 ? 0 : 8 },
+    opacity: 0.16,
+    showlegend: false,
     hoverinfo: "skip",
   };
 }
@@ -76,7 +95,7 @@ function pointTrace(trace, content, colours) {
     x: trace.x,
     y: trace.y,
     customdata: trace.shade.map((shade, at) => [literal(trace.labels[at]), short(shade)]),
-    hovertemplate: "%{customdata[0]}<br>p %{x:.1%} · n %{y:,d} · G %{customdata[1]}<extra></extra>",
+    hovertemplate: "%{customdata[0]}<br>%{x:.1%} · %{y:,d} samples · gradient norm %{customdata[1]}<extra></extra>",
     marker: {
       size: 7,
       opacity: 0.8,
@@ -124,7 +143,7 @@ function barTrace(trace, content, colours) {
     width: trace.width * 0.9,
     customdata: trace.names,
     marker: { color: colours.series[trace.colour] },
-    hovertemplate: "n %{customdata}: %{y:,d} prompts<extra></extra>",
+    hovertemplate: "%{customdata} samples: %{y:,d} prompts<extra></extra>",
   };
 }
 
@@ -163,7 +182,8 @@ function layoutOf(content, colours) {
   const isCurve = content.form === "lines";
   const valuesOf = (name) => (isCurve ? content.traces.flatMap((trace) => trace[name]) : []);
   const x = { ...content.x, ...near(valuesOf("x"), content.x, 0.5) };
-  const y = content.y.kind === "percent" ? { ...content.y, ...near(valuesOf("y"), content.y, 0.05) } : content.y;
+  const heights = [...valuesOf("y"), ...valuesOf("band").flat()];
+  const y = content.y.kind === "percent" ? { ...content.y, ...near(heights, content.y, 0.05) } : content.y;
   const font = { family: colours.font, size: 12, color: colours.muted };
   const hasLegend = content.hasLegend || content.traces.length > 1 || content.reference !== undefined;
   return {

@@ -1,4 +1,4 @@
-/* The latest samples: a list that the arrow keys walk, and the chosen sample in full. All of it is text. */
+/* Some samples of an iteration: a list that the arrow keys walk, and the chosen sample in full. All of it is text. */
 
 const VERDICTS = {
   accepted: ["✓", "accepted"],
@@ -7,8 +7,12 @@ const VERDICTS = {
   error: ["?", "not judged (error)"],
 };
 
+const verdictOf = (sample) => VERDICTS[sample.outcome] ?? ["?", String(sample.outcome)];
+
 class Samples {
-  constructor() {
+  /** `load` gets the samples of an iteration, or null if the run has none. */
+  constructor(load) {
+    this.load = load;
     this.all = [];
     this.shown = [];
     this.chosen = 0;
@@ -22,6 +26,7 @@ class Samples {
     byId("verdicts").addEventListener("change", () => this.filter());
     byId("search").addEventListener("input", () => this.filter());
     byId("hold").addEventListener("click", () => this.hold());
+    byId("iteration").addEventListener("change", (event) => this.go(event.target));
   }
 
   get isHeld() {
@@ -33,12 +38,30 @@ class Samples {
     if (!this.isHeld && this.newest) this.take(this.newest);
   }
 
+  /** Show another iteration. An earlier one is held, so that new samples do not replace it. */
+  async go(input) {
+    if (!input.value || !input.checkValidity())
+      return say("samples-of", `Enter an iteration from 1 to ${count(this.newest.iteration)}.`);
+    const iteration = input.valueAsNumber;
+    const isNewest = iteration === this.newest.iteration;
+    byId("hold").setAttribute("aria-pressed", String(!isNewest));
+    try {
+      const view = isNewest ? this.newest : await this.load(iteration);
+      if (input.valueAsNumber !== iteration) return; // another one was entered meanwhile
+      if (view) this.take(view);
+      else this.tell(` The page has none of iteration ${count(iteration)}; try gvm samples -i ${iteration}.`);
+    } catch (error) {
+      this.tell(` Iteration ${count(iteration)} could not be loaded: ${error.message}.`);
+    }
+  }
+
   /** New samples; they wait while the old ones are held. */
   draw(view, facts) {
     this.facts = facts;
     this.newest = view;
     byId("samples").hidden = !view;
     if (!view) return;
+    byId("iteration").max = view.iteration;
     if (this.isHeld && this.view) this.tell();
     else this.take(view);
   }
@@ -46,19 +69,20 @@ class Samples {
   take(view) {
     const before = this.shown[this.chosen];
     this.view = view;
+    byId("iteration").value = view.iteration;
     this.all = view.samples;
     this.filter(before?.prompt_id);
     this.tell();
   }
 
-  tell() {
+  tell(trouble = "") {
     const newer =
       this.newest.iteration !== this.view.iteration
         ? ` Kept; iteration ${count(this.newest.iteration)} is available too.`
         : "";
     say(
       "samples-of",
-      `${count(this.all.length)} selected samples of iteration ${count(this.view.iteration)}.${newer}`,
+      `${count(this.all.length)} selected samples of iteration ${count(this.view.iteration)}.${trouble || newer}`,
     );
   }
 
@@ -119,7 +143,7 @@ class Samples {
 }
 
 function optionOf(sample, at) {
-  const [sign, meaning] = VERDICTS[sample.outcome] ?? ["?", sample.outcome];
+  const [sign, meaning] = verdictOf(sample);
   return make(
     "li",
     { role: "option", id: `sample-${at}`, "data-at": at, "aria-selected": "false" },
@@ -128,52 +152,44 @@ function optionOf(sample, at) {
     make(
       "span",
       { class: "muted" },
-      [
-        isNumber(sample.accept_rate) && `p ${percent(sample.accept_rate, 0)}`,
-        isNumber(sample.sample_size) && `n ${count(sample.sample_size)}`,
-      ]
-        .filter(Boolean)
-        .join(" · "),
+      isNumber(sample.reward) ? `reward ${short(sample.reward)}` : "",
     ),
   );
 }
 
+const labelled = (title, value) => [make("h4", {}, title), make("pre", { tabindex: 0, "aria-label": title }, String(value ?? DASH))];
+
+const responseOf = (sample) =>
+  (sample.transcript?.length ? sample.transcript : [["Completion", sample.completion]]).flatMap((part) => labelled(...part));
+
+function verdictParts(sample) {
+  const [sign, meaning] = verdictOf(sample);
+  return [make("span", { class: "verdict", "data-outcome": sample.outcome, "aria-hidden": "true" }, sign), ` ${meaning}`];
+}
+
 function detailOfSample(sample, facts) {
-  const [sign, meaning] = VERDICTS[sample.outcome] ?? ["?", String(sample.outcome)];
-  const text = (title, value) => [
-    make("h4", {}, title),
-    make("pre", { tabindex: 0, "aria-label": title }, String(value ?? DASH)),
-  ];
-  const uniform = facts?.samplesPerPrompt ? ` (uniform: ${facts.samplesPerPrompt})` : "";
+  const average = facts?.samplesPerPrompt ? ` (budget: ${facts.samplesPerPrompt} on average)` : "";
   const figures = [
-    ["p, estimated", percent(sample.accept_rate)],
-    ["samples of this prompt, n", isNumber(sample.sample_size) ? `${count(sample.sample_size)}${uniform}` : DASH],
-    ["G", short(sample.grad_norm)],
     ["reward", short(sample.reward)],
-    ["stage", sample.stage ?? DASH],
     ["length", isNumber(sample.num_tokens) ? counted(sample.num_tokens, "token") : DASH],
     ["ended by", sample.finish_reason ?? DASH],
-    ["policy version", count(sample.policy_version)],
+    ["samples of this prompt", isNumber(sample.sample_size) ? `${count(sample.sample_size)}${average}` : DASH],
+    ["its estimated acceptance rate", percent(sample.accept_rate)],
+    ["drawn after iteration", count(sample.policy_version)],
     ...(sample.source ? [["source", String(sample.source)]] : []),
     ...[sample.reward_parts, sample.reward_metrics]
       .flatMap((scores) => Object.entries(scores ?? {}))
       .map(([name, value]) => [name, short(value)]),
   ];
   return [
-    make(
-      "h3",
-      {},
-      make("span", { class: "verdict", "data-outcome": sample.outcome, "aria-hidden": "true" }, sign),
-      ` ${meaning}`,
-      make("span", { class: "muted" }, ` · ${sample.prompt_id ?? ""}`),
-    ),
+    make("h3", {}, ...verdictParts(sample), make("span", { class: "muted" }, ` · ${sample.prompt_id ?? ""}`)),
     make(
       "dl",
       { class: "figures" },
       ...figures.map(([name, value]) => make("div", {}, make("dt", {}, name), make("dd", {}, value))),
     ),
-    ...text("Prompt", sample.prompt),
-    ...(sample.transcript?.length ? sample.transcript : [["Completion", sample.completion]]).flatMap((part) => text(...part)),
-    ...text("Expected answer", sample.answer),
+    ...labelled("Prompt", sample.prompt),
+    ...responseOf(sample),
+    ...labelled("Expected answer", sample.answer),
   ];
 }

@@ -17,22 +17,7 @@ const last = (lines) => lines[lines.length - 1] ?? {};
 const isOver = (state) => ["Succeeded", "Failed"].includes(state.progress?.phase);
 const trained = (state) => state.lines.filter((line) => line.iteration > 0);
 const evaluated = (state) => state.lines.filter((line) => Object.keys(line.eval ?? {}).length);
-/** The gradient's variance and the uniform plan's; under a price the predicted ones are squared errors. */
-const variances = (line, kind) => {
-  const name = kind === "predicted" && isNumber(line.predicted_error) ? "predicted_error" : `${kind}_variance`;
-  return [line[name], line[`${name}_uniform`]];
-};
-const RECENT = 10; // iterations: one alone scatters widely
-
-/** The variance ratio at a line, as gvm_api.summary defines it: of sums over the recent iterations. */
-function ratioAt(lines, at, kind) {
-  const known = lines
-    .slice(Math.max(0, at + 1 - RECENT), at + 1)
-    .filter((line) => line.iteration > lines[at].iteration - RECENT)
-    .map((line) => variances(line, kind))
-    .filter((pair) => isNumber(divided(...pair)));
-  return divided(...[0, 1].map((side) => known.reduce((sum, pair) => sum + pair[side], 0)));
-}
+const ratioOf = (kind) => (line) => line.derived.varianceRatios[kind];
 const divided = (value, by) => (isNumber(value) && isNumber(by) && by > 0 ? value / by : null);
 
 /** The evaluation sets, the job's first one first. */
@@ -56,28 +41,17 @@ function accuracy(state) {
   const by = BY[state.by];
   const traces = evaluationSets(state).map((name, at) => {
     const lines = evaluated(state).filter((line) => line.eval[name]);
-    return { name, colour: at, x: lines.map(by.read), y: lines.map((line) => numberOrNull(line.eval[name].accuracy)) };
+    const y = lines.map((line) => numberOrNull(line.eval[name].accuracy));
+    return { name, colour: at, x: lines.map(by.read), y, band: lines.map((line) => line.derived.accuracyIntervals[name]) };
   });
   if (!traces.length) return null;
-  const y = { title: "accuracy", kind: "percent" };
-  return { form: "lines", x: { title: by.title, kind: by.kind }, y, traces };
-}
-
-function acceptance(state) {
-  const lines = trained(state);
-  const rate = { name: "acceptance rate", colour: 0, read: key("accept_rate") };
-  if (lines.every((line) => line.accept_rate === line.reward_mean)) {
-    const chart = curves(lines, BY[state.by], [rate], { title: "accepted share", kind: "percent" });
-    return chart && { ...chart, remark: "The mean reward is the same: rewards are 0 or 1." };
-  }
-  const reward = { name: "mean reward", colour: 1, dash: "dot", read: key("reward_mean") };
-  return curves(lines, BY[state.by], [rate, reward], { title: "share, reward", kind: "number" });
+  return { form: "lines", x: { title: by.title, kind: by.kind }, y: { title: "accuracy", kind: "percent" }, traces };
 }
 
 function varianceRatio(state) {
   const keys = [
-    { name: "realised", colour: 0, read: (_, at, lines) => ratioAt(lines, at, "realised") },
-    { name: "predicted", colour: 1, dash: "dot", read: (_, at, lines) => ratioAt(lines, at, "predicted") },
+    { name: "realised", colour: 0, read: ratioOf("realised") },
+    { name: "predicted", colour: 1, dash: "dot", read: ratioOf("predicted") },
   ];
   const y = { title: "variance ratio", kind: "number", isLog: true };
   const chart = curves(trained(state), BY.iteration, keys, y);
@@ -98,11 +72,11 @@ function sizesByDifficulty(state) {
   const { acceptRates: x, sampleSizes: y, gradNorms: shade, promptIds: labels } = plan;
   return {
     form: "points",
-    x: { title: "estimated acceptance rate p", kind: "percent", range: [-0.02, 1.02] },
-    y: { title: "samples per prompt, n", kind: "count", fromZero: true, step: wholeStep(Math.max(...y)) },
-    traces: [{ name: "n", colour: 0, x, y, shade, labels, shadeTitle: "G" }],
+    x: { title: "estimated acceptance rate", kind: "percent", range: [-0.02, 1.02] },
+    y: { title: "samples per prompt", kind: "count", fromZero: true, step: wholeStep(Math.max(...y)) },
+    traces: [{ name: "n", colour: 0, x, y, shade, labels, shadeTitle: "norm" }],
     reference: { at: plan.meanSize, text: `mean of all prompts, ${short(plan.meanSize)}` },
-    summary: `${counted(y.length, "prompt")}; n from ${count(Math.min(...y))} to ${count(Math.max(...y))}.`,
+    summary: `${counted(y.length, "prompt")} with ${count(Math.min(...y))} to ${count(Math.max(...y))} samples.`,
     remark: y.length < plan.numPrompts ? `Shown: ${count(y.length)} of ${count(plan.numPrompts)} prompts.` : "",
   };
 }
@@ -113,7 +87,7 @@ function sizeHistogram(state) {
   const names = bins.map((bin) => (bin.low === bin.high ? String(bin.low) : `${bin.low}–${bin.high}`));
   return {
     form: "bars",
-    x: { title: "samples per prompt, n", kind: "count", step: wholeStep(bins.at(-1).high) },
+    x: { title: "samples per prompt", kind: "count", step: wholeStep(bins.at(-1).high) },
     y: { title: "prompts", kind: "count", fromZero: true },
     traces: [
       {
@@ -148,13 +122,13 @@ function reliability(state) {
   const share = { kind: "percent", range: [-0.02, 1.02] };
   return {
     form: "lines",
-    x: { title: "estimated acceptance rate p", ...share },
+    x: { title: "estimated acceptance rate", ...share },
     y: { title: "accepted share", ...share },
     traces: [
       { name: "accepted", colour: 0, x: bins.map((bin) => bin.believed), y: bins.map((bin) => bin.realised) },
       { name: "as estimated", colour: OTHER, dash: "dash", x: [0, 1], y: [0, 1] },
     ],
-    remark: `${counted(numJudged, "sample")} in tenths of p.`,
+    remark: `${counted(numJudged, "sample")}, in steps of 10 %.`,
   };
 }
 
@@ -205,7 +179,7 @@ const SCALES = {
 };
 
 /** Series that are not solid lines in the colours' order. */
-const STYLE = { tokens_per_second: { colour: 2 }, idle_learner: { colour: 2 }, reference_kl: { dash: "dot" } };
+const STYLE = { tokens_per_second: { colour: 2 }, idle_learner: { colour: 2 }, reference_kl: { dash: "dot" }, reward_std: { dash: "dot" } };
 
 /** The numbers at a path into a record, each with the names that its stars stand for; see gvm_api/series.py. */
 function matches(value, [first, ...rest], names = []) {
@@ -229,9 +203,10 @@ function seriesTraces({ key: path, label, needs_nonzero: needsNonzero, remark },
   return traces.filter(({ y }) => !needsNonzero || y.some(Boolean));
 }
 
-/** A chart of gvm_api/series.py. The small ones on health follow their values, so that changes can be seen. */
-function plain({ section, unit, scale, is_stacked: isStacked, series }, state) {
-  const [lines, by] = section === "convergence" ? [evaluated(state), BY[state.by]] : [trained(state), BY.iteration];
+/** A chart of gvm_api/series.py. Those on learning and health follow their values, so that changes can be seen. */
+function plain({ section, unit, scale, is_stacked: isStacked, is_of_evaluations: isOfEvaluations, series }, state) {
+  const lines = isOfEvaluations ? evaluated(state) : trained(state);
+  const by = section === "convergence" ? BY[state.by] : BY.iteration;
   const x = lines.map(by.read);
   const traces = series
     .flatMap((each) => seriesTraces(each, lines))
@@ -244,7 +219,7 @@ function plain({ section, unit, scale, is_stacked: isStacked, series }, state) {
   return {
     form: isStacked ? "stack" : "lines",
     x: { title: by.title, kind: by.kind },
-    y: { title: unit, ...SCALES[scale], ...(section === "health" && { fromZero: false }) },
+    y: { title: unit, ...SCALES[scale], ...(["convergence", "health"].includes(section) && { fromZero: false }) },
     traces: isStacked ? parts : traces,
     hasLegend: isStacked || series.some((each) => each.key.includes("*")),
     remark: traces.flatMap((trace) => trace.remark || []).join(" "),

@@ -1,4 +1,4 @@
-/* Where the cost went, and what the run decided about its levers. The names of the parts are COST_PARTS. */
+/* Where the cost went, and what the run decided by itself. The names of the parts are COST_PARTS. */
 
 function showSpending(state) {
   const newest = last(trained(state));
@@ -13,16 +13,12 @@ function showSpending(state) {
   byId("spending-parts").replaceChildren(
     ...parts.map((part) => coloured(make("li", {}, make("strong", {}, percent(part.share)), ` ${part.name}`), part)),
   );
-  byId("decisions").replaceChildren(
-    ...Object.entries(newest.decisions ?? {}).map(([lever, { value, reason }]) =>
-      make("li", {}, `${words(lever)} ${isNumber(value) ? COUNT.format(value) : (value ?? DASH)}${reason ? `: ${reason}` : ""}`),
-    ),
-  );
+  byId("decisions").replaceChildren(...state.decisionTexts.map((text) => make("li", {}, text)));
 }
 
 const basisText = (whole, prices) =>
-  `${compact(whole)} so far; a generated token counts 1, a prefilled one ${short(prices?.prefilled)} and a trained ` +
-  `one ${short(prices?.trained)}`;
+  `So far as much as generating ${compact(whole)} tokens. Reading a token costs ${short(prices?.prefilled)} times as ` +
+  `much as generating one, and training on it ${short(prices?.trained)} times.`;
 
 /** Through the element's style object, because the page's policy allows no style attributes. */
 function coloured(element, { colour, share }) {
@@ -34,9 +30,9 @@ function coloured(element, { colour, share }) {
 function noGradientNumber(lines) {
   const work = last(lines).work_total;
   return {
-    name: "No gradient",
+    name: "Tokens without gradient",
     value: work ? percent(divided(work.without_gradient ?? 0, work.generated)) : "unknown",
-    more: "of all generated tokens",
+    more: "of all generated tokens; the model learned nothing from them",
     curve: lines.map(key("no_gradient_token_fraction")),
   };
 }

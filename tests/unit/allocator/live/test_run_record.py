@@ -25,10 +25,12 @@ from app_requests import request
 from fastapi import FastAPI
 
 from gvm_allocator.app import create_app
-from gvm_allocator.live.metrics_file import Line, MetricsFile, parse, spread, thinned
-from gvm_allocator.live.plan_points import MOST_POINTS, histogram, view_plan
+from gvm_allocator.live.metrics_file import Line, MetricsFile, spread, thinned
+from gvm_allocator.live.plan_points import MOST_POINTS, view_plan
 from gvm_allocator.live.run_record import RunRecord
 from gvm_allocator.service.store import Store
+from gvm_api.figures.histogram import histogram
+from gvm_api.iteration import read_record
 
 JOB = """
 apiVersion: gvm.rlhflow.dev/v1alpha1
@@ -195,7 +197,7 @@ def test_a_poll_without_news_opens_no_file(run_dir: Path, monkeypatch: pytest.Mo
 
 
 def test_long_records_are_thinned_and_keep_first_last_and_evaluated_lines() -> None:
-    many = [Line(iteration=i, is_evaluated=i % 100 == 0, text="") for i in range(10_001)]
+    many = [Line(iteration=i, is_evaluated=i % 100 == 0, text="", derived=None) for i in range(10_001)]
     kept = [line.iteration for line in thinned(many, 2000)]
     assert len(kept) == 2000
     assert (kept[0], kept[-1]) == (0, 10_000)
@@ -205,14 +207,14 @@ def test_long_records_are_thinned_and_keep_first_last_and_evaluated_lines() -> N
     assert kept == sorted(set(kept))
 
 
-def test_a_thinned_record_keeps_the_iterations_of_the_variance_ratio(run_dir: Path) -> None:
+def test_a_thinned_record_keeps_its_last_ten_iterations(run_dir: Path) -> None:
     (run_dir / "metrics.jsonl").write_text(lines(*range(3000)))
     kept = [each.iteration for each in RunRecord(run_dir).excerpt(after=-1, revision="").lines]
     assert (len(kept), kept[0], kept[-10:]) == (2000, 0, list(range(2990, 3000)))
 
 
 def test_evaluated_lines_are_thinned_too_where_they_alone_are_too_many() -> None:
-    many = [Line(iteration=i, is_evaluated=True, text="") for i in range(5000)]
+    many = [Line(iteration=i, is_evaluated=True, text="", derived=None) for i in range(5000)]
     kept = [line.iteration for line in thinned(many, 2000)]
     assert (len(kept), kept[0], kept[-1]) == (2000, 0, 4999)
 
@@ -326,6 +328,24 @@ def test_samples_are_bounded_in_number_and_length(run_dir: Path) -> None:
     assert view["samples"][0]["reward"] is None
 
 
+def test_the_samples_of_an_earlier_iteration_are_those_of_its_preview(run_dir: Path) -> None:
+    (run_dir / "previews").mkdir()
+    (run_dir / "previews/000002.json").write_text(samples(2))
+    (run_dir / "latest_samples.json").write_text(samples(3))
+    record = RunRecord(run_dir)
+    assert [json.loads(record.samples(asked)[1])["iteration"] for asked in (2, None)] == [2, 3]
+    assert record.samples(1) is None
+
+
+def test_the_variance_ratio_forgets_the_iterations_that_were_taken_back(run_dir: Path, file: MetricsFile) -> None:
+    measured = [(1, 1.0), (2, 50.0), (3, 50.0), (2, 5.0)]
+    text = "".join(line(i, realised_variance=own, realised_variance_uniform=2.0) for i, own in measured)
+    (run_dir / "metrics.jsonl").write_text(text)
+    assert iterations(file) == [1, 2]
+    assert [each.derived.variance_ratios["realised"] for each in file.lines] == [0.5, 1.5]
+    assert RunRecord(run_dir).excerpt(after=2, revision="").variance_text.startswith("a loss: 50 % more")
+
+
 def test_the_job_file_tells_what_was_asked_for(run_dir: Path) -> None:
     facts = RunRecord(run_dir).facts()
     assert (facts.namespace, facts.model, facts.algorithm, facts.policy) == ("lab", "tiny", "raftpp", "gvm")
@@ -429,7 +449,9 @@ def test_answers_are_compressed_where_the_client_takes_that(call: Call, run_dir:
     assert int(zipped.headers["content-length"]) < int(plain.headers["content-length"]) / 4
 
 
-@pytest.mark.parametrize("path", ["", "/job/run", "/sums/run", "/sums/run/plan", "/sums/run/samples"])
+@pytest.mark.parametrize(
+    "path", ["", "/job/run", "/sums/run", "/sums/run/plan", "/sums/run/evaluations", "/sums/run/samples"]
+)
 def test_no_record_without_the_token(call: Call, path: str) -> None:
     for token in ("", "wrong"):
         refused = call(f"/v1/jobs{path}", token=token)
@@ -504,5 +526,5 @@ def test_browsers_keep_plotly_js_until_it_changes(call: Call) -> None:
 
 
 def test_parsing_a_line_needs_an_iteration() -> None:
-    assert parse(b'{"iteration": 1.5}') is None
-    assert parse(b'{"iteration": 2}') == Line(iteration=2, is_evaluated=False, text='{"iteration":2}')
+    assert read_record(b'{"iteration": 1.5}') is None
+    assert read_record(b'{"iteration": 2}').figures() == {"iteration": 2}

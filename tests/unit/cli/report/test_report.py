@@ -4,7 +4,7 @@ import json
 import math
 import re
 from collections import defaultdict
-from dataclasses import replace
+from dataclasses import astuple, replace
 from html import unescape
 from importlib.metadata import version
 from pathlib import Path
@@ -19,8 +19,11 @@ import yaml
 from cluster_in_memory import new_job
 from earlier_releases import ARCHIVES, release_of, unpack
 
-from gvm_api.iteration import IterationRecord
+from gvm_api.figures.before_and_after import before_and_after
+from gvm_api.figures.intervals import accuracy_estimate, score_estimate
+from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_api.load import parse_job
+from gvm_api.run_directory import RunDirectory
 from gvm_api.status import JobStatus
 from gvm_api.summary import variance_saved
 from gvm_cli.records.allocation import difficulty_table, reliability, share_at, shares_by_difficulty
@@ -30,7 +33,7 @@ from gvm_cli.report.command import write_report
 from gvm_cli.report.cost import cost_table, idle_share, problem_table, sampling_table, stage_table
 from gvm_cli.report.page import render
 from gvm_cli.report.samples import newest_samples, varied
-from gvm_cli.report.summary import accuracy_table, evaluation_table, headline, tiles
+from gvm_cli.report.summary import accuracy_table, allocation_tiles, evaluation_table, headline, tiles
 from gvm_cli.run.display import final_table
 
 FloatArray = npt.NDArray[np.float64]
@@ -62,6 +65,7 @@ def line(iteration: int, accuracy: float | None = None, **changes: Any) -> dict[
     return {
         "iteration": iteration,
         "elapsed_seconds": 8.0 * iteration,
+        "reward_mean": 0.1 * iteration,
         "accept_rate": 0.1 * iteration,
         "zero_gradient_fraction": 0.5 - 0.05 * iteration,
         "num_samples_pilot": 48,
@@ -160,6 +164,7 @@ PLOTS = [
     "kl",
     "loss",
     "response_length",
+    "reward",
     "sample_size_by_accept_rate",
     "sample_size_histogram",
     "sample_sizes",
@@ -234,7 +239,8 @@ def test_links_lead_to_sections_and_every_section_is_there(whole: Path) -> None:
     html = re.sub(r"<svg.*?</svg>", "", html_of(whole), flags=re.DOTALL)
     links, sections = re.findall(r'href="#([^"]+)"', html), re.findall(r'<section id="([^"]+)"', html)
     assert links == sections
-    assert len(set(sections)) == 10
+    assert sections[0] == "learning"
+    assert len(set(sections)) == 9
 
 
 def test_every_colour_of_a_plot_follows_light_and_dark_mode(whole: Path) -> None:
@@ -258,26 +264,30 @@ def test_a_place_that_cannot_be_written_is_refused(whole: Path, tmp_path: Path) 
 
 
 def test_the_summary_counts_the_pilot(run: Run) -> None:
-    assert headline(run) == "Accuracy on held-out went from 10.0% to 40.0% in 6 iterations, 768 samples and 48.0 s."
-    change = "+30.0 ± 5.7 points"  # √(.1·.9/100 + .4·.6/100)
-    assert accuracy_table(run)[1] == ("held-out", "10.0% ± 3.0", "40.0% ± 4.9", change, "50.0%", "4", "100", "1")
-    assert tiles(run) == [
-        ("accuracy, held-out", "10.0% → 40.0%", change),
+    compared, change = before_and_after(RunDirectory(run.directory), run.lines), "+30.0 points (+18.2 to +40.9)"
+    assert headline(run, compared) == (
+        "Accuracy on held-out went from 10.0% to 40.0% in 6 iterations, 768 samples and 48.0 s. "
+        f"That is {change}, better on 100 prompts."
+    )
+    before, after = "10.0% (5.3 to 17.6)", "40.0% (30.9 to 49.8)"  # Agresti and Coull
+    assert accuracy_table(run, compared)[1] == ("held-out", before, after, change, "50.0%", "4", "100", "1")
+    assert tiles(run, compared)[0] == ("accuracy, held-out", "10.0% → 40.0%", f"{change}, better on 100 prompts")
+    assert [tile[:2] for tile in tiles(run)[1:]] == [("reward", "0.1 → 0.6"), ("wall time", "48.0 s")]
+    assert allocation_tiles(run) == [
         ("samples", "768", "of these pilot 288 (38%)"),
         ("tokens generated", "6,000", "pilot 1,800 (30%)"),
         (
             "variance ratio",
             "0.80",
-            f"last 6 iterations, relative to equal sample sizes; predicted 0.60; {READ_AGAINST}",
+            f"20 % less gradient noise than uniform sampling, last 6 iterations; predicted 0.60; {READ_AGAINST}",
         ),
-        ("wall time", "48.0 s", "6 of 6 iterations"),
     ]
 
 
 def test_a_run_that_was_not_evaluated_before_training_does_not_say_so(tmp_path: Path) -> None:
     lines = [WHOLE[0] | {"eval": {}}, *WHOLE[1:]]
     run = read_run(write_run(tmp_path, lines, manifest=job(evaluation={"beforeTraining": False})))
-    assert [row[1] for row in accuracy_table(run)] == ["after iteration 2", "30.0% ± 4.6"]
+    assert [row[1] for row in accuracy_table(run)] == ["after iteration 2", "30.0% (21.9 to 39.6)"]
     assert headline(run).startswith("Accuracy on held-out went from 30.0% after iteration 2 to 40.0% in 6 iterations")
     assert write_plots(tmp_path)
 
@@ -314,7 +324,7 @@ def streamed(tmp_path: Path) -> Path:
 
 def test_a_run_under_a_price_shows_whom_it_sampled_and_speaks_of_no_pilot(streamed: Path) -> None:
     run = read_run(streamed)
-    assert tiles(run)[1:4] == [
+    assert allocation_tiles(run) == [
         ("samples", "768", "25% of the considered prompts sampled"),
         ("tokens generated", "6,000", "8 per sample"),
         ("variance ratio", "not measured", "predicted 0.60"),
@@ -344,10 +354,10 @@ def test_only_the_two_stage_estimate_is_said_to_be_low(streamed: Path, price: fl
     lines = [each | (measured if each["iteration"] else {}) for each in map(json.loads, open_lines(streamed))]
     (streamed / "metrics.jsonl").write_text("".join(json.dumps(each) + "\n" for each in lines))
     remark = (
-        "last 6 iterations, relative to equal sample sizes; predicted 0.60; "
+        "25 % less gradient noise than uniform sampling, last 6 iterations; predicted 0.60; "
         "skipping prompts can lower it without any gain, so judge the run by its accuracy"
     )
-    assert ("variance ratio", "0.75", remark) in tiles(read_run(streamed))
+    assert ("variance ratio", "0.75", remark) in allocation_tiles(read_run(streamed))
     html = write_report(streamed).read_text(encoding="utf-8")
     assert "the dots are single iterations." in html
     assert html.count(READ_AGAINST) == 1, "of two_stage, in the glossary"
@@ -363,9 +373,8 @@ def test_beliefs_are_drawn_against_the_first_rounds_of_the_last_ten_iterations(s
     (streamed / "metrics.jsonl").write_text("".join(json.dumps(each) + "\n" for each in lines))
     assert {path.stem for path in write_plots(streamed)} - bare == {"reliability", "belief_log_loss"}
     found = reliability(read_run(streamed).plans)
-    assert found.believed.tolist() == pytest.approx([0.1, 0.9])
-    assert found.realised.tolist() == pytest.approx([0.0, 1.0])
-    assert found.num_judged.tolist() == [18.0, 18.0]  # of 6 iterations
+    assert [each.estimated for each in found] == pytest.approx([0.1, 0.9])
+    assert [(each.accepted, each.num_judged) for each in found] == [(0.0, 18), (1.0, 18)]  # of 6 iterations
 
 
 def write_plots(run_dir: Path) -> list[Path]:
@@ -398,24 +407,24 @@ def test_right_beliefs_lie_on_the_line_by_first_rounds_and_far_below_it_by_all_s
     is_solved = random.random(20_000) < rates
     ones = np.ones(20_000)
     first = reliability([recorded_plan(rates, ones, is_solved)])
-    assert first.realised.size == 10
-    assert (np.abs(first.realised - first.believed) < 4 * first.error).all()
+    assert len(first) == 10
+    assert all(abs(each.accepted - each.estimated) < 4 * each.error for each in first)
     every = reliability([recorded_plan(rates, np.where(is_solved, 1, 8), is_solved)])
-    assert (every.realised[2:8] < every.believed[2:8] - 0.15).all()
+    assert all(each.accepted < each.estimated - 0.15 for each in every[2:8])
 
 
 def test_the_interval_knows_that_samples_of_one_prompt_go_together() -> None:
     """100 prompts with 4 samples each, all alike: as sure as by 100 samples, not 400."""
     accepted = np.array([4, 0] * 50)
-    found = reliability([recorded_plan(np.full(100, 0.55), np.full(100, 4), accepted)])
-    assert found.realised.tolist() == [0.5]
-    assert found.error[0] == pytest.approx(0.05, rel=0.01)
+    (found,) = reliability([recorded_plan(np.full(100, 0.55), np.full(100, 4), accepted)])
+    assert found.accepted == 0.5
+    assert found.error == pytest.approx(0.05, rel=0.01)
 
 
 def test_a_uniform_run_has_neither_a_price_nor_bounds(tmp_path: Path) -> None:
     even = {**STREAM, "price": 0.0, "num_sampled": 256, "num_explored": 0, "num_replayed": 0, "replay_age_mean": None}
     run_dir = write_run(tmp_path / "run", [line(1, **TODAY | even)], manifest=job("uniform"))
-    assert tiles(read_run(run_dir))[0] == ("samples", "128", "")
+    assert allocation_tiles(read_run(run_dir))[0] == ("samples", "128", "")
     write_report(run_dir)
     written = {path.stem for path in (run_dir / "plots").glob("*.png")}
     assert written.isdisjoint({"prompts_sampled", "price", "replayed_responses", "floor_and_cap"})
@@ -424,8 +433,8 @@ def test_a_uniform_run_has_neither_a_price_nor_bounds(tmp_path: Path) -> None:
 def test_the_table_of_evaluations_says_what_each_had_cost(run: Run) -> None:
     header, *rows = evaluation_table(run)
     assert header == ("iteration", "samples", "tokens generated", "wall time", "held-out")
-    assert rows[0] == ("0", "0", "0", "1.5 s", "10.0% ± 3.0")
-    assert rows[2] == ("4", "512", "4,000", "32.0 s", "50.0% ± 5.0")
+    assert rows[0] == ("0", "0", "0", "1.5 s", "10.0% (5.3 to 17.6)")
+    assert rows[2] == ("4", "512", "4,000", "32.0 s", "50.0% (40.4 to 59.6)")
 
 
 def test_of_many_evaluations_the_table_has_some_with_the_first_and_the_last(tmp_path: Path) -> None:
@@ -478,7 +487,7 @@ def test_report_final_table_and_status_have_the_same_variance_ratio(tmp_path: Pa
     early = {"realised_variance": 100.0, "realised_variance_uniform": 100.0}
     run = read_run(write_run(tmp_path / "run", [line(n, **early if n < 4 else {}) for n in range(1, 14)]))
     assert ("variance ratio, realised", "0.80", "last 10 iterations") in cost_table(run)
-    assert {name: value for name, value, _ in tiles(run)}["variance ratio"] == "0.80"
+    assert {name: value for name, value, _ in allocation_tiles(run)}["variance ratio"] == "0.80"
     assert any(str(cell).startswith("0.80 realised") for cell in final_table(run.lines, {}).columns[1].cells)
     assert variance_saved(run.lines, "realised") == pytest.approx(0.2)
 
@@ -493,13 +502,28 @@ def test_the_headline_of_a_run_without_an_update_says_that_and_claims_no_gain(tm
     assert "differences between evaluations are chance" in text_of(run)
 
 
-@pytest.mark.parametrize(("error", "note"), [(None, "± is √(a(1 − a)/prompts)"), (0.02, "± is one standard error")])
-def test_the_note_on_errors_names_the_formula_that_was_used(tmp_path: Path, error: float | None, note: str) -> None:
-    scores = {"held-out": {"accuracy": 0.5, "num_prompts": 100, "samples": 2, "standard_error": error}}
-    html = text_of(read_run(write_run(tmp_path / "run", [line(1, eval=scores)])))
-    assert note in html
-    assert ("√(a(1 − a)" in html) == (error is None)
-    assert ("50.0% ± 5.0" if error is None else "50.0% ± 2.0") in html
+def test_the_interval_of_a_recorded_score_is_that_of_its_prompts() -> None:
+    each = [0.0, 0.25, 0.5, 0.5, 1.0] * 20
+    score = EvaluationScore(accuracy=0.45, num_prompts=100, standard_error=np.std(each, ddof=1) / 10)
+    assert astuple(score_estimate(score)) == pytest.approx(astuple(accuracy_estimate(each)))
+    assert score_estimate(EvaluationScore(accuracy=0.45)) is None
+
+
+def test_the_same_question_is_shown_before_and_after(run: Run) -> None:
+    files = RunDirectory(run.directory)
+    files.evaluations.mkdir()
+    for iteration, outcome in ((0, "rejected"), (6, "accepted")):
+        results = {"accuracies": {"7": iteration / 6}, "preview": [sample("7", outcome, 0.5)]}
+        files.evaluation_results(iteration).write_text(
+            json.dumps({"iteration": iteration, "sets": {"held-out": results}})
+        )
+    html = render(run, defaultdict(list), [], before_and_after(files, run.lines), arguments="")
+    assert re.findall(r"<h3>held-out 7, (.*?) <span.*?>(\w+)", html) == [
+        ("before training", "rejected"),
+        ("after iteration 6", "accepted"),
+    ]
+    assert "no measurable change on 1 prompt." in html
+    assert "<script>" not in html
 
 
 def test_idle_shares_are_weighed_by_time_and_missing_ones_left_out() -> None:
@@ -553,7 +577,7 @@ def test_classes_of_difficulty_hold_their_lower_bound_and_the_last_one_1(run: Ru
 def test_a_few_samples_of_every_verdict_are_shown_and_nothing_in_them_acts(whole: Path) -> None:
     html = html_of(whole)
     samples = html[html.index('<section id="samples"') :]
-    assert "Some samples of iteration 6" in samples
+    assert "Some training samples of iteration 6" in samples
     assert re.findall(r'<span class="(\w*)">([^<]+)</span>', samples) == [
         ("good", "accepted, reward 1"),
         ("bad", "rejected, reward 0"),
@@ -675,15 +699,16 @@ def test_a_torn_file_of_samples_is_left_out_and_said(tmp_path: Path) -> None:
     pq.write_table(rows, run_dir / "samples" / "000001.parquet")
     (run_dir / "samples" / "000002.parquet").write_bytes(b"PAR1 torn")
     html = write_report(run_dir).read_text()
-    assert "Some samples of iteration 1" in html
+    assert "Some training samples of iteration 1" in html
     assert "1 incomplete record was ignored." in html
 
 
 def test_a_uniform_run_is_not_said_to_gain_by_allocation(tmp_path: Path) -> None:
     run_dir = write_run(tmp_path / "run", [line(1), line(2)], manifest=job("uniform"))
-    (tile,) = (each for each in tiles(read_run(run_dir)) if each[0].startswith("variance"))
+    (tile,) = (each for each in allocation_tiles(read_run(run_dir)) if each[0].startswith("variance"))
     assert tile[2] == (
-        f"last 2 iterations, relative to equal sample sizes; predicted 0.60; this run samples uniformly; {READ_AGAINST}"
+        "20 % less gradient noise than uniform sampling, last 2 iterations; predicted 0.60; "
+        f"this run samples uniformly; {READ_AGAINST}"
     )
     html = write_report(run_dir).read_text()
     assert "below 1 is better" not in html.lower()

@@ -26,14 +26,14 @@ def run_of(lines):
 RUN = run_of(map(featured, PLAIN))
 
 
-def test_the_report_leads_with_the_cost_and_the_tokens_without_gradient():
+def test_the_cost_and_the_tokens_without_gradient_follow_the_learning():
     lead = (
         "The cost went 11 % to prefill, 22 % to generation, 44 % to training on new responses and 22 % to training on "
         "stored responses. Of the generated tokens, 40 % produced no gradient."
     )
     page = render(RUN, defaultdict(list), [], arguments="")
-    assert page.index(lead) < page.index('class="tiles"')
-    assert summary.tiles(RUN)[1][:2] == ("no gradient", "40 %")
+    assert page.index(lead) > page.index('id="learning"')
+    assert summary.allocation_tiles(RUN)[2][:2] == ("tokens without gradient", "40 %")
     assert spending.cost_table(RUN)[3][:4] == ("training on new responses", "4,000", "8,000", "44.4%")
 
 
@@ -46,9 +46,9 @@ def test_a_run_of_an_earlier_release_has_an_unknown_cost():
 
 def test_decisions_are_listed_when_they_change():
     assert spending.decision_table(RUN)[1:] == [
-        ("replay", "1", "51", "replay pays: worth 71% of a new one"),
-        ("replay", "3", "0", "replay does not pay"),
-        ("baseline", "1", "token", "fitted on earlier iterations"),
+        ("stored responses trained on again", "1", "51", "replay pays: worth 71% of a new one"),
+        ("stored responses trained on again", "3", "0", "replay does not pay"),
+        ("baseline for the advantages", "1", "token", "fitted on earlier iterations"),
     ]
     restless = run_of({"iteration": i, "decisions": {"replay": {"value": i % 2}}} for i in range(1, 101))
     assert [row[1] for row in spending.decision_table(restless)[-3:]] == ["11", "…", "100"]

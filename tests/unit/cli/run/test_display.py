@@ -143,7 +143,7 @@ def test_on_a_terminal_a_bar_tells_stage_rates_and_time_left(tmp_path: Path, mon
         display.show(JobStatus(phase="Running"), RUNNING.model_copy(update={"iteration": 3, "stage_fraction": None}))
     text = out.getvalue()
     assert "iteration 4/20 sampling" in text
-    assert "left 0:17:00  accuracy 0.500  accept 0.25  samples/s 412" in text
+    assert "left 0:17:00  accuracy 0.500  accepted 0.25  samples/s 412" in text
 
 
 def test_the_time_left_does_not_count_iterations_from_before_a_run_was_resumed(tmp_path: Path) -> None:
@@ -158,8 +158,10 @@ def test_the_time_left_does_not_count_iterations_from_before_a_run_was_resumed(t
     assert lefts == ["", "", "", "0:09:00"]
 
 
-@pytest.mark.parametrize(("terminal", "width", "end"), [(True, 60, "8.0 s"), (True, 113, "/s"), (False, 300, "tokens")])
-def test_a_line_has_the_columns_that_fit_the_terminal_or_eighty_and_its_warnings_stay_whole(
+@pytest.mark.parametrize(
+    ("terminal", "width", "end"), [(True, 60, "len    –"), (True, 120, "-0.500"), (False, 300, "8.0 s")]
+)
+def test_a_line_has_the_columns_that_fit_the_terminal_or_a_log_and_its_warnings_stay_whole(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, terminal: bool, width: int, end: str
 ) -> None:
     monkeypatch.setenv("TERM", "xterm")
@@ -178,15 +180,21 @@ def test_the_start_says_what_is_being_loaded(tmp_path: Path) -> None:
     to, out = console()
     spec = JobSpec.model_validate({"model": {"path": "org/model"}, "dataset": {"path": "train.csv"}})
     with Display(console=to, run_dir=tmp_path, spec=spec, clock=clock) as display:
-        for progress in (None, Progress(phase="Starting"), Progress(phase="Starting", max_iterations=20)):
+        (tmp_path / "logs").mkdir()
+        for logged, progress in (
+            ("", None),
+            ("INFO gvm_trainer.readiness: waiting for http://127.0.0.1:8000\n", None),
+            ("", Progress(phase="Starting", stage="first sync", max_iterations=20)),
+        ):
+            (tmp_path / "logs/learner-0.log").write_text(logged)
             clock.now += 31.0
             display.show(JobStatus(phase="Starting"), progress)
     assert out.getvalue().splitlines() == [
         "loading org/model into the learner and 1 vLLM server",
         "reading prompts from train.csv",
-        "loading the model and the prompts",
-        "loading the model and the prompts",
-        "waiting for vLLM to load the model",
+        "starting, step 1 of 3: loading the model and the prompts  (31.0 s elapsed)",
+        "starting, step 2 of 3: waiting for vLLM to load the model  (1 min 02 s elapsed)",
+        "starting, step 3 of 3: sending the weights to vLLM  (1 min 33 s elapsed)",
     ]
 
 
@@ -220,10 +228,11 @@ def test_a_log_or_a_dumb_terminal_gets_a_line_of_progress_where_nothing_was_prin
         clock.now += 31.0
         display.show(JobStatus(phase="Starting"), None)
     texts = [text.rstrip() for text in out.getvalue().splitlines()]
-    assert texts[0] == "before training: evaluation 45 %  accuracy 0.500  accept 0.25  samples/s 0.3"
+    assert texts[0] == "before training: evaluation 45 %  accuracy 0.500  accepted 0.25  samples/s 0.3"
     assert [text[:15] for text in texts[1:4]] == ["before training", "iteration  1/20", "iteration  2/20"]
-    facts = "left 0:02:43  accuracy 0.500  accept 0.25"  # 18 iterations of 10.75 s, less 30 s
-    assert texts[4:] == [f"iteration 3/20 sampling 45 %  {facts}", "loading the model and the prompts"]
+    facts = "left 0:02:43  accuracy 0.500  accepted 0.25"  # 18 iterations of 10.75 s, less 30 s
+    assert texts[4] == f"iteration 3/20 sampling 45 %  {facts}  samples/s 412"
+    assert texts[5].startswith("starting, step 1 of 3")
     assert not re.search(r"[^\x20-\x7e\n–]", out.getvalue())
 
 

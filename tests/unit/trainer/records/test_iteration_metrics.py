@@ -47,6 +47,7 @@ def test_samples_are_counted_by_stage_and_the_unjudged_do_not_lower_the_accept_r
     }
     metrics = sample_metrics(groups_of(groups), 2.0)
     assert metrics.accept_rate == metrics.reward_mean == pytest.approx(2 / 3)
+    assert metrics.reward_std == pytest.approx(2**0.5 / 3)
     assert (metrics.num_timeouts, metrics.num_errors, metrics.num_prompts) == (1, 0, 2)
     assert (metrics.tokens_generated_pilot, metrics.tokens_generated_main, metrics.tokens_prompt) == (2, 18, 6)
     # A prompt's samples share its prefill, and b has no pilot.

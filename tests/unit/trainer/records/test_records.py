@@ -118,6 +118,7 @@ def test_samples_of_iterations_that_will_be_repeated_are_removed(tmp_path: Path)
     records.remove_samples(after_iteration=2)
     left = [tmp_path / "samples" / "000001.parquet", tmp_path / "samples" / "000002.parquet", own]
     assert sorted((tmp_path / "samples").iterdir()) == left
+    assert sorted(path.name for path in (tmp_path / "previews").iterdir()) == ["000001.json", "000002.json"]
 
 
 def metrics_file(run_dir: Path, text: str) -> Path:
@@ -264,7 +265,8 @@ def test_an_iteration_written_again_replaces_its_plan_and_samples(tmp_path: Path
     records.write_samples(3, [replace(GROUPS[0], rollouts=GROUPS[0].rollouts[:1]), *UNSAMPLED[1:]])
     assert json.loads((tmp_path / "plans" / "000003.json").read_text())["sample_sizes"] == [1, 1, 1]
     assert pq.read_table(tmp_path / "samples" / "000003.parquet").num_rows == 1
-    assert sorted(p.name for p in tmp_path.rglob("*.*")) == ["000003.json", "000003.parquet", "latest_samples.json"]
+    names = sorted(str(p.relative_to(tmp_path)) for p in tmp_path.rglob("*.*"))
+    assert names == ["latest_samples.json", "plans/000003.json", "previews/000003.json", "samples/000003.parquet"]
 
 
 @pytest.mark.parametrize(("saves_samples", "files"), [(True, ["000001.parquet"]), (False, [])])

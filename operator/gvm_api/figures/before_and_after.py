@@ -1,0 +1,35 @@
+"""A run's first and last evaluation side by side: the change in accuracy, and responses to the same prompts."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from gvm_api.figures.evaluations import Change, change, read_results
+from gvm_api.iteration import IterationRecord
+from gvm_api.run_directory import RunDirectory
+
+Sample = dict[str, Any]
+"""With the keys of latest_samples.json."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BeforeAndAfter:
+    """One evaluation set."""
+
+    change: Change
+    pairs: list[tuple[Sample, Sample]]
+    """For a few prompts that were chosen regardless of their results. Empty if the run kept no responses."""
+
+
+def before_and_after(run: RunDirectory, lines: Sequence[IterationRecord]) -> dict[str, BeforeAndAfter]:
+    """By name, for each set that was evaluated at least twice."""
+    changes = {name: change(run, lines, name) for name in dict.fromkeys(name for line in lines for name in line.scores)}
+    return {name: BeforeAndAfter(change=own, pairs=_pairs(run, name, own)) for name, own in changes.items() if own}
+
+
+def _pairs(run: RunDirectory, name: str, found: Change) -> list[tuple[Sample, Sample]]:
+    before, after = (read_results(run, iteration).get(name) for iteration in (found.since, found.iteration))
+    if before is None or after is None:
+        return []
+    later = {sample.get("prompt_id"): sample for sample in after.preview}
+    return [(sample, later[key]) for sample in before.preview if (key := sample.get("prompt_id")) in later]
