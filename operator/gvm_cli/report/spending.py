@@ -57,7 +57,7 @@ def cost_note(run: Run) -> str:
         return ""
     predicted = f" The predictor read {own.work.predicted:,} of the prefilled tokens." if own.work.predicted else ""
     return (
-        f"Cost is the number of generated tokens that would cost as much. "
+        f"The run has cost {own.total_text}. "
         f"In this job {own.basis}; at GPU-like prices {GPU_LIKE.prefilled:g} and {GPU_LIKE.trained:g}. Prices follow "
         f"from the job and the model's size, not from a clock.{predicted} Evaluations are not included."
     )
