@@ -3,12 +3,14 @@
 import json
 import shutil
 from http.server import BaseHTTPRequestHandler, HTTPServer
+from importlib.util import find_spec
 from pathlib import Path
 
 import psutil
 import pytest
 from job_cases import ROOT
 from local_runs import wait_for
+from tokenizers import Tokenizer, decoders, models, pre_tokenizers
 from typer.testing import CliRunner
 
 from gvm_api.load import load_job
@@ -35,6 +37,23 @@ def hangs(completion, answer):
     pathlib.Path("pid.new").write_text(str(os.getpid()))
     os.rename("pid.new", "pid")
     time.sleep(3600)
+
+class Game:
+    def reset(self, hint, **row):
+        self.hint = hint
+        return f" It is {hint}."
+
+    def guess(self, number: int) -> str:
+        '''Try a number.
+
+        Args:
+            number: the guess.
+        '''
+        return "no"
+
+    def get_reward(self): return 0.25
+
+def of_state(completions, environments, **kwargs): return [len(environments[0].hint)]
 
 class InCluster:
     def __init__(self): raise ConnectionError("no sandbox")
@@ -114,6 +133,27 @@ def test_a_tool_that_cannot_be_described_is_refused():
     result = gvm("validate", environment={"tools": ["own:undescribed"]}, dataset={"path": "org/data"})
     assert result.exit_code == 2
     assert "gvm: spec.environment.tools: own:undescribed has the tool undescribed, which cannot be" in result.stderr
+
+
+def test_an_episode_is_played_with_the_tools_in_its_prompt_and_its_state_in_the_rewards():
+    shutil.copytree(ROOT / "examples/arithmetic/policy", "model", ignore=shutil.ignore_patterns("*token*", "*.jinja"))
+    backend = Tokenizer(models.BPE({t: n for n, t in enumerate(sorted(pre_tokenizers.ByteLevel.alphabet()))}, []))
+    backend.pre_tokenizer = pre_tokenizers.ByteLevel(add_prefix_space=False, use_regex=False)
+    backend.decoder = decoders.ByteLevel()
+    backend.add_special_tokens(["<|im_start|>", "<|im_end|>"])
+    backend.save("model/tokenizer.json")
+    template = Path(find_spec("trl").origin).with_name("chat_templates") / "qwen2_5.jinja"
+    settings = {"tokenizer_class": "PreTrainedTokenizerFast", "eos_token": "<|im_end|>"}
+    Path("model/tokenizer_config.json").write_text(json.dumps(settings | {"chat_template": template.read_text()}))
+    config = Path("model/config.json")
+    config.write_text(json.dumps(json.loads(config.read_text()) | {"max_position_embeddings": 8192}))
+    reward = parts("of_state")
+    reward["parts"].append({"name": "game", "type": "environment"})
+    result = gvm("validate", model={"path": "model"}, environment={"class": "own:Game"}, reward=reward)
+    assert result.exit_code == 0, result.output
+    assert '"name": "guess"' in result.stderr
+    assert "3+4= It is odd.<|im_end|>" in result.stderr
+    assert "of_state 3, game 0.25" in result.stderr
 
 
 def test_code_that_may_only_work_in_the_cluster_is_not_refused():

@@ -105,17 +105,17 @@ async def _played(
         if own.agent is not None or not examples:
             return None
         say(Finding("step", f"playing episodes of {name}", STEP_SECONDS))
-        attempts, has_failed = [], False
+        attempts: list[Attempt] = []
         for example, response in ((each, text) for each in examples for text in _responses(each)):
             policy = _Script(tokenizer, response, spec.rollout.max_response_tokens)
             rollout = await environment.rollout(example.prompt, policy, seed=0)
             if policy.read and not attempts:
                 say(shown_prompt(example.where, policy.read, tokenizer))
-            if has_failed := not rollout.is_judged:
+            if not rollout.is_judged:
                 say(Finding("warning", f"spec.{rollout.message}, in an episode for {example.where}"))
                 break
             attempts.append(Attempt(example, rollout, endings.last))
-        return None if has_failed and not attempts else attempts
+        return attempts or None
 
 
 def _of_failure(error: ValueError, request: Request, name: str) -> Finding:
