@@ -35,12 +35,12 @@ def model_card(
     }
     origin = base.path if base.is_on_hub else Path(base.path).name
     revision = f" (revision `{base.revision}`)" if base.revision else ""
-    what = "A LoRA adapter for" if form == "adapter" else "A model trained from"
+    what = "A LoRA adapter for" if form == "adapter" else "A fine-tuned version of"
     parts = [
         f"---\n{yaml_format.dump(metadata)}---",
         f"# {name.rpartition('/')[2]}",
-        f"{what} `{origin}`{revision}, by reinforcement learning with the GVM operator. The licences of that model and "
-        "of the training data apply.",
+        f"{what} `{origin}`{revision}, trained by reinforcement learning with the GVM operator. The licences of "
+        "that model and of the training data apply.",
         "## Training",
         "\n".join(f"- {line}" for line in _training(spec, chosen)),
         "## Prompts",

@@ -78,10 +78,7 @@ _OWNER = (
     "for that user, or set securityContext.runAsUser of learner and allocator to its owner; {how}"
 )
 _WHILE_SUSPENDED = "suspend the job for such a change, and resume it"
-_AFTER_THE_END = (
-    "to continue from the last checkpoint, set storage.claimRetentionPolicy: Retain, delete the job, and apply it "
-    "again under the same name"
-)
+_AFTER_THE_END = "to continue from the last checkpoint, use gvm resume JOB, with --set FIELD=VALUE for such a change"
 _CLAIM = (
     "the volume claim is missing or not bound; see kubectl describe pvc -n {namespace}, and "
     "spec.storage.storageClassName. gvm upload creates that of spec.code"

@@ -31,6 +31,8 @@ def _best(run: RunDirectory, name: str, lines: Sequence[IterationRecord]) -> str
     said = [str(path), f"iteration {iteration}, accuracy {accuracies[iteration]:.3f} on {name}"]
     if accuracies[iteration] <= accuracies.get(0, -1.0):
         said.append(f"no higher than before training ({accuracies[0]:.3f})")
+    elif iteration == lines[-1].iteration:
+        said.append("the same model as the final one")
     elif (found := change(run, lines, name, iteration, is_best=True)) and found.caveat:
         said += [f"change {found.text}", found.caveat]
     return "\n".join(said)

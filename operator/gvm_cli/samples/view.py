@@ -58,8 +58,9 @@ def evaluations_text(rows: Sequence[Row]) -> Text:
     """
     shown = Text.assemble((printable(str(rows[0]["prompt_id"])), "bold"), f"  {printable(rows[0]['source'])}\n")
     shown.append_text(_texts(texts_of(rows[0])[:2]))
+    first = "before training" if rows[-1]["iteration"] else "response"  # gvm eval only has an iteration 0
     for row in rows:
-        when = f"after iteration {row['iteration']}" if row["iteration"] else "before training"
+        when = f"after iteration {row['iteration']}" if row["iteration"] else first
         number = f", sample {row['index'] + 1}" if row["sample_size"] > 1 else ""
         shown.append_text(Text.assemble(f"{when}{number}  ", _result(row), f"  {_length(row)}\n"))
         shown.append_text(_texts(texts_of(row)[2:]))

@@ -250,7 +250,19 @@ def test_only_the_samples_that_are_asked_for_are_fetched(cluster):
     fetched = [word for call in cluster.calls("exec") for word in call if word.endswith(".parquet")]
     assert fetched == ["samples/000002.parquet"]
     assert "samples exist for iterations 1-2" in gvm("samples", "sums", "-i", "7").stderr
-    assert gvm("samples", "sums", "-n", "research").exit_code == 0
+    assert "of iteration 2" in gvm("samples", "sums", "-n", "research", "-n", "5").stdout
+    assert "--namespace=research" in cluster.calls("exec")[-1]
+
+
+def test_only_the_model_that_is_exported_is_fetched(cluster):
+    for iteration in (1, 2):
+        (folder := cluster.run / f"checkpoints/iteration-{iteration:06}/model").mkdir(parents=True)
+        (folder / "config.json").write_text(json.dumps({"torch_dtype": "float32", "of": iteration}))
+        (folder.parent / "loop.json").write_text('{"format": 3}')
+    result = gvm("export", "sums", "out", "--checkpoint", "1", "-n", "research")
+    assert result.exit_code == 0, result.output
+    assert json.loads(Path("out/config.json").read_text())["of"] == 1
+    assert not [word for call in cluster.calls("exec") for word in call if "000002" in word or "/state" in word]
 
 
 def test_a_run_directory_comes_before_a_job_of_its_name(cluster):
