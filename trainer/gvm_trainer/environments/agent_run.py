@@ -9,7 +9,7 @@ from typing import Any
 from gvm_api.spec.environment import EnvironmentSpec
 from gvm_trainer.environments.chat_format import UnrenderableError
 from gvm_trainer.environments.chat_request import ChatRequest
-from gvm_trainer.environments.endpoint import Asked, Endpoint, Refusal
+from gvm_trainer.environments.endpoint import Endpoint, PendingRequest, Refusal
 from gvm_trainer.environments.episodes import named
 from gvm_trainer.environments.hosted import AgentResult
 from gvm_trainer.environments.recorder import Recorder, Turn
@@ -23,7 +23,7 @@ _LIMIT = Refusal("the episode has reached environment.maxTurns or rollout.maxRes
 
 @dataclass(frozen=True, slots=True)
 class AgentRun:
-    """The `Entrance` for `environment.agent`.
+    """The `EpisodeRunner` for `environment.agent`.
 
     The first request beyond a limit gets an empty turn that is cut off, so that the agent can end in its own way. Later
     ones are refused. If the agent raises an exception that follows from a mistake of the policy, its reward is 0.
@@ -33,7 +33,7 @@ class AgentRun:
     endpoint: Endpoint
 
     async def play(self, worker: Worker, recorder: Recorder) -> tuple[float | None, ObjectSnapshot | None]:
-        """See `Entrance.play`."""
+        """See `EpisodeRunner.play`."""
         name = str(self.spec.agent)
         data = {**recorder.prompt.row, "messages": list(recorder.prompt.messages)}
         with self.endpoint.episode() as (key, requests):
@@ -57,13 +57,13 @@ class AgentRun:
             raise CallError(f"{name} ended without a turn of the policy; pass base_url and api_key to its client")
         if result.failure:
             mistake = _mistake(recorder) or "made a mistake"
-            warning = f"an episode gets the reward 0, because the policy {mistake} and {name} then {result.failure}"
+            warning = f"the agent's reward counts as 0, because the policy {mistake} and {name} then {result.failure}"
             recorder.events.add("episode_spoiled", warning, subject=mistake)
             return 0.0, None
         recorder.note_call(name)
         return result.reward, None
 
-    async def _serve(self, run: asyncio.Task[Any], requests: asyncio.Queue[Asked], recorder: Recorder) -> None:
+    async def _serve(self, run: asyncio.Task[Any], requests: asyncio.Queue[PendingRequest], recorder: Recorder) -> None:
         """Answer requests until the agent has ended. Only a turn renews its time limit, so no loop goes on forever."""
         seconds = left = self.spec.step_timeout_seconds
         while True:

@@ -1,7 +1,7 @@
 """Between messages and token IDs: renders what the policy reads, and parses what it wrote.
 
-What the policy wrote is never encoded again. Later messages are rendered behind a stand-in for its turn, and only the
-tokens after that turn are kept.
+What the policy wrote is never encoded again. Later messages are rendered behind a placeholder for its turn, and only
+the tokens after that turn are kept.
 """
 
 import copy
@@ -15,20 +15,19 @@ from typing import Any, NamedTuple
 
 from pydantic_core import from_json
 from transformers import PreTrainedTokenizerBase
-from transformers.utils.chat_parsing.response_templates import load_response_template
-from trl import chat_template_utils as trl_templates
 
 from gvm_api.spec import JobSpec
-from gvm_trainer.environments.hosted import MOST_CHARACTERS_PER_TOKEN
+from gvm_trainer.environments import templates
+from gvm_trainer.environments.hosted import MAX_CHARACTERS_PER_TOKEN
 from gvm_trainer.environments.tool_calls import Tools as Tools
 from gvm_trainer.environments.tool_calls import family_of
 
 Message = dict[str, Any]
 """As chat templates take it: `content` is text, and the arguments of `tool_calls` are objects."""
 
-_BREAK = "\ufdd0"
+_TOKEN_BOUNDARY = "\ufdd0"
 """A noncharacter. The text on its two sides is encoded separately, so no token reaches across it."""
-_STAND_IN = "seventeen"
+_PLACEHOLDER = "seventeen"
 _END_OF_CALL = "<|eom_id|>"
 """Llama 3 ends a turn with it if it expects a tool's result."""
 
@@ -56,32 +55,32 @@ class ChatFormat:
 
     def __init__(self, spec: JobSpec, tokenizer: PreTrainedTokenizerBase) -> None:
         assert spec.environment is not None
-        trl_template = _trl_template(tokenizer)
-        self._why_no_tools = _prepare(spec, tokenizer, trl_template)
+        trl_template = templates.known_to_trl(tokenizer)
+        self._why_no_tools = templates.prepare(spec, tokenizer, trl_template)
         if self._why_no_tools and spec.environment.agent is None:
             raise ValueError(self._why_no_tools)
         self._tokenizer = copy.deepcopy(tokenizer)  # other threads change the settings of the original
         self._variables = {"strftime_now": datetime.now().strftime, **spec.model.template_variables}
-        self._most_result_tokens = spec.environment.max_tool_result_tokens
-        self._response_template = _loaded(tokenizer.response_template)
+        self._max_result_tokens = spec.environment.max_tool_result_tokens
+        self._response_template = templates.loaded(tokenizer.response_template)
         usual = None if spec.model.response_template else trl_template or tokenizer.response_template
         self._family = family_of(usual) if usual else None
         if usual and self._family is not None:
             fields = {name: each for name, each in usual["fields"].items() if name != "tool_calls"}
-            self._response_template = _loaded(usual | {"fields": fields})
+            self._response_template = templates.loaded(usual | {"fields": fields})
         reserved = {"messages", *inspect.signature(tokenizer.apply_chat_template).parameters}
         self._template_names = set(re.findall(r"\w+", str(tokenizer.chat_template))) - reserved
         added = tokenizer.added_tokens_decoder
         self._special = {number: token.content for number, token in added.items() if token.special}
         # Tags such as </tool_response>, and in some models those of the roles, are added tokens but not special ones.
         tags = [token.content for token in added.values() if token.content in str(tokenizer.chat_template)]
-        self._in_prompts = _inside(self._special.values())
-        self._in_results = _inside([*self._special.values(), *(tag for tag in tags if re.search(r"[<\[]", tag))])
+        self._in_prompts = _starts_of(self._special.values())
+        self._in_results = _starts_of([*self._special.values(), *(tag for tag in tags if re.search(r"[<\[]", tag))])
         self._before: dict[str, str] = {}
         self._tools: tuple[Tools, Tools] = (), ()
         """The last episode's tools, and the same as text. Most episodes have the same."""
-        answered = self._render([_said("user"), _said("assistant")], {})
-        self._end_of_turn = answered.rpartition(_STAND_IN)[2].rstrip()
+        answered = self._render([_placeholder_message("user"), _placeholder_message("assistant")], {})
+        self._end_of_turn = answered.rpartition(_PLACEHOLDER)[2].rstrip()
 
     def takes_variable(self, name: str) -> bool:
         """Whether the chat template has this variable, and an agent may set it."""
@@ -96,13 +95,13 @@ class ChatFormat:
         if tools and self._why_no_tools:
             raise UnrenderableError(self._why_no_tools)
         first_turn = next((at for at, each in enumerate(messages) if each["role"] == "assistant"), len(messages))
-        safe = [self._as_text(each, is_result=at > first_turn) for at, each in enumerate(messages)]
+        safe = [self._escaped_message(each, is_result=at > first_turn) for at, each in enumerate(messages)]
         ending = "continue_final_message" if messages[-1]["role"] == "assistant" else "add_generation_prompt"
         if tools != self._tools[0]:
-            self._tools = tools, _broken(list(tools), self._in_prompts)
+            self._tools = tools, _escaped(list(tools), self._in_prompts)
         with_tools = {"tools": self._tools[1]} if tools else {}
         text = self._render(safe, {**variables, **with_tools, ending: True})
-        return Rendered(text.replace(_BREAK, ""), self._encode(text))
+        return Rendered(text.replace(_TOKEN_BOUNDARY, ""), self._encode(text))
 
     def continuation(
         self, turn: Message, last_token: int, messages: Sequence[Message], variables: Mapping[str, Any]
@@ -121,15 +120,17 @@ class ChatFormat:
         if messages[-1]["role"] == "assistant":
             return None
         calls = [call | {"function": call["function"] | {"arguments": {}}} for call in turn.get("tool_calls", ())]
-        stand_in = {"role": "assistant", "content": "", "tool_calls": calls} if calls else _said("assistant")
-        start = [_said("user"), self._as_text(stand_in, is_result=False)]
+        placeholder = (
+            {"role": "assistant", "content": "", "tool_calls": calls} if calls else _placeholder_message("assistant")
+        )
+        start = [_placeholder_message("user"), self._escaped_message(placeholder, is_result=False)]
         try:
             before = self._rendered_once(start, variables).rstrip()
         except UnrenderableError:
             if len(calls) < 2:
                 raise
             return self.continuation(turn | {"tool_calls": calls[:1]}, last_token, messages, variables)  # as Llama 3's
-        safe = [self._as_text(each, is_result=True) for each in messages]
+        safe = [self._escaped_message(each, is_result=True) for each in messages]
         whole = self._render([*start, *safe], {**variables, "add_generation_prompt": True})
         if not whole.startswith(before):
             return None
@@ -140,7 +141,7 @@ class ChatFormat:
             text = text.removeprefix(last) if last and text.startswith(last) else self._end_of_turn + text
         # Behind a special token, because some tokenizers put a space before the start of a text.
         anchor = next(iter(self._special.values()), "")
-        return Rendered(text.replace(_BREAK, ""), self._encode(anchor + text)[bool(anchor) :])
+        return Rendered(text.replace(_TOKEN_BOUNDARY, ""), self._encode(anchor + text)[bool(anchor) :])
 
     def read(self, token_ids: Sequence[int], *, after: str, tools: Tools) -> Message:
         """The message that the policy wrote after a text. A turn with a malformed call is only text."""
@@ -148,7 +149,7 @@ class ChatFormat:
         ending = self._special.get(token_ids[-1], "")
         if self._response_template is not None and tools:
             with suppress(ValueError, TypeError, LookupError, AttributeError, RecursionError):
-                return _checked(self._parsed(text, ending, after, tools), ending)
+                return _validated(self._parsed(text, ending, after, tools), ending)
         return {"role": "assistant", "content": text.removesuffix(ending)}
 
     def decode(self, token_ids: Sequence[int], *, is_plain: bool = False) -> str:
@@ -159,11 +160,11 @@ class ChatFormat:
 
     def shortened(self, message: Message) -> Message:
         """The message itself, unless it is a tool's result with more than `maxToolResultTokens`."""
-        most, text = self._most_result_tokens, message["content"]
+        most, text = self._max_result_tokens, message["content"]
         if message["role"] != "tool" or len(text.encode()) < most:
             return message
-        begun = text[: most * MOST_CHARACTERS_PER_TOKEN]
-        token_ids = self._encode(_broken(begun, self._in_results))
+        begun = text[: most * MAX_CHARACTERS_PER_TOKEN]
+        token_ids = self._encode(_escaped(begun, self._in_results))
         if begun == text and len(token_ids) <= most:
             return message
         return message | {"content": self.decode(token_ids[:most]).rstrip("\ufffd") + "…"}
@@ -181,10 +182,10 @@ class ChatFormat:
         parsed: Any = parse(whole[: start.start()], template, prefix=after.removesuffix(prefill))
         return parsed | {"tool_calls": [{"function": call} for call in calls]}
 
-    def _as_text(self, message: Message, *, is_result: bool) -> Message:
+    def _escaped_message(self, message: Message, *, is_result: bool) -> Message:
         """The message, in which nothing becomes a special token. In a result, nothing becomes a template's tag."""
         is_result = is_result and message["role"] != "assistant"
-        safe: Message = _broken(message, self._in_results if is_result else self._in_prompts)
+        safe: Message = _escaped(message, self._in_results if is_result else self._in_prompts)
         return safe
 
     def _rendered_once(self, messages: list[Message], variables: Mapping[str, Any]) -> str:
@@ -204,51 +205,11 @@ class ChatFormat:
             raise UnrenderableError(f"spec.model.chatTemplate: the template rejects the messages ({error})") from error
 
     def _encode(self, text: str) -> list[int]:
-        pieces = self._tokenizer(text.split(_BREAK), add_special_tokens=False, verbose=False).input_ids
+        pieces = self._tokenizer(text.split(_TOKEN_BOUNDARY), add_special_tokens=False, verbose=False).input_ids
         return [token_id for piece in pieces for token_id in piece]
 
 
-def _trl_template(tokenizer: PreTrainedTokenizerBase) -> dict[str, Any] | None:
-    """TRL's response template for the chat template, also if the tokenizer has one of its own."""
-    with suppress(ValueError):  # TRL does not know the chat template
-        trl_templates.add_response_schema(other := copy.copy(tokenizer))
-        template: dict[str, Any] = other.response_template
-        return template
-    return None
-
-
-def _prepare(spec: JobSpec, tokenizer: PreTrainedTokenizerBase, trl_template: dict[str, Any] | None) -> str:
-    """Give the tokenizer its two templates. Returns why the model cannot call tools, or ""."""
-    if not (tokenizer.chat_template and spec.dataset.use_chat_template):
-        raise ValueError(
-            f"spec.environment: episodes are chats, but no chat template is applied for {spec.model.path}; set "
-            "spec.model.chatTemplate, and leave spec.dataset.useChatTemplate on"
-        )
-    tokenizer.response_template = spec.model.response_template or tokenizer.response_template or trl_template
-    if not trl_templates.supports_tool_calling(tokenizer):
-        return (
-            f"spec.model.chatTemplate: the chat template of {spec.model.path} leaves out calls of tools or their "
-            "results; use a model that was trained with tools, or set a template that has them"
-        )
-    if not trl_templates.is_chat_template_prefix_preserving(tokenizer):
-        with suppress(ValueError):  # TRL has no variant of it, so every turn begins a new sequence
-            tokenizer.chat_template = trl_templates.get_training_chat_template(tokenizer) or tokenizer.chat_template
-    if tokenizer.response_template is None:
-        return (
-            f"spec.model.responseTemplate: is missing, and it is not known how {spec.model.path} writes calls of "
-            "tools; describe that with a `response_template` of transformers"
-        )
-    return ""
-
-
-def _loaded(template: dict[str, Any] | None) -> Any:
-    try:
-        return template and load_response_template(template)
-    except (ValueError, TypeError, AttributeError) as error:
-        raise ValueError(f"spec.model.responseTemplate: transformers cannot use it ({error}); correct it") from error
-
-
-def _checked(parsed: Any, ending: str) -> Message:
+def _validated(parsed: Any, ending: str) -> Message:
     """A parsed turn in the shape that the rest relies on. Raises an error if it is not JSON or a call has no name."""
     message = {"role": "assistant", **parsed, "content": str(parsed.get("content") or "").removesuffix(ending)}
     functions = [call["function"] for call in message.pop("tool_calls", None) or ()]
@@ -263,19 +224,19 @@ def _checked(parsed: Any, ending: str) -> Message:
     return message
 
 
-def _said(role: str) -> Message:
-    return {"role": role, "content": _STAND_IN}
+def _placeholder_message(role: str) -> Message:
+    return {"role": role, "content": _PLACEHOLDER}
 
 
-def _inside(tokens: Iterable[str]) -> re.Pattern[str]:
+def _starts_of(tokens: Iterable[str]) -> re.Pattern[str]:
     """Matches the first character of each of the tokens."""
     return re.compile(f"(?=(?:{'|'.join(re.escape(each) for each in tokens if each) or '(?!)'})).", re.DOTALL)
 
 
-def _broken(value: Any, pattern: re.Pattern[str]) -> Any:
-    """JSON data with a break after each match of the pattern in its texts."""
+def _escaped(value: Any, pattern: re.Pattern[str]) -> Any:
+    """JSON data with a token boundary after each match of the pattern in its texts."""
     if isinstance(value, str):
-        return pattern.sub(rf"\g<0>{_BREAK}", value) if pattern.search(value) else value
+        return pattern.sub(rf"\g<0>{_TOKEN_BOUNDARY}", value) if pattern.search(value) else value
     if isinstance(value, dict):
-        return {_broken(key, pattern): _broken(each, pattern) for key, each in value.items()}
-    return [_broken(each, pattern) for each in value] if isinstance(value, list) else value
+        return {_escaped(key, pattern): _escaped(each, pattern) for key, each in value.items()}
+    return [_escaped(each, pattern) for each in value] if isinstance(value, list) else value

@@ -49,16 +49,16 @@ async def open_environment(
     from gvm_trainer.environments.agent_run import AgentRun  # single turns need neither TRL nor a web server
     from gvm_trainer.environments.chat_format import ChatFormat
     from gvm_trainer.environments.endpoint import Endpoint
-    from gvm_trainer.environments.episodes import Entrance, Episodes
+    from gvm_trainer.environments.episodes import EpisodeRunner, Episodes
     from gvm_trainer.environments.tool_loop import ToolLoop
 
     chat = ChatFormat(spec, tokenizer)
-    workers, about = await start_workers(stack, spec)
-    entrance: Entrance
+    workers, description = await start_workers(stack, spec)
+    runner: EpisodeRunner
     if spec.environment.agent is None:
-        entrance = ToolLoop(spec, dict(about.tools))
+        runner = ToolLoop(spec, dict(description.tools))
     else:
-        entrance = AgentRun(spec.environment, await stack.enter_async_context(Endpoint.serving()))
+        runner = AgentRun(spec.environment, await stack.enter_async_context(Endpoint.serving()))
     repeater = None if services is None else Repeater(services, concurrency=workers.size)
     if repeater is not None:
         stack.push_async_callback(repeater.close)
@@ -66,10 +66,10 @@ async def open_environment(
         spec=spec,
         chat=chat,
         workers=workers,
-        entrance=entrance,
+        runner=runner,
         text=text,
         reward=reward,
         warn=WarnOnce(warn),
         repeater=repeater,
     )
-    return Opened(episodes, about.checksum)
+    return Opened(episodes, description.checksum)

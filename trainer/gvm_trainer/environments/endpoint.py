@@ -19,8 +19,8 @@ from gvm_trainer.environments.chat_request import MODEL, ChatRequest
 from gvm_trainer.environments.hosted import RESPONSE_ID
 from gvm_trainer.environments.recorder import Turn
 
-_MOST_BYTES = 32 * 2**20
-_MOST_WAITING = 64
+_MAX_BYTES = 32 * 2**20
+_MAX_PENDING = 64
 """Requests of one episode."""
 
 
@@ -31,7 +31,7 @@ class Refusal(NamedTuple):
     code: str = "invalid_request"
 
 
-class Asked(NamedTuple):
+class PendingRequest(NamedTuple):
     """A request, and where its answer goes."""
 
     request: ChatRequest
@@ -43,7 +43,7 @@ class Endpoint:
 
     def __init__(self, url: str) -> None:
         self.url = url
-        self._episodes: dict[str, tuple[asyncio.Queue[Asked], dict[int, Asked]]] = {}
+        self._episodes: dict[str, tuple[asyncio.Queue[PendingRequest], dict[int, PendingRequest]]] = {}
         """By key: the waiting requests, and those that get a turn by the hash of their body."""
 
     @classmethod
@@ -70,10 +70,10 @@ class Endpoint:
                 await running
 
     @contextmanager
-    def episode(self) -> Iterator[tuple[str, asyncio.Queue[Asked]]]:
+    def episode(self) -> Iterator[tuple[str, asyncio.Queue[PendingRequest]]]:
         """A key that is valid in this block, and the requests that come with it."""
         key = f"episode-{secrets.token_hex(16)}"
-        requests, _ = self._episodes[key] = asyncio.Queue(_MOST_WAITING), {}
+        requests, _ = self._episodes[key] = asyncio.Queue(_MAX_PENDING), {}
         try:
             yield key, requests
         finally:
@@ -86,8 +86,8 @@ class Endpoint:
         try:
             async for chunk in request.stream():
                 body += chunk
-                if len(body) > _MOST_BYTES:
-                    return _error(413, Refusal(f"the request has more than {_MOST_BYTES // 2**20} MiB"))
+                if len(body) > _MAX_BYTES:
+                    return _error(413, Refusal(f"the request has more than {_MAX_BYTES // 2**20} MiB"))
         except ClientDisconnect:  # its process was killed
             return _error(400, Refusal("the request is incomplete"))
         episode = self._episodes.get(request.headers.get("authorization", "").removeprefix("Bearer "))
@@ -98,21 +98,23 @@ class Endpoint:
         is_repeated = request.headers.get("x-stainless-retry-count", "0") != "0" and name in latest
         try:
             if not is_repeated:
-                asked = Asked(ChatRequest.model_validate_json(body), asyncio.get_running_loop().create_future())
-                requests.put_nowait(asked)
-                latest[name] = asked
+                pending = PendingRequest(
+                    ChatRequest.model_validate_json(body), asyncio.get_running_loop().create_future()
+                )
+                requests.put_nowait(pending)
+                latest[name] = pending
         except ValidationError as error:
             fault = error.errors(include_url=False)[-1]
             place = ".".join(map(str, fault["loc"])) or "the body"
             return _error(400, Refusal(f"{place}: {fault['msg']}, not {str(fault['input'])[:80]!r}"))
         except asyncio.QueueFull:
-            return _error(429, Refusal(f"{_MOST_WAITING} requests of this episode are waiting", "rate_limit_exceeded"))
-        asked = latest[name]
-        answer = await asyncio.shield(asked.answer)
+            return _error(429, Refusal(f"{_MAX_PENDING} requests of this episode are waiting", "rate_limit_exceeded"))
+        pending = latest[name]
+        answer = await asyncio.shield(pending.answer)
         if isinstance(answer, Refusal):
             latest.pop(name, None)
             return _error(400, answer)
-        return _answer(asked.request, answer)
+        return _answer(pending.request, answer)
 
 
 class _Server(uvicorn.Server):
@@ -123,7 +125,7 @@ class _Server(uvicorn.Server):
 
 def _answer(request: ChatRequest, turn: Turn) -> Response:
     calls = [
-        call | {"function": call["function"] | {"arguments": json.dumps(call["function"]["arguments"])}}
+        call | {"function": call["function"] | {"arguments": _as_json(call["function"]["arguments"])}}
         for call in turn.message.get("tool_calls", ())
     ]
     message = turn.message | ({"tool_calls": calls} if calls else {})
@@ -143,6 +145,10 @@ def _answer(request: ChatRequest, turn: Turn) -> Response:
         chunks.append({"choices": [], "usage": usage})
     events = [*(json.dumps(head | {"object": "chat.completion.chunk"} | chunk) for chunk in chunks), "[DONE]"]
     return Response("".join(f"data: {event}\n\n" for event in events), media_type="text/event-stream")
+
+
+def _as_json(arguments: Any) -> str:
+    return json.dumps(arguments, ensure_ascii=False)  # as vLLM writes them
 
 
 def _error(status: int, refusal: Refusal) -> Response:

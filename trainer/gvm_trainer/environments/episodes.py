@@ -23,7 +23,7 @@ FAULT = "environment: "
 """Begins the message of a rollout that is unjudged because its episode failed."""
 
 
-class Entrance(Protocol):
+class EpisodeRunner(Protocol):
     """Decides what the policy reads in each turn."""
 
     async def play(self, worker: Worker, recorder: Recorder) -> tuple[float | None, ObjectSnapshot | None]:
@@ -52,7 +52,7 @@ class Episodes:
     spec: JobSpec
     chat: ChatFormat
     workers: Forks
-    entrance: Entrance
+    runner: EpisodeRunner
     text: ResponseText
     reward: Reward
     warn: WarnOnce
@@ -73,8 +73,8 @@ class Episodes:
     async def _play(self, prompt: Prompt, seed: int, generate: Generate) -> _Played:
         recorder = Recorder(self.spec, self.chat, prompt, generate, seed)
         try:
-            async with self.workers.lent() as worker:
-                reward, state = await self.entrance.play(worker, recorder)
+            async with self.workers.acquire() as worker:
+                reward, state = await self.runner.play(worker, recorder)
         except (CallError, UnrenderableError) as error:
             return _Played(recorder, error)
         ending = Ending(messages=recorder.messages, transcript=recorder.transcript, reward=reward, state=state)

@@ -24,7 +24,7 @@ ROUTE_COLUMN = "environment"
 RESPONSE_ID = "chatcmpl-"
 """Begins the ID of each of the endpoint's responses."""
 
-MOST_CHARACTERS_PER_TOKEN = 64
+MAX_CHARACTERS_PER_TOKEN = 64
 _MAX_CHARACTERS = 2**20
 
 
@@ -48,7 +48,7 @@ class AgentResult(NamedTuple):
 
 def max_result_characters(spec: EnvironmentSpec) -> int:
     """How much of a result the learner gets. It is more than is kept, so that no key is cut before it is masked."""
-    return 2 * spec.max_tool_result_tokens * MOST_CHARACTERS_PER_TOKEN + 4096
+    return 2 * spec.max_tool_result_tokens * MAX_CHARACTERS_PER_TOKEN + 4096
 
 
 def prepare(spec: EnvironmentSpec) -> None:
@@ -103,17 +103,17 @@ class Hosted:
             self._run_method()
             return Description([], has_reward=False, checksum=checksum)
         for route in self._imported.factories or [None]:
-            self._choose(route)
+            self._select(route)
             tools.append((route, [_schema(name, tool) for name, tool in self._tools.items()]))
         return Description(tools, any(hasattr(each, "get_reward") for each in self._objects.values()), checksum)
 
     def reset(self, route: str | None, row: dict[str, Any], seed: int) -> str:
         """Begin an episode. Returns the text to append to the prompt."""
-        self._choose(route)
+        self._select(route)
         _seed_generators(seed)
         if self._current is None:
             return ""
-        found = self._finished(self._current.reset(**_accepted(self._current.reset, row)))
+        found = self._awaited(self._current.reset(**_accepted_keywords(self._current.reset, row)))
         if found is not None and (text := _as_text(found)) is None:
             raise CallError(f"returned {found!r} ({type(found).__name__}); return text or None")
         return "" if found is None else (text or "")[:_MAX_CHARACTERS]
@@ -127,7 +127,7 @@ class Hosted:
         try:
             if name not in self._tools:
                 raise ValueError(f"Tool {name} not found.")
-            result = self._finished(self._tools[name](**arguments))
+            result = self._awaited(self._tools[name](**arguments))
             text = _as_text(result)
             text = str(result) if text is None else text
         except (Exception, SystemExit) as error:  # noqa: BLE001 - the policy is told, and may try again
@@ -139,7 +139,7 @@ class Hosted:
     def finish(self, wants_reward: bool, wants_state: bool) -> tuple[float | None, ObjectSnapshot | None]:
         """The result of `get_reward` if there is one, and the object."""
         has_reward = wants_reward and hasattr(self._current, "get_reward")
-        reward = self._finished(self._current.get_reward()) if has_reward else None
+        reward = self._awaited(self._current.get_reward()) if has_reward else None
         return None if reward is None else as_number(reward), snapshot_of(self._current) if wants_state else None
 
     def run(self, data: dict[str, Any], url: str, key: str, seed: int) -> AgentResult:
@@ -149,7 +149,9 @@ class Hosted:
         run = self._run_method()
         _seed_generators(seed)
         try:
-            reward = self._finished(run(data, **_accepted(run, {"base_url": url, "api_key": key, "http_client": None})))
+            reward = self._awaited(
+                run(data, **_accepted_keywords(run, {"base_url": url, "api_key": key, "http_client": None}))
+            )
         except Exception as error:
             if is_policy_error(error):
                 return AgentResult(failure=raised(error))
@@ -168,7 +170,7 @@ class Hosted:
             raise CallError("has no method run; add async def run(self, data, **kwargs)")
         return run
 
-    def _choose(self, route: str | None) -> None:
+    def _select(self, route: str | None) -> None:
         factory = self._imported.factories.get(route)
         chosen = None if factory is None else self._object(factory)
         if self._tools and chosen is self._current:
@@ -188,7 +190,7 @@ class Hosted:
             self._objects[factory] = factory()
         return self._objects[factory]
 
-    def _finished(self, result: Any) -> Any:
+    def _awaited(self, result: Any) -> Any:
         async def awaited() -> Any:
             return await result
 
@@ -225,7 +227,7 @@ def _schema(name: str, tool: Callable[..., Any]) -> dict[str, Any]:
         ) from error
 
 
-def _accepted(function: Callable[..., Any], keywords: dict[str, Any]) -> dict[str, Any]:
+def _accepted_keywords(function: Callable[..., Any], keywords: dict[str, Any]) -> dict[str, Any]:
     """Those of the keywords that the function takes."""
     parameters = inspect.signature(function).parameters
     takes_all = any(each.kind is each.VAR_KEYWORD for each in parameters.values())

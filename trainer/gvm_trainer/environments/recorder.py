@@ -8,7 +8,7 @@ import hashlib
 import json
 from bisect import bisect_left
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -16,8 +16,9 @@ import numpy as np
 from gvm_api.spec import JobSpec
 from gvm_trainer.environments.base import Generate
 from gvm_trainer.environments.chat_format import ChatFormat, Message, Rendered, Tools, UnrenderableError
+from gvm_trainer.environments.episode_part import EpisodePart
 from gvm_trainer.environments.events import Events
-from gvm_trainer.environments.hosted import MOST_CHARACTERS_PER_TOKEN
+from gvm_trainer.environments.hosted import MAX_CHARACTERS_PER_TOKEN
 from gvm_trainer.environments.tool_calls import fits_a_tool, looks_like_call
 from gvm_trainer.environments.tool_results import ResultFilter
 from gvm_trainer.prompt import Prompt
@@ -36,30 +37,6 @@ class Turn(NamedTuple):
     num_written: int
 
 
-@dataclass(slots=True)
-class _Part:
-    """A conversation that only grew. The three lists have one entry per token."""
-
-    tools: Tools
-    variables: Mapping[str, Any]
-    messages: list[Message] = field(default_factory=list)
-    token_ids: list[int] = field(default_factory=list)
-    logprobs: list[float] = field(default_factory=list)
-    loss_mask: list[bool] = field(default_factory=list)
-
-    def is_continued_by(self, messages: Sequence[Message], tools: Tools, variables: Mapping[str, Any]) -> bool:
-        is_longer = len(messages) > len(self.messages) and (list(tools), variables) == (
-            list(self.tools),
-            self.variables,
-        )
-        return is_longer and all(a is b or _gist(a) == _gist(b) for a, b in zip(self.messages, messages, strict=False))
-
-    def append(self, context: Sequence[int], completion: Completion) -> None:
-        self.token_ids += [*context, *completion.token_ids.tolist()]
-        self.logprobs += [0.0] * len(context) + completion.logprobs.tolist()
-        self.loss_mask += [False] * len(context) + [True] * len(completion.token_ids)
-
-
 class Recorder:
     """One episode. Its turns are drawn one after the other.
 
@@ -71,13 +48,13 @@ class Recorder:
         assert spec.environment is not None
         self.prompt, self.seed = prompt, seed
         self.chat, self._generate, self._filter = chat, generate, ResultFilter(spec, chat, prompt)
-        self._max_result_characters = spec.environment.max_tool_result_tokens * MOST_CHARACTERS_PER_TOKEN
+        self._max_result_characters = spec.environment.max_tool_result_tokens * MAX_CHARACTERS_PER_TOKEN
         self._max_turns, self._max_prompt_tokens = spec.environment.max_turns, spec.dataset.max_prompt_tokens
-        self._parts: list[_Part] = []
-        self._room = generate.max_tokens
+        self._parts: list[EpisodePart] = []
+        self._tokens_left = generate.max_tokens
         self._last: tuple[Rendered, Completion, bool] | None = None
         """What the last turn followed, that turn, and whether its last token is part of its text."""
-        self._said: list[str] = []
+        self._transcript: list[str] = []
         self._num_calls = self._num_tool_tokens = 0
         self.messages: list[Message] = []
         """All that followed the opening messages."""
@@ -101,11 +78,11 @@ class Recorder:
     @property
     def transcript(self) -> str:
         """The text of all turns, and of what lies between them, without special tokens."""
-        return "".join(self._said)
+        return "".join(self._transcript)
 
     def may_go_on(self) -> bool:
         """Whether there may be another turn. If not, the episode counts as cut off."""
-        self.has_hit_limit |= self.num_turns >= self._max_turns or self._room < 1
+        self.has_hit_limit |= self.num_turns >= self._max_turns or self._tokens_left < 1
         return not self.has_hit_limit
 
     async def turn(
@@ -136,19 +113,19 @@ class Recorder:
         if not self.may_go_on():
             return None
         size = self._num_characters(messages, tools, variables, stop)
-        if size > (limit := MOST_CHARACTERS_PER_TOKEN * (self._max_prompt_tokens + self._generate.max_tokens)):
+        if size > (limit := MAX_CHARACTERS_PER_TOKEN * (self._max_prompt_tokens + self._generate.max_tokens)):
             # Encoding them would hold up all other episodes.
-            self._no_room(f"{size} characters with the descriptions of the tools (at most {limit} are tokenised)")
+            self._exceed_limit(f"{size} characters with the descriptions of the tools (at most {limit} are tokenised)")
             return None
         part, context, new = self._context(messages, tools, {**self.prompt.variables, **(variables or {})})
         free = 0 if self._parts else min(len(context.token_ids), self._max_prompt_tokens)
-        room = self._room + free - len(context.token_ids)
-        if room < 1:
-            self._no_room(f"{len(context.token_ids)} tokens with the descriptions of the tools")
+        budget = self._tokens_left + free - len(context.token_ids)
+        if budget < 1:
+            self._exceed_limit(f"{len(context.token_ids)} tokens with the descriptions of the tools")
             return None
         read = (*part.token_ids, *context.token_ids)
-        drawn = await self._generate(read, _turn_seed(self.seed, self.num_turns), min(room, max_tokens or room))
-        completion = self._until(stop, drawn)
+        drawn = await self._generate(read, _turn_seed(self.seed, self.num_turns), min(budget, max_tokens or budget))
+        completion = self._truncated_at(stop, drawn)
         ends_in_text = completion is not drawn or drawn.finish_reason != "stop"
         message = self._message(completion, context, () if max_calls == 0 else tools, max_calls)
         for each in stop:
@@ -158,15 +135,15 @@ class Recorder:
         if self._parts:
             self.messages += new
             self._num_tool_tokens += len(context.token_ids) if part.messages else 0
-            self._said.append(self.chat.decode(context.token_ids, is_plain=True) if part.messages else "\n")
+            self._transcript.append(self.chat.decode(context.token_ids, is_plain=True) if part.messages else "\n")
         if not part.messages:
             self._parts.append(part)
         part.append(context.token_ids, completion)
         part.messages = [*(messages[:-1] if messages[-1]["role"] == "assistant" else messages), message]
         self.messages.append(message)
         self.last_text = self.chat.decode(completion.token_ids.tolist(), is_plain=True)
-        self._said.append(self.last_text)
-        self._room, self._last = room - len(completion.token_ids), (context, completion, ends_in_text)
+        self._transcript.append(self.last_text)
+        self._tokens_left, self._last = budget - len(completion.token_ids), (context, completion, ends_in_text)
         self.num_turns += 1
         return Turn(message, completion.finish_reason != "stop", len(read), len(completion.token_ids))
 
@@ -204,7 +181,7 @@ class Recorder:
             ),
         )
 
-    def _no_room(self, size: str) -> None:
+    def _exceed_limit(self, size: str) -> None:
         if not self._parts:
             raise UnrenderableError(
                 f"the opening messages have {size}, which leaves no room for a response; raise dataset.maxPromptTokens"
@@ -219,7 +196,7 @@ class Recorder:
 
     def _context(
         self, messages: Sequence[Message], tools: Tools, variables: Mapping[str, Any]
-    ) -> tuple[_Part, Rendered, list[Message]]:
+    ) -> tuple[EpisodePart, Rendered, list[Message]]:
         """The part that the conversation continues or a new one, what is added to it, and the messages that are new."""
         continued = [part for part in self._parts if part.is_continued_by(messages, tools, variables)]
         part = max(reversed(continued), key=lambda each: len(each.messages), default=None)
@@ -229,9 +206,9 @@ class Recorder:
         if part and (context := self.chat.continuation(part.messages[-1], part.token_ids[-1], new, variables)):
             return part, context, new
         whole = [*(self._filter.apply(each, Events()) for each in messages[:num_known]), *new]  # those were counted
-        return _Part(tools, variables), self.chat.opening(whole, tools, variables), whole[last_turn + 1 :]
+        return EpisodePart(tools, variables), self.chat.opening(whole, tools, variables), whole[last_turn + 1 :]
 
-    def _until(self, stop: Sequence[str], drawn: Completion) -> Completion:
+    def _truncated_at(self, stop: Sequence[str], drawn: Completion) -> Completion:
         """The tokens up to the one that completes a stop text, as if the server had stopped there."""
         ids = drawn.token_ids.tolist()
 
@@ -264,11 +241,6 @@ class Recorder:
             self._num_calls += 1
             call["id"] = f"call{self._num_calls:05d}"  # Mistral's templates want nine letters and digits
         return message
-
-
-def _gist(message: Message) -> Any:
-    """What must be equal for two messages to be the same. Clients drop thoughts, and white space at the ends."""
-    return message["role"], message["content"].strip(), [call["function"] for call in message.get("tool_calls", ())]
 
 
 def _turn_seed(seed: int, turn: int) -> int:

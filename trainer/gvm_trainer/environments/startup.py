@@ -30,20 +30,20 @@ async def start_workers(stack: AsyncExitStack, spec: JobSpec) -> tuple[Forks, ho
     field = "agent" if own.agent else "class" if own.class_ else "tools"
     name = own.agent or own.class_ or ", ".join(own.tools)
     try:
-        async with workers.lent(once=True) as worker:
+        async with workers.acquire(once=True) as worker:
             seconds = own.step_timeout_seconds + _IMPORT_SECONDS
-            about = hosted.Description(*await worker.call("describe", seconds=seconds))
+            description = hosted.Description(*await worker.call("describe", seconds=seconds))
     except CallError as error:
         raise ValueError(f"spec.environment.{field}: {name} {error}") from error
     types = {part.type for part in spec.reward.resolved_parts}
-    if "environment" in types and not (about.has_reward or own.agent):
+    if "environment" in types and not (description.has_reward or own.agent):
         raise ValueError(f"spec.reward: type environment needs a class with get_reward, which {name} lacks; add it")
-    if about.has_reward and "environment" not in types:
+    if description.has_reward and "environment" not in types:
         raise ValueError(
             f"spec.reward: {name} has get_reward, which would not count; set reward.type: environment, or add a part "
             "of that type to reward.parts, with weight 0 if it is only to be reported"
         )
-    return workers, about
+    return workers, description
 
 
 def _workers(spec: JobSpec) -> Forks:
@@ -66,7 +66,7 @@ async def _print_import_error(spec: JobSpec) -> None:
     workers = _workers(spec)
     try:
         with suppress(TimeoutError, CallError):  # the learner has more time, and reports a crash
-            async with asyncio.timeout(60), workers.lent():
+            async with asyncio.timeout(60), workers.acquire():
                 pass
     except ValueError as error:
         sys.stdout.write(str(error))

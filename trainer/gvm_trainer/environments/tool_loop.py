@@ -17,7 +17,7 @@ from gvm_trainer.workers.worker import Worker
 
 
 class ToolLoop:
-    """The `Entrance` for `environment.tools` and `environment.class`. `tools` are those of `hosted.Description`."""
+    """The `EpisodeRunner` for `environment.tools` and `environment.class`. See `hosted.Description` for `tools`."""
 
     def __init__(self, spec: JobSpec, tools: Mapping[str | None, Tools]) -> None:
         assert spec.environment is not None
@@ -26,7 +26,7 @@ class ToolLoop:
         self._wanted = ("environment" in types, "python" in types)
 
     async def play(self, worker: Worker, recorder: Recorder) -> tuple[float | None, ObjectSnapshot | None]:
-        """See `Entrance.play`."""
+        """See `EpisodeRunner.play`."""
 
         async def step(name: str, *arguments: Any) -> Any:
             begun = time.perf_counter()

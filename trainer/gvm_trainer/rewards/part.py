@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 from gvm_api.spec import RewardSpec
 from gvm_trainer.rewards.context import NO_CONTEXT, Context
 from gvm_trainer.rewards.score import MOST_METRICS, Score, as_score
-from gvm_trainer.rewards.worker import About, load
+from gvm_trainer.rewards.worker import RewardInfo, load
 from gvm_trainer.workers import credentials
 from gvm_trainer.workers.outages import Service
 from gvm_trainer.workers.pool import Pool
@@ -54,17 +54,17 @@ class Part:
             concurrency=concurrency,
         )
 
-    async def about(self) -> About:
+    async def info(self) -> RewardInfo:
         """Wait until the user's function or service is set up. Raises ValueError if that fails."""
         if self._pool is None or self.spec.is_built_in:
-            return About(needs_answer=self.spec.is_built_in)
+            return RewardInfo(needs_answer=self.spec.is_built_in)
         try:
-            about = About(*await self._pool.about())
+            info = RewardInfo(*await self._pool.info())
         except (LostError, OSError) as error:
             raise ValueError(
                 f"{self._field}.function: {self.label} cannot be imported ({error}); correct it"
             ) from error
-        return about
+        return info
 
     async def score(self, completion: str, answer: Any, context: Context) -> Score | CallError:
         """This part's result for one response, or why it has none. Raises OutageError, see `Service.call`."""

@@ -91,7 +91,8 @@ class PythonReward:
         keywords = {name: values[role] for name, role in self.convention.roles.items()}
         if self.convention.is_positional:
             return self._function(text, answer, **keywords | self._arguments)
-        return self._function(**(context.row if self._parameters.takes_any else {}) | keywords | self._arguments)
+        columns = dict(context.row) if self._parameters.takes_any else {}
+        return self._function(**columns | keywords | self._arguments)
 
     async def _trl(self, text: str, context: Context) -> Score:
         """Plain rows reach the function as text, as in TRL, unless it is seen to read them as messages."""
@@ -100,22 +101,22 @@ class PythonReward:
         try:
             score = await self._trl_once(text, context.question, context, as_chat=False)
         except (TypeError, AttributeError, IndexError):
-            await self._probe(text, context)
-            if not self._reads_chat:
+            if not await self._probe(text, context):
                 raise
         else:
-            if not self._is_probed and (score.value or 0.0) <= 0.0:  # it may have caught its own error
-                await self._probe(text, context)
-            if not self._reads_chat:
+            may_hide_error = not self._is_probed and (score.value or 0.0) <= 0.0  # functions catch their own
+            if not (await self._probe(text, context) if may_hide_error else self._reads_chat):
                 return score
         return await self._trl_once(text, context.question, context, as_chat=True)
 
-    async def _probe(self, text: str, context: Context) -> None:
+    async def _probe(self, text: str, context: Context) -> bool:
+        """Whether the function reads messages."""
         self._is_probed = True
         completion, prompt = ProbeText(text or " "), ProbeText(context.question or " ")
         with suppress(Exception):  # only what the function does with the texts counts
             await self._trl_once(completion, prompt, context, as_chat=False)
         self._reads_chat |= completion.is_read_as_chat or prompt.is_read_as_chat
+        return self._reads_chat
 
     async def _trl_once(self, text: str, prompt: Any, context: Context, *, as_chat: bool) -> Score:
         if isinstance(prompt, str) and (as_chat or context.ending):

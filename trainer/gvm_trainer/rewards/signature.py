@@ -99,10 +99,11 @@ class Parameters:
 
     def _contradicts_position(self) -> bool:
         """Whether a name says that the first parameter is not the response, or the second not the answer."""
-        first, second, *rest = [*map(_ROLES.get, self.names), None, None]
+        roles: list[str | None] = [*map(_ROLES.get, self.names), None, None]
+        first, second, *rest = roles
         if first == "answer" and (second == "answer" or self.names[0] in _AMBIGUOUS):
             first = None
-        if first == second == "response":  # a data set may call its answers responses
+        if (first, second) == ("response", "response"):  # a data set may call its answers responses
             second = None
         return (
             first not in (None, "response")

@@ -15,7 +15,7 @@ from typing import Any, TypedDict
 
 from gvm_trainer.workers.text import CallError, raised
 
-_MOST_BYTES = 4 * 2**20
+_MAX_BYTES = 4 * 2**20
 """Of one attribute."""
 
 
@@ -102,8 +102,8 @@ class _Pickler(pickle.Pickler):
 
 class _LimitedFile(io.BytesIO):
     def write(self, data: Any) -> int:
-        if self.tell() + memoryview(data).nbytes > _MOST_BYTES:
-            raise OverflowError(f"more than {_MOST_BYTES // 2**20} MiB")
+        if self.tell() + memoryview(data).nbytes > _MAX_BYTES:
+            raise OverflowError(f"more than {_MAX_BYTES // 2**20} MiB")
         return super().write(data)
 
 

@@ -147,9 +147,9 @@ class Verifier:
     async def _open(self, hidden: Sequence[str], services: Services | None) -> None:
         parts = enumerate(self.spec.resolved_parts)
         self._parts = {each.name: Part(self.spec, at, hidden, services) for at, each in parts}
-        abouts = [await part.about() for part in self._parts.values()]
-        self.checksum = "-".join(about.checksum for about in abouts if about.checksum)
-        self.needs_answer = any(about.needs_answer for about in abouts)
+        infos = [await part.info() for part in self._parts.values()]
+        self.checksum = "-".join(info.checksum for info in infos if info.checksum)
+        self.needs_answer = any(info.needs_answer for info in infos)
 
     async def _close(self) -> None:
         await asyncio.gather(*(part.close() for part in self._parts.values()))

@@ -21,14 +21,14 @@ _MEMORY_BYTES = 4 * 2**30
 user's function may reserve far more than it uses, as GPU libraries do."""
 
 
-class About(NamedTuple):
+class RewardInfo(NamedTuple):
     """What only the process that has imported a reward knows of it."""
 
     checksum: str = ""
     needs_answer: bool = True
 
 
-def load(part: RewardPart, field: str, has_threads: bool) -> tuple[Callable[..., Any], About]:
+def load(part: RewardPart, field: str, has_threads: bool) -> tuple[Callable[..., Any], RewardInfo]:
     """The handler of (completion, answer, context). Imports happen here, outside any response's time limit."""
     if part.type == "http":
         from gvm_trainer.rewards.service import HttpReward  # httpx would slow the start of all other workers
@@ -38,18 +38,18 @@ def load(part: RewardPart, field: str, has_threads: bool) -> tuple[Callable[...,
         async def ask(*arguments: Any) -> Score:
             return as_score(await service(*arguments))
 
-        return ask, About(needs_answer=False)
+        return ask, RewardInfo(needs_answer=False)
     reward = build_reward(part, field)
     if isinstance(reward, PythonReward):
-        about = About(reward.checksum(), needs_answer=reward.convention.needs_answer)
+        info = RewardInfo(reward.checksum(), needs_answer=reward.convention.needs_answer)
         if reward.is_async:
-            return partial(_await_function, reward), about
+            return partial(_await_function, reward), info
         call = partial(_call_function, reward)
-        return (partial(in_thread, call) if has_threads else call), about
+        return (partial(in_thread, call) if has_threads else call), info
     if isinstance(reward, MathReward):
         reward.load()
     resource.setrlimit(resource.RLIMIT_AS, (_MEMORY_BYTES, _MEMORY_BYTES))
-    return (lambda completion, answer, _: as_score(reward(completion, answer))), About()
+    return (lambda completion, answer, _: as_score(reward(completion, answer))), RewardInfo()
 
 
 def build_reward(spec: Judge, field: str = "reward") -> Callable[..., object]:

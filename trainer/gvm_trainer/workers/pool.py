@@ -11,7 +11,7 @@ from gvm_trainer.workers.text import CallError
 from gvm_trainer.workers.worker import Load, LostError, Worker
 
 _RESTART_SECONDS = 1.0
-_AHEAD = 64
+_PIPELINE_DEPTH = 64
 """Calls that are sent to a plain handler, which takes them in turn. With one, it would wait for the parent's busy
 interpreter after each."""
 
@@ -32,91 +32,91 @@ class Pool:
         self, new_worker: Callable[[], Worker], load: Load, *arguments: Any, size: int, concurrency: int
     ) -> None:
         self._new_worker, self._load, self._arguments, self._concurrency = new_worker, load, arguments, concurrency
-        self._most = math.ceil(concurrency / size)
+        self._max_per_worker = math.ceil(concurrency / size)
         self._limits: dict[Worker, list[int]] = {}
         """For each call in a worker, how many calls it allows there."""
         self._waiting: deque[tuple[int, asyncio.Future[Worker]]] = deque()
         self._workers: set[Worker] = set()
         """All that have not been closed, also those that are loading or have ended."""
         self._lost: WeakSet[Worker] = WeakSet()
-        self._about: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
-        self._keepers = [asyncio.create_task(self._keep()) for _ in range(size)]
+        self._info: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
+        self._supervisors = [asyncio.create_task(self._supervise()) for _ in range(size)]
 
-    async def about(self) -> Any:
+    async def info(self) -> Any:
         """What the first worker's `load` returned. Raises like `Worker.load`."""
-        return await self._about
+        return await self._info
 
     async def call(self, *arguments: Any, seconds: float) -> Any:
         """See `Worker.call`. Waiting for a worker does not count towards `seconds`."""
-        limit, was_lost = self._most, False
+        limit, was_lost = self._max_per_worker, False
         while True:
-            place: asyncio.Future[Worker] = asyncio.get_running_loop().create_future()
-            (self._waiting.appendleft if was_lost else self._waiting.append)((limit, place))
+            assignment: asyncio.Future[Worker] = asyncio.get_running_loop().create_future()
+            (self._waiting.appendleft if was_lost else self._waiting.append)((limit, assignment))
             self._dispatch()
             try:
-                return await (await place).call(*arguments, seconds=seconds)
+                return await (await assignment).call(*arguments, seconds=seconds)
             except LostError as error:
-                worker = place.result()
+                worker = assignment.result()
                 if not worker.is_concurrent and worker in self._lost:
                     continue  # the oldest call learns of the loss first, and the others had not begun
                 self._lost.add(worker)
-                company = error.company if worker.is_concurrent else 1
-                if company == 1 and (was_lost or error.is_timeout):  # a first crash may be the system's doing
+                num_concurrent = error.num_concurrent if worker.is_concurrent else 1
+                if num_concurrent == 1 and (was_lost or error.is_timeout):  # a first crash may be the system's doing
                     raise
             finally:
-                if place.done() and not place.cancelled() and not place.exception():
-                    self._limits.get(place.result(), [limit]).remove(limit)
+                if assignment.done() and not assignment.cancelled() and not assignment.exception():
+                    self._limits.get(assignment.result(), [limit]).remove(limit)
                     self._dispatch()
-            limit, was_lost = max(1, company // 4), True
+            limit, was_lost = max(1, num_concurrent // 4), True
 
     async def close(self) -> None:
         """End all workers."""
-        for keeper in self._keepers:
-            keeper.cancel()
-        self._about.cancel()
-        await asyncio.gather(*self._keepers, self._about, return_exceptions=True)
+        for supervisor in self._supervisors:
+            supervisor.cancel()
+        self._info.cancel()
+        await asyncio.gather(*self._supervisors, self._info, return_exceptions=True)
         await asyncio.gather(*(worker.close() for worker in self._workers))
 
     def _dispatch(self) -> None:
         while self._waiting and sum(map(len, self._limits.values())) < self._concurrency:
-            limit, place = self._waiting[0]
+            limit, assignment = self._waiting[0]
             free = [
                 worker
                 for worker, limits in self._limits.items()
                 if worker.is_usable
-                and len(limits) < min([limit if worker.is_concurrent else min(limit, _AHEAD), *limits])
+                and len(limits) < min([limit if worker.is_concurrent else min(limit, _PIPELINE_DEPTH), *limits])
             ]
             if not free:
                 return
             self._waiting.popleft()
-            if not place.done():
+            if not assignment.done():
                 worker = min(free, key=lambda each: len(self._limits[each]))
                 self._limits[worker].append(limit)
-                place.set_result(worker)
+                assignment.set_result(worker)
 
-    async def _keep(self) -> None:
+    async def _supervise(self) -> None:
         while True:
             worker = None
             try:
                 self._workers.add(worker := self._new_worker())
-                about = await worker.load(self._load, *self._arguments)
-                if not self._about.done():
-                    self._about.set_result(about)
+                info = await worker.load(self._load, *self._arguments)
+                if not self._info.done():
+                    self._info.set_result(info)
                 self._limits[worker] = []
                 self._dispatch()
                 await worker.ended.wait()
                 del self._limits[worker]
                 self._dispatch()
             except (ValueError, OSError, LostError) as error:
-                self._cannot_start(error)
+                self._fail_start(error)
                 await asyncio.sleep(_RESTART_SECONDS)
             if worker is not None:
                 await worker.close()
                 self._workers.remove(worker)
 
-    def _cannot_start(self, error: Exception) -> None:
-        if not self._about.done():
-            self._about.set_exception(error)
+    def _fail_start(self, error: Exception) -> None:
+        if not self._info.done():
+            self._info.set_exception(error)
         while self._waiting and not self._limits:
-            if not (place := self._waiting.popleft()[1]).done():
-                place.set_exception(CallError(f"has workers that end before they take a call: {error}"))
+            if not (assignment := self._waiting.popleft()[1]).done():
+                assignment.set_exception(CallError(f"has workers that end before they take a call: {error}"))

@@ -3,7 +3,7 @@
 from gvm_api.outages import Transient
 from gvm_trainer.workers.credentials import redacted, secrets
 
-_LONGEST = 300  # characters; an exception may quote a whole response
+_MAX_CHARACTERS = 300  # characters; an exception may quote a whole response
 
 
 class CallError(Exception):
@@ -18,9 +18,9 @@ class CallError(Exception):
 
 def line(text: str) -> str:
     """The beginning of a text, without control characters and keys."""
-    begun = redacted(text[: 100 * _LONGEST], secrets())[: 10 * _LONGEST]  # all of it may be megabytes
+    begun = redacted(text[: 100 * _MAX_CHARACTERS], secrets())[: 10 * _MAX_CHARACTERS]  # all of it may be megabytes
     shown = " ".join("".join(c if c.isprintable() else " " for c in begun).split())
-    return shown if len(shown) <= _LONGEST else f"{shown[: _LONGEST - 1]}…"
+    return shown if len(shown) <= _MAX_CHARACTERS else f"{shown[: _MAX_CHARACTERS - 1]}…"
 
 
 def raised(error: BaseException) -> str:

@@ -25,7 +25,9 @@ from gvm_trainer.workers.text import CallError, took_longer
 Load = Callable[..., tuple[Callable[..., Any], Any]]
 """Runs in the new process. Returns the handler of its calls, and what the parent should know about it."""
 
-_START = "import sys; sys.path[:] = sys.argv[2:]; from gvm_trainer.workers.serve import main; main(int(sys.argv[1]))"
+_BOOTSTRAP = (
+    "import sys; sys.path[:] = sys.argv[2:]; from gvm_trainer.workers.serve import main; main(int(sys.argv[1]))"
+)
 _LOADING_SECONDS = 900.0
 _GRACE_SECONDS = 1.0
 """For an async handler to report a timeout by itself, which costs no other call."""
@@ -35,9 +37,9 @@ _OUTPUT_BYTES = 2**20
 
 
 class LostError(CallError):
-    """The process ended during a call. With `company` above 1, another of its calls may have been the cause."""
+    """The process ended during a call. If `num_concurrent` is above 1, another call may be the cause."""
 
-    company = 1
+    num_concurrent = 1
 
 
 class _Call(NamedTuple):
@@ -96,12 +98,12 @@ class Worker:
             LostError: the process ended.
         """
         reader, self._writer = await asyncio.open_connection(sock=self._socket)
-        self._tasks = [asyncio.create_task(self._read(reader)), asyncio.create_task(self._watch())]
+        self._tasks = [asyncio.create_task(self._read(reader)), asyncio.create_task(self._monitor())]
         reply = await self._request(0, (load, arguments), _LOADING_SECONDS)
         if reply.failure:
             raise ValueError(reply.failure)
-        self.is_concurrent, about = reply.result
-        return about
+        self.is_concurrent, info = reply.result
+        return info
 
     async def call(self, *arguments: Any, seconds: float) -> Any:
         """The handler's result for these arguments, as JSON has it. Raises CallError if there is none in time."""
@@ -114,13 +116,13 @@ class Worker:
 
     async def close(self) -> None:
         """End the process, and pass on the rest of its output."""
-        self._end("was closed")
+        self._terminate("was closed")
         await asyncio.to_thread(self._process.wait)
         await asyncio.to_thread(self._output.join, 1.0)  # a process that it left behind may hold the pipe
 
     def _start(self, theirs: socket.socket, name: str, environment: Mapping[str, str], pass_fds: Sequence[int]) -> None:
         self._process = subprocess.Popen(
-            [sys.executable, "-u", "-c", _START, str(theirs.fileno()), *map(str, sys.path)],
+            [sys.executable, "-u", "-c", _BOOTSTRAP, str(theirs.fileno()), *map(str, sys.path)],
             env=environment,
             pass_fds=[theirs.fileno(), *pass_fds],
             stdin=subprocess.DEVNULL,
@@ -139,7 +141,7 @@ class Worker:
             return await call.reply
         except asyncio.CancelledError:
             if not self.is_concurrent:
-                self._end("was cancelled")
+                self._terminate("was cancelled")
             raise
 
     async def _read(self, reader: asyncio.StreamReader) -> None:
@@ -156,26 +158,26 @@ class Worker:
                         reply._replace(failure=reply.failure and redacted(str(reply.failure), secrets()))
                     )
         except (asyncio.IncompleteReadError, ConnectionError):
-            self._is_stuck = True  # `_watch` finds out why
+            self._is_stuck = True  # `_monitor` finds out why
         except (ValueError, TypeError, KeyError, RecursionError):
-            self._end(f"sent a reply that is malformed, or has more than {_MAX_REPLY_BYTES // 2**20} MiB")
+            self._terminate(f"sent a reply that is malformed, or has more than {_MAX_REPLY_BYTES // 2**20} MiB")
 
-    async def _watch(self) -> None:
+    async def _monitor(self) -> None:
         while True:
             await asyncio.sleep(self.check_seconds)
             # A call may wait behind others that block the process, so it is overdue only if none of them is answered.
             now = time.monotonic() - _GRACE_SECONDS * self.is_concurrent
             overdue = [c for c in self._calls.values() if now > max(c.sent, self._last_reply) + c.seconds]
             if (code := self._process.poll()) is not None:
-                self._end(f"crashed its worker with exit code {code}")
+                self._terminate(f"crashed its worker with exit code {code}")
             elif overdue:
-                self._end(took_longer(overdue[0].seconds), is_timeout=True)
+                self._terminate(took_longer(overdue[0].seconds), is_timeout=True)
             elif resident_bytes(self._process.pid) > self._memory_gib * 2**30:
-                self._end(f"used more than the {self._memory_gib:g} GiB of {self._memory_field}")
+                self._terminate(f"used more than the {self._memory_gib:g} GiB of {self._memory_field}")
             elif self._is_stuck and not self._calls:
-                self._end("was replaced")
+                self._terminate("was replaced")
 
-    def _end(self, why: str, *, is_timeout: bool = False) -> None:
+    def _terminate(self, why: str, *, is_timeout: bool = False) -> None:
         if self.ended.is_set():
             return
         self.ended.set()
@@ -190,7 +192,7 @@ class Worker:
         for call in self._calls.values():
             if not call.reply.done():
                 error = LostError(why, is_timeout=is_timeout)
-                error.company = len(self._calls)
+                error.num_concurrent = len(self._calls)
                 call.reply.set_exception(error)
 
 
