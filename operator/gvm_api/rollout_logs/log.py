@@ -1,6 +1,7 @@
 """A log as results per prompt and visit, and how they are collected. It knows no file format."""
 
 import hashlib
+import unicodedata
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cached_property
@@ -23,7 +24,8 @@ _MAX_OPEN = 2**16
 
 
 def key_of(name: str) -> int:
-    """What stands for a prompt's text or ID, so that neither has to be kept."""
+    """What stands for a prompt's text or ID, so that neither has to be kept. Spellings that look alike are the same."""
+    name = name if name.isascii() else unicodedata.normalize("NFC", name).replace("\xa0", " ")
     return int.from_bytes(hashlib.blake2b(name.encode(errors="surrogatepass"), digest_size=8).digest())
 
 
@@ -146,7 +148,7 @@ class Tally:
             return rows
         rows = rows[np.lexsort((rows["step"], rows["key"]))]
         starts = _starts(rows["key"], rows["step"])
-        visits = rows[starts]
+        visits: NDArray[Any] = rows[starts]
         for column in ("samples", "accepted", "tokens"):
             visits[column] = np.add.reduceat(rows[column], starts)
         return visits if self._latest is None else latest_visits(visits, self._latest)

@@ -171,11 +171,14 @@ def cell(row: Row, column: str) -> Any:
 
 
 def whole_number(row: Row, column: str, *, most: int = 2**62) -> int:
-    """A cell as a count. Spreadsheets and pandas may write 8 as 8.0 or 8,00."""
+    """A cell as a count. Spreadsheets and pandas may write 8 as 8.0 or 8,00, and 1000 as 1e3."""
     value = cell(row, column)
     if type(value) is int and 0 <= value <= most:
         return value
-    found = re.fullmatch(r"\+?([0-9]{1,18})(?:[.,]0{1,2})?", str(value).strip())
+    text = str(value).strip()
+    if re.fullmatch(r"[0-9](\.[0-9]+)?[eE]\+?0?[0-9]", text):
+        text = str(float(text))
+    found = re.fullmatch(r"\+?([0-9]{1,18})(?:[.,]0{1,2})?", text)
     if found is None or int(found[1]) > most:
         bound = f" from 0 to {most}" if most < 2**62 else ", 0 or more"
         raise ValueError(f"{column}: {reprlib.repr(value)} is not valid; write a whole number{bound}")

@@ -1,6 +1,7 @@
 """Reads a table with one row per visit: prompt, samples and accepted, and optionally its time and lengths."""
 
 import math
+import re
 import reprlib
 from collections.abc import Iterable
 
@@ -10,6 +11,9 @@ from gvm_api.rollout_logs.records import Row, cell, whole_number
 COLUMNS = frozenset({"prompt", "samples", "accepted"})
 _TIMES = ("step", "iteration", "visit")
 _MAX_SAMPLES = 2**20
+_WHOLE = re.compile(r"^([0-9]+)\.0$")
+"""pandas turns IDs into floats if one is missing."""
+_TOTAL = re.compile(r"(grand )?(totals?|sum|all):?", re.IGNORECASE)
 
 
 class TableReader:
@@ -28,8 +32,9 @@ class TableReader:
             accepted = whole_number(row, "accepted", most=samples)
             step = whole_number(row, self._time) if self._time else self._num_rows
             lengths = _length(row, "prompt_tokens"), samples * _length(row, "response_tokens")
-            prompt = cell(row, "prompt")
-            name = repr(prompt).removesuffix(".0") if isinstance(prompt, float) else str(prompt).strip()
+            name = _WHOLE.sub(r"\1", str(cell(row, "prompt")).strip())
+            if samples == self._tally.num_samples and _TOTAL.fullmatch(name):
+                raise ValueError(f"{name!r} is the sum of the rows above, not a prompt; remove the line")
             key = key_of(name)
             if self._time == "visit" and self._tally.has_recent(key, step):
                 raise ValueError(f"repeats visit {step} of the prompt {reprlib.repr(name)}; remove or renumber it")

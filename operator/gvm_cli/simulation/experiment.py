@@ -110,7 +110,7 @@ def _runs(tasks: Sequence[_Task], on_progress: Callable[[int, int], None]) -> li
     pool = ProcessPoolExecutor(num_processes, mp_context=get_context("spawn"), initializer=_begin, initargs=(tasks,))
     with pool:
         try:
-            with _workers_without_sigint():
+            with _workers_without_sigint(), _workers_with_one_thread():
                 runs = [pool.submit(_run_at, place) for place in range(len(tasks))]
             return collected(run.result() for run in runs)
         except BaseException:
@@ -132,6 +132,18 @@ def _workers_without_sigint() -> Iterator[None]:
         yield
     finally:
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
+
+
+@contextmanager
+def _workers_with_one_thread() -> Iterator[None]:
+    """There is a process for each core, so further threads of numpy and scipy would only wait for one another."""
+    unset = [name for name in ("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS") if name not in os.environ]
+    os.environ.update(dict.fromkeys(unset, "1"))
+    try:
+        yield
+    finally:
+        for name in unset:
+            del os.environ[name]
 
 
 _tasks: Sequence[_Task] = ()

@@ -116,7 +116,7 @@ class Learner:
             noise=right**2 / np.maximum(k, 1) + wrong**2 / np.maximum(num_wrong, 1),
             num_trained=int(trained.sum()),
             cost=self._prices.of(
-                generated=drawn[at] @ response, prefilled=prompt.sum(), trained=trained @ (prompt + response)
+                generated=(drawn[at] * response).sum(), prefilled=prompt.sum(), trained=trained @ (prompt + response)
             ),
         )
 

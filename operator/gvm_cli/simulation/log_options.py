@@ -9,11 +9,14 @@ import numpy as np
 
 from gvm_allocator.allocation.arrays import FloatArray
 from gvm_api.rollout_logs import Acceptance, RolloutLog, read_log
+from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import JobSpec
+from gvm_api.spec.policies import EstimatorKind
 from gvm_cli.simulation.jobs import SimulatedJob
 from gvm_cli.simulation.logged_rates import LoggedRates
 from gvm_cli.simulation.logged_world import Known, measured_at_the_start
 from gvm_cli.simulation.replay import Replay, forecast_log_loss, replay
+from gvm_cli.simulation.run import estimator_of
 from gvm_cli.simulation.setting import check_options
 from gvm_cli.terminal import progress
 from gvm_trainer.allocation.known_rates import (
@@ -35,6 +38,9 @@ class ReplayedLog:
 
     path: Path
     log: RolloutLog
+    estimator: EstimatorKind | None
+    """How the logged run used its samples. Only a gvm run says."""
+
     replay: Replay
     seeds: Sequence[int]
     log_loss: float | None
@@ -65,9 +71,11 @@ def replay_log(
     with_known = next((job.spec for job in jobs if job.spec.allocation.known_rates), None)
     matcher = LogMatcher(training_sets(with_known)) if with_known and _can_load(with_known) else None
     with progress(f"reading {path}") as on_progress:
-        log = read_log(path, acceptance, on_prompt=matcher and matcher.add, on_progress=on_progress)
+        log = read_log(path, acceptance, on_prompt=matcher.add if matcher else None, on_progress=on_progress)
     if log.kind in ("gvm", "table") and (given := [name for name in _APPLY[2:] if options[name] is not None]):
         raise ValueError(f"--{given[0]} does not apply to {path}, which says itself what was accepted; remove it")
+    run = RunDirectory(path)
+    estimator = estimator_of(run.read_job().spec) if log.kind == "gvm" and run.job.exists() else None
     known, about_known = (None, "") if with_known is None else _known(with_known, log, matcher)
     with progress("replaying") as on_progress:
         result = replay(
@@ -82,6 +90,7 @@ def replay_log(
     return ReplayedLog(
         path=path,
         log=log,
+        estimator=estimator,
         replay=result,
         seeds=seeds,
         log_loss=forecast_log_loss(spec, log),

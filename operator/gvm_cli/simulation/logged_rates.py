@@ -17,7 +17,7 @@ from gvm_allocator.allocation.arrays import FloatArray, IntArray
 from gvm_api.rollout_logs import RolloutLog
 from gvm_cli.simulation.worlds import sigmoid
 
-GRID = np.arange(-9.0, 7.01, 0.25)
+GRID: FloatArray = np.linspace(-9.0, 7.0, 65)
 """The log odds that a prompt can have."""
 RATES = sigmoid(GRID)
 

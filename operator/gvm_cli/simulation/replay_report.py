@@ -6,7 +6,7 @@ import numpy as np
 
 from gvm_api.rollout_logs import RolloutLog
 from gvm_api.rollout_logs.responses import CHARACTERS_PER_TOKEN
-from gvm_api.summary import counted
+from gvm_api.summary import counted, percent
 from gvm_cli.records.figures import Table
 from gvm_cli.simulation.figures import Policy, Spread
 from gvm_cli.simulation.gains import LOW_NOISE, SCORINGS, no_gradient_share
@@ -25,7 +25,7 @@ _FEWEST_SAMPLES, _FEWEST_PROMPTS = 4, 100
 
 def findings(shown: ReplayedLog) -> list[str]:
     """What the log shows, and what the job would have gained."""
-    log, shares, job = shown.log, _shares(shown.log), shown.replay.jobs[0]
+    log, job = shown.log, shown.replay.jobs[0]
     own, perfect = (_times(shown.replay.gains[label]) for label in (job.label, PERFECT))
     other = next(each.spec for each in shown.replay.jobs if each.label == PERFECT)
     considered = counted(other.algorithm.prompts_per_iteration, "prompt")
@@ -33,10 +33,7 @@ def findings(shown: ReplayedLog) -> list[str]:
     return [
         f"{shown.path} is {_KINDS[log.kind]} with {counted(log.num_samples, 'sample')} of "
         f"{'' if log.kept_share == 1 else 'about '}{counted(_num_prompts(log), 'prompt')}.",
-        f"{shares['no_gradient_share']:.0%} of its samples gave no gradient, if their groups were compared as in GRPO: "
-        f"{shares['all_rejected_share']:.0%} were in groups with no accepted response, and "
-        f"{shares['all_accepted_share']:.0%} in groups with no rejected one. RAFT would have left out the "
-        f"{shares['rejected_share']:.0%} that were rejected.",
+        _without_gradient_in_log(shown),
         f"Compared with {UNIFORM}, this job ({job.spec.algorithm.name}, {job.label}) would have had {own}.",
         f"With perfect knowledge of every prompt's acceptance rate, {who} would have had {perfect}.",
     ]
@@ -122,7 +119,7 @@ def as_object(shown: ReplayedLog) -> dict[str, Any]:
         "gain_deviation": deviations(first.label),
         "perfect_knowledge": means(PERFECT),
         "forecast_log_loss": shown.log_loss,
-        "log": counts | _shares(log),
+        "log": counts | _shares(shown),
         "pool": replay.pool,
         "num_iterations": first.spec.algorithm.max_iterations,
         "seeds": list(shown.seeds),
@@ -144,12 +141,32 @@ def _num_prompts(log: RolloutLog) -> int:
     return round(log.starts.size / log.kept_share)
 
 
-def _shares(log: RolloutLog) -> dict[str, float]:
-    """Of the log's own samples."""
-    n, k = log.visits["samples"], log.visits["accepted"]
+def _shares(shown: ReplayedLog) -> dict[str, float]:
+    """Of the log's own samples. Unless it says otherwise, its run is taken to have compared groups."""
+    n, k = shown.log.visits["samples"], shown.log.visits["accepted"]
     parts = {"all_rejected_share": n[k == 0], "all_accepted_share": n[k == n], "rejected_share": n - k}
     shares = {name: float(part.sum() / n.sum()) for name, part in parts.items()}
-    return {"no_gradient_share": shares["all_rejected_share"] + shares["all_accepted_share"], **shares}
+    in_groups = shares["all_rejected_share"] + shares["all_accepted_share"]
+    by_estimator = {"raft": shares["rejected_share"], "baseline": 0.0}
+    return {"no_gradient_share": by_estimator.get(shown.estimator or "", in_groups), **shares}
+
+
+def _without_gradient_in_log(shown: ReplayedLog) -> str:
+    share = {name.removesuffix("_share"): percent(value) for name, value in _shares(shown).items()}
+    if shown.estimator == "baseline":
+        return "It had a fitted baseline, with which every sample has a gradient, although not all may be trained on."
+    if shown.estimator == "raft":
+        return f"{share['no_gradient']} of its samples gave no gradient: they were rejected, and it trained with RAFT."
+    groups = (
+        f"{share['all_rejected']} were in groups with no accepted response, and {share['all_accepted']} in groups with "
+        "no rejected one."
+    )
+    if shown.estimator == "rloo":
+        return f"{share['no_gradient']} of its samples gave no gradient: {groups}"
+    return (
+        f"{share['no_gradient']} of its samples gave no gradient, if groups were compared as in GRPO: {groups} RAFT "
+        f"would have left out the {share['rejected']} that were rejected."
+    )
 
 
 def _pool(shown: ReplayedLog) -> str:

@@ -119,8 +119,9 @@ class _Run:
             sampled.estimate,
             self.world.mean_rate,
         )
-        update = self.learner and self.learner.update(batch, sampled.rules, sampled.used, sampled.sizes)
-        return replace(found, update=update)
+        if self.learner is None:
+            return found
+        return replace(found, update=self.learner.update(batch, sampled.rules, sampled.used, sampled.sizes))
 
     def _in_one_stream(self, batch: PromptBatch, iteration: int) -> _Sampled:
         predicted = batch.predicted if self.spec.predicts_accept_rates else ()
@@ -130,7 +131,7 @@ class _Run:
             predicted_rates=predicted,
             expected_rate=float(batch.rates.mean()),
             response_tokens=float(batch.tokens.mean()),
-            costs=self.learner and self.learner.costs(batch),
+            costs=None if self.learner is None else self.learner.costs(batch),
             known=((), ()) if batch.known is None else (batch.known[0], batch.known[1]),
         )
         rules = self.allocator.rules(request)
@@ -172,7 +173,7 @@ class _Run:
             sizes=pilot + main,
             accepted=accepted + main_accepted,
             num_tokens=int(pilot_tokens.sum() + main_tokens.sum()),
-            estimate=estimate(self.estimator, batch, *used, None),
+            estimate=estimate(self.estimator, batch, used[0], used[1], None),
             rules=None,
             used=used,
         )

@@ -118,10 +118,17 @@ def test_tables_may_be_saved_as_spreadsheets_do(tmp_path: Path, content: bytes) 
     assert (found.keys.tolist(), histories(found)) == ([key_of("a")], [[3, 5]])
 
 
+def test_ids_and_counts_that_only_look_different_are_the_same(tmp_path: Path) -> None:
+    rows = "7,0,8,1\n7.0,1.0E+01,8,2\nCaf\xe9 a,0,8,3\nCafe\u0301\xa0a,1,8,4\n"
+    (tmp_path / "log.csv").write_text(HEADER + rows, encoding="utf-8")
+    assert histories(read_log(tmp_path / "log.csv", Acceptance())) == [[1, 2], [3, 4]]
+
+
 @pytest.mark.parametrize(
     ("content", "message"),
     [
         (f"{HEADER}a,0,8,3\n\na,1,8,9\n".encode(), "line 4: accepted: '9' is not valid"),
+        (f"{HEADER}a,0,8,3\nb,0,8,1\nTotal,0,16,4\n".encode(), "line 4: 'Total' is the sum"),
         (f"{HEADER}a,0,8\n".encode(), "line 2: accepted: is missing"),
         (f"{HEADER}a,0,8,3\na,0,8,3\n".encode(), "line 3: repeats visit 0 of the prompt 'a'"),
         (b'{"input": "a", "output": "", "score": 1, "step": 1}\n{"input": "a", "out', "line 2: is not valid JSON"),

@@ -4,7 +4,7 @@ import hashlib
 import itertools
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
-from functools import partial
+from functools import cached_property, partial
 from pathlib import Path
 
 import numpy as np
@@ -75,9 +75,10 @@ def load_known_rates(spec: JobSpec, on_progress: Progress = lambda _, __: None) 
     sets = training_sets(spec)
     keys = np.fromiter((key_of(problem.id) for each in sets for problem in each), np.uint64)
     field = f"{FIELD}.{'path' if known.column is None else 'column'}"
+    doubts: list[str] = []
     try:
         if known.column is not None:
-            results, source, doubts = _of_column(sets, known.column, known.samples), f"the column {known.column!r}", []
+            results, source = _of_column(sets, known.column, known.samples), f"the column {known.column!r}"
         else:
             results, source, doubts = _of_log(spec, sets, on_progress)
     except ValueError as error:
@@ -137,11 +138,14 @@ class LogMatcher:
 
     def __init__(self, sets: Sequence[Problems]) -> None:
         self.sets = sets
-        self._by_text = TextMatcher(problem.texts for each in sets for problem in each)
         self._first_texts: dict[int, str] = {}
 
+    @cached_property
+    def _by_text(self) -> TextMatcher:
+        return TextMatcher(problem.texts for each in self.sets for problem in each)
+
     def add(self, key: int, text: str) -> None:
-        """The `on_prompt` of `read_log`."""
+        """The `on_prompt` of `read_log`. The key of a gvm run's prompt is that of its ID."""
         if key == key_of(text):
             self._by_text.add(key, text)
         elif len(self._first_texts) < _NUM_COMPARED:

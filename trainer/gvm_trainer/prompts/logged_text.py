@@ -6,6 +6,7 @@ with "3+", and a worked example in the system message is not taken for the quest
 """
 
 import re
+import unicodedata
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 
@@ -18,7 +19,7 @@ Words = tuple[str, ...]
 
 def words_of(text: str) -> Words:
     """Words, numbers and signs, whatever the space between them."""
-    return tuple(_WORDS.findall(_ROLES.sub(r" \g<0> ", text)))
+    return tuple(_WORDS.findall(_ROLES.sub(r" \g<0> ", unicodedata.normalize("NFC", text))))
 
 
 def contains(logged: str, texts: Iterable[str]) -> bool:

@@ -138,6 +138,12 @@ def test_every_kind_of_log_is_replayed_without_model_and_data(tmp_path: Path, ki
     assert "only 4 prompts" in result.stderr
 
 
+def test_a_run_of_raft_had_no_gradient_from_rejected_samples(tmp_path: Path) -> None:
+    run = WRITERS["gvm"](tmp_path / "run", np.array([[0, 2], [8, 2]]))
+    (run / "job.yaml").write_text(yaml_format.dump(manifest(SELECT, name="raftpp")))
+    assert json.loads(simulate(tmp_path, manifest(SELECT), run, "--json").stdout)["log"]["no_gradient_share"] == 5 / 8
+
+
 def test_the_words_call_it_a_replay_and_name_the_pool(tmp_path: Path) -> None:
     job = manifest({"policy": "gvm", "cost": "total", "samplesPerPrompt": 4, "maxSamples": 8}, name="grpo")
     log = write_table(tmp_path / "log", drawn(TRUTH[:20], 2))
