@@ -302,6 +302,10 @@ class Sampled(Figures):
     tool_seconds: float | None = None
     """Seconds that the episodes waited for their environments, summed although they wait at the same time."""
 
+    episode_events: dict[str, int] | None = None
+    """How often a tool's result was cut (result_cut) or masked (result_masked), a turn looked like a call but was not
+    read (call_unread), and the policy made an agent fail (episode_spoiled). Null if none of that happened."""
+
     @property
     def tokens_generated(self) -> int:
         """Response tokens of all stages."""

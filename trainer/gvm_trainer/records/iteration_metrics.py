@@ -118,6 +118,7 @@ def _episode_metrics(samples: Sequence[Rollout]) -> dict[str, Any]:
         "tool_error_message": errors.most_common(1)[0][0] if errors else None,
         "tokens_tool": sum(episode.num_tool_tokens for episode in episodes),
         "tool_seconds": sum(episode.tool_seconds for episode in episodes),
+        "episode_events": dict(sum((Counter(episode.events) for episode in episodes), Counter[str]())) or None,
     }
 
 

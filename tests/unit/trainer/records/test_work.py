@@ -106,6 +106,7 @@ def test_passes_for_log_probabilities_and_gradient_norms_count():
 
 def test_episodes_parts_and_sources_are_summed_up():
     episode = EpisodeRecord(messages=[], num_turns=3, num_tool_calls=2, num_tool_tokens=5, tool_seconds=0.5)
+    episode = replace(episode, events={"result_cut": 2})
     failed = replace(episode, num_turns=6, num_tool_errors=1, tool_error="f raised")
     groups = [
         group("a", ("accepted", 1), ("timeout", 2), source="math", episode=episode, reward_parts={"right": 1.0}),
@@ -122,6 +123,7 @@ def test_episodes_parts_and_sources_are_summed_up():
             "tool_error_message": "f raised",
             "tokens_tool": 15,
             "tool_seconds": 1.5,
+            "episode_events": {"result_cut": 6},
         }.items()
     )
     assert sampled.figures()["reward_parts"] == {
