@@ -421,17 +421,18 @@ class Updated(Figures):
     """KL(π_old, π), in nats per token."""
 
     reference_kl: float | None = None
-    """KL(π, π_ref), in nats per token. Only measured if algorithm.klCoefficient is above 0; otherwise null, or 0 in
-    runs of releases before 0.3.0."""
+    """KL(π, π_ref), in nats per token. Only measured if algorithm.klCoefficient is above 0; otherwise 0, or null in
+    runs of releases 0.3 and 0.4."""
 
     entropy: float | None = None
     """Entropy of the policy, in nats per token."""
 
     clip_fraction: float | None = None
-    """Share of tokens whose importance ratio was clipped."""
+    """Share of tokens whose importance ratio was clipped. 0 if the loss has no ratio."""
 
     importance_weight: float | None = None
-    """Mean weight of a token in the correction for differences between learner and server; at most importanceCap."""
+    """Mean weight of a token in the correction for differences between learner and server; at most importanceCap.
+    1 without the correction."""
 
     importance_truncated_fraction: float | None = None
     """Share of tokens whose weight was cut off at importanceCap."""

@@ -121,7 +121,7 @@ CHARTS = (
         scale="free",
         series=(
             Series("kl", "update"),
-            # Releases before 0.3.0 recorded 0 if they did not measure it.
+            # It is 0 if it was not measured.
             Series(
                 "reference_kl",
                 "reference",

@@ -76,7 +76,7 @@ LEARNER = (
     _job("gvm_pass_at", "gauge", "1", "Latest pass@k on a held-out set, if the job asks for it.", "set", "k"),
     _job("gvm_loss", "gauge", "1", "Training loss, averaged over the updates."),
     _job("gvm_policy_kl_nats", "gauge", "nats", "KL(π_old, π) per token, averaged over the updates."),
-    _job("gvm_reference_kl_nats", "gauge", "nats", "KL(π, π_ref) per token; absent if klCoefficient is 0."),
+    _job("gvm_reference_kl_nats", "gauge", "nats", "KL(π, π_ref) per token; 0 if klCoefficient is 0."),
     _job("gvm_entropy_nats", "gauge", "nats", "Entropy of the policy per token."),
     _job("gvm_clip_fraction", "gauge", "1", "Share of tokens whose importance ratio was clipped."),
     _job(

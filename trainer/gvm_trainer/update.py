@@ -65,7 +65,7 @@ class Updater:
             self._reporter.warn(warning)
         return Trained(
             step=self._collective.engine.num_updates,
-            updated=update_metrics(self._spec.algorithm, [stats for _, stats in done], signal=agreed.signal),
+            updated=update_metrics([stats for _, stats in done], signal=agreed.signal),
             replayed=replay_metrics(replayed, iteration=batch.iteration, replay_size=len(self.replay)),
             realised=batch.realised or realised,
             num_with_gradient=len({s.key[0] for samples, _ in done for s in samples if not s.is_replayed}),

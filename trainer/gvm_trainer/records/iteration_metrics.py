@@ -11,9 +11,7 @@ from typing import Any, get_args
 import numpy as np
 
 from gvm_api.iteration import Decision, Planned, Replayed, RewardPart, Sampled, Source, Updated, Work
-from gvm_api.spec import AlgorithmSpec
 from gvm_trainer.engine.engine import UpdateStats
-from gvm_trainer.estimator.algorithms import ALGORITHMS
 from gvm_trainer.estimator.replay import StoredResponse
 from gvm_trainer.rewards.watch import unjudged_message
 from gvm_trainer.samples import Group, PlanFigures, Rollout, Stage, Variances
@@ -175,7 +173,7 @@ def replay_metrics(replayed: Sequence[StoredResponse], *, iteration: int, replay
     return Replayed(num_replayed=len(ages), replay_size=replay_size, replay_age_mean=_mean(ages))
 
 
-def update_metrics(algorithm: AlgorithmSpec, updates: Sequence[UpdateStats], *, signal: float | None = None) -> Updated:
+def update_metrics(updates: Sequence[UpdateStats], *, signal: float | None = None) -> Updated:
     """Means over an iteration's updates, and the share of `signal` in its gradient. None if there were no updates."""
     num_skipped = sum(u.is_skipped for u in updates)
     updates = [u for u in updates if not u.is_skipped]
@@ -189,11 +187,11 @@ def update_metrics(algorithm: AlgorithmSpec, updates: Sequence[UpdateStats], *, 
         gradient_signal=signal,
         learning_rate=updates[-1].learning_rate,
         kl=means["approx_kl"],
-        reference_kl=means["reference_kl"] if algorithm.kl_coefficient else None,
+        reference_kl=means["reference_kl"],
         entropy=means["entropy"],
-        clip_fraction=means["clipped"] if ALGORITHMS[algorithm.name].loss.has_ratio else None,
-        importance_weight=means["importance_weight"] if algorithm.importance_cap else None,
-        importance_truncated_fraction=means["importance_truncated"] if algorithm.importance_cap else None,
+        clip_fraction=means["clipped"],
+        importance_weight=means["importance_weight"],
+        importance_truncated_fraction=means["importance_truncated"],
         masked_fraction=_mean([is_masked for u in updates if u.masked is not None for is_masked in u.masked]),
     )
 

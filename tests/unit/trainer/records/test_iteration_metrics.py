@@ -6,13 +6,11 @@ from dataclasses import replace
 import pytest
 from drawn_samples import rollout_of
 
-from gvm_api.spec import AlgorithmSpec
 from gvm_api.stopping import StoppingRule
 from gvm_trainer.engine.engine import UpdateStats
 from gvm_trainer.records.iteration_metrics import plan_metrics, sample_metrics, update_metrics
 from gvm_trainer.samples import Group, Outcome, PlanFigures, Prompt, Rollout, Stage, Variances
 
-MEASURING = AlgorithmSpec(kl_coefficient=0.1)
 BLOCK = [Prompt(id=i, text="1+1=", token_ids=(5, 6, 7), answer="2") for i in "ab"]
 
 
@@ -109,7 +107,7 @@ def test_updates_are_averaged_and_no_update_is_nothing_under_the_same_keys() -> 
         UpdateStats(loss=loss, grad_norm=2 * loss, learning_rate=loss / 10, num_samples=1, means=means)
         for loss in (1.0, 3.0)
     ]
-    metrics = update_metrics(MEASURING, updates, signal=0.7)
+    metrics = update_metrics(updates, signal=0.7)
     assert metrics.figures() == pytest.approx(
         {
             "num_updates_skipped": 0,
@@ -127,15 +125,16 @@ def test_updates_are_averaged_and_no_update_is_nothing_under_the_same_keys() -> 
         }
     )
     none = dict.fromkeys(metrics.figures()) | {"num_updates_skipped": 0}
-    assert update_metrics(MEASURING, []).figures() == none
+    assert update_metrics([]).figures() == none
     skipped = UpdateStats(loss=math.nan, grad_norm=math.inf, learning_rate=0.1, num_samples=1, means=means)
-    assert update_metrics(MEASURING, [skipped]).figures() == none | {"num_updates_skipped": 1}
-    with_skipped = update_metrics(MEASURING, [*updates, skipped], signal=0.7).figures()
+    assert update_metrics([skipped]).figures() == none | {"num_updates_skipped": 1}
+    with_skipped = update_metrics([*updates, skipped], signal=0.7).figures()
     assert with_skipped == pytest.approx(metrics.figures() | {"num_updates_skipped": 1})
 
-    unmeasured = update_metrics(AlgorithmSpec(name="raft", importance_cap=0), updates, signal=0.7).figures()
-    names = ("reference_kl", "clip_fraction", "importance_weight", "importance_truncated_fraction")
-    assert unmeasured == metrics.figures() | dict.fromkeys(names)
+    unused = {"reference_kl": 0.0, "clipped": 0.0, "importance_weight": 1.0, "importance_truncated": 0.0}
+    plain = update_metrics([UpdateStats(loss=1, grad_norm=1, learning_rate=1, num_samples=1, means=means | unused)])
+    figures = (plain.reference_kl, plain.clip_fraction, plain.importance_weight, plain.importance_truncated_fraction)
+    assert figures == (0.0, 0.0, 1.0, 0.0), "programs that read metrics.jsonl of 0.2.0 expect numbers"
 
 
 def test_rates_of_nothing_are_not_measured() -> None:

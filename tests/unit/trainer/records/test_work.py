@@ -8,7 +8,6 @@ import pytest
 from drawn_samples import rollout_of
 
 from gvm_api.iteration import Work
-from gvm_api.spec import AlgorithmSpec
 from gvm_trainer.engine.engine import UpdateStats
 from gvm_trainer.estimator.algorithms import ALGORITHMS
 from gvm_trainer.estimator.weighting import Estimator, training_samples
@@ -84,8 +83,8 @@ def test_masked_responses_and_skipped_updates_cost_and_give_nothing():
     assert work_of((samples, masking)) == Work(trained=34, without_gradient=127 - 1 - 16)
     assert work_of((samples, replace(STEP, loss=math.nan))) == Work(trained=34, without_gradient=127)
     assert work_of() == Work(without_gradient=127)
-    assert update_metrics(AlgorithmSpec(), [masking, replace(STEP, masked=np.array([False]))]).masked_fraction == 0.25
-    assert update_metrics(AlgorithmSpec(), [STEP]).masked_fraction is None
+    assert update_metrics([masking, replace(STEP, masked=np.array([False]))]).masked_fraction == 0.25
+    assert update_metrics([STEP]).masked_fraction is None
 
 
 def test_stored_responses_are_counted_apart_and_redeem_no_new_ones():
