@@ -18,7 +18,8 @@ _BETWEEN_CLAUSES = re.compile(
 # A box is part of a larger expression if an operand or operator touches it, or any command but those listed here.
 _NO_OPERATOR = (
     r"(?:approx|sim|simeq|cong|equiv|[lg]eq?(?:slant)?|in|to|\w*arrow|implies|iff|therefore|q?quad|[hv]space|newline|n|par"
-    r"|item|hline|begin|end|tag|label|[pb]?mod|text\w*|mathrm|mbox|rm|degree|mu|Omega|(?:black)?square|Box|qed|checkmark)\b"
+    r"|item|hline|begin|end|tag|label|[pb]?mod|text\w*|mathrm|mbox|rm|degree|mu|Omega|(?:black)?square|Box|qed|checkmark)"
+    r"(?![a-zA-Z])"
 )
 _LOOK = re.compile(
     r"\\(?:text\w*|mathrm|mbox)\{([^{}]*)\}|\\(?:(?:text)?color|begin|end|hspace)\{[^{}]*\}|\\[,;:! $]|~"

@@ -121,7 +121,7 @@ def _quantities(gold: Node, given: Node) -> bool:
         products = [parse(node.text.replace(" ", "")) if node.unit else node for node in (gold, given)]
         if products[0] and products[1] and is_same_number(products[0], products[1]):
             return True
-    is_known = units.is_known(unit) or second.text == "1" or bool(units.canonical(gold_unit) and units.canonical(unit))
+    is_known = units.is_known(unit) or second.text == "1" or {*units.canonical(unit)} <= {*units.canonical(gold_unit)}
     return is_known and units.is_same_unit(gold_unit, unit) and _is_same(first, second)
 
 

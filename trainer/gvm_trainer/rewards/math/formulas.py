@@ -25,9 +25,10 @@ _NUMBER = r"[0-9]*\.[0-9]*\\(?:overline|bar)\{[0-9]+\}|[0-9]*\.?[0-9]+"
 _TOKEN = re.compile(
     rf"\\?(?:{FUNCTIONS})(?![a-zA-Z])|{WORD}|{_VARIABLE}|[0-9]+ ?\\frac\{{\d+\}}\{{\d+\}}|{_NUMBER}|\\[a-zA-Z]+|\S"
 )
-# Codes (0xFF, 1F), ordinals, periods (0.1(3)), and the values of unknown functions, such as f(2).
+# Codes (0xFF, 1F), ordinals, periods (0.1(3)), the values of unknown functions, such as f(2), and derivatives.
 _NO_PRODUCT = re.compile(
     r"(?<![\d.])0 ?(?!i\b)[A-Za-z]|^1[A-Za-z]+$|\d(?:st|nd|rd|th)\b|\.\d+\(\d+\)|\b[fghA-Z] ?\([^-+)]*\)"
+    r"|\{d[^{}]*\}\{d[a-z]"
 )
 _ENCLOSED = {"(": (")", ""), "[": ("]", ""), "{": ("}", ""), "|": ("|", "abs"), r"\lfloor": (r"\rfloor", "floor"),
              r"\lceil": (r"\rceil", "ceil")}  # fmt: skip
@@ -72,7 +73,8 @@ class _Parser:
         while (token := self._ahead[-1]) not in (*_ENDS_FACTORS, self._closing[-1]):
             if is_argument and re.fullmatch(FUNCTIONS, token.lstrip("\\")):
                 break
-            if re.match(r"[\d.]", token) and (self._ahead[-2] != "^" or isinstance(product, Fraction)):
+            is_number = re.match(r"\{?[\d.]", token + self._ahead[-2])
+            if is_number and (self._ahead[-2] != "^" or isinstance(product, Fraction)):
                 raise NotMathematicsError(token)
             product = ("*", product, self._power())
         return ("-", Fraction(0), product) if sign == "-" else product

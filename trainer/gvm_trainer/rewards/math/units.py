@@ -7,7 +7,7 @@ from gvm_trainer.rewards.math.tex import MULTIPLES
 
 CHANGES_VALUE = re.compile(
     rf"\b(?:(?:{'|'.join(MULTIPLES)}|lakh|crore|(?<!\()dozen)s?|tens|half(?!-)|halves|squared|cubed|factorial"
-    r"|root(?: of|$)|(?:third|fourth|fifth|sixth|seventh|eighth|ninth|tenth|hundredth|thousandth)(?:s|$| of)"
+    r"|root(?: of|$)|(?:third|fourth|fifth|sixth|seventh|eighth|ninth)(?:s|$| of)|\w*(?:te+n|lf|tie|dred|and)ths?"
     r"|power of|\w+ power|plus|minus|divided|than|below|above|not|wrong|(?:times|over) (?:as|the|that|\w+er|[b-z]))\b",
     re.IGNORECASE,
 )
@@ -43,7 +43,7 @@ _FILLERS = {"left", "more", "remaining", "altogether", "total", "each"}
 _MEASURES = {*_SAME_UNIT.values(), "/", "day", "week", "month", "year", "cent"} - {"person", "child", "in"}
 # What may follow an answer if the reference has no unit: a listed unit, a plural, or a listed word that needs none.
 _KNOWN = re.compile(
-    rf"(?<![\w'])(?:{_SYMBOL}|{_SHORT}|\w+[^\Wsu]s|\w*(?:men|fish)|(?i:{'|'.join([*_SAME_UNIT, *_FILLERS])}"
+    rf"(?<![\w'])(?:{_SYMBOL}|{_SHORT}|(?![wh]as|t?his|its|does)\w+[^\Wsu]s|\w*(?:men|fish)|(?i:{'|'.join([*_SAME_UNIT, *_FILLERS])}"
     r"|min|rad|atm|gal|tsp|tbsp|amu|psi|yen|yuan|rmb|day|week|month|year|cent|cup|per|every|daily|weekly|monthly|st|nd"
     r"|rd|th|teeth|geese|mice|dice|sheep|deer|cattle|shrimp|salmon|fruit|candy|corn|bread|sushi|staff|money|cash|change"
     r"|profit|increase|interest|one|two|three|four|five|six|seven|eight|nine|ten|o'clock))(?!\w)|[%€£¥₹°一-鿿]"
@@ -56,7 +56,7 @@ def split_unit(text: str) -> tuple[str, str]:
         return base[1], f"base{base[2]}"
     if currency := _CURRENCY.match(text):
         value, unit = split_unit(text[currency.end() :])
-        return currency[1] + value, f"{currency[2]} {unit}"
+        return (text, "") if re.search(r"\b[KMB]\b", unit) else (currency[1] + value, f"{currency[2]} {unit}")
     found = next(filter(None, (re.fullmatch(pattern, text) for pattern in _UNITS_AFTER)), None)
     if not found or CHANGES_VALUE.search(text) or _ALTERNATIVE.search(text):
         return text, ""
@@ -86,7 +86,7 @@ def is_same_unit(first: str, second: str) -> bool:
 
 def canonical(unit: str) -> list[str]:
     """Lower-case words in the singular, with the usual symbols: "square metres per second" is m, ^2, /, s."""
-    unit = re.sub(r"\bM(?=(?:Hz|Pa|eV|Wh?|[JNVΩ])\b)", "mega", re.sub(r"\\text|[{}.()*]", "", unit)).lower()
+    unit = re.sub(r"\bM(?=(?:Hz|Pa|eV|Wh?|[AJNVΩgms])\b)", "mega", re.sub(r"\\text|[{}.()*]", "", unit)).lower()
     unit = re.sub(r"\b(?:(square|sq)|cubic|cu) ([a-z]+)", lambda m: f"{m[2]}^{2 if m[1] else 3}", unit)
     unit = re.sub(r"\bper\b", "/", re.sub(r"\bper cent\b", "%", unit.replace("tre", "ter").removesuffix("in total")))
     words = [_singular(word) for word in re.findall(r"\^ ?-?\d|[/°%]|[^\s/^°%-]+", unit)]

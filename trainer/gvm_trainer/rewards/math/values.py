@@ -122,7 +122,7 @@ def _points(pair: tuple[Formula, Formula]) -> list[dict[str, Fraction]]:
         sizes = [Fraction(chance.randint(40, 96), 97) * scale for _ in names]
         sizes = [Fraction(chance.randint(1, 9) + 3 * at) for _ in names] if is_whole else sizes
         points.append(
-            {name: -sizes[n] if at > 3 and n == at % len(names) else sizes[n] for n, name in enumerate(names)}
+            {name: -sizes[n] if at > 3 and n % 4 == at % min(len(names), 4) else sizes[n] for n, name in enumerate(names)}
         )
     return points
 
