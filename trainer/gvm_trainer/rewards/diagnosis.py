@@ -12,11 +12,12 @@ from typing import Any
 from gvm_api.spec.reward import RewardPart, RewardSpec
 from gvm_trainer.rewards import thinking
 from gvm_trainer.rewards.built_in import references
-from gvm_trainer.rewards.math.answers import after_hashes, declares_answer
+from gvm_trainer.rewards.math.answers import after_hashes, readings
 from gvm_trainer.rewards.worker import build_reward
 
 LAST_NUMBER = r"(-?\d+(?:,\d{3})*(?:\.\d+)?)\D*$"
 _MOST = 0.5
+_MOST_WORDS = 8  # a longer line is a sentence, such as "There are 3 boxes, so she has 15 coins."
 _MOST_TRIED = 32  # patterns run here without a time limit, on texts that the workers have judged
 _DECIMAL_COMMA = re.compile(r"-?(?![1-9]\d{0,2},\d{3}(?!\d))\d[\d.]*,\d+(?![\d,])(?:\s*[^\d\s,].*)?")
 
@@ -107,7 +108,7 @@ def _removed_tags(response: JudgedResponse, reward: RewardSpec | RewardPart) -> 
     tokens = sorted(response.removed_tokens)
     if reward.pattern is not None:
         return [token for token in tokens if token in reward.pattern.replace("\\", "")]
-    return [] if reward.type == "math" and declares_answer(response.text) else tokens
+    return [] if reward.type == "math" and _declares_answer(response.text) else tokens
 
 
 def _why_no_answer(response: JudgedResponse, reward: RewardSpec | RewardPart) -> str | None:
@@ -125,9 +126,14 @@ def _why_no_answer(response: JudgedResponse, reward: RewardSpec | RewardPart) ->
             if _contains_answer(response)
             else None
         )
-    if declares_answer(text):
+    if _declares_answer(text):
         return None
     return rf"ask for \boxed{{}} in dataset.systemPrompt, or take the last number with reward.pattern '{LAST_NUMBER}'"
+
+
+def _declares_answer(reply: str) -> bool:
+    """Whether a reply says which part of it is the answer, or is nothing but a short answer."""
+    return any(len(reading.split()) <= _MOST_WORDS for reading in readings(reply))
 
 
 def _threshold(rewards: Collection[float], reward: RewardSpec | RewardPart) -> list[str]:

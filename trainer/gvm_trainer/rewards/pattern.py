@@ -1,9 +1,12 @@
-"""Finds the final answer in a response with a regular expression, for the rewards `exact` and `math`."""
+"""Finds the final answer in a response with a regular expression, and keeps patterns from matching headings."""
 
 import re
 from dataclasses import dataclass
 
-from gvm_trainer.rewards.math import markdown
+from gvm_trainer.rewards.math.markdown import after_answer_hashes
+
+_HASHES_BEFORE_NUMBER = re.compile(r"^[ \t]*#{4,}[ \t]*(?=\d)", re.MULTILINE)
+_ASKS_FOR_HASHES = re.compile(r"####(?:[ *+?]|\\s)*(?:\{answer\}|\()")
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,6 +38,14 @@ class AnswerPattern:
     def find(self, completion: str) -> str | None:
         """The group in the last match. None without a match."""
         found = None
-        for match in re.finditer(self.pattern, markdown.without_headings(completion, for_pattern=self.pattern)):
+        for match in re.finditer(self.pattern, without_headings(completion, for_pattern=self.pattern)):
             found = match.group(1)
         return found
+
+
+def without_headings(text: str, *, for_pattern: str) -> str:
+    """The text in which a pattern like "#### {answer}" no longer finds "#### 3. Conclusion". For others, as it is."""
+    if not _ASKS_FOR_HASHES.search(for_pattern):
+        return text
+    answers = set(after_answer_hashes(text))
+    return _HASHES_BEFORE_NUMBER.sub(lambda hashes: hashes[0] if hashes.end() in answers else "", text)

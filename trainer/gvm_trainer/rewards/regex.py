@@ -8,7 +8,7 @@ from typing import Any
 
 from gvm_trainer.rewards.built_in import BuiltInReward
 from gvm_trainer.rewards.exact import expected_texts
-from gvm_trainer.rewards.math import markdown
+from gvm_trainer.rewards.pattern import without_headings
 
 PLACEHOLDER = "{answer}"
 
@@ -45,7 +45,7 @@ class RegexReward(BuiltInReward):
 
     def accepts(self, text: str, reference: str) -> bool:
         """Whether the text gives this answer."""
-        text = markdown.without_headings(unicodedata.normalize("NFC", text), for_pattern=self.pattern or "")
+        text = without_headings(unicodedata.normalize("NFC", text), for_pattern=self.pattern or "")
         return any(re.search(self._with(answer), text) for answer in expected_texts(reference))
 
     def _with(self, answer: str) -> str:

@@ -1,4 +1,4 @@
-"""Tells the thoughts of a reasoning model from its reply."""
+"""Tells the reply of a reasoning model from its thoughts, and from its calls of tools."""
 
 import re
 
@@ -19,6 +19,12 @@ TAGS = {
 CHANNEL_MARKS = ("<|channel|>", "<|message|>", "<|end|>", "<|start|>")
 """Those of gpt-oss, which writes thoughts and calls of tools in other channels than its reply."""
 
+# Calls of tools as the model families write them, up to their end or that of the reply.
+_TOOL_CALL = re.compile(
+    r"<(tool_call|tool_response|function)\b.*?(?:</\1>|\Z)|```(?:python|py|tool_code)\b.*?(?:```|\Z)"
+    r'|(?:<\|python_tag\|>|<\|tool_call|\[TOOL_CALLS\]|<｜tool▁call|\{\s*"(?:name|type|code|arguments)"\s*:).*',
+    re.DOTALL,
+)
 _FINAL_CHANNEL = re.compile(r"final\b.{0,40}?<\|message\|>(.*?)(?:<\|(?:end|return)\|>|\Z)", re.DOTALL)
 _OPENING = re.compile("|".join(map(re.escape, TAGS)))
 _CLOSING = re.compile("|".join(map(re.escape, TAGS.values())))
@@ -33,6 +39,11 @@ def reply(completion: str) -> str | None:
     if _OPENING.search(text):
         return None
     return text.lstrip() if thoughts else text
+
+
+def without_tool_calls(text: str) -> str:
+    """A reply without its calls of tools, their results, and blocks of Python."""
+    return _TOOL_CALL.sub("\n", text)
 
 
 def opened_by(prompt: str) -> str:

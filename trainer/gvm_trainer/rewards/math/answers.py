@@ -6,7 +6,7 @@ count. `statements` separates an answer from the words around it, and `equality`
 
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
+from typing import NamedTuple
 
 from gvm_trainer.rewards.math import markdown, statements
 from gvm_trainer.rewards.math.boxes import Boxes, last_boxes
@@ -30,37 +30,30 @@ _ANSWER_IS = re.compile(
 )
 # Any words can come between, if this ends a reply that declares nothing else: "The answer modulo 1000 is 17."
 _CLOSING_ANSWER = re.compile(
-    r"\banswer\b(?![^.\n:]{0,60}\b(?:because|since|we|need|note|first|let)\b)[^.\n:=]{0,60}?(?:\bis\b|(?P<label>:))"
-    r"(?=\s*+(?:[^.\n]|\.\d){1,100}+[.\s]*+\Z)",
-    re.IGNORECASE,
+    r"(?i)\banswer\b(?![^.\n:]{0,60}\b(?:because|since|we|need|note|first|let)\b)[^.\n:=]{0,60}?(?:\bis\b|(?P<label>:))"
+    r"(?=\s*+(?:[^.\n]|\.\d){1,100}+[.\s]*+\Z)"
 )
 _BEFORE_VALUE = re.compile(r"(?:[:：\s*}]|(?:\$\$|\\\[|```\w*)[ \t]*\n)*")
 # "If the answer is 5" and "a common wrong answer is 5" declare nothing, and nor does "Check the answer: 17 - 8 = 9".
 _SUPPOSED = re.compile(
-    r"(?:(?:\b(?:if|whether|suppose|assume|assuming)|n[o']t (?:think|believe|true|mean))(?: that)? \w+( final)?"
-    r"|\bwrong|\bincorrect) $",
-    re.IGNORECASE,
+    r"(?i)(?:(?:\b(?:if|whether|suppose|assume|assuming)|n[o']t (?:think|believe|true|mean))(?: that)? \w+( final)?"
+    r"|\bwrong|\bincorrect) $"
 )
 _CHECKED = re.compile(r"\b(?:check|verify|confirm|test)(?:ing)?(?: of)? (?:\w+ )?(?:final )?$", re.IGNORECASE)
-_EARLIER = re.compile(r"\b(?:this|that) $", re.IGNORECASE)
+_SENTENCE_END = re.compile(r"(?<!\bM[rs])(?<!\b[DR][rs])(?<!\bMrs)\.(?:\s|$)|。|$", re.MULTILINE)
 _FIRST_STEP = re.compile(r"1[.)] +\S")
 _NUMBERED_TITLE = re.compile(r"\d[.):] +([A-Z][a-z]+(?: [^\s.!?]+){0,7}) *$", re.MULTILINE)
 _SECOND_STEP = re.compile(r"(?:^|[.:] )\W*2[.)] ", re.MULTILINE)
 _INTEGER_OR_LETTER = re.compile(r"\W*?(?:(-?\d+)|([A-J]))[\s$)\\]*")
 _LONGEST_BARE = 200  # characters; a longer single line is prose
-_MOST_WORDS = 8  # a longer line is a sentence, such as "There are 3 boxes, so she has 15 coins."
 _MOST_DECLARATIONS = 20  # only the last ones are read, because a model that repeats itself writes thousands
 
 
-@dataclass(frozen=True, slots=True)
-class _Declaration:
-    start: int
-    """Where its answer begins."""
-    is_label: bool = False
-    """Whether a whole sentence can follow, as after "Answer:"."""
+class _Declaration(NamedTuple):
+    start: int  # of its answer
+    is_label: bool = False  # a whole sentence can follow, as after "Answer:"
     is_final: bool = False
-    refers_back: bool = False
-    """As "this answer is" does."""
+    refers_back: bool = False  # as "this answer is" does
 
 
 def readings(reply: str) -> list[str]:
@@ -71,17 +64,11 @@ def readings(reply: str) -> list[str]:
         return _corrected(boxes, text) or boxes.readings * boxes.is_whole
     if (declared := _declared(text)) is not None:
         return declared
-    line = markdown.plain(text).text.strip()
+    line = markdown.plain(text).strip()
     if not line or "\n" in line or len(line) > _LONGEST_BARE or line.startswith("#"):
         return []
-    if tag:
-        return _declared(f"Final answer: {text}") or []
-    return [line] if statements.is_cut_off(line) else statements.without_remark(line)
-
-
-def declares_answer(reply: str) -> bool:
-    """Whether a reply says which part of it is the answer, or is nothing but a short answer."""
-    return any(len(reading.split()) <= _MOST_WORDS for reading in readings(reply))
+    bare = [line] if statements.is_cut_off(line) else statements.without_remark(line)
+    return (_declared(f"Final answer: {text}") or []) if tag else bare
 
 
 def expected_answer(answer: str) -> str:
@@ -109,34 +96,26 @@ def _corrected(boxes: Boxes, text: str) -> list[str]:
 
 def _declared(marked_up: str) -> list[str] | None:
     """The readings of the last declaration that is more than a comment on an earlier one. None without any."""
-    plain = markdown.plain(marked_up)
-    text, found, earlier = plain.text, None, ""
-    declarations = [*_after_hashes(text), *_announced(text, _ANSWER_IS)] or _announced(text, _CLOSING_ANSWER)
-    for declaration in sorted(declarations, key=lambda each: each.start)[-_MOST_DECLARATIONS:]:
-        statement, rest = statements.first_sentence(text[declaration.start :])
-        is_new = declaration.is_label and statements.has_value(statement)
-        if not statement or (
-            earlier and not is_new and statements.is_comment(statement, on=earlier, refers_back=declaration.refers_back)
-        ):
+    text, found, earlier = markdown.plain(marked_up), None, ""
+    # "#### The answer is 42" is one declaration.
+    hashed = [at for at in markdown.after_answer_hashes(text) if not _ANSWER_IS.search(text[at:].partition("\n")[0])]
+    declarations = [*map(_Declaration, hashed), *_announced(text, _ANSWER_IS)] or _announced(text, _CLOSING_ANSWER)
+    for start, is_label, is_final, refers_back in sorted(declarations)[-_MOST_DECLARATIONS:]:
+        end = next(_SENTENCE_END.finditer(text, start)).start()
+        statement, rest = text[start:end].strip(), text[end:]
+        is_new = is_label and statements.has_value(statement)
+        if not statement or (earlier and not is_new and statements.is_comment(statement, earlier, refers_back)):
             continue
         earlier, found = statement, statements.without_remark(statement)
-        emphasised = plain.emphasised_at(declaration.start)
+        emphasised = markdown.emphasised(marked_up.split("\n")[text.count("\n", 0, start)])
         # "Answer: Tom has 5 apples. He buys" begins a solution.
-        is_own_line = "\n" in text[: declaration.start].strip() and rest.startswith(".\n")
-        is_conclusion = (
-            declaration.is_final or not declaration.is_label or is_own_line or statements.ends_without_numbers(rest)
-        )
-        if declaration.is_label or statements.begins_with_value(statement):
+        is_own_line = "\n" in text[:start].strip() and rest.startswith(".\n")
+        is_conclusion = is_final or not is_label or is_own_line or not re.search(r"\d|\w\s*\Z", rest)
+        if is_label or statements.begins_with_value(statement):
             found += statements.value_in_sentence(statement, emphasised, needs_emphasis=not is_conclusion)
         if statements.is_retraction(rest, of=statement):
             found = []
     return found
-
-
-def _after_hashes(text: str) -> Iterator[_Declaration]:
-    for start in markdown.after_answer_hashes(text):
-        if not _ANSWER_IS.search(text[start:].partition("\n")[0]):  # "#### The answer is 42" is one declaration
-            yield _Declaration(start)
 
 
 def _announced(text: str, announcement: re.Pattern[str]) -> Iterator[_Declaration]:
@@ -145,12 +124,11 @@ def _announced(text: str, announcement: re.Pattern[str]) -> Iterator[_Declaratio
         is_verb = announcement is _ANSWER_IS and before.lower().split()[-1:] == ["to"]  # "To answer this, x is 60"
         if _SUPPOSED.search(before) or ((is_verb or _CHECKED.search(before)) and match[0].lower() != "answer is"):
             continue
-        gap = _BEFORE_VALUE.match(text, match.end())
-        assert gap is not None
+        gap = next(_BEFORE_VALUE.finditer(text, match.end()))
         if _FIRST_STEP.match(text, gap.end()) and ("\n" in gap[0] or _SECOND_STEP.search(text, gap.end())):
             continue
         is_label = match.lastgroup is not None or ":" in gap[0]
         title = _NUMBERED_TITLE.match(text, gap.end())
         if not text.startswith("#", gap.end()) and not (is_label and title and not statements.is_afterword(title[1])):
             is_final = "final" in (before[-6:] + match[0]).lower()
-            yield _Declaration(gap.end(), is_label, is_final, refers_back=bool(_EARLIER.search(before)))
+            yield _Declaration(gap.end(), is_label, is_final, bool(re.search(r"(?i)\b(?:this|that) $", before)))

@@ -1,7 +1,7 @@
 r"""Finds the last \boxed{...} of a text, with the boxes that form one answer with it."""
 
 import re
-from dataclasses import dataclass
+from typing import NamedTuple
 
 from gvm_trainer.rewards.math.tex import MULTIPLES
 
@@ -19,7 +19,6 @@ _BETWEEN_CLAUSES = re.compile(
 _NO_OPERATOR = (
     r"(?:approx|sim|simeq|cong|equiv|[lg]eq?(?:slant)?|in|to|\w*arrow|implies|iff|therefore|q?quad|[hv]space|newline|n|par"
     r"|item|hline|begin|end|tag|label|[pb]?mod|text\w*|mathrm|mbox|rm|degree|mu|Omega|(?:black)?square|Box|qed|checkmark)"
-    r"(?![a-zA-Z])"
 )
 _LOOK = re.compile(
     r"\\(?:text\w*|mathrm|mbox)\{([^{}]*)\}|\\(?:(?:text)?color|begin|end|hspace)\{[^{}]*\}|\\[,;:! $]|~"
@@ -27,57 +26,47 @@ _LOOK = re.compile(
     r"|text[bi][ft]|text(?=\{[^}]*$)|boxed)(?![a-zA-Z])"
 )
 _AFTER_OPERAND = re.compile(
-    r"(?:(?:[+±×÷·/^√≠]|(?<=\w)(?<!_)_(?=\{?$)|[\d)] ?\* ?|[-−](?! )|[^\s*>:r-] *[-−])(?:[ \t$]|\\[(\[])*"
-    rf"|(?:[\d}}π]|\\(?!{_NO_OPERATOR})[a-zA-Z]+) *|\d[.,:]|(?<![a-zA-Z\\])[a-zA-Z]|\)|\d\])(?:[(\[] *|\{{\s*)*\Z"
+    r"(?:(?:[+±×÷·/^√≠]|(?<=\w)(?<!_)_(?=\{?$)|[\d)] ?\* ?|[-−](?! )|[^\s*>:-](?<!nswer) *[-−])(?:[ \t$]|\\[(\[])*"
+    rf"|(?:[\d}}π]|\\(?!{_NO_OPERATOR}(?![a-z]))[a-zA-Z]+) *|\d[.,:\]]|(?<![a-zA-Z\\])[a-zA-Z]|\))(?:[(\[] *|\{{\s*)*\Z"
 )
 _BEFORE_OPERAND = re.compile(
     r"(?:[ \t$)\]}]|\\[)\]])*(?:[-−+±×÷·/][ $]*(?:[\d(]|\\[a-zA-Z]|[a-z]\b(?! [a-z]))|(?<!\*)\* ?[\d(\\]|[²³√π万亿]"
-    r"|(?:squared|cubed|factorial|lakh|crore)|\^(?!\{?(?:\\circ|\s?(?:st|nd|rd|th)\b)))"
-    rf"|[ \t)\]}}]*(?:\d|\\(?!{_NO_OPERATOR})[a-zA-Z]|(?![mgshlLJKCFNVW]|[aAI] \w|[ap]\.m|i\.e)[a-zA-Z](?![\w'-]))"
-    r"|!(?:\$|\\\)| ?=)|\s*\}\s*\{|[({]|_[\d{]|[.,:]\d"
+    rf"|[* ]*(?i:{'|'.join(MULTIPLES)}|squared|cubed|factorial|lakh|crore)|\^(?!\{{?(?:\\circ| ?(?:st|nd|rd|th)\b)))"
+    rf"|[ \t)\]}}]*(?:\d|\\(?!{_NO_OPERATOR}(?![a-z]))[a-zA-Z]|(?![mgshlLJKCFNVW]|[aAI] \w|[ap]\.m|i\.e)"
+    r"[a-zA-Z](?![\w'-]))|!(?:\$|\\\)| ?=)|\s*\}\s*\{|[({]|_[\d{]|[.,:]\d"
 )
-_MULTIPLE = re.compile(rf"(?:[ $*}}]|\\[)\]])*({'|'.join(MULTIPLES)})\b", re.IGNORECASE)
-_UNBRACED = re.compile(r"[^\s$.,]+(?:\.\d+)?")
-_BRACE = re.compile(r"\\.|[{}]", re.DOTALL)
 _MOST_BOXES = 200  # a model that repeats itself writes thousands, and 200 are already too long for an answer
 
 
-@dataclass(frozen=True, slots=True)
-class Boxes:
-    """The answer in the last boxes, and the index after them.
+class Boxes(NamedTuple):
+    r"""The answer in the last boxes, the index after them, and whether they are whole, as -\boxed{5} is not.
 
-    Adjacent boxes are joined by commas. Boxes in one sentence have two readings: the last one, and all of them. A last
-    box that is never closed has none.
+    Adjacent boxes are joined by commas. Boxes in one sentence have two readings: the last one, and all of them.
     """
 
     readings: list[str]
     end: int
-    is_whole: bool = True
-    r"""False for a factor, an exponent or a part of a fraction: -\boxed{5}, \boxed{3}\sqrt{2}."""
+    is_whole: bool
 
 
 def last_boxes(text: str) -> Boxes | None:
     """The boxes that end a text's answer. None if it has no box."""
     boxes = [(box.start(), *_content(text, box.end())) for box in list(_BOX.finditer(text))[-_MOST_BOXES:]]
-    if not boxes:
-        return None
-    start_of_next, answer, end_of_last = boxes.pop()
-    if answer is None:
-        return Boxes([], len(text))
-    shorter: list[str] = []
-    for start, content, end in reversed(boxes):
-        if content is None or end > start_of_next:
+    start, answer, end = boxes.pop() if boxes else (-1, None, -1)
+    if answer is None:  # there is none, or the last one is never closed
+        return Boxes([], len(text), False) if start >= 0 else None
+    shorter, befores = list[str](), list[str]()
+    for other_start, content, other_end in reversed(boxes):
+        is_adjacent = _BETWEEN_PARTS.fullmatch(between := text[other_end:start])
+        if content is None or other_end > start or not (is_adjacent or _BETWEEN_CLAUSES.fullmatch(between)):
             break
-        if not _BETWEEN_PARTS.fullmatch(text, end, start_of_next):
-            if not _BETWEEN_CLAUSES.fullmatch(text[end:start_of_next]):
-                break
-            shorter = shorter or [answer]
-        answer, start_of_next = f"{content}, {answer}", start
-    before = text[max(0, start_of_next - 100) : start_of_next].removesuffix(f" {answer} ")  # "x = 5 \boxed{5}"
-    before, after = (_LOOK.sub(_as_words, side) for side in (before, text[end_of_last : end_of_last + 100]))
-    multiple = f" {word[1].lower()}" if (word := _MULTIPLE.match(after)) else ""
-    is_part = _AFTER_OPERAND.search(before) or _BEFORE_OPERAND.match(after)
-    return Boxes([each + multiple for each in (*shorter, answer)], end_of_last, is_whole=not is_part)
+        if not is_adjacent:
+            shorter, befores = shorter or [answer], [*befores, between]
+        answer, start = f"{content}, {answer}", other_start
+    before = text[max(0, start - 100) : start].removesuffix(f" {answer} ")  # "x = 5 \boxed{5}"
+    after, *befores = (_LOOK.sub(_as_words, side) for side in (text[end : end + 100], before, *befores))
+    is_part = _BEFORE_OPERAND.match(after) or any(map(_AFTER_OPERAND.search, befores))
+    return Boxes([*shorter, answer], end, not is_part)
 
 
 def _as_words(look: re.Match[str]) -> str:
@@ -87,10 +76,10 @@ def _as_words(look: re.Match[str]) -> str:
 def _content(text: str, start: int) -> tuple[str | None, int]:
     """The content of the braces at `start`, and the index after them. Without braces, which TeX allows, one token."""
     if not text.startswith("{", start):
-        token = _UNBRACED.match(text, start)
+        token = re.compile(r"[^\s$.,]+(?:\.\d+)?").match(text, start)
         return (token[0], token.end()) if token else (None, start)
     depth = 0
-    for match in _BRACE.finditer(text, start):
+    for match in re.compile(r"(?s)\\.|[{}]").finditer(text, start):
         depth += {"{": 1, "}": -1}.get(match[0], 0)
         if depth == 0:
             return text[start + 1 : match.start()], match.end()

@@ -5,9 +5,10 @@ from collections.abc import Sequence
 from fractions import Fraction
 
 from gvm_trainer.rewards.math import units
+from gvm_trainer.rewards.math.formulas import Formula
 from gvm_trainer.rewards.math.grammar import Node, parse, split_choice
 from gvm_trainer.rewards.math.intervals import is_same_set
-from gvm_trainer.rewards.math.values import is_multiple, is_proportional, is_same_number, real_number, variables
+from gvm_trainer.rewards.math.values import is_proportional, is_same_number, real_number, variables
 
 _QUESTION = re.compile(r"(?:[a-zA-Z] ?= ?)?[\d.]+(?: ?[-+] ?[\d.]+)+")  # 48 + 24 is no answer to "What is 48 + 24?"
 _OF_SETS = re.compile(r"[<>≤≥≠∪∩∖]|\\mathbb\{R\}")
@@ -16,9 +17,9 @@ _OF_SETS = re.compile(r"[<>≤≥≠∪∩∖]|\\mathbb\{R\}")
 def is_equal(reference: str, answer: str, *, require_order: bool = False) -> bool:
     """Whether an answer equals the reference. Not symmetric, because the reference's form shows what was asked for."""
     (gold_letter, gold), (letter, given) = split_choice(reference), split_choice(answer)
-    pairs = [(gold, given)] if gold_letter and letter else [(gold, given), (gold_letter, given), (gold, letter)]
-    is_other_choice = gold_letter and letter and gold_letter != letter
-    return not is_other_choice and any(_is_same_text(*pair, require_order) for pair in pairs if all(pair))
+    if gold_letter and letter:
+        return gold_letter == letter and _is_same_text(gold, given, require_order)
+    return any(_is_same_text(a, b, require_order) for a in (gold, gold_letter) for b in (given, letter) if a and b)
 
 
 def _is_same_text(gold: str, given: str, require_order: bool) -> bool:
@@ -100,35 +101,37 @@ def _equations(gold: Node, given: Node) -> bool:
         return all(_is_same(golds[-1], side) for side in givens[1:]) or _in_order(golds[1:], givens[1:])
     if _in_order(golds, givens) or _in_order(golds, givens[::-1]):
         return True
+    # One is a multiple of the other if their ratio stays the same when the variables get other names.
     first, second = (("-", *(side.formula for side in sides)) for sides in (golds, givens))
     is_solved = isinstance(golds[0].formula, str) and not variables(golds[1].formula)  # 2x = 10 only asks for x = 5
-    return len(golds) == len(givens) == 2 and not is_solved and is_multiple(first, second)
+    is_general = len(golds) == len(givens) == 2 and bool(variables(first)) and not is_solved
+    return is_general and is_proportional([first, _renamed(first)], [second, _renamed(second)])
+
+
+def _renamed(term: Formula) -> Formula:
+    return (term[0], *map(_renamed, term[1:])) if isinstance(term, tuple) else f"{term}*" if variables(term) else term
 
 
 def _rounded(gold: Node, given: Node) -> bool:
     """In "1/3 ≈ 0.33" the first value counts, if the second is near it. In "x ≈ 0.33" the second counts."""
     golds, givens = (n.parts[n.parts[0].is_name :] if n.kind == "rounded" else (n,) for n in (gold, given))
-    exact, near = (real_number(side.without_unit.formula) or 0 for side in (givens[0], givens[-1]))
+    exact, near = (real_number(side.without_unit.formula) or Fraction() for side in (givens[0], givens[-1]))
     return abs(near - exact) <= abs(exact) / 10 and all(map(_is_same, golds, givens))
 
 
 def _quantities(gold: Node, given: Node) -> bool:
     first, second, gold_unit, unit = gold.without_unit, given.without_unit, gold.unit, given.unit
-    if units.is_percent(gold_unit) != units.is_percent(unit):  # 50% is 0.5 and, as in data sets, 50. 0.5% is not 0.5.
-        is_large = abs(real_number(second.formula) or 0) > 1 and not (gold_unit and unit)
-        return is_same_number(_share(gold), _share(given)) or (is_large and is_same_number(first, second))
+    if (is_percent := "%" in units.canonical(gold_unit)) != ("%" in units.canonical(unit)):
+        percent, other = (first, given) if is_percent else (second, gold)
+        share = Node("formula", percent.text.replace(".", ".00"), formula=("/", percent.formula, Fraction(100)))
+        is_large = not other.unit and not -1 <= (real_number(second.formula) or 0) <= 1  # 50% is 50, 0.5% is not 0.5
+        return is_same_number(share, other) or (is_large and is_same_number(first, second))
     if re.fullmatch(r"[a-zA-Z](?:\^\{\d\})?", gold_unit + unit):  # "3 m" may be 3·m
         products = [parse(node.text.replace(" ", "")) if node.unit else node for node in (gold, given)]
         if products[0] and products[1] and is_same_number(products[0], products[1]):
             return True
     is_known = units.is_known(unit) or second.text == "1" or {*units.canonical(unit)} <= {*units.canonical(gold_unit)}
     return is_known and units.is_same_unit(gold_unit, unit) and _is_same(first, second)
-
-
-def _share(node: Node) -> Node:
-    value = node.without_unit  # its text gets two more places, which is all that is read of it
-    hundredth = Node("formula", value.text.replace(".", ".00"), formula=("/", value.formula, Fraction(100)))
-    return hundredth if units.is_percent(node.unit) else node
 
 
 _BY_KIND = {"list": _lists, "set": _lists, "equation": _equations, "rounded": _rounded, "quantity": _quantities}

@@ -35,14 +35,10 @@ _ENCLOSED = {"(": (")", ""), "[": ("]", ""), "{": ("}", ""), "|": ("|", "abs"), 
 _ENDS_FACTORS = {"", *"+-*/,)]}", r"\rfloor", r"\rceil", r"\over", r"\choose"}
 
 
-class NotMathematicsError(ValueError):
-    """The text is outside the grammar."""
-
-
 def parse_formula(text: str) -> Formula:
-    """The tree of a formula. Raises NotMathematicsError unless all of the text is one."""
+    """The tree of a formula. Raises SyntaxError unless all of the text is one."""
     if _NO_PRODUCT.search(text):
-        raise NotMathematicsError(text)
+        raise SyntaxError(text)
     return _Parser(text).sum_until("")
 
 
@@ -75,7 +71,7 @@ class _Parser:
                 break
             is_number = re.match(r"\{?[\d.]", token + self._ahead[-2])
             if is_number and (self._ahead[-2] != "^" or isinstance(product, Fraction)):
-                raise NotMathematicsError(token)
+                raise SyntaxError(token)
             product = ("*", product, self._power())
         return ("-", Fraction(0), product) if sign == "-" else product
 
@@ -119,7 +115,7 @@ class _Parser:
 
     def _expect(self, *tokens: str) -> tuple[str, ...]:
         if any(self._ahead.pop() != token for token in tokens):
-            raise NotMathematicsError(*tokens)
+            raise SyntaxError(*tokens)
         return tokens
 
 
@@ -127,7 +123,7 @@ def _number(token: str) -> Fraction:
     if (mixed := re.fullmatch(r"(\d+) ?\\frac\{(\d+)\}\{(\d+)\}", token)) and int(mixed[2]) < int(mixed[3]):
         return int(mixed[1]) + Fraction(int(mixed[2]), int(mixed[3]))
     if not re.fullmatch(_NUMBER, token):
-        raise NotMathematicsError(token)
+        raise SyntaxError(token)
     digits, _, period = re.sub(r"\\[a-z]+|\}", "", token).partition("{")
     step = Fraction(int(period or 0), 10 ** len(digits.partition(".")[2]) * (10 ** len(period) - 1 or 1))
     return Fraction(Decimal(f"0{digits}")) + step

@@ -12,7 +12,7 @@ from itertools import accumulate
 from typing import NamedTuple
 
 from gvm_trainer.rewards.math import tex
-from gvm_trainer.rewards.math.formulas import Formula, NotMathematicsError, parse_formula
+from gvm_trainer.rewards.math.formulas import Formula, parse_formula
 from gvm_trainer.rewards.math.units import split_unit
 
 _LIST = r"(?:[,;] ?)?(?:\\text\{ ?(and|or) ?\}|(?<= )(and|or)(?= ))|[,;]"
@@ -69,7 +69,7 @@ def parse(text: str, *, prefers_lists: bool = False) -> Node | None:
         is_list = prefers_lists or _depths(re.sub(r"(?<!\\)[{}]", "", text[: number.start()]))[-1] > 0
         return number[0] if is_list and ",0" not in number[0] else number[0].replace(",", "")
 
-    with suppress(NotMathematicsError):
+    with suppress(SyntaxError):
         return _node(_THOUSANDS.sub(joined, text))
     return None
 
@@ -111,7 +111,7 @@ def _value(text: str) -> Node:
 
 def _split(kind: str, text: str, separator: str) -> Node | None:
     """The parts between the separators that are outside all brackets. None without any."""
-    depths, parts, start = _depths(text), [], 0
+    depths, parts, start = _depths(text), list[Node](), 0
     found = [match for match in re.finditer(separator, text) if depths[match.start()] == 0]
     for end, after in [*(match.span() for match in found), (len(text), 0)] if found else ():
         side, start = text[start:end].strip(), after

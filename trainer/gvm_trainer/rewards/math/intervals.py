@@ -1,61 +1,48 @@
 """Compares sets of real numbers that are written as intervals, unions or inequalities in one variable."""
 
-import itertools
 import math
-import operator
-from collections.abc import Callable
+from contextlib import suppress
 from fractions import Fraction
+from itertools import pairwise
+from operator import ge, gt, le, lt, ne
 
-from gvm_trainer.rewards.math.formulas import Formula, NotMathematicsError
+from gvm_trainer.rewards.math.formulas import Formula
 from gvm_trainer.rewards.math.grammar import Node
 from gvm_trainer.rewards.math.values import is_same_value, real_number, variables
 
-_HOLDS = {"<": operator.lt, "(": operator.lt, ")": operator.lt, "≤": operator.le, "[": operator.le, "]": operator.le,
-          ">": operator.gt, "≥": operator.ge, "≠": operator.ne}  # fmt: skip
+_HOLDS = {"<": lt, "(": lt, ")": lt, "≤": le, "[": le, "]": le, ">": gt, "≥": ge, "≠": ne}
 
 
 def is_same_set(gold: Node, given: Node) -> bool:
     """Whether both contain the same end points, and the same numbers between them. False if one is no such set."""
-    ends: dict[Formula, Fraction] = {}
-    names: set[Formula] = set()
+    ends: dict[Formula, Fraction | None] = {}  # None for the variable
 
-    def number(node: Node) -> Callable[[Fraction], Fraction | float]:
-        node = node.without_unit if node.unit == "°" else node
+    def number(node: Node, x: Fraction) -> Fraction | float:
         if node.kind == "literal" and "infty" in node.text:
-            return lambda _: -math.inf if "-" in node.text else math.inf
-        if node.formula and variables(node.formula) == [node.formula]:
-            names.add(node.formula)
-            return lambda x: x
-        if (value := real_number(node.formula)) is None:
-            raise NotMathematicsError(node.text)
-        value = ends[node.formula] = next((v for end, v in ends.items() if is_same_value(end, node.formula)), value)
-        if any(v == value and not is_same_value(end, node.formula) for end, v in ends.items()):
-            raise NotMathematicsError(node.text)  # they are too close to be ordered
-        return lambda _: value
+            return -math.inf if "-" in node.text else math.inf
+        if (end := (node.without_unit if node.unit == "°" else node).formula) not in ends:
+            same, value = [v for other, v in ends.items() if is_same_value(other, end)], real_number(end)
+            if not same and (value in ends.values() or (value is None and variables(end) != [end])):
+                raise SyntaxError(node.text)  # a second variable, or ends that are too close to be ordered
+            ends[end] = same[0] if same else value
+        return x if (value := ends[end]) is None else value
 
-    def test(node: Node) -> Callable[[Fraction], bool]:
-        if node.kind in ("inequality", "tuple"):
-            sides = [number(part) for part in node.parts]
-            if node.kind == "tuple" and (len(sides) != 2 or sides[0](Fraction()) >= sides[1](Fraction())):
-                raise NotMathematicsError(node.text)
-            sides[1:1] = [lambda x: x] * (node.kind == "tuple")
-            return lambda x: all(_HOLDS[sign](sides[n](x), sides[n + 1](x)) for n, sign in enumerate(node.signs))
-        if node.kind == "equation" and len(node.parts) == 2 and isinstance(node.parts[0].formula, str):
-            number(node.parts[0])
-            return test(node.parts[1])
-        if node.kind in ("union", "set", "list"):
-            tests, ways = [test(part) for part in node.parts], set(node.signs) - {"±"}
-            if len(ways) > 1 or ways & {",", ";"}:  # a comma may mean "and" or "or"
-                raise NotMathematicsError(node.text)
-            join = all if ways & {"and", "∩", "∖"} else any
-            return lambda x: join(each(x) != (n > 0 and "∖" in ways) for n, each in enumerate(tests))
-        point = (lambda x: x) if node.text == r"\mathbb{R}" else number(node)
-        return lambda x: x == point(x)
+    def contains(node: Node, x: Fraction) -> bool:
+        ways = set(node.signs) - {"±"}
+        if node.kind in ("union", "set", "list") and len(ways) < 2 and not ways & {",", ";"}:  # "and", or "or"?
+            found = [contains(part, x) != (n > 0 and "∖" in ways) for n, part in enumerate(node.parts)]
+            return all(found) if ways & {"and", "∩", "∖"} else any(found)
+        if node.is_assignment and isinstance(node.parts[0].formula, str):
+            return contains(node.parts[1], x)
+        sides = [number(part, x) for part in node.parts if node.kind in ("inequality", "tuple")]
+        if node.kind == "inequality" or (len(sides) == 2 and sides[0] < sides[1]):
+            sides[1:1] = [x] * (node.kind == "tuple")
+            return all(_HOLDS[sign](*pair) for sign, pair in zip(node.signs, pairwise(sides), strict=True))
+        return node.text == r"\mathbb{R}" or x == number(node, x)
 
-    try:
-        first, second = test(gold), test(given)
-    except NotMathematicsError:
-        return False
-    points = sorted({Fraction(), *ends.values()})
-    points += [points[0] - 1, points[-1] + 1, *((low + high) / 2 for low, high in itertools.pairwise(points))]
-    return len(names) < 2 and all(first(x) == second(x) for x in points)
+    with suppress(SyntaxError):
+        is_alike = contains(gold, Fraction()) == contains(given, Fraction())  # which also finds the ends
+        points = sorted({Fraction(), *filter(None, ends.values())})
+        points += [points[0] - 1, points[-1] + 1, *((low + high) / 2 for low, high in pairwise(points))]
+        return is_alike and all(contains(gold, x) == contains(given, x) for x in points)
+    return False

@@ -1,7 +1,6 @@
 """Reads the Markdown in a reply: removes emphasis, and tells headings from the "#### 42" that ends a GSM8K solution."""
 
 import re
-from dataclasses import dataclass
 
 from gvm_trainer.rewards.math import statements
 
@@ -25,36 +24,17 @@ _TITLE = re.compile(
     r"(?!(?:Yes|No|True|False)\W*$)[^\w$\\]*"
     r"(?:[A-Z][a-z]|[A-Z]{4}|[A-Z] (?!because|since)[a-z]{2}|[^\W\x00-\u052f]{2}|[А-Я])"
 )
-_COUNTER = re.compile(r"\(?(\d+|[A-Z])([.):]?)")
 _NUMBER = re.compile(r"\d+(?:[.,]\d+)*")
-_HASHES_BEFORE_NUMBER = re.compile(r"^[ \t]*#{4,}[ \t]*(?=\d)", re.MULTILINE)
-_ASKS_FOR_HASHES = re.compile(r"####(?:[ *+?]|\\s)*(?:\{answer\}|\()")
-_VISIBLE = re.compile(r"\S")
 
 
-@dataclass(frozen=True, slots=True)
-class Plain:
-    """A text without the markers of emphasis, and what they emphasised in each line."""
-
-    text: str
-    emphasised: list[list[str]]
-
-    def emphasised_at(self, index: int) -> list[str]:
-        """The emphasised parts of the line that contains an index."""
-        return self.emphasised[self.text.count("\n", 0, index)]
+def plain(text: str) -> str:
+    """Without the markers of bold, italics and code, which can be nested."""
+    return _EMPHASIS.sub(r"\g<marked>\g<tagged>", _EMPHASIS.sub(r"\g<marked>\g<tagged>", text))
 
 
-def plain(text: str) -> Plain:
-    """Remove the markers of bold, italics and code."""
-    lines, emphasised = [], []
-    for marked_up in text.split("\n"):
-        line, parts = marked_up, []
-        for _ in range(2):  # emphasis can be nested
-            parts += [match["marked"] or match["tagged"] for match in _EMPHASIS.finditer(line)]
-            line = _EMPHASIS.sub(r"\g<marked>\g<tagged>", line)
-        lines.append(line)
-        emphasised.append(parts)
-    return Plain("\n".join(lines), emphasised)
+def emphasised(line: str) -> list[str]:
+    """The parts of a line that are emphasised."""
+    return [plain(match["marked"] or match["tagged"]) for match in _EMPHASIS.finditer(line)]
 
 
 def after_answer_hashes(text: str) -> list[int]:
@@ -64,58 +44,42 @@ def after_answer_hashes(text: str) -> list[int]:
     return [match.start(1) for match in found if match not in counted and not _is_heading(match, match is found[0])]
 
 
-def without_headings(text: str, *, for_pattern: str) -> str:
-    """The text in which a pattern like "#### {answer}" no longer finds "#### 3. Conclusion". For others, as it is."""
-    if not _ASKS_FOR_HASHES.search(for_pattern):
-        return text
-    answers = set(after_answer_hashes(text))
-    return _HASHES_BEFORE_NUMBER.sub(lambda hashes: hashes[0] if hashes.end() in answers else "", text)
-
-
 def _is_heading(match: re.Match[str], is_first: bool) -> bool:
-    title = match[1].strip()
+    title, has_body = match[1].strip(), _has_body(match)
     if match.string[match.string.rfind("\n", 0, match.start()) + 1 : match.start()].strip(" \t>"):
         return False  # it does not start its line
-    if _ANSWER_AND_SENTENCE.fullmatch(title) and not (
-        _has_body(match) or _SECTION.search(match.string, 0, match.start())
-    ):
+    if _ANSWER_AND_SENTENCE.fullmatch(title) and not (has_body or _SECTION.search(match.string, 0, match.start())):
         return False
     if numbered := _NUMBERED_TITLE.match(title):
         is_unit = numbered["word"] and _CAPITALISED_UNITS.match(title, numbered.start("word"))
-        return not is_unit or (_has_body(match) and numbered.start("word") == 1)  # sections have one digit
-    if _COUNTING_TITLE.match(title):
-        return _has_body(match)
-    if _opens_work(match):
-        return True
+        return not is_unit or (has_body and numbered.start("word") == 1)  # sections have one digit
+    if _COUNTING_TITLE.match(title) or _opens_work(match):
+        return has_body
     # "#### Paris" and "#### B) Paris" can be answers, if they end a text that has no such headings.
-    return bool(_LETTERED_TITLE.match(title) or _TITLE.match(title)) and (_has_body(match) or not is_first)
+    return bool(_LETTERED_TITLE.match(title) or _TITLE.match(title)) and (has_body or not is_first)
 
 
 def _opens_work(match: re.Match[str]) -> bool:
     """Whether work goes on below "#### 1", "#### 2 cases" or "#### x = 5". An answer comes after its work."""
     title, text = match[1].strip(), match.string
-    number = _NUMBER.search(title)
-    if number is None:
-        return False
     line_above = text[max(0, match.start() - 300) : match.start()].rstrip().rpartition("\n")[2]
     section = text[match.end() : match.end() + 1000].partition("\n#")[0].strip()
-    if statements.is_afterword(section.partition("\n")[0]):
+    if not (number := _NUMBER.search(title)) or statements.is_afterword(section.partition("\n")[0]):
         return False
     if number[0] in _NUMBER.findall(line_above):
-        return title != number[0] and statements.is_cut_off(section)
+        return title != number[0] and bool(statements.is_cut_off(section))
     numbers = _NUMBER.findall(section)
     if not re.search(r"^\d$|=|\d%? [a-z]+$", title):  # few sections have such a title, so it takes unfinished work
         return bool(numbers) and number[0] not in numbers and section[-1].isalpha()
     is_restated = number[0] in numbers and "\n" not in section and not statements.is_cut_off(section)
-    return (bool(numbers) and not is_restated) or statements.is_cut_off(section)
+    return bool((numbers and not is_restated) or statements.is_cut_off(section))
 
 
 def _counted_sections(found: list[re.Match[str]]) -> list[re.Match[str]]:
     """Headings that only count: "#### 1", "#### 2", or a first one like "#### 1." that has text below it."""
-    sections: list[re.Match[str]] = []
-    is_punctuated = False
+    sections, is_punctuated = list[re.Match[str]](), False
     for match in found:
-        counter = _COUNTER.fullmatch(match[1].strip())
+        counter = re.fullmatch(r"\(?(\d+|[A-Z])([.):]?)", match[1].strip())
         is_next = counter and counter[1] in (str(len(sections) + 1), chr(ord("A") + len(sections) % 26))
         if counter and is_next and (_has_body(match) or (is_punctuated and counter[2])):
             sections.append(match)
@@ -124,4 +88,4 @@ def _counted_sections(found: list[re.Match[str]]) -> list[re.Match[str]]:
 
 
 def _has_body(match: re.Match[str]) -> bool:
-    return _VISIBLE.search(match.string, match.end()) is not None
+    return re.compile(r"\S").search(match.string, match.end()) is not None

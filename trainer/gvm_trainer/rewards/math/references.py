@@ -10,8 +10,6 @@ from gvm_trainer.rewards.built_in import references
 from gvm_trainer.rewards.math.answers import expected_answer
 from gvm_trainer.rewards.math.grammar import Node, parse, split_choice
 
-_MOST_ANSWERS, _LONGEST = 2000, 1000
-
 
 def is_mathematics(answer: Any) -> bool:
     """Whether a row's answer parses in the grammar, and is more than words. The letter of a choice does."""
@@ -20,7 +18,7 @@ def is_mathematics(answer: Any) -> bool:
 
 def reference_remarks(answers: Iterable[Any], reward: Judge) -> list[str]:
     """Warnings about answers that are lists, which `math` may not read as they are meant. It reads the first 2,000."""
-    answers = list(islice(answers, _MOST_ANSWERS)) if reward.type == "math" and reward.require_order is None else []
+    answers = list(islice(answers, 2000)) if reward.type == "math" and reward.require_order is None else []
     written = [each for each in answers if any(node and node.kind == "list" for node in _parsed(each))]
     arrays = [each for each in answers if isinstance(each, list | tuple) and len(each) > 1]
     return [
@@ -35,6 +33,5 @@ def reference_remarks(answers: Iterable[Any], reward: Judge) -> list[str]:
 
 def _parsed(answer: Any) -> list[Node | None]:
     with suppress(TypeError, RecursionError):  # an object, or hundreds of brackets
-        texts = map(expected_answer, references(answer))
-        return [parse(split_choice(text)[1]) for text in texts if len(text) <= _LONGEST]
+        return [parse(split_choice(text)[1]) for text in map(expected_answer, references(answer)) if len(text) < 1000]
     return []

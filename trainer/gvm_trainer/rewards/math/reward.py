@@ -1,11 +1,11 @@
 """The `math` reward: the final answer equals the expected one mathematically."""
 
-import re
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
+from gvm_trainer.rewards import thinking
 from gvm_trainer.rewards.built_in import BuiltInReward, references
 from gvm_trainer.rewards.math import markdown, statements
 from gvm_trainer.rewards.math.answers import expected_answer, readings
@@ -13,25 +13,12 @@ from gvm_trainer.rewards.math.answers import expected_answer, readings
 if TYPE_CHECKING:
     from gvm_trainer.rewards.pattern import AnswerPattern
 
-# Characters. A model that repeats itself writes thousands, which is wrong and must be cheap to reject.
-_LONGEST_ANSWER = 500
-# Calls of tools as the model families write them, up to their end or that of the reply.
-_TOOL_CALL = re.compile(
-    r"<(tool_call|tool_response|function)\b.*?(?:</\1>|\Z)|```(?:python|py|tool_code)\b.*?(?:```|\Z)"
-    r'|(?:<\|python_tag\|>|<\|tool_call|\[TOOL_CALLS\]|<｜tool▁call|\{\s*"(?:name|type|code|arguments)"\s*:).*',
-    re.DOTALL,
-)
+_LONGEST_ANSWER = 500  # characters; a model that repeats itself writes thousands, which must be cheap to reject
 
 
 @dataclass(frozen=True)
 class MathReward(BuiltInReward):
-    r"""Accepts if the response's final answer equals the correct one.
-
-    A `pattern` says where the answer is. Without one the response has to declare it, see `answers.readings`.
-
-    Example:
-        MathReward()(r"So it is \boxed{0.5}.", "1/2") is 1.0
-    """
+    """Accepts if the answer that `pattern` captures, or without one that the reply declares, equals the correct one."""
 
     pattern: "AnswerPattern | None" = None
     require_order: bool = False
@@ -51,15 +38,15 @@ class MathReward(BuiltInReward):
 
     def accepts(self, text: str, reference: str) -> bool:
         """Whether the text gives this answer."""
-        is_equal, expected = self.load(), markdown.plain(expected_answer(reference)).text
+        is_equal, expected = self.load(), markdown.plain(expected_answer(reference))
         longest = max(_LONGEST_ANSWER, 2 * len(expected))
-        answers = [markdown.plain(given).text for given in self._readings(text) if len(given) <= longest]
+        answers = [markdown.plain(given) for given in self._readings(text) if len(given) <= longest]
         with suppress(RecursionError):  # hundreds of brackets are no answer
             return any(is_equal(expected, answer, require_order=self.require_order) for answer in answers)
         return False
 
     def _readings(self, text: str) -> list[str]:
         if self.pattern is None:
-            return readings(_TOOL_CALL.sub("\n", text))
-        found = markdown.plain(self.pattern.find(text) or "").text.strip()
+            return readings(thinking.without_tool_calls(text))
+        found = markdown.plain(self.pattern.find(text) or "").strip()
         return [found, *statements.without_remark(found.removesuffix("."))] if found else []

@@ -9,7 +9,6 @@ from collections.abc import Sequence
 
 from gvm_trainer.rewards.math.units import CHANGES_VALUE
 
-_SENTENCE_END = re.compile(r"(?<!\bM[rs])(?<!\b[DR][rs])(?<!\bMrs)\.(?:\s|$)|。|$", re.MULTILINE)
 _SEPARATOR = re.compile(
     r"[,;:] |，| [-–] | ?— ?| (?=because\b|since\b|as\b|and\b|[(\[（])|(?<=[\w$%)])!(?: (?=[A-Z])|$)"
 )
@@ -17,9 +16,8 @@ _SEPARATOR = re.compile(
 _REASON = re.compile(r"\W*(?:because|since|which|as(?! well)|given|i\.e|that is|rounded|not \W*\d|因为)", re.IGNORECASE)
 # These offer a second answer, or attach a condition.
 _DOUBT = re.compile(
-    r"\b(?:or|maybe|perhaps|possibly|but|no|not|wait|actually|other|also|as well|unless|(?<!know )if|wrong|incorrect)\b"
-    r"|^\((?:for|when) |\?",
-    re.IGNORECASE,
+    r"(?i)\b(?:or|maybe|perhaps|possibly|but|no|not|wait|actually|other|also|as well|unless|(?<!know )if|wrong"
+    r"|incorrect)\b|^\((?:for|when) |\?"
 )
 _NUMBER_WORD = (
     r"\b(?:zero|one|two|three|four|five|six|seven|eight|nine|ten|eleven|twelve|\w+teen|(?:twen|thir|for|fif|six|seven"
@@ -30,60 +28,47 @@ _VALUE = re.compile(
     r"(?<![\w^.])(?:\$[^$\s][^$]*?(?<!\s)\$(?!\d)|\\\(.+?\\\)|-?(?:\\?\$|[€£])?-?"
     r"(?:\d+ (?=\d+/\d))?\.?\d(?:[\d,.:/]*\d)?(?: ?\\?%|°[CF]?)?)"
 )
-_ANY_VALUE = re.compile(rf"\d|\\[a-z]|{_NUMBER_WORD}|\b[A-HJ]\b|\(I\)")
-_OPENS_WITH_VALUE = re.compile(r"[^\w\\]*(?:\d|\\|[A-Za-z]\b(?! [a-z]{2}))")
+has_value = re.compile(rf"\d|\\[a-z]|{_NUMBER_WORD}|\b[A-HJ]\b|\(I\)").search  # a number, formula or choice
+begins_with_value = re.compile(r"[^\w\\]*(?:\d|\\|[A-Za-z]\b(?! [a-z]{2}))").match
 _APPROVAL = re.compile(
     r"(?:\w+ly |indeed |also |still )?(?:correct|right|consistent|reasonable|plausible|valid|verified|confirmed"
     r"|accurate|complete|unique|in line|the same|as expected|based|obtained|derived|found)\b"
 )
 _DENIAL = re.compile(
-    r"\b(?:no|not|none|nothing|neither|wrong|incorrect|invalid|false|different|unknown|undefined|impossible|infinit\w+"
-    r"|cannot|actually|something)\b|n't",
-    re.IGNORECASE,
+    r"(?i)\b(?:no|not|none|nothing|neither|wrong|incorrect|invalid|false|different|unknown|undefined|impossible|infinit\w+"
+    r"|cannot|actually|something)\b|n't"
 )
 _IS_WRONG = r"(?:(?: is|'s| was) (?:wrong|incorrect|impossible)|(?: is not|'s not| can(?:not|'t) be) (?:right|correct))"
 # What puts another value in an answer's place: "so it must be 6", "or maybe 6".
 _CORRECTION = re.compile(
-    r"\b(?:(?:it|answer) (?:must|should|has to) be|(?:actually|correction|but|maybe|perhaps|kidding|I meant?)"
-    rf"(?:\W+it(?: is|'s))?)[,:]? (?P<value>{_VALUE.pattern}|\(?(?-i:[A-HJ])\b)(?: [a-z]+)?(?:[.)!]*$|[.)!]+\s)",
-    re.IGNORECASE | re.MULTILINE,
+    r"(?im)\b(?:(?:it|answer) (?:must|should|has to) be|(?:actually|correction|but|maybe|perhaps|kidding|I meant?)"
+    rf"(?:\W+it(?: is|'s))?)[,:]? (?P<value>{_VALUE.pattern}|\(?(?-i:[A-HJ])\b)(?: [a-z]+)?(?:[.)!]*$|[.)!]+\s)"
 )
 _SECOND_THOUGHT = re.compile(r"[\s.,]*(?:wait|actually|hmm|oops|sorry|correction)\b.{0,80}", re.IGNORECASE)
-_AFTERWORD = re.compile(
-    r"\b(?:answer|check|verif|confirm|indeed|correct|consistent|matches|note\b|explanation|hope|thank|done|question)"
-    r"|^\W*(?:because|since|this|that)\b",
-    re.IGNORECASE,
-)
-_OPEN_END = re.compile(r"(?:[,=+(]|\b(?:the|an?|of|to|by|and|so|then|because|since|which|is|are|we|get))\Z")
+is_afterword = re.compile(  # it speaks of an answer that has been given, as a check or a farewell does
+    r"(?i)\b(?:answer|check|verif|confirm|indeed|correct|consistent|matches|note\b|explanation|hope|thank|done|question)"
+    r"|^\W*(?:because|since|this|that)\b"
+).search
+is_cut_off = re.compile(r"(?:[,=+(]|\b(?:the|an?|of|to|by|and|so|then|because|since|which|is|are|we|get))\Z").search
 _RETRACTION = re.compile(
-    rf"[\s.,]*(?:(?:wait|actually|hmm|oops|sorry|but)\W+)*(?:no[,.!]"
-    rf"|or,? (?:maybe |perhaps )?\W?(?:\d|[A-J]\b)|(?:which|that|this){_IS_WRONG})",
-    re.IGNORECASE,
+    rf"(?i)[\s.,]*(?:(?:wait|actually|hmm|oops|sorry|but)\W+)*(?:no[,.!]"
+    rf"|or,? (?:maybe |perhaps )?\W?(?:\d|[A-J]\b)|(?:which|that|this){_IS_WRONG})"
 )
 # In a sentence, these words and all signs make a number a bound, an operand or a label.
 _QUALIFIER = re.compile(
-    r"\b(?:least|most|between|over|under|up to|except|twice|double|negative|divisible|step|equation|part|case"
-    r"|question|problem|let)\b| [-/] |[^\w\s,.;:'’()!/—-]",
-    re.IGNORECASE,
+    r"(?i)\b(?:least|most|between|over|under|up to|except|twice|double|negative|divisible|step|equation|part|case"
+    r"|question|problem|let)\b| [-/] |[^\w\s,.;:'’()!/—-]"
 )
 _OPERAND = re.compile(r"\b(?!total|cost|price|profit|loss|average|length|height|area|speed|rate)\w+ of $")
 _VARIABLE = re.compile(r"(?:\$|\\\() ?[A-Za-z] ?(?:\$|\\\))")
 _LISTED = re.compile(r"(?:,| and| to) $|(?:,|,? and| to) \W*\d")
+# The words that may be a unit, so that "5 minutes" is not taken for 5 hours.
+_UNIT = re.compile(r"^(?: (?!(?:in|of|to|at|on|as|by|a|an|is|are|the|for|and|than) )[^\W\d_][\w/^]*){0,3}")
 _LONGEST_SENTENCE = 1000  # characters
 
 
-def first_sentence(text: str) -> tuple[str, str]:
-    """The text up to its first full stop or line break, and the rest."""
-    end = _SENTENCE_END.search(text)
-    assert end is not None
-    return text[: end.start()].strip(), text[end.start() :]
-
-
 def without_remark(statement: str) -> list[str]:
-    """The statement itself and, if it goes on with a remark, what comes before that.
-
-    "8!" can mean 40320 or, as an exclamation, 8.
-    """
+    """The statement itself and what comes before each remark in it. "8!" can mean 40320 or, as an exclamation, 8."""
     if len(statement) > _LONGEST_SENTENCE:
         return [statement]
     found = [statement, statement := _without_decoration(statement)]
@@ -120,10 +105,10 @@ def value_in_sentence(sentence: str, emphasised: Sequence[str], *, needs_emphasi
     is_step = re.search(r"\b(?:so|then|thus|therefore)\b.*\d", after)
     if is_operand or is_listed or is_step or re.match(r"\w|-\d| ?\((?!\w{2})", after):
         return []
-    return [value[0] + _unit_at_start(after)]
+    return [value[0] + _UNIT.findall(after)[0]]
 
 
-def is_comment(statement: str, *, on: str, refers_back: bool) -> bool:
+def is_comment(statement: str, on: str, refers_back: bool) -> bool:
     """Whether "the answer is <statement>" only says something about an earlier answer, as "correct" or "even" do."""
     if _APPROVAL.match(statement):
         return not _APPROVAL.search(on.split()[0])  # "valid" replaces "invalid"
@@ -132,40 +117,15 @@ def is_comment(statement: str, *, on: str, refers_back: bool) -> bool:
     if refers_back and len(statement.split()) > 2:
         return True
     # One value is a new answer ("probably 18"), and several are an explanation ("the sum of 9 and 8").
-    num_values = len(_VALUE.findall(statement)) or has_value(statement)
+    num_values = len(_VALUE.findall(statement)) or int(bool(has_value(statement)))
     is_new = num_values == 1 or begins_with_value(statement) or re.search(r"=|\b(?:or|between)\b", statement)
-    return has_value(on) and not is_new
-
-
-def has_value(statement: str) -> bool:
-    """Whether it contains a number, a formula or the letter of a choice."""
-    return _ANY_VALUE.search(statement) is not None
-
-
-def begins_with_value(statement: str) -> bool:
-    """Whether it starts with a number, a formula or a single letter, and not with a word."""
-    return _OPENS_WITH_VALUE.match(statement) is not None
+    return bool(has_value(on)) and not is_new
 
 
 def is_retraction(rest: str, *, of: str) -> bool:
     """Whether the text after an answer begins by taking it back: "No, wait", "Or maybe 6", "Actually, it is 6"."""
     doubt = _SECOND_THOUGHT.match(rest)
     return bool(_RETRACTION.match(rest) or (doubt and (_corrects(doubt[0], of) or is_cut_off(rest.rstrip()))))
-
-
-def is_afterword(text: str) -> bool:
-    """Whether it speaks of an answer that has been given, as a check or a farewell does."""
-    return _AFTERWORD.search(text) is not None
-
-
-def is_cut_off(text: str) -> bool:
-    """Whether it ends with a word or a sign that no sentence ends with."""
-    return _OPEN_END.search(text[-20:]) is not None
-
-
-def ends_without_numbers(rest: str) -> bool:
-    """Whether the text after a sentence calculates nothing more, and is not cut off."""
-    return not re.search(r"\d|\w\s*\Z", rest)
 
 
 def _corrects(remark: str, answer: str) -> bool:
@@ -185,15 +145,9 @@ def _is_remark(remark: str, answer: str) -> bool:
         return False
     if is_bracketed:
         return not remark[1:].startswith(("and ", "\\"))
-    others = _ANY_VALUE.search(_VALUE.sub(lambda value: "" if value[0] in _VALUE.findall(answer) else "0", remark))
+    others = has_value(_VALUE.sub(lambda value: "" if value[0] in _VALUE.findall(answer) else "0", remark))
     # After words, as in "red, green and blue", more words are more of the answer.
-    return begins_with_value(answer) and not others and len(remark.removeprefix("and ").split()) > 1
-
-
-def _unit_at_start(text: str) -> str:
-    """The words that may be a unit, so that "5 minutes" is not taken for 5 hours."""
-    unit = re.match(r"(?: (?!(?:in|of|to|at|on|as|by|a|an|is|are|the|for|and|than) )[^\W\d_][\w/^]*){1,3}", text)
-    return unit[0] if unit else ""
+    return bool(begins_with_value(answer)) and not others and len(remark.removeprefix("and ").split()) > 1
 
 
 def _without_decoration(text: str) -> str:

@@ -4,7 +4,6 @@ It drops what only changes the look (delimiters, sizes, fonts, colours), and giv
 "$\left(\dfrac12, √3\right)$" becomes "(\frac{1}{2}, \sqrt{3})".
 """
 
-import functools
 import json
 import re
 import unicodedata
@@ -13,7 +12,7 @@ from typing import Any
 MULTIPLES = {"hundred": 10**2, "thousand": 10**3, "million": 10**6, "billion": 10**9, "trillion": 10**12}
 
 _TOKEN = re.compile(r"\\[a-zA-Z]+|\\.|[<>]=|[a-zA-Z]+|\d+(?:\.\d+)?|\s+|.", re.DOTALL)
-_BEFORE = (
+_REWRITTEN: tuple[tuple[str, Any], ...] = (
     # \frac, \bar and the like in a text whose backslashes were read as escapes, e.g. in a JSON file written by hand.
     (r"\f(?=rac)|[\b](?=ar|inom)|\t(?=ext\{|imes|heta)|\r(?=ight|angle)", lambda m: json.dumps(m[0])[1:-1]),
     (r"\\(?:left|right)(?![a-z])\.?|\\[bB]igg?[lr]?(?![a-z])|\\(?:text)?color\{\w+\}|(?<=\\\\)\[\w+\]", ""),
@@ -22,8 +21,7 @@ _BEFORE = (
     (r"\^\s*(?:\{\s*\\circ\s*\}|\\circ)|\\degrees?\b", "°"),
     (r"(?<=[\w)])\*\*(?=[\w(-])", "^"),
     ("⁻?[⁰¹²³⁴⁵⁶⁷⁸⁹]+", lambda m: f"^{{{unicodedata.normalize('NFKC', m[0])}}}"),
-)
-_AFTER = (
+    (r"(?s).+", lambda m: " ".join(_until("", _TOKEN.findall(m[0])[::-1]).split())),  # token by token
     (r"^[ :*]*(?:(?:≈|approximately |about ) ?)?|[\\ .,;:*]+$", ""),
     (r"^(\\text\{)?(?:[Oo]ption|[Cc]hoice)[ *]+(?=(?:\\text\{)?\(?[A-J]\b)", r"\1"),
     (r"^\{([^{}\\]*)\}$|^\\text\{([^{}]*[\d,)][^{}]*)\}$|\^\{(\\text\{(?:st|nd|rd|th)\})\}", r"\1\2\3"),
@@ -34,8 +32,6 @@ _AFTER = (
     (r"^(-?\d{1,3}) (\d{3})(?: (\d{3}))?(?=$| [A-Za-z(])", r"\1\2\3"),
     *((rf"(?<=\d) ?(?:\\text\{{ ?{word} ?\}}|(\\text\{{)? ?{word}\b)", rf"*{n}\1") for word, n in MULTIPLES.items()),
 )
-_FONTS = re.compile(r"\\(?:bm|boldsymbol|math(?:bf|sf|tt|it)|underline)")
-_TEXTS = re.compile(r"\\(?:text(?:bf|it|rm|tt|normal)?|mathrm|emph|mbox|rm)")
 _SPELLINGS = {
     **dict.fromkeys(["$", r"\(", r"\)", r"\[", r"\]", r"\displaystyle", r"\large", r"\Large", r"\bf"], ""),
     **dict.fromkeys([r"\,", r"\;", r"\:", "\\ ", r"\quad", r"\qquad", "~"], " "),
@@ -53,12 +49,10 @@ _SPELLINGS = {
 
 def normalise(text: str) -> str:
     """The text in plain spelling, with single spaces. Raises RecursionError for hundreds of open braces."""
-    tokens = _TOKEN.findall(_rewritten(unicodedata.normalize("NFC", text), _BEFORE))
-    return _rewritten(" ".join(_until("", tokens[::-1]).split()), _AFTER).strip()
-
-
-def _rewritten(text: str, rules: tuple[tuple[str, Any], ...]) -> str:
-    return functools.reduce(lambda text, rule: re.sub(*rule, text), rules, text)
+    text = unicodedata.normalize("NFC", text)
+    for pattern, replacement in _REWRITTEN:
+        text = re.sub(pattern, replacement, text)
+    return text.strip()
 
 
 def _until(closing: str, ahead: list[str]) -> str:
@@ -71,12 +65,11 @@ def _until(closing: str, ahead: list[str]) -> str:
 
 
 def _item(ahead: list[str]) -> str:
-    token = ahead.pop()
-    if token == "{":
+    if (token := ahead.pop()) == "{":
         return token + _until("}", ahead)
-    if _FONTS.fullmatch(token):
+    if re.fullmatch(r"\\(?:bm|boldsymbol|math(?:bf|sf|tt|it)|underline)", token):
         return _argument(ahead)[1:].removesuffix("}")
-    if _TEXTS.fullmatch(token):
+    if re.fullmatch(r"\\(?:text(?:bf|it|rm|tt|normal)?|mathrm|emph|mbox|rm)", token):
         text = _argument(ahead)
         return text[1:-1] if re.fullmatch(r"\{\s*-?[\d.,]*\d\s*\}", text) else rf"\text{text}"
     if command := re.fullmatch(r"\\[dtc]?(frac|binom)", token):

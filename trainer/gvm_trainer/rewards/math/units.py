@@ -6,10 +6,9 @@ from gvm_trainer.rewards.math.formulas import FUNCTIONS, WORD
 from gvm_trainer.rewards.math.tex import MULTIPLES
 
 CHANGES_VALUE = re.compile(
-    rf"\b(?:(?:{'|'.join(MULTIPLES)}|lakh|crore|(?<!\()dozen)s?|tens|half(?!-)|halves|squared|cubed|factorial"
+    rf"(?i)\b(?:(?:{'|'.join(MULTIPLES)}|lakh|crore|(?<!\()dozen)s?|tens|half(?!-)|halves|squared|cubed|factorial"
     r"|root(?: of|$)|(?:third|fourth|fifth|sixth|seventh|eighth|ninth)(?:s|$| of)|\w*(?:te+n|lf|tie|dred|and)ths?"
-    r"|power of|\w+ power|plus|minus|divided|than|below|above|not|wrong|(?:times|over) (?:as|the|that|\w+er|[b-z]))\b",
-    re.IGNORECASE,
+    r"|power of|\w+ power|plus|minus|divided|than|below|above|not|wrong|(?:times|over) (?:as|the|that|\w+er|[b-z]))\b"
 )
 """Words after which a number no longer stands for itself."""
 
@@ -43,10 +42,11 @@ _FILLERS = {"left", "more", "remaining", "altogether", "total", "each"}
 _MEASURES = {*_SAME_UNIT.values(), "/", "day", "week", "month", "year", "cent"} - {"person", "child", "in"}
 # What may follow an answer if the reference has no unit: a listed unit, a plural, or a listed word that needs none.
 _KNOWN = re.compile(
-    rf"(?<![\w'])(?:{_SYMBOL}|{_SHORT}|(?![wh]as|t?his|its|does)\w+[^\Wsu]s|\w*(?:men|fish)|(?i:{'|'.join([*_SAME_UNIT, *_FILLERS])}"
+    rf"(?<![\w'])(?:{_SYMBOL}|{_SHORT}|(?![wh]as|t?his|its|does)\w+[^\Wsu]s|(?i:{'|'.join([*_SAME_UNIT, *_FILLERS])}"
     r"|min|rad|atm|gal|tsp|tbsp|amu|psi|yen|yuan|rmb|day|week|month|year|cent|cup|per|every|daily|weekly|monthly|st|nd"
     r"|rd|th|teeth|geese|mice|dice|sheep|deer|cattle|shrimp|salmon|fruit|candy|corn|bread|sushi|staff|money|cash|change"
-    r"|profit|increase|interest|one|two|three|four|five|six|seven|eight|nine|ten|o'clock))(?!\w)|[%€£¥₹°一-鿿]"
+    r"|profit|increase|interest|one|two|three|four|five|six|seven|eight|nine|ten|o'clock|\w*men|\w*fish))(?!\w)"
+    r"|[%€£¥₹°一-鿿]"
 )
 
 
@@ -67,11 +67,6 @@ def is_known(unit: str) -> bool:
     """Whether a unit contains a listed word or a plural, and so is more than a word that follows a number."""
     unit = re.sub(r"^(?:\\\$|[€£¥₹]|base\w+) ?|\\text", "", unit)
     return not unit or bool(_KNOWN.search(unit))
-
-
-def is_percent(unit: str) -> bool:
-    """Whether the value is in hundredths."""
-    return canonical(unit)[:1] == ["%"]
 
 
 def is_same_unit(first: str, second: str) -> bool:
@@ -97,5 +92,4 @@ def canonical(unit: str) -> list[str]:
 
 def _singular(word: str) -> str:
     singular = re.sub(r"(?<=[sxz])es$|(?<=[cs]h)es$|(?<=\w[^s])s$", "", re.sub(r"(?<=\w\w)(?:ies|ie)$", "y", word))
-    stem = re.sub(r"(?<=[so])e$", "", singular)  # "horses" has lost its e, and "tomatoes" has not
-    return _SAME_UNIT.get(word, _SAME_UNIT.get(singular, stem))
+    return _SAME_UNIT.get(word, _SAME_UNIT.get(singular, re.sub(r"(?<=[so])e$", "", singular)))  # "horses" lost an e

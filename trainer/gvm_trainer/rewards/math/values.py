@@ -5,13 +5,13 @@ term is lost in rounding. Formulas with variables must agree at eight points, so
 """
 
 import math
-import operator
 import random
 import re
 import struct
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from fractions import Fraction
+from operator import add, mul, sub, truediv
 from typing import Any
 
 import mpmath  # type: ignore[import-untyped]  # has no type hints
@@ -19,38 +19,30 @@ import mpmath  # type: ignore[import-untyped]  # has no type hints
 from gvm_trainer.rewards.math.formulas import Formula
 from gvm_trainer.rewards.math.grammar import Node
 
-_MOST_EXACT_BITS, _MOST_INEXACT_BITS, _SPARE_BITS = 50_000, 2_500, 256
+_MOST_EXACT_BITS, _MOST_PRECISION, _LEAST_PRECISION = 50_000, 10_000, 256
 _MOST_WORK = 2e10  # squared bits, over all operations of a calculation
-_FEWEST_POINTS = 3
 _CONSTANTS = {r"\pi": mpmath.pi, "e": mpmath.e, "i": mpmath.j}
-_PLAIN: dict[str, Callable[..., Any]] = {"+": operator.add, "-": operator.sub, "*": operator.mul, "/": operator.truediv,
-                                         "abs": abs, "max": max, "min": min}  # fmt: skip
-_OF_INTEGERS: dict[str, Callable[..., int]] = {"factorial": math.factorial, "binom": math.comb, "gcd": math.gcd,
-                                               "lcm": math.lcm}  # fmt: skip
-_UNDEFINED = (ArithmeticError, ValueError, TypeError, AttributeError)  # the last two: max(i, 1), and \sec^{-1}
+_PLAIN: dict[str, Any] = {"+": add, "-": sub, "*": mul, "/": truediv, "abs": abs, "max": max, "min": min}
+_OF_INTEGERS: dict[str, Any] = {"factorial": math.factorial, "binom": math.comb, "gcd": math.gcd, "lcm": math.lcm}
+_UNDEFINED = (ArithmeticError, ValueError, TypeError, AttributeError, KeyError)  # also max(i, 1), or no formula
 
 
 def is_same_value(first: Formula, second: Formula) -> bool:
     """Whether two formulas are the same number, or the same function of their variables."""
-    if "" in _leaves(("", first, second)):  # of a node that is no formula
-        return False
-    if first == second or (isinstance(first, Fraction) and isinstance(second, Fraction)):
-        return first == second
-    points, num_equal = _points((first, second)), 0
+    if first == second or "" in _leaves(difference := ("-", first, second)):
+        return first == second != ""
+    points, num_equal = list(_points(difference)), 0
     for point in points:
         with suppress(*_UNDEFINED):
-            rough = _Calculation(point, _SPARE_BITS)
+            rough = _Calculation(point, _LEAST_PRECISION)
             one, other = rough.value(first), rough.value(second)
             if min(point.values(), default=0) < 0 and one.imag and other.imag:
                 continue  # where neither is real, the branch of a root does not matter
-            if not rough.is_exact and rough.size > _MOST_INEXACT_BITS:
-                continue
-            fine = _Calculation(point, _SPARE_BITS + 4 * rough.size)
-            gap = one != other if rough.is_exact else abs(fine.value(("-", first, second)))
-            if gap and (rough.is_exact or _inexact(gap) > mpmath.ldexp(1, rough.size + 64 - fine.bits)):
+            gap = _Calculation(point, _LEAST_PRECISION + 4 * rough.size).value(difference)
+            if gap and (isinstance(gap, Fraction) or mpmath.mag(gap) > 64 - _LEAST_PRECISION - 3 * rough.size):
                 return False
             num_equal += 1
-    return num_equal >= min(_FEWEST_POINTS, len(points))
+    return num_equal >= min(3, len(points))
 
 
 def is_same_number(gold: Node, given: Node) -> bool:
@@ -81,102 +73,74 @@ def is_proportional(terms: Sequence[Formula], others: Sequence[Formula]) -> bool
     return all(is_same_value(("*", a, others[at]), ("*", b, terms[at])) for a, b in zip(terms, others, strict=True))
 
 
-def is_multiple(first: Formula, second: Formula) -> bool:
-    """Whether one formula with variables is a constant multiple of the other."""
-    return bool(variables(first)) and is_proportional([first, _renamed(first)], [second, _renamed(second)])
-
-
-def _renamed(formula: Formula) -> Formula:
-    if isinstance(formula, tuple):
-        return (formula[0], *map(_renamed, formula[1:]))
-    return f"{formula}*" if formula and variables(formula) else formula
-
-
 def real_number(formula: Formula) -> Fraction | None:
     """The value, to 75 digits if it is irrational. None if it is no real number."""
-    with suppress(*_UNDEFINED, KeyError):
-        number = _Calculation({}, _SPARE_BITS).value(formula)
+    with suppress(*_UNDEFINED):
+        number = _Calculation({}, _LEAST_PRECISION).value(formula)
         return number if isinstance(number, Fraction) else Fraction(*mpmath.libmp.to_rational(number._mpf_))
     return None
 
 
 def variables(formula: Formula) -> list[str]:
     """The names of the variables, sorted."""
-    return sorted({leaf for leaf in _leaves(formula) if isinstance(leaf, str)} - _CONSTANTS.keys())
+    return sorted({leaf for leaf in _leaves(formula) if isinstance(leaf, str)} - {"", *_CONSTANTS})
 
 
-def _leaves(formula: Formula) -> Iterator[Fraction | str]:
-    yield from (leaf for part in formula[1:] for leaf in _leaves(part)) if isinstance(formula, tuple) else [formula]
+def _leaves(formula: Formula) -> list[Formula]:
+    return [leaf for part in formula[1:] for leaf in _leaves(part)] if isinstance(formula, tuple) else [formula]
 
 
-def _points(pair: tuple[Formula, Formula]) -> list[dict[str, Fraction]]:
-    """Values below 1, and beyond all numbers in the formulas. Integers, if a function needs them."""
-    names, chance, is_whole = (
-        variables(("", *pair)),
-        random.Random(0),
-        any(f"('{f}'" in str(pair) for f in _OF_INTEGERS),
-    )
-    far = 9 + 4 * math.ceil(max((leaf for leaf in _leaves(("", *pair)) if isinstance(leaf, Fraction)), default=0))
-    points = []
+def _points(formula: Formula) -> Iterator[dict[str, Fraction]]:
+    """Values from below 1 to beyond all numbers in the formula. Integers, if a function needs them."""
+    names, draw = variables(formula), random.Random(0).randint
+    is_whole = any(f"('{name}'" in str(formula) for name in _OF_INTEGERS)
+    far = 9 + 4 * math.ceil(max((leaf for leaf in _leaves(formula) if isinstance(leaf, Fraction)), default=0))
     for at, scale in enumerate((1, 4, 20, far, 1, 9, far, far) if names else [1]):
-        sizes = [Fraction(chance.randint(40, 96), 97) * scale for _ in names]
-        sizes = [Fraction(chance.randint(1, 9) + 3 * at) for _ in names] if is_whole else sizes
-        points.append(
-            {name: -sizes[n] if at > 3 and n % 4 == at % min(len(names), 4) else sizes[n] for n, name in enumerate(names)}
-        )
-    return points
+        sizes = (Fraction(draw(1, 9) + 3 * at) if is_whole else Fraction(draw(40, 96) * scale, 97) for _ in names)
+        signs = (-1 if at > 3 and n % 4 == at % min(len(names), 4) else 1 for n in range(len(names)))
+        yield dict(zip(names, map(mul, signs, sizes), strict=True))
 
 
-def _inexact(number: Any) -> Any:
-    return mpmath.mpf(number.numerator) / number.denominator if isinstance(number, Fraction) else number
-
-
-def _size(number: Any) -> int:
-    is_exact = isinstance(number, Fraction)
-    return (
-        max(abs(number.numerator), number.denominator).bit_length() if is_exact else abs(int(mpmath.mag(number or 1)))
-    )
+def _size(x: Any) -> int:
+    return max(abs(x.numerator), x.denominator).bit_length() if isinstance(x, Fraction) else abs(mpmath.mag(x or 1))
 
 
 class _Calculation:
-    def __init__(self, point: dict[str, Fraction], bits: int) -> None:
-        self._point, self.bits, self.size, self._work, self.is_exact = point, bits, 0, 0, True
+    def __init__(self, point: dict[str, Fraction], precision: int) -> None:
+        self._point, self._precision, self.size, self._work = point, precision, 0, 0
 
     def value(self, formula: Formula) -> Any:
-        with mpmath.workprec(self.bits):
+        with mpmath.workprec(min(self._precision, _MOST_PRECISION)):
             if isinstance(formula, tuple):
                 name, *parts = formula
                 number = self._series(*parts) if name == "series" else self._apply(name, *map(self.value, parts))
             else:
                 number = +(_CONSTANTS | self._point)[formula] if isinstance(formula, str) else formula
-        self.is_exact &= isinstance(number, Fraction)
         self.size, self._work = max(self.size, _size(number)), self._work + _size(number) ** 2
-        if self.size > _MOST_EXACT_BITS or self._work > _MOST_WORK:
+        is_too_rough = self._precision > _MOST_PRECISION and not isinstance(number, Fraction)
+        if is_too_rough or self.size > _MOST_EXACT_BITS or self._work > _MOST_WORK:
             raise OverflowError
         return number
 
     def _apply(self, name: str, *numbers: Any) -> Any:
         is_exact, first, last = all(isinstance(each, Fraction) for each in numbers), numbers[0], numbers[-1]
-        if name in _PLAIN:
-            return _PLAIN[name](*(numbers if is_exact else map(_inexact, numbers)))
-        if name in _OF_INTEGERS:
-            if not all(each.denominator == 1 and each < _MOST_EXACT_BITS // 10 for each in numbers):
-                raise OverflowError
-            return Fraction(_OF_INTEGERS[name](*map(int, numbers)))
-        if name in ("floor", "ceil"):
-            near = last if is_exact or abs(last - mpmath.nint(last)) > mpmath.eps**0.9 else mpmath.nint(last)
-            return Fraction(int(getattr(math if is_exact else mpmath, name)(near)))
         if name == "^" and abs(last) * max(_size(first) - 1, abs(first) != 1) > _MOST_EXACT_BITS:
             raise OverflowError
-        if name == "^" and is_exact and last.denominator == 1:
+        if is_exact and name == "^" and last.denominator == 1:
             return first ** int(last)
-        self._work += 16 * self.bits**2
-        if max(map(_size, numbers)) > _MOST_INEXACT_BITS + self.bits // 2:
+        if is_exact and name in _OF_INTEGERS and all(n.denominator == 1 and n < 5000 for n in numbers):
+            return Fraction(_OF_INTEGERS[name](*map(int, numbers)))
+        if name in _PLAIN:
+            return _PLAIN[name](*(numbers if is_exact else map(mpmath.mpmathify, numbers)))
+        if name in _OF_INTEGERS or max(map(_size, numbers)) > _MOST_PRECISION // 2:
             raise OverflowError
-        if name == "root":
+        self._work += 16 * self._precision**2
+        if name == "root":  # an odd one of a negative number is negative
             sign = -1 if first % 2 == 1 and not last.imag and last < 0 else 1
-            return sign * mpmath.power(_inexact(sign * last), _inexact(1 / first))
-        return getattr(mpmath, "power" if name == "^" else name.replace("arc", "a"))(*map(_inexact, numbers))
+            return sign * mpmath.power(sign * last, 1 / first)
+        if name in ("floor", "ceil") and abs(mpmath.nint(last) - last) < mpmath.eps**0.9:
+            name = "nint"  # an integer, but for rounding
+        return getattr(mpmath, "power" if name == "^" else name.replace("arc", "a"))(*map(mpmath.mpmathify, numbers))
 
     def _series(self, index: str, start: Formula, term: Formula) -> Any:
         """The sum of a geometric series with rational terms."""
