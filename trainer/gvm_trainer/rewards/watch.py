@@ -90,7 +90,8 @@ class RewardWatch:
             judged = [each for group, names in asked if part.name in names for each in group.rollouts if each.is_judged]
             responses = (self._judged(group, rollout, part.name) for group, rollout in decided)
             values = [self._value(rollout, part) for rollout in judged]
-            texts = ((each.text, g.prompt.answer) for g, _ in asked for each in g.rollouts if each.is_judged)
+            groups = [group for group, names in asked if part.name in names]
+            texts = ((each.text, group.prompt.answer) for group in groups for each in group.rollouts if each.is_judged)
             remark = thoughts_remark(texts, part) or diagnose(responses, part, self._run_dir)
             if remark := remark or constant_values(values, part):
                 yield remark

@@ -143,3 +143,11 @@ def test_a_part_that_is_constant_is_remarked() -> None:
     shorter, never = watch.remarks(batch(1, graded(1, 0, 1, 0, shorter=0.0)))
     assert shorter.startswith("reward part shorter: all 4 responses got the value 0")
     assert never.startswith("reward part never: all 4 responses got no value")
+
+
+def test_a_pattern_that_needs_the_thoughts_gets_one_warning() -> None:
+    watch = watch_of(RewardSpec(type="exact", pattern="<answer>(.*?)</answer>"))
+    rollouts = [rollout_of("rejected", "a", n, text="<think><answer>4</answer></think> Done.") for n in range(8)]
+    (remark,) = watch.remarks(batch(1, rollouts))
+    assert "includeThinking: true" in remark
+    assert watch.remarks(batch(2, rollouts)) == []
