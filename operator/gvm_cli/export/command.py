@@ -5,8 +5,8 @@ from typing import Annotated
 
 import typer
 
-from gvm_api.hub import HubError
 from gvm_api.model_folder import is_adapter
+from gvm_api.outages.policy import OutageError
 from gvm_api.run_directory import RunDirectory
 from gvm_cli.export import card, hub, writing
 from gvm_cli.export.choice import Chosen, choose
@@ -57,7 +57,7 @@ def export(
         if push is not None:
             url = hub.push(directory, push, endpoint=endpoint, is_public=public, message=f"Upload {what}")
             typer.echo(f"pushed to {url}")
-    except (ModuleNotFoundError, HubError, hub.PushError) as error:
+    except (ModuleNotFoundError, OutageError, hub.PushError) as error:
         problem = missing_package(error.name or "") if isinstance(error, ModuleNotFoundError) else str(error)
         typer.echo(f"gvm: {printable(problem)}", err=True)
         raise typer.Exit(1) from error

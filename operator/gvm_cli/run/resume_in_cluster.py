@@ -97,6 +97,8 @@ def _check(job: GVMTrainingJob, before: GVMTrainingJob, status: JobStatus) -> No
         getattr(job.spec.storage, field) == getattr(before.spec.storage, field) for field in _OF_VOLUME
     )
     changed = [f"spec.{key}" for key in changes(job, before) if not is_among(key, _OF_PODS)]
+    if status.phase == "Failed" and not status.progress.iteration:  # e.g. with a wrong path, which has to change
+        changed = []
     changed += [] if is_same_run else ["the name or the volume"]
     if changed:
         raise InvalidJobError(

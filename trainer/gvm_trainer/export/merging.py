@@ -17,7 +17,7 @@ def merge_adapter(adapter: Path, directory: Path, spec: JobSpec) -> None:
 
     Raises:
         ValueError: the model that the adapter names does not exist, or does not fit it.
-        HubError: the hub does not deliver that model.
+        OutageError: the hub does not deliver that model.
     """
     own = spec.model.model_copy(update={"path": str(adapter), "revision": None})
     is_bfloat16 = own.dtype == "bfloat16" or (own.dtype == "auto" and spec.learner.resources.num_gpus > 0)
