@@ -18,12 +18,12 @@ spec:
   algorithm:
     name: raftpp
     maxIterations: 90
-    promptsPerIteration: 4096
+    promptsPerIteration: 16384
     updatesPerIteration: 4
   allocation:
-    policy: gvm
+    policy: gvm_select
     cost: total                             # count prefill and training too
-    samplesPerPrompt: 0.5                   # on average
+    samplesPerPrompt: 0.125                 # one sample each of one prompt in eight
   rollout:
     replicas: 4
     maxResponseTokens: 3072

@@ -1,5 +1,5 @@
-# GRPO with the gvm allocation. GRPO also learns from rejected samples, by comparing each with the mean of its prompt's
-# group. Two servers and two learner processes on four GPUs.
+# GRPO with the recommended allocation. GRPO also learns from rejected samples, by comparing each with the mean of its
+# prompt's group. Two servers and two learner processes on four GPUs.
 apiVersion: gvm.rlhflow.dev/v1alpha1
 kind: GVMTrainingJob
 metadata:
@@ -17,18 +17,17 @@ spec:
     workers: 8
   algorithm:
     name: grpo
-    maxIterations: 90
-    promptsPerIteration: 1024
-    updatesPerIteration: 4
+    maxIterations: 180
+    promptsPerIteration: 4096               # considered per iteration; most get no sample
+    updatesPerIteration: 2
     clipLow: 0.2
     clipHigh: 0.2
     dualClip: 3.0                           # limits the loss of rejected samples that became likely
     klCoefficient: 0.001                    # pulls towards the initial model, which stays in memory
   allocation:
-    policy: gvm
+    policy: gvm_select
     cost: total                             # count prefill and training too
-    samplesPerPrompt: 4                     # on average; GRPO starts with four per prompt
-    maxSamples: 16
+    samplesPerPrompt: 0.5                   # a group of four for one prompt in eight: 2,048 samples
   rollout:
     replicas: 2
     maxResponseTokens: 3072

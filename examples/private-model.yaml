@@ -21,11 +21,11 @@ spec:
   algorithm:
     name: raftpp
     maxIterations: 50
-    promptsPerIteration: 2048
+    promptsPerIteration: 8192
   allocation:
-    policy: gvm
+    policy: gvm_select
     cost: total                             # count prefill and training too
-    samplesPerPrompt: 0.5                   # on average
+    samplesPerPrompt: 0.125                 # one sample each of one prompt in eight
   rollout:
     replicas: 2
     image: registry.example.com/gvm-cuda:0.4.0

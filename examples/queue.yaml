@@ -19,12 +19,12 @@ spec:
   algorithm:
     name: raftpp
     maxIterations: 90
-    promptsPerIteration: 2048
+    promptsPerIteration: 8192
     updatesPerIteration: 2
   allocation:
-    policy: gvm
+    policy: gvm_select
     cost: total                             # count prefill and training too
-    samplesPerPrompt: 0.5
+    samplesPerPrompt: 0.125                 # one sample each of one prompt in eight
   rollout:
     replicas: 4                             # to add servers, suspend the job, scale it and resume it
     resources:                              # Kueue counts requests, or else limits

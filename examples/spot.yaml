@@ -16,12 +16,12 @@ spec:
   algorithm:
     name: raftpp
     maxIterations: 90
-    promptsPerIteration: 2048               # short iterations, so that less is lost with a node
+    promptsPerIteration: 8192               # short iterations, so that less is lost with a node
     updatesPerIteration: 2
   allocation:
-    policy: gvm
+    policy: gvm_select
     cost: total                             # count prefill and training too
-    samplesPerPrompt: 0.5
+    samplesPerPrompt: 0.125                 # one sample each of one prompt in eight
   rollout:
     replicas: 4
     requestRetries: 10                      # other servers draw the samples of a lost one

@@ -3,8 +3,9 @@
 import math
 from collections.abc import Iterator
 
+from gvm_api.rounds import GROUP
 from gvm_api.spec import JobSpec
-from gvm_api.spec.training import WITH_BASELINES
+from gvm_api.spec.training import MAX_PROMPTS, WITH_BASELINES
 
 _MEDIAN_ENTRY = 7.6
 """Median entry of the gradient of n sampled tokens' log-probabilities, times √(parameters / n). Measured on
@@ -19,6 +20,24 @@ _WIDE_FOR_GSPO = 0.1
 def training_warnings(spec: JobSpec, num_parameters: int | None) -> list[str]:
     """The warnings for a job whose model has `num_parameters`, or None if that is unknown."""
     return [*_ignored_parts(spec), *_wide_bounds(spec), *_unthinned(spec), *_large_epsilon(spec, num_parameters)]
+
+
+def allocation_advice(spec: JobSpec) -> str:
+    """The recommended settings, for the same number of samples. Empty if the job has them, or chose another policy."""
+    algorithm, allocation = spec.algorithm, spec.allocation
+    width = GROUP if algorithm.needs_groups else 1
+    if allocation.selects:
+        width = max(width, allocation.min_samples)
+        if allocation.cost == "total" and allocation.samples_per_prompt < width:
+            return ""
+    elif allocation.policy != "gvm":
+        return ""
+    per_prompt = min(width / 8, allocation.samples_per_prompt)
+    fields = f"allocation: {{policy: gvm_select, cost: total, samplesPerPrompt: {per_prompt:g}}}"
+    num_prompts = min(round(algorithm.prompts_per_iteration * allocation.samples_per_prompt / per_prompt), MAX_PROMPTS)
+    if allocation.tokens_per_prompt is None and num_prompts != algorithm.prompts_per_iteration:
+        fields += f" and algorithm.promptsPerIteration: {num_prompts}, if the data has that many"
+    return f"the recommended settings are {fields}; gvm simulate --log compares them on a recorded run"
 
 
 def _ignored_parts(spec: JobSpec) -> Iterator[str]:

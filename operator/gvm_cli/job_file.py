@@ -7,6 +7,7 @@ import typer
 
 from gvm_api import yaml_format
 from gvm_api.load import InvalidJobError, load_with_warnings
+from gvm_api.training_warnings import allocation_advice
 from gvm_cli.job_argument import JobFile, Overrides, read_here
 from gvm_cli.job_checks import Static, check_job, warn
 from gvm_operator.children import manifests
@@ -36,6 +37,8 @@ def validate(
     """
     job, warnings = read_here(file, overrides)
     warn([*warnings, *check_job(job, runs_here=False, static=static, calls_services=call_services)])
+    if advice := allocation_advice(job.spec):
+        typer.echo(f"gvm: advice: {advice}", err=True)
     typer.echo(f"{file}: OK ({job.metadata.name})")
 
 

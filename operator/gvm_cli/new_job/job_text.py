@@ -28,7 +28,9 @@ def job_text(model: str, dataset: str, config: str, plan: DataPlan, *, reward: R
     prompt_tokens = min(max(1024 if gpus else 256, _tokens_for_most(plan.lengths)), longest // 2, 4096)
     response_tokens = min(3072 if gpus else 256, longest - prompt_tokens)
     num_rows = bisect.bisect(plan.lengths, _CHARACTERS_PER_TOKEN * prompt_tokens) if plan.lengths else 2**20
-    num_prompts = max(1, min(4096 if gpus else 256, num_rows - num_rows // 10))  # more may be too long
+    num_samples = 2048 if gpus else 128
+    num_prompts = max(1, min(8 * num_samples, num_rows - num_rows // 10))  # more may be too long
+    per_prompt = min(round(num_samples / num_prompts, 3), 0.5)
     num_updates = f"\n    updatesPerIteration: {num_prompts}" if num_prompts < 4 else ""
     template = plan.template
     system = f"    systemPrompt: {_literal(reward.instruction)}\n" if reward.instruction else ""
@@ -38,7 +40,7 @@ def job_text(model: str, dataset: str, config: str, plan: DataPlan, *, reward: R
     source = f"""path: {_text(dataset)}{configuration}
     promptField: {_text(plan.question)}
     answerField: {_text(plan.answer)}"""
-    num_uniform = num_prompts // 2 or 1
+    num_uniform = int(num_prompts * per_prompt) or 1
     servers = f"""
   rollout:
     replicas: {num_servers}                     # vLLM servers{shared}
@@ -86,9 +88,10 @@ spec:
     maxIterations: {90 if gpus else 20}
     promptsPerIteration: {num_prompts}       # considered per iteration; many get no sample{num_updates}
   allocation:
-    policy: gvm                     # for comparison: uniform, samplesPerPrompt 1, promptsPerIteration {num_uniform}
-    cost: total                     # predict and replay only as much as pays
-    samplesPerPrompt: 0.5           # on average{servers if gpus else on_cpu}
+    policy: gvm_select              # for comparison: uniform, samplesPerPrompt 1, promptsPerIteration {num_uniform}
+    cost: total                     # count prefill and training too
+    # knownRates: {{column: pass_rate}}  # or path: an earlier run of gvm, verl or TRL
+    samplesPerPrompt: {per_prompt:<14g}# on average{servers if gpus else on_cpu}
 {_evaluation(source, plan)}
   storage:
     checkpointEveryIterations: 5

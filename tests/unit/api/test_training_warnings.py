@@ -3,7 +3,7 @@
 import pytest
 
 from gvm_api.spec import JobSpec
-from gvm_api.training_warnings import median_gradient, training_warnings
+from gvm_api.training_warnings import allocation_advice, median_gradient, training_warnings
 
 PARTS = [{"name": "right", "type": "exact"}, {"name": "form", "type": "regex", "pattern": "{answer}", "weight": 0.2}]
 LARGE = {
@@ -62,3 +62,20 @@ def test_the_default_epsilon_is_too_large_for_a_job_of_the_papers_size_only() ->
     assert len(training_warnings(job(**LARGE, learner=GPU), None)) == 1
     assert training_warnings(job(**LARGE, learner={"adamEpsilon": 1e-15}), 1_540_000_000) == []
     assert training_warnings(job(**LARGE), 800_000) == training_warnings(job(**LARGE), None) == []
+
+
+@pytest.mark.parametrize(
+    ("name", "allocation", "advised"),
+    [
+        ("raftpp", {}, "samplesPerPrompt: 0.125} and algorithm.promptsPerIteration: 4096,"),
+        ("grpo", {"samplesPerPrompt": 4}, "samplesPerPrompt: 0.5} and algorithm.promptsPerIteration: 8192,"),
+        ("raftpp", {"policy": "gvm_select", "samplesPerPrompt": 0.125}, "cost: total, samplesPerPrompt: 0.125};"),
+        ("grpo", {"policy": "gvm_select", "cost": "total", "samplesPerPrompt": 4}, "samplesPerPrompt: 0.5}"),
+        ("grpo", {"policy": "gvm_select", "cost": "total", "samplesPerPrompt": 1}, ""),
+        ("grpo", {"policy": "uniform"}, ""),
+    ],
+)
+def test_the_recommended_allocation_is_advised_for_the_same_samples(name, allocation, advised) -> None:
+    spec = {"model": {"path": "m"}, "dataset": {"path": "d"}, "algorithm": {"name": name}, "allocation": allocation}
+    advice = allocation_advice(JobSpec.model_validate(spec))
+    assert advised in advice if advised else not advice

@@ -133,7 +133,16 @@ def write_job(folder: Path, **changes: dict[str, Any]) -> Path:
     (folder / "config.json").write_text(json.dumps(QWEN_1_5B))
     job = yaml.safe_load((ROOT / "examples/qwen2.5-math-1.5b.yaml").read_text())
     job["spec"]["model"]["path"] = str(folder)
-    for section, values in changes.items():
+    on_eight_gpus = {
+        "algorithm": {"updatesPerIteration": 4},
+        "allocation": {"policy": "gvm", "samplesPerPrompt": 0.5},
+        "rollout": {"replicas": 4},
+        "learner": {
+            "processesPerNode": 4,
+            "resources": {"limits": {"cpu": 32, "memory": "256Gi", "nvidia.com/gpu": 4}},
+        },
+    }
+    for section, values in (*on_eight_gpus.items(), *changes.items()):
         job["spec"].setdefault(section, {}).update(values)
     file = folder / "job.yaml"
     file.write_text(yaml.safe_dump(job))

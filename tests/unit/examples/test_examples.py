@@ -10,6 +10,7 @@ from typer.testing import CliRunner
 from gvm_allocator.allocation.policies.gvm import first_size
 from gvm_api import yaml_format
 from gvm_api.load import load_job
+from gvm_api.rounds import selected_width
 from gvm_api.spec import JobSpec
 from gvm_cli.main import app
 
@@ -48,7 +49,9 @@ def test_an_example_begins_with_what_it_shows_and_passes_gvm_validate(path: Path
     assert path.read_text().startswith("# ")
     result = CliRunner().invoke(app, ["validate", str(path)])
     assert (result.exit_code, result.stdout) == (0, f"{path}: OK ({load_job(path).metadata.name})\n")
-    remarks = result.stderr.splitlines()
+    remarks = [line for line in result.stderr.splitlines() if not line.startswith("gvm: advice: ")]
+    is_recommended = path.parent.name == "examples" and load_job(path).spec.learner.resources.num_gpus
+    assert not (is_recommended and "advice" in result.stderr)
     is_elsewhere = path.is_relative_to(ROOT / "examples/paper") or path.stem == "private-model"
     assert bool(remarks) == is_elsewhere, "a script of its own prepares the data, and a volume has the model"
     assert all(remark.endswith("was not checked, because it is not on this machine") for remark in remarks)
@@ -91,13 +94,13 @@ def samples_per_iteration(spec: JobSpec) -> float:
     return spec.algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt
 
 
-def test_the_1_5b_run_takes_eight_gpus_and_a_quarter_of_the_paper_s_samples() -> None:
+def test_the_1_5b_run_takes_two_gpus_and_a_quarter_of_the_paper_s_samples() -> None:
     spec = spec_of("qwen2.5-math-1.5b")
-    assert num_gpus(spec) == (4, 4)
+    assert num_gpus(spec) == (1, 1)
     assert (spec.algorithm.name, spec.learner.learning_rate, spec.algorithm.kl_coefficient) == ("raftpp", 1e-6, 1e-3)
-    assert samples_per_iteration(spec) == 1024 * 8 / 4
+    assert samples_per_iteration(spec) * spec.algorithm.max_iterations == 1024 * 8 / 4 * 10 * 9
     assert (spec.dataset.max_prompt_tokens, spec.rollout.max_response_tokens) == (1024, 3072)
-    assert spec.algorithm.max_iterations == 10 * 9
+    assert spec.algorithm.max_iterations * spec.algorithm.updates_per_iteration == 4 * 10 * 9
 
 
 def test_the_example_of_two_nodes_shards_over_sixteen_gpus() -> None:
@@ -108,9 +111,9 @@ def test_the_example_of_two_nodes_shards_over_sixteen_gpus() -> None:
 
 def test_the_grpo_example_gives_every_sampled_prompt_a_group() -> None:
     spec = spec_of("grpo")
-    assert (spec.algorithm.name, spec.allocation.policy) == ("grpo", "gvm")
+    assert (spec.algorithm.name, spec.allocation.policy) == ("grpo", "gvm_select")
     budget = samples_per_iteration(spec) / spec.algorithm.prompts_per_iteration
-    assert first_size("rloo", budget, spec.allocation) == 4
+    assert selected_width("rloo", budget, spec.allocation) == 4
 
 
 def test_the_arithmetic_example_considers_more_prompts_than_it_draws_samples() -> None:

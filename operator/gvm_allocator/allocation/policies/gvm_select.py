@@ -42,7 +42,7 @@ class GvmSelect(Policy):
         share = min(max(block.budget / width, 1.0) / block.num_prompts, 1.0)
         least = block.allocation.exploration * share
         chances = probabilities(priorities(block), share, least=least)
-        is_chosen = _drawn(chances, block.generator())
+        is_chosen = drawn(chances, block.generator().random())
         return Decision(
             first_rounds=width * is_chosen,
             limits=np.zeros((block.num_prompts, 1), dtype=np.int64),
@@ -74,7 +74,7 @@ def probabilities(priority: FloatArray, share: float, *, least: float) -> FloatA
     return chances
 
 
-def _drawn(chances: FloatArray, generator: np.random.Generator) -> BoolArray:
-    """Systematic sampling: each prompt has its own chance, and their number is the sum of the chances, rounded."""
-    is_drawn: BoolArray = np.diff(np.floor(np.cumsum(chances) + generator.random()), prepend=0.0) > 0
+def drawn(chances: FloatArray, offset: float) -> BoolArray:
+    """Systematic sampling, with an offset that is uniform in [0, 1). It draws the sum of the chances, rounded."""
+    is_drawn: BoolArray = np.diff(np.floor(np.cumsum(chances) + offset), prepend=0.0) > 0
     return is_drawn

@@ -17,8 +17,10 @@ from drawn_samples import Names, completion_of, named, plain, single_turn
 from gvm_api import wire
 from gvm_api.cost import GPU_LIKE
 from gvm_api.iteration import EvaluationScore
+from gvm_api.rollout_logs import key_of
 from gvm_api.spec import JobSpec
 from gvm_trainer.allocation.client import AllocatorClient
+from gvm_trainer.allocation.known_rates import KnownRates
 from gvm_trainer.allocation.predictor.regression import Predictor
 from gvm_trainer.allocation.tuning.tuner import Tuner
 from gvm_trainer.engine.collective import Collective
@@ -352,3 +354,15 @@ def test_nothing_is_predicted_where_nothing_is_allocated_by_it(allocation: dict[
     assert engine.num_seen == []
     assert all(request.predicted_rates == () for request in allocator.ruled)
     assert all(o.predicted_rate is None for request in allocator.observed for o in request.outcomes)
+
+
+def test_known_rates_go_to_the_allocator_with_the_request_and_with_the_results() -> None:
+    schedule, allocator, engine, _ = schedule_of({"policy": "gvm_select"})
+    keys, results = zip(*sorted({key_of("a"): (7.0, 8.0), key_of("b"): (0.5, 2.0)}.items()), strict=True)
+    schedule.known_rates = KnownRates(
+        keys=np.array(keys, np.uint64), results=np.array(results), summary="", warnings=()
+    )
+    iterate(schedule, 1)
+    assert (allocator.ruled[0].known_accepted, allocator.ruled[0].known_samples) == ((7, 0.5, 0), (8, 2, 0))
+    told = {each.id: (each.known_accepted, each.known_samples) for each in allocator.observed[0].outcomes}
+    assert (told, engine.num_seen) == ({"a": (7, 8), "c": (0, 0)}, [])
