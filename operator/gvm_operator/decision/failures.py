@@ -51,9 +51,10 @@ def failure_of(observed: Observed, attempt: int) -> LearnerFailure | None:
     why = _cause(observed, attempt)
     if why is None:
         job = observed.learner_jobs.get(attempt)
-        if known is None or known.reason != NODE_NOT_READY or job is None:
+        if known is None or known.reason not in (NODE_NOT_READY, REMOVED) or job is None:
             return known
-        return None if sum(map(is_active, staying)) == job["spec"]["completions"] else known  # the node is back
+        # The node is back, or the eviction was called off.
+        return None if sum(map(is_active, staying)) == job["spec"]["completions"] else known
     is_disruption = why.reason in DISRUPTIONS or _never_ran(observed, attempt)
     # A node is only declared lost after its peers have failed. Otherwise less is known once pods are gone.
     is_better = why.reason in (REMOVED, NODE_NOT_READY, *FATAL) or failure(staying) is not None

@@ -169,3 +169,10 @@ def test_a_download_of_what_is_not_there_names_what_is(cluster):
     write(cluster / "volume/b/checkpoints/final", FILES)
     assert gvm("download", "b", "model", "--claim", "a-run").exit_code == 0
     assert {"name": "run", "persistentVolumeClaim": {"claimName": "a-run"}} in last("Pod")["spec"]["volumes"]
+
+
+def test_submit_warns_of_a_folder_that_no_pod_will_have(monkeypatch):
+    monkeypatch.setattr("gvm_client.cluster.JobInCluster.create", lambda *_: None)
+    gvm_client.submit(JOB, cluster=True)
+    with pytest.warns(UserWarning, match="no pod will have the folder 'task'"):
+        gvm_client.submit(new_job(code={"path": "task"}), cluster=True)

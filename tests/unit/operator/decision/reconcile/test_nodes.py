@@ -70,6 +70,15 @@ def test_a_node_that_comes_back_in_time_costs_no_restart_and_excuses_no_later_fa
     assert cluster.condition("Failed")["reason"] == "BackoffLimitExceeded"
 
 
+def test_an_eviction_that_is_called_off_excuses_no_later_failure(cluster, operator, make_job):
+    start(cluster, operator, make_job, runPolicy={"backoffLimit": 0})
+    (pod,) = cluster.pods("learner")
+    cluster.set_status(pod, {**pod["status"], "conditions": [{"type": "DisruptionTarget", "status": "True"}]})
+    operator.run(2)
+    fail_gang(cluster, operator)
+    assert cluster.condition("Failed")["reason"] == "BackoffLimitExceeded"
+
+
 def test_a_learner_that_fails_because_its_peer_s_node_died_is_not_to_blame(cluster, operator, make_job):
     start(cluster, operator, make_job, learner={"replicas": 2}, runPolicy={"backoffLimit": 0})
     cluster.pods("learner")[1]["spec"]["nodeName"] = "n2"

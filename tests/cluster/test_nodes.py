@@ -1,0 +1,98 @@
+"""Dead and faulty nodes, deleted Jobs and restores, with Kubernetes' own scheduler and controllers.
+
+The nodes are objects whose statuses the test writes.
+"""
+
+import json
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+
+@pytest.fixture
+def nodes(bench):
+    """Two nodes that only this test's pods can use. The scheduler prefers the first, which is larger."""
+    names = [f"{bench.namespace}-{number}" for number in (1, 2)]
+    now = datetime.now(UTC).isoformat(timespec="seconds")
+    for name, cpus in zip(names, (64, 8), strict=True):
+        room = {"cpu": cpus, "memory": f"{4 * cpus}Gi", "pods": 20}
+        ready = {"type": "Ready", "status": "True", "lastHeartbeatTime": now, "lastTransitionTime": now}
+        node = {
+            "apiVersion": "v1",
+            "kind": "Node",
+            "metadata": {"name": name, "labels": {"gvm-test": bench.namespace}},
+            "status": {"capacity": room, "allocatable": room, "conditions": [ready]},
+        }
+        bench.kubectl("create", "-f", "-", stdin=json.dumps(node))
+    yield names
+    bench.kubectl("delete", "node", *names)
+
+
+def start_on_nodes(bench, wait, **policy):
+    # Without heartbeats, the nodes are soon tainted.
+    pods = {
+        "nodeSelector": {"gvm-test": bench.namespace},
+        "tolerations": [{"operator": "Exists"}],
+        "resources": {"requests": {"cpu": 2, "memory": "4Gi"}},
+    }
+    storage = {"volume": {"hostPath": {"path": "/data"}}}
+    bench.apply("a", spec={"learner": pods, "allocator": pods, "storage": storage, "runPolicy": policy})
+    placed = [wait(lambda role=role: node_of(bench, role)) for role in ("learner", "allocator")]
+    bench.run_all("a")
+    bench.until_phase("a", "Running")
+    return placed
+
+
+def node_of(bench, role):
+    return next((pod["spec"].get("nodeName") for pod in bench.live_pods("a", role)), None)
+
+
+def test_after_a_failure_the_scheduler_chooses_another_node(bench, operator, wait, nodes) -> None:
+    assert start_on_nodes(bench, wait)[0] == nodes[0]
+    bench.end_learner("a", exit_code=1, message="CUDA error: uncorrectable ECC error")
+    assert f"on node {nodes[0]}" in bench.until_condition("a", "LearnerRunning", reason="Error")["message"]
+    wait(lambda: bench.status("a").get("lastFailure"))
+    bench.kubectl("delete", "job", "a-learner-0")  # as a clean-up policy would
+    wait(lambda: bench.exists("Job", "a-learner-1"))
+    assert wait(lambda: node_of(bench, "learner")) == nodes[1]
+
+
+def test_the_pods_of_a_dead_node_are_replaced_only_after_they_were_removed(bench, operator, wait, nodes) -> None:
+    def stop_responding(seconds_ago):
+        since = (datetime.now(UTC) - timedelta(seconds=seconds_ago)).isoformat(timespec="seconds")
+        unready = {"type": "Ready", "status": "False", "lastTransitionTime": since}
+        for pod in old:
+            bench.set_pod(pod, conditions=[{"type": "ContainersReady", "status": "True"}, unready])
+
+    def uids(role):
+        return {pod["metadata"]["uid"] for pod in bench.pods("a", role)}
+
+    assert start_on_nodes(bench, wait, backoffLimit=0) == [nodes[0]] * 2
+    old = [*bench.pods("a", "learner"), *bench.pods("a", "allocator")]
+    before = uids("learner") | uids("allocator")
+    bench.kubectl("cordon", nodes[0])
+    stop_responding(0)
+    wait(
+        lambda: "deletionTimestamp" in bench.pods("a", "allocator")[0]["metadata"], what="the allocator is scaled to 0"
+    )
+    bench.kubectl("delete", "pod", old[0]["metadata"]["name"], "--wait=false")  # as the taint manager would
+    wait(lambda: "stopping on node" in bench.condition("a", "LearnerRunning")["message"])
+    assert uids("learner") | uids("allocator") == before
+    stop_responding(300)
+    wait(lambda: not (uids("learner") | uids("allocator")) & before, what="the old pods are removed")
+    wait(lambda: node_of(bench, "learner") == node_of(bench, "allocator") == nodes[1])
+    assert [bench.status("a")[key] for key in ("restarts", "disruptions", "failedNodes")] == [1, 1, nodes[:1]]
+
+
+def test_a_job_adopts_its_objects_after_they_were_orphaned(bench, operator, wait) -> None:
+    bench.apply("a")
+    bench.run_all("a")
+    bench.until_phase("a", "Running")
+    pods = bench.children("a", "Pod")
+    bench.kubectl("delete", "gvmtrainingjob", "a", "--cascade=orphan")
+    bench.apply("a")
+    bench.until_phase("a", "Running")
+    assert bench.children("a", "Pod") == pods
+    bench.kubectl("delete", "gvmtrainingjob", "a")
+    kinds = "pods,deployments,jobs,services,configmaps,secrets,networkpolicies"
+    wait(lambda: not bench.kubectl("get", kinds, "-l", "gvm.rlhflow.dev/job=a", "-o", "name").strip())
