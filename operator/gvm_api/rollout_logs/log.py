@@ -142,7 +142,7 @@ class Tally:
         return kept
 
     def _merged(self) -> NDArray[Any]:
-        rows = np.concatenate(self._parts)
+        rows: NDArray[Any] = np.concatenate(self._parts)
         self._parts = []
         if not rows.size:
             return rows
