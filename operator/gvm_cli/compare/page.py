@@ -65,7 +65,7 @@ def render(
     """The comparison as HTML."""
     labels = " and ".join(group.label for group in groups) if len(groups) < 3 else f"{len(groups)} groups"
     specs = [group.runs[0].job.spec for group in groups]
-    facts = {
+    facts: dict[str, list[str]] = {
         "accuracy on": [comparison.evaluation_set],
         "model": [spec.model.path for spec in specs],
         "data": [spec.dataset.paths for spec in specs],

@@ -82,7 +82,7 @@ def tiles(run: Run, compared: Compared = NONE) -> list[tuple[str, str, str]]:
         value = f"{before:.1%} → {later[-1]:.1%}" if later else f"{before:.1%}"
         shown.append((f"accuracy, {name}", value, _change(compared.get(name)) if later else "measured once"))
     for name, (read, remark) in _TRAINING.items():
-        if values := [_short(value) for line in run.trained if (value := read(line)) is not None]:
+        if values := [_short(own) for line in run.trained if (own := read(line)) is not None]:
             shown.append((name, f"{values[0]} → {values[-1]}" if len(values) > 1 else values[0], remark))
     done = f"{len(run.trained):,} of {counted(run.job.spec.algorithm.max_iterations, 'iteration')}"
     return [*shown, ("wall time", duration(or_nan(run.lines[-1].elapsed_seconds)), done)]
