@@ -1,0 +1,74 @@
+"""`gvm resume` with the operator's real decisions in a cluster in memory."""
+
+import io
+import json
+from types import SimpleNamespace
+
+import pytest
+from cluster_in_memory import FakeCluster, FakeOperator, new_job
+from job_lives import start
+from typer.testing import CliRunner
+
+from gvm_api import env
+from gvm_cli.main import app
+from gvm_cli.run import resume_in_cluster
+
+
+@pytest.fixture
+def ended(monkeypatch):
+    """A job that has succeeded, and its operator, which only acts while the command waits."""
+    cluster = FakeCluster()
+    operator = FakeOperator(cluster)
+    start(cluster, operator, new_job, algorithm={"maxIterations": 2})
+    result = {"phase": "Succeeded", "iteration": 2, "maxIterations": 2, "step": 2, "bestIteration": 1}
+    cluster.end("learner", message=env.SUCCEEDED + json.dumps(result))
+    operator.run(5)
+    monkeypatch.setattr(resume_in_cluster, "connect_as_user", lambda: (io.StringIO(), "default"))
+    monkeypatch.setattr(resume_in_cluster, "Cluster", lambda _: cluster)
+    monkeypatch.setattr(
+        resume_in_cluster, "time", SimpleNamespace(monotonic=lambda: 0, sleep=lambda _: operator.run(1))
+    )
+    return cluster, operator
+
+
+def resume(*changes):
+    return CliRunner().invoke(app, ["resume", "a", *(f"--set={each}" for each in changes)])
+
+
+def uids(cluster):
+    return cluster.job()["metadata"]["uid"], cluster.get("PersistentVolumeClaim", "default", "a-run")["metadata"]["uid"]
+
+
+def test_the_job_runs_again_on_the_same_claim(ended):
+    cluster, operator = ended
+    assert cluster.status()["progress"]["bestCheckpoint"] == "checkpoints/best"
+    job, claim = uids(cluster)
+    result = resume("algorithm.maxIterations=4", "learner.image=newer:1")
+    assert result.exit_code == 0, result.output
+    operator.run(8)
+    assert (uids(cluster)[0] != job, uids(cluster)[1]) == (True, claim)
+    assert cluster.status()["progress"]["maxIterations"] == 4
+    (learner,) = cluster.list("Job").items
+    assert learner["spec"]["template"]["spec"]["containers"][0]["image"] == "newer:1"
+    assert len(cluster.active_pods("learner")) == 1
+
+
+@pytest.mark.parametrize(
+    ("changes", "said"),
+    [
+        ((), "is 2, and a has done 2; raise it"),
+        (("learner.learningRate=0.1",), "spec.learner.learningRate cannot change"),
+        (("storage.existingClaim=other",), "the name or the volume cannot change"),
+    ],
+)
+def test_a_change_that_would_not_continue_the_run_leaves_the_job_alone(ended, changes, said):
+    before, result = uids(ended[0]), resume(*changes)
+    assert (result.exit_code, uids(ended[0])) == (2, before)
+    assert said in result.stderr
+
+
+def test_without_an_operator_to_release_the_claim_nothing_is_deleted(ended, monkeypatch):
+    monkeypatch.setattr(resume_in_cluster, "_WAIT_SECONDS", -1)
+    before, result = uids(ended[0]), resume("algorithm.maxIterations=4")
+    assert (result.exit_code, uids(ended[0])) == (1, before)
+    assert "is the operator running?" in result.stderr
