@@ -1,6 +1,6 @@
 """The recommended policy: choose the prompts that are worth most, and sample each a fixed few times, in one round.
 
-    value = E[p q (q + s·p)]        priority = value / (1 + n/4)^(2/3)        P(chosen) ∝ priority⁹
+    value = E[p q (q + s·p)]        priority = value / (1 + n/8)^(2/3)        P(chosen) ∝ priority⁹
 
 p is the prompt's acceptance rate as `rate_model` estimates it, q = 1 − p, and n its number of samples so far. s is what
 rejected responses add: 0 with RAFT, 1 with groups, and in between with a fitted baseline. Dividing by n spreads
@@ -58,7 +58,7 @@ def priorities(block: Block) -> FloatArray:
         of_rejected *= (1.0 if block.costs is None else block.costs.rejected_share) / REJECTED_NOISE
     value = a * b * (b + 1.0 + of_rejected * (a + 1.0)) / ((a + b) * (a + b + 1.0) * (a + b + 2.0))
     judged = 1.0 if block.judged_share is None else block.judged_share
-    priority: FloatArray = judged * value / (1.0 + block.num_observed / 4) ** DIMINISHING
+    priority: FloatArray = judged * value / (1.0 + block.num_observed / 8) ** DIMINISHING
     return priority
 
 

@@ -50,7 +50,7 @@ def weighted_rate_gradients(weights):
 
 @pytest.mark.parametrize("width", [1, 2, 3])
 def test_raft_follows_each_rate_weighted_by_its_chance_and_by_its_estimated_failures(width):
-    weights = 2 * (1 - np.array(ESTIMATES)) * (1 - (1 - RATES) ** width) / RATES
+    weights = (2 * (1 - np.array(ESTIMATES))) ** 0.25 * (1 - (1 - RATES) ** width) / RATES
     assert expected_gradient("raftpp", width) == pytest.approx(weighted_rate_gradients(weights))
 
 
