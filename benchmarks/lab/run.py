@@ -29,7 +29,7 @@ from gvm_trainer.allocation.client import AllocatorClient
 from gvm_trainer.engine.collective import open_collective
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.gang import Gang
-from gvm_trainer.leader import Peers, lead
+from gvm_trainer.leader import Peers, Wake, lead
 from gvm_trainer.prompts.prompt_set import load_prompts
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.rollouts.client import RolloutClient
@@ -126,6 +126,7 @@ async def _in_this_process(
     job: GVMTrainingJob,
     settings: env.LearnerEnv,
     tokenizer: PreTrainedTokenizerBase,
+    wake: Wake,
 ) -> Peers:
     """The sampler in place of the servers, and the allocator's routes without a port."""
     spec, is_here = job.spec, settings.rollout_urls == (_SAMPLER,)
@@ -143,6 +144,7 @@ async def _in_this_process(
             retries=0 if is_here else spec.rollout.request_retries,
             stop_token_ids=spec.rollout.stop_token_ids,
             stop_strings=spec.rollout.stop,
+            before_use=wake,
             transport=httpx.ASGITransport(SamplerServer(sampler, worker, tokenizer).app) if is_here else None,
         )
     )

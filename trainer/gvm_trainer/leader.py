@@ -58,12 +58,15 @@ class Peers:
     sync: WeightSync
 
 
-Connect = Callable[[AsyncExitStack, GVMTrainingJob, env.LearnerEnv, PreTrainedTokenizerBase], Awaitable[Peers]]
+Wake = Callable[[], Awaitable[None]] | None
+"""Wakes the servers, if they share their GPUs with the learner."""
+
+Connect = Callable[[AsyncExitStack, GVMTrainingJob, env.LearnerEnv, PreTrainedTokenizerBase, Wake], Awaitable[Peers]]
 """Connects to the services for as long as the stack is open."""
 
 
 async def over_the_network(
-    stack: AsyncExitStack, job: GVMTrainingJob, settings: env.LearnerEnv, tokenizer: PreTrainedTokenizerBase
+    stack: AsyncExitStack, job: GVMTrainingJob, settings: env.LearnerEnv, tokenizer: PreTrainedTokenizerBase, wake: Wake
 ) -> Peers:
     """Connect to the servers and the allocator at the addresses in the environment."""
     spec = job.spec
@@ -82,6 +85,7 @@ async def over_the_network(
             stop_token_ids=(*spec.rollout.stop_token_ids, *(() if turn_end is None else (turn_end,))),
             stop_strings=spec.rollout.stop,
             on_stale=sync.restore,
+            before_use=wake,
         )
     )
     allocator = await stack.enter_async_context(
@@ -111,8 +115,12 @@ async def lead(
     checkpoints = Checkpoints(settings.run_dir, keep_last=spec.storage.keep_last, keep_best=spec.storage.keep_best)
     startup = Startup(job, settings.learner_id)
     troubles: dict[LearnerCondition, str] = {}
+    wake: Wake = None
+    if spec.rollout.colocate:
+        turns = Turns(collective, settings.rollout_urls, timeout_seconds=spec.weight_sync.timeout_seconds)
+        collective, wake = in_turn(collective, turns), turns.servers
     async with AsyncExitStack() as stack:
-        peers = await connect(stack, job, settings, tokenizer)
+        peers = await connect(stack, job, settings, tokenizer, wake)
         async with startup.reporting(peers.allocator):
             warning = await prepare(job, settings.run_dir, checkpoints, startup)
         if checkpoints.latest() is None:  # a resumed run records its job once the checkpoint has loaded
@@ -125,9 +133,6 @@ async def lead(
         if (mirror := uploader_of(spec, settings.run_dir, checkpoints, troubles)) is not None:
             await stack.enter_async_context(mirror.in_background())
         client, allocator = peers.client, peers.allocator
-        if spec.rollout.colocate:
-            turns = Turns(collective, settings.rollout_urls, timeout_seconds=spec.weight_sync.timeout_seconds)
-            collective, client.before_use = in_turn(collective, turns), turns.servers
         policy_sync = PolicySync(spec=spec, sync=peers.sync, client=client, collective=collective, metrics=measures)
         measures.begun(parity_tolerance=policy_sync.tolerance, num_dropped=training.num_dropped)
         measures.follow_queues(rollout=lambda: client.num_waiting, verifier=lambda: reward.num_waiting)

@@ -73,10 +73,11 @@ def server() -> Iterator[FakeServer]:
 @asynccontextmanager
 async def colocated(*urls: str, calls: list[str]) -> AsyncIterator[tuple[Collective, RolloutClient]]:
     """The learner's hold on its engines, and the client of the servers, as the loop has them."""
-    client = RolloutClient(urls, max_tokens=8, concurrency=8, timeout_seconds=5, retries=0)
     with open_collective(cast(Any, Gang()), cast(Any, Engine(calls))) as collective:
         turns = Turns(collective, urls, timeout_seconds=5)
-        client.before_use = turns.servers
+        client = RolloutClient(
+            urls, max_tokens=8, concurrency=8, timeout_seconds=5, retries=0, before_use=turns.servers
+        )
         async with client:
             yield in_turn(collective, turns), client
 

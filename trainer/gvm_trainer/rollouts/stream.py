@@ -8,7 +8,7 @@ samples.
 import asyncio
 import heapq
 import math
-from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from typing import NamedTuple, Protocol, Self
@@ -99,29 +99,21 @@ class _Queue:
         return rows
 
 
-class Room(Protocol):
-    """Finds a server for waiting samples."""
-
-    async def __call__(self, wanted: Callable[[], Wanted]) -> tuple[Call, int]:
-        """Wait until a server has room. Returns a call with reserved places, and their number."""
-        ...
-
-
 class SampleStream:
     """Draws samples for as long as the block lasts.
 
     Args:
-        room: waits until a server has room for at least the smallest useful number of samples, reserves places, and
-            returns the call with their number.
+        reserve: waits until a server has room for at least the smallest useful number of samples, reserves places,
+            and returns the call with their number.
         retries: how often a sample is requested again after a server accepted it and failed.
 
     Example:
-        async with SampleStream(room, retries=3) as stream:
+        async with SampleStream(route.reserve, retries=3) as stream:
             completion = await stream.draw(request)
     """
 
-    def __init__(self, room: Room, *, retries: int) -> None:
-        self._room, self._retries = room, retries
+    def __init__(self, reserve: Callable[[Callable[[], Wanted]], Awaitable[tuple[Call, int]]], *, retries: int) -> None:
+        self._reserve, self._retries = reserve, retries
         self._queues: dict[str, _Queue] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._answers: set[asyncio.Future[Completion]] = set()
@@ -172,7 +164,7 @@ class SampleStream:
             await queue.is_wanted.wait()
             await asyncio.sleep(0)  # combines requests that are made together
             try:
-                call, num_rows = await self._room(queue.wanted)
+                call, num_rows = await self._reserve(queue.wanted)
             except Exception as error:  # noqa: BLE001  # the waiting callers must learn of every exception
                 for row in queue.take(len(queue.rows)):
                     _refuse(row, error)

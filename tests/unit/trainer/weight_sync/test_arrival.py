@@ -86,7 +86,7 @@ class Both:
 
     def iterate(self, version: int, changed=NAMES) -> None:
         self.trained |= dict.fromkeys(changed, 1 + version * 1e-6)
-        self.sync.client._changed = asyncio.Event()  # each call has its own event loop
+        self.sync.client._dispatcher._changed = asyncio.Event()  # each call has its own event loop
         asyncio.run(self.sync.push([(1, 2, 3)], version=version))
 
 

@@ -1,0 +1,132 @@
+"""One call to a rollout server: reserves its places, checks the policy version, and classifies failures."""
+
+import os
+import time
+from collections.abc import AsyncGenerator, Callable, Sequence
+from contextlib import aclosing
+from dataclasses import replace
+from typing import Protocol
+
+import httpx
+
+from gvm_api.outages.errors import with_causes
+from gvm_trainer.rollouts.dispatcher import Dispatcher
+from gvm_trainer.rollouts.messages import Completion, NotDrawn, SampleRequest, UnusableAnswerError
+from gvm_trainer.rollouts.servers import (
+    RolloutError,
+    Server,
+    ServerError,
+    ServerGoneError,
+)
+from gvm_trainer.rollouts.stream import Call, CallEnd, Row, Wanted
+
+
+class Endpoint(Protocol):
+    """One call to the server at a URL. The first `num_urgent` requests go before others that wait there."""
+
+    def __call__(
+        self, url: str, requests: Sequence[SampleRequest], *, num_urgent: int
+    ) -> AsyncGenerator[Completion | NotDrawn, None]:
+        """Yield an answer to each request."""
+        ...
+
+
+class Route:
+    """Where the calls of one stream go: to an endpoint of any server, or only of the one at `url`."""
+
+    def __init__(self, dispatcher: Dispatcher, endpoint: Endpoint, url: str | None) -> None:
+        self._dispatcher, self._endpoint, self._url = dispatcher, endpoint, url
+        self._started = time.monotonic()
+
+    async def reserve(self, wanted: Callable[[], Wanted]) -> tuple[Call, int]:
+        """Wait until a server has room. Returns a call with reserved places, and their number."""
+        dispatcher, url = self._dispatcher, self._url
+        if url is not None:
+            dispatcher.check_wait(url, time.monotonic() - self._started)
+        server, num_samples = await dispatcher.reserve(wanted, url)
+        return _Call(dispatcher, server, self._endpoint, num_samples, is_pinned=url is not None), num_samples
+
+
+class _Call:
+    """A call to a server that has reserved places for its samples."""
+
+    def __init__(
+        self, dispatcher: Dispatcher, server: Server, endpoint: Endpoint, num_samples: int, *, is_pinned: bool
+    ) -> None:
+        self._dispatcher, self._server, self._endpoint = dispatcher, server, endpoint
+        self._num_places, self._is_pinned = num_samples, is_pinned
+
+    async def draw(self, rows: Sequence[Row]) -> AsyncGenerator[tuple[Row, Completion] | CallEnd, None]:
+        """Yield samples as they finish, and finally a CallEnd if some were not drawn. Each sample frees its place."""
+        server = self._server
+        end: CallEnd | None = None
+        try:
+            async with server.address.while_listed(), aclosing(self._drawn(rows)) as drawn:
+                async for each in drawn:
+                    yield each
+        except ServerGoneError as error:
+            end = CallEnd(str(error), counts=False)
+        except (httpx.HTTPError, TimeoutError, UnusableAnswerError, ServerError) as error:
+            if isinstance(error, RolloutError):
+                raise
+            self._dispatcher.failed(server, _describe(error))
+            # If no server accepted the call, one may be starting: this is limited by time, not by attempts.
+            is_lost = isinstance(error, httpx.ConnectError | httpx.ConnectTimeout)
+            counts = not is_lost and (self._is_pinned or not self._dispatcher.is_to_blame(server))
+            end = CallEnd(f"rollout server {server.url}: {_describe(error)}", counts=counts)
+        if end is not None:
+            yield end
+
+    async def _drawn(self, rows: Sequence[Row]) -> AsyncGenerator[tuple[Row, Completion], None]:
+        """Samples from the expected weights. A server with other weights is updated once."""
+        dispatcher, server = self._dispatcher, self._server
+        left = {id(row.request): row for row in rows}
+        cause, is_restored = "", False
+        while left:
+            fault = ""
+            requests = [row.request for row in left.values()]
+            num_urgent = sum(row.is_urgent for row in left.values())
+            async with aclosing(self._endpoint(server.url, requests, num_urgent=num_urgent)) as answers:
+                async for answer in answers:
+                    if fault := dispatcher.version_fault(answer):
+                        break  # the other samples come from the same weights
+                    row = left.pop(id(answer.request))
+                    self._release(1)
+                    if isinstance(answer, NotDrawn):
+                        cause = answer.cause
+                        continue
+                    dispatcher.answered(server)
+                    if not self._is_pinned:  # otherwise it is a probe
+                        dispatcher.sampled(answer)
+                    yield row, replace(answer, server=server.url)
+            if fault and is_restored:
+                raise UnusableAnswerError(f"{fault}, although it has just been updated")
+            if fault:
+                await dispatcher.restore(server, fault)
+                is_restored = True
+        if cause:
+            raise UnusableAnswerError(cause)
+
+    def close(self) -> None:
+        """Return the remaining places."""
+        self._release(self._num_places)
+
+    def _release(self, num_samples: int) -> None:
+        self._num_places -= num_samples
+        self._dispatcher.release(self._server, num_samples)
+
+
+def _describe(error: Exception) -> str:
+    if isinstance(error, httpx.HTTPStatusError):
+        return f"HTTP {error.response.status_code}: {error.response.text[:300]}"
+    if isinstance(error, httpx.ConnectError) and (cause := _system_error(error)):
+        return f"{type(error).__name__}: {cause}"
+    if isinstance(error, httpx.HTTPError | TimeoutError):
+        return f"{type(error).__name__}: {error}".removesuffix(": ")
+    return str(error)
+
+
+def _system_error(error: BaseException) -> str:
+    """The operating system's message, such as "Connection refused", which HTTP clients hide under several layers."""
+    found = [each for each in with_causes(error) if isinstance(each, OSError) and each.errno is not None]
+    return os.strerror(found[-1].errno or 0) if found else ""

@@ -1,0 +1,190 @@
+"""Gives calls their servers: waits for free places, records failures, and reports what it is waiting for."""
+
+import asyncio
+import logging
+import time
+from collections.abc import Awaitable, Callable
+from contextlib import AbstractAsyncContextManager, suppress
+
+import httpx
+
+from gvm_api.wire import Waiting
+from gvm_trainer.rollouts import samples_api
+from gvm_trainer.rollouts.cache_room import CacheRoom
+from gvm_trainer.rollouts.messages import Completion, NotDrawn, UnusableAnswerError
+from gvm_trainer.rollouts.servers import (
+    Fleet,
+    Names,
+    RolloutError,
+    Server,
+    ServerGoneError,
+)
+from gvm_trainer.rollouts.stream import Wanted
+
+logger = logging.getLogger(__name__)
+
+
+class Dispatcher:
+    """The state of the servers that all streams of a client share. See `RolloutClient` for the arguments."""
+
+    def __init__(
+        self, names: Names, fleet: Fleet, *, timeout_seconds: float, on_stale: Callable[[str], Awaitable[None]] | None
+    ) -> None:
+        self._names, self._fleet = names, fleet
+        self._timeout_seconds, self._on_stale = timeout_seconds, on_stale
+        self._cache_room = CacheRoom(most=fleet.concurrency)
+        self._changed = asyncio.Event()
+        """Set when a place becomes free, or when servers appear or disappear."""
+        self.waiting: Waiting | None = None
+        """What requests are waiting for, if no server is available."""
+        self.expected_version: int | None = None
+        """The policy version that answers must have; None accepts any."""
+
+    @property
+    def urls(self) -> list[str]:
+        """The known servers."""
+        return self._fleet.urls
+
+    def following(self) -> AbstractAsyncContextManager[None]:
+        """Follow the servers' addresses during the block."""
+        return self._names.following(self._update)
+
+    async def look_up(self) -> None:
+        """Look up the servers' addresses now."""
+        self._update(await self._names.look_up())
+
+    async def first_unhealthy(self, http: httpx.AsyncClient) -> str:
+        """The first server that fails its health check, with the cause. Empty if all pass."""
+        await self.look_up()
+        if not self._fleet.urls:
+            return f"rollout server {self._names}: {self._names.trouble}"
+        try:
+            for url in self._fleet.urls:
+                (await http.get(f"{url}/health", timeout=5.0)).raise_for_status()
+                info = await http.get(url + samples_api.INFO_PATH, timeout=5.0)
+                if info.is_success:  # servers of earlier releases do not have it
+                    self._cache_room.cache_tokens = info.json()["cache_tokens"]
+        except httpx.HTTPError as error:
+            return f"rollout server {url}: {error!r}"
+        return ""
+
+    def while_listed(self, url: str) -> AbstractAsyncContextManager[None]:
+        """See `Address.while_listed`."""
+        if (server := self._fleet.worst(url)) is None:
+            raise ServerGoneError(f"rollout server {url}: DNS no longer lists its address")
+        return server.address.while_listed()
+
+    def version_fault(self, answer: Completion | NotDrawn) -> str:
+        """Why an answer does not have the expected policy version. Empty if it has, or failed for another reason."""
+        if isinstance(answer, NotDrawn):
+            return answer.cause if answer.is_unversioned else ""
+        if self.expected_version in (None, answer.policy_version):
+            return ""
+        return f"is at policy version {answer.policy_version}, not {self.expected_version}"
+
+    def answered(self, server: Server) -> None:
+        """Record a valid answer from a server."""
+        self._fleet.succeeded(server)
+        self._wait_is_over()
+
+    def sampled(self, completion: Completion) -> None:
+        """Adapt the number of samples at each server to the lengths of responses."""
+        self._cache_room.add(num_prompt=len(completion.request.token_ids), num_response=len(completion.token_ids))
+        self._fleet.concurrency = self._cache_room.num_samples
+
+    def failed(self, server: Server, cause: str) -> None:
+        """Record a server's failure, and avoid it for a while."""
+        self._fleet.failed(server, cause)
+        self._changed.set()
+
+    def is_to_blame(self, server: Server) -> bool:
+        """Whether a failure says nothing about the samples: the server has failed before, and another one is healthy.
+
+        A broken server is often the first with free places, and would use up the retries of the same samples.
+        """
+        return server.num_failures > 1 and self._fleet.is_healthy()
+
+    def release(self, server: Server, num_samples: int) -> None:
+        """Return the places of a call."""
+        self._fleet.release(server, num_samples)
+        self._changed.set()
+
+    async def restore(self, server: Server, fault: str) -> None:
+        """Load the expected policy version into a server, if `fault` says that it has another one.
+
+        Raises:
+            UnusableAnswerError: there is no function for this.
+            ServerError: loading failed.
+        """
+        if self._on_stale is None:
+            raise UnusableAnswerError(fault)
+        await self._on_stale(server.url)
+
+    async def find_servers(self) -> list[str]:
+        """Wait until there are servers for a weight sync, and return their URLs.
+
+        Raises:
+            RolloutError: there were none for `timeout_seconds`.
+        """
+        await self.look_up()
+        while not self._fleet.urls:
+            self._changed.clear()
+            await self._wait_for_change("the weight sync")
+        if self._fleet.is_healthy():
+            self._wait_is_over()
+        return self._fleet.urls
+
+    def _update(self, urls: list[str]) -> None:
+        if urls != self._fleet.urls:
+            logger.info("rollout servers: %s", ", ".join(urls) or "none")
+            self._fleet.update(urls)
+            self._changed.set()
+
+    async def reserve(self, wanted: Callable[[], Wanted], url: str | None) -> tuple[Server, int]:
+        """Wait until a server (or the one at `url`) has room for the samples waiting by then, and reserve places."""
+        while True:
+            self._changed.clear()
+            if (found := self._fleet.pick_room(*wanted(), url=url)) is not None:
+                if found[0].num_failures == 0:
+                    self._wait_is_over()
+                return found
+            await self._wait_for_change(_who(url), url)
+
+    def check_wait(self, url: str, seconds: float) -> None:
+        """Give up on one particular server. The fleet only notices when all of them fail."""
+        server = self._fleet.worst(url)
+        if server is not None and server.num_failures and seconds > self._timeout_seconds:
+            raise RolloutError(
+                f"{_who(url)} has been waiting for rollout server {url} for {seconds:.0f} s; last error: "
+                f"{server.last_failure}"
+            )
+
+    async def _wait_for_change(self, who: str, url: str | None = None) -> None:
+        seconds = self._fleet.seconds_to_wait(who=who, url=url)
+        if not self._fleet.is_healthy(url):
+            self._waits(who, self._fleet.worst(url))
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await self._changed.wait()
+
+    def _waits(self, who: str, server: Server | None) -> None:
+        """Log once that `who` is waiting for a server, and keep the cause up to date."""
+        if server is None:
+            target, cause = str(self._names), self._names.trouble
+        else:
+            target, cause = server.url, server.last_failure
+        if self.waiting is not None:
+            self.waiting = self.waiting.model_copy(update={"target": target, "cause": cause})
+        elif server is None or server.num_failures > 1:  # a server may reject one request and accept the next
+            self.waiting = Waiting(who=who, target=target, cause=cause, since=time.time())
+            logger.warning("%s is waiting for rollout server %s: %s", who, target, cause)
+
+    def _wait_is_over(self) -> None:
+        if self.waiting is not None:
+            seconds = time.time() - self.waiting.since
+            logger.warning("%s continues after %.0f s", self.waiting.who, seconds)
+            self.waiting = None
+
+
+def _who(url: str | None) -> str:
+    return "sampling" if url is None else "the parity probe"
