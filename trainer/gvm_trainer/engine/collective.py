@@ -6,13 +6,14 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, TypeVar
+from typing import ParamSpec, TypeVar, cast
 
 import torch
 
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.gang import Gang
 
+P = ParamSpec("P")
 T = TypeVar("T")
 
 
@@ -24,9 +25,10 @@ class Collective:
     engine: Engine
     worker: ThreadPoolExecutor
 
-    async def call(self, method: Callable[..., Any], *args: Any) -> Any:
+    async def call(self, method: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Call a method of the engine on every rank, and return the leader's result."""
-        return await self.in_worker(partial(self.gang.call, self.engine, method.__name__, *args))
+        assert not kwargs, "ranks pass arguments by position only"
+        return cast(T, await self.in_worker(partial(self.gang.call, self.engine, method.__name__, *args)))
 
     async def in_worker(self, call: Callable[[], T]) -> T:
         """Run a function on the engine's thread."""

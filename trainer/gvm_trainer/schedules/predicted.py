@@ -29,7 +29,8 @@ class _Reading(Sequential):
     async def _read(self, prompts: Sequence[Prompt]) -> np.ndarray:
         token_ids = [prompt.token_ids for prompt in prompts]
         self._tokens_read += sum(map(len, token_ids))
-        features: np.ndarray = await self.collective.call(self.collective.engine.prompt_features, token_ids)
+        features = await self.collective.call(self.collective.engine.prompt_features, token_ids)
+        assert features is not None, "the leader gets the result"
         return features
 
     def _recorded(self, plan: SamplingPlan, **decisions: Decision) -> SamplingPlan:

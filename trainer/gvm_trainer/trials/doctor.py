@@ -18,8 +18,7 @@ from gvm_api.run_directory import replace_file
 from gvm_api.spec import JobSpec
 from gvm_api.summary import counted
 from gvm_api.trial import Check
-from gvm_trainer.engine.engine import Engine, UpdateStats, whole_shape
-from gvm_trainer.hardware import RankFacts
+from gvm_trainer.engine.engine import Engine, whole_shape
 from gvm_trainer.loop import TrainingLoop
 from gvm_trainer.prompts.prompt_set import remarks
 from gvm_trainer.run_state import RunState
@@ -42,7 +41,7 @@ async def doctor(loop: TrainingLoop) -> None:
     say(_model(collective.engine))
     say(_data(loop))
     with _blaming("all-reduce", "set NCCL_DEBUG=INFO in learner.env, and read the learner's log"):
-        ranks: list[RankFacts] = await collective.call(collective.engine.survey)
+        ranks = await collective.call(collective.engine.survey)
     say(machines.learner_gpus(spec, ranks))
     say(machines.all_reduce(ranks))
     with _blaming("servers' GPUs", "read the server's log"):
@@ -153,9 +152,9 @@ async def _update(loop: TrainingLoop, batch: SampledBatch) -> Check:
     length = spec.dataset.max_prompt_tokens + spec.rollout.max_response_tokens
     num_each = spec.learner.micro_batch_tokens // length if collective.gang.device.type == "cuda" else 1
     samples += [longest] * num_each * collective.gang.size
-    stats: UpdateStats = await collective.call(collective.engine.update, samples, 0)
+    stats = await collective.call(collective.engine.update, samples, 0)
     begun = time.perf_counter()
-    second: UpdateStats = await collective.call(collective.engine.update, samples, 1)  # clipping may zero its gradient
+    second = await collective.call(collective.engine.update, samples, 1)  # clipping may zero its gradient
     found = f"2 updates on {counted(len(samples), 'sequence')} of up to {length:,} tokens"
     found += f", the second in {time.perf_counter() - begun:.1f} s"
     memory = max(rank.peak_memory_share for rank in await collective.call(collective.engine.survey))

@@ -69,12 +69,15 @@ async def _pool(groups: Sequence[Group], collective: Collective) -> Pool:
         TrainingSample.of(group.prompt, r, advantage=1.0, weight=1.0) for group in groups for r in group.rollouts
     ]
     sketches = await collective.call(collective.engine.sketch, sequences)
+    features = await collective.call(collective.engine.prompt_features, [group.prompt.token_ids for group in groups])
+    assert sketches is not None, "the leader gets the result"
+    assert features is not None, "the leader gets the result"
     return Pool(
         accepted=np.array([[r.is_accepted for r in group.rollouts] for group in groups]),
         response_tokens=np.array([[r.num_generated for r in group.rollouts] for group in groups]),
         prompt_tokens=np.array([len(group.prompt.token_ids) for group in groups]),
         sketches=sketches.reshape(len(groups), PROBE_SAMPLES, -1),
-        features=await collective.call(collective.engine.prompt_features, [group.prompt.token_ids for group in groups]),
+        features=features,
     )
 
 
