@@ -20,7 +20,7 @@ from gvm_operator.children.workload import KUEUE_WORKLOAD
 from gvm_operator.clients.cluster import CHILD_KINDS, ClusterError, Listing
 from gvm_operator.decision import queueing
 from gvm_operator.decision.observed import Observed, is_active, is_finished, read_status, stamp
-from gvm_operator.decision.reconcile import Decision, Operator, desired
+from gvm_operator.decision.reconcile import Operator, ReconcileResult, desired
 from gvm_operator.runtime.cache import Cache
 from gvm_operator.runtime.reconciliation import carry_out
 
@@ -395,7 +395,7 @@ class FakeOperator:
         self.cache = Cache()
         self.progress: Progress | None = None
         self.settings = Operator(**{"images": Images(), "neighbours": Neighbours(operator="gvm-system"), **settings})
-        self.decision = Decision()
+        self.decision = ReconcileResult()
 
     def refresh(self) -> "FakeOperator":
         for kind in (KIND, *CHILD_KINDS, KUEUE_WORKLOAD):
@@ -418,13 +418,13 @@ class FakeOperator:
         named = ((each, self.cluster.objects.get((each.kind, "", each.name))) for each in queueing.references(observed))
         return replace(observed, shared={each: found for each, found in named if found})
 
-    def decide(self) -> Decision:
+    def decide(self) -> ReconcileResult:
         return desired(self.observed(), operator=self.settings, token="t0k3n")
 
-    def look(self) -> Decision:
+    def look(self) -> ReconcileResult:
         """Decide, do and say; where somebody else was faster to say something, that is all that is learned."""
         if self.cache.job(("default", "a")) is None:
-            return Decision()
+            return ReconcileResult()
         self.decision = self.decide()
         try:
             outcome = carry_out(self.cluster, self.observed(), self.decision, self.cache.saw)
@@ -435,7 +435,7 @@ class FakeOperator:
             assert not outcome.is_refused
         return self.decision
 
-    def run(self, num_rounds: int = 3) -> Decision:
+    def run(self, num_rounds: int = 3) -> ReconcileResult:
         """Look and let the cluster act, some rounds."""
         for _ in range(num_rounds):
             self.refresh().look()

@@ -59,7 +59,7 @@ class Operator:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Decision:
+class ReconcileResult:
     """Actions in their order, the status after them, and when to check again if nothing happens before."""
 
     actions: tuple[Action, ...] = ()
@@ -67,7 +67,7 @@ class Decision:
     requeue_at: datetime | None = None
 
 
-def desired(observed: Observed, *, operator: Operator, token: str) -> Decision:
+def desired(observed: Observed, *, operator: Operator, token: str) -> ReconcileResult:
     """Decide what to do about one job.
 
     Args:
@@ -82,7 +82,7 @@ def desired(observed: Observed, *, operator: Operator, token: str) -> Decision:
     status, job = with_health(observed, decision.status), acceptance.job
     if job is not None and job.spec.suspend and not status.allocator_image:  # `gvm upload` asks for it in this way
         status = status.model_copy(update=_for_readers(job, operator.images))
-    return Decision(
+    return ReconcileResult(
         actions=(*retention, *adoption.adoptions(observed), *removals, *decision.actions),
         status=status,
         requeue_at=_earliest(decision.requeue_at, next_removal),
@@ -109,12 +109,12 @@ def _owners_after_retaining(observed: Observed, job: GVMTrainingJob) -> list[Man
     return others if job.spec.storage.claim_retention_policy == "Retain" and len(others) < len(owners) else None
 
 
-def _decide(observed: Observed, acceptance: Acceptance, operator: Operator, token: str) -> Decision:
+def _decide(observed: Observed, acceptance: Acceptance, operator: Operator, token: str) -> ReconcileResult:
     metadata = observed.job["metadata"]
     if "deletionTimestamp" in metadata:
         # Garbage collection deletes the children, but waits for finalizers, e.g. of a backup, for as long as they take.
         if observed.status.phase in TERMINAL or "orphan" in metadata.get("finalizers", ()):
-            return Decision(status=observed.status)
+            return ReconcileResult(status=observed.status)
         return _suspend(observed, acceptance, then=_deletions(observed.of_kind(KUEUE_WORKLOAD)))
     if observed.status.phase in TERMINAL:
         return _after_the_end(observed, acceptance.job)
@@ -133,7 +133,7 @@ def _decide(observed: Observed, acceptance: Acceptance, operator: Operator, toke
         acceptance = replace(acceptance, reason=queueing.INVALID_QUEUE, message=message)
     requeue_at = observed.now + _RECHECK if acceptance.reason == queueing.INVALID_QUEUE else None
     if acceptance.job is None:
-        return Decision(status=job_status.refused(observed, acceptance), requeue_at=requeue_at)
+        return ReconcileResult(status=job_status.refused(observed, acceptance), requeue_at=requeue_at)
     is_queued = operator.serves_queues and problem is None and bool(queueing.queue_of(observed.job))
     decision = _live(observed, acceptance, acceptance.job, operator, token, is_queued=is_queued)
     return replace(decision, requeue_at=_earliest(decision.requeue_at, requeue_at))
@@ -144,11 +144,11 @@ def _is_started(observed: Observed) -> bool:
     return bool(observed.makers) or any(is_active(pod) for pod in observed.own_pods)
 
 
-def _refuse(observed: Observed, acceptance: Acceptance) -> Decision:
+def _refuse(observed: Observed, acceptance: Acceptance) -> ReconcileResult:
     """Stop a job that may not run, and give back its place in a queue."""
     if _is_started(observed):
         return _suspend(observed, acceptance)
-    return Decision(
+    return ReconcileResult(
         actions=tuple(_deletions(observed.of_kind(KUEUE_WORKLOAD))), status=job_status.refused(observed, acceptance)
     )
 
@@ -161,11 +161,11 @@ def _live(
     token: str,
     *,
     is_queued: bool,
-) -> Decision:
+) -> ReconcileResult:
     observed = failures.with_silence(observed, job)
     learner = gang(observed, job)
     if learner.state == "complete" and _is_last_report_due(observed, learner):
-        return Decision(status=job_status.live(observed, acceptance, learner), requeue_at=observed.now + _SETTLE)
+        return ReconcileResult(status=job_status.live(observed, acceptance, learner), requeue_at=observed.now + _SETTLE)
     if learner.state == "failed":
         return _end(observed, job, learner.reason, learner.message)
     if learner.state == "complete":
@@ -193,7 +193,7 @@ def _live(
     if nodes.lost(observed, names.ALLOCATOR) or learner.frees_volume:
         wanted = nodes.without_allocator(wanted)
     missing = _missing(observed, job, learner, wanted)
-    return Decision(
+    return ReconcileResult(
         actions=(
             *adoption.duplicates(observed, may_delete_pods=operator.lost_node_seconds > 0),
             *missing,
@@ -286,7 +286,9 @@ def _change(child: Manifest, wanted: Manifest) -> Manifest:
     return {}
 
 
-def _suspend(observed: Observed, acceptance: Acceptance, *, waiting: str = "", then: Sequence[Action] = ()) -> Decision:
+def _suspend(
+    observed: Observed, acceptance: Acceptance, *, waiting: str = "", then: Sequence[Action] = ()
+) -> ReconcileResult:
     """Stop all pods. `waiting` says what the job is waiting for, if anything.
 
     When the last pod is gone, what else depends on the operator's settings is deleted, and made anew on resuming.
@@ -294,7 +296,7 @@ def _suspend(observed: Observed, acceptance: Acceptance, *, waiting: str = "", t
     """
     stopping = _deletions(observed.of_kind("Deployment", "PodDisruptionBudget") + _unfinished_jobs(observed))
     is_settling = bool(stopping) or any(is_active(pod) for pod in observed.pods)
-    return Decision(
+    return ReconcileResult(
         actions=tuple(stopping if is_settling else [*_outdated(observed), *then]),
         status=job_status.suspended(observed, acceptance, waiting=waiting),
         requeue_at=observed.now + _SETTLE if is_settling else None,
@@ -308,26 +310,26 @@ def _outdated(observed: Observed) -> list[Action]:
     return [*_deletions(observed.of_kind("NetworkPolicy")), *token, *_deletions(service)]
 
 
-def _end(observed: Observed, job: GVMTrainingJob, reason: str, message: str) -> Decision:
+def _end(observed: Observed, job: GVMTrainingJob, reason: str, message: str) -> ReconcileResult:
     """The run has ended, successfully or not."""
     return _after_the_end(replace(observed, status=job_status.ended(observed, reason, message)), job)
 
 
-def _after_the_end(observed: Observed, job: GVMTrainingJob | None) -> Decision:
+def _after_the_end(observed: Observed, job: GVMTrainingJob | None) -> ReconcileResult:
     """A finished job stays finished: nothing is created any more, only deleted."""
     if job is None:
-        return Decision(status=job_status.counted(observed))
+        return ReconcileResult(status=job_status.counted(observed))
     policy, ended = job.spec.run_policy, time_of(observed.status.completion_time) or observed.now
     time_to_live = policy.ttl_seconds_after_finished
     expires_at = ended + timedelta(seconds=time_to_live) if time_to_live is not None else None
     if expires_at is not None and expires_at <= observed.now:
         if _owners_after_retaining(observed, job) is not None:  # first, or the claim would go too
-            return Decision(status=observed.status, requeue_at=observed.now + _SETTLE)
-        return Decision(actions=(DeleteJob(uid=observed.job["metadata"]["uid"]),), status=observed.status)
+            return ReconcileResult(status=observed.status, requeue_at=observed.now + _SETTLE)
+        return ReconcileResult(actions=(DeleteJob(uid=observed.job["metadata"]["uid"]),), status=observed.status)
     actions = _cleanup(observed, job)
     is_settling = bool(actions) or any(is_active(pod) for pod in observed.pods)
     waits = policy.cleanup_policy != "None" and is_settling
-    return Decision(
+    return ReconcileResult(
         actions=tuple(actions if is_settling else queueing.report_end(observed)),
         status=job_status.counted(observed, keeps_servers=policy.cleanup_policy == "None"),
         requeue_at=_earliest(observed.now + _SETTLE if waits else None, expires_at),

@@ -9,7 +9,7 @@ from gvm_api.status import TERMINAL, JobStatus
 from gvm_operator.clients.cluster import Cluster, ClusterError
 from gvm_operator.decision import events, job_status
 from gvm_operator.decision.observed import Manifest, Observed
-from gvm_operator.decision.reconcile import Decision
+from gvm_operator.decision.reconcile import ReconcileResult
 from gvm_operator.runtime.execution import Executor, status_patch
 
 logger = logging.getLogger(__name__)
@@ -30,7 +30,7 @@ class Outcome:
 
 
 def carry_out(
-    cluster: Cluster, observed: Observed, decision: Decision, saw: Saw, *, unknown_kinds: Collection[str] = ()
+    cluster: Cluster, observed: Observed, decision: ReconcileResult, saw: Saw, *, unknown_kinds: Collection[str] = ()
 ) -> Outcome:
     """Execute the decision and write the status.
 
