@@ -13,6 +13,7 @@ import statistics
 from collections.abc import Callable, Sequence
 from dataclasses import asdict, dataclass
 
+import numpy as np
 import torch
 from benchmarks.devices import Device, add_device, seconds
 from torch import Tensor
@@ -22,7 +23,8 @@ from gvm_api.spec import LoraSpec
 from gvm_trainer.engine.adapter import adapter_parameters, add_adapter
 from gvm_trainer.engine.gradients import NormParameters, score_batch
 from gvm_trainer.engine.policy_model import TokenLogprobs
-from gvm_trainer.losses.batching import collate_tokens, micro_batches
+from gvm_trainer.losses.batching import collate_sequences, micro_batches
+from gvm_trainer.samples import TokenSequence
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -83,7 +85,8 @@ def measured(case: Case, num_sequences: int, max_tokens: int, repeats: int, devi
     lengths = [len(prompt) + len(response) for prompt, response in sequences]
     (batches,) = micro_batches(lengths, max_tokens, num_ranks=1, width=model.config.hidden_size)
     order = [i for batch in batches for i in batch]
-    collated = [collate_tokens([sequences[i] for i in batch]).to(device) for batch in batches]
+    rows = [TokenSequence(prompt_token_ids=tuple(p), response_token_ids=np.array(r, np.int32)) for p, r in sequences]
+    collated = [collate_sequences([rows[i] for i in batch]).to(device) for batch in batches]
     policy = TokenLogprobs(copy.deepcopy(model))
 
     def batched() -> Tensor:

@@ -10,13 +10,15 @@ import json
 import statistics
 from dataclasses import asdict, dataclass
 
+import numpy as np
 import torch
 from benchmarks.devices import Device, add_device, seconds
 from transformers import Qwen2Config, Qwen2ForCausalLM
 
 from gvm_trainer.engine.policy_model import TokenLogprobs
 from gvm_trainer.engine.sketches import HeadSketch, SketchSum
-from gvm_trainer.losses.batching import TokenBatch, collate_tokens
+from gvm_trainer.losses.batching import TokenBatch, collate_sequences
+from gvm_trainer.samples import TokenSequence
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -110,7 +112,12 @@ def drawn_batch(case: Case) -> TokenBatch:
     draw = torch.Generator().manual_seed(1)
     shape = (case.num_sequences, 16 + case.response_length)
     rows = torch.randint(0, case.num_vocab, shape, generator=draw).tolist()
-    return collate_tokens([(row[:16], row[16:]) for row in rows])
+    return collate_sequences(
+        [
+            TokenSequence(prompt_token_ids=tuple(row[:16]), response_token_ids=np.array(row[16:], np.int32))
+            for row in rows
+        ]
+    )
 
 
 def described(result: Result) -> str:

@@ -3,11 +3,11 @@
 import pytest
 import torch
 from benchmarks.learner_memory import Case, run
+from token_batches import collate_tokens
 from transformers import Qwen2Config, Qwen2ForCausalLM
 
 from gvm_trainer.engine.gradients import score_batch
 from gvm_trainer.engine.policy_model import TokenLogprobs
-from gvm_trainer.losses.batching import collate_tokens
 
 pytestmark = [pytest.mark.gpu, pytest.mark.skipif(not torch.cuda.is_available(), reason="no NVIDIA GPU")]
 

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 import torch
 import yaml
+from token_batches import collate_tokens
 from transformers import AutoConfig, AutoModelForCausalLM
 from typer.testing import CliRunner
 
@@ -26,7 +27,6 @@ from gvm_cli.capacity.remedies import faults
 from gvm_cli.main import app
 from gvm_trainer.engine.adapter import add_adapter
 from gvm_trainer.engine.policy_model import TokenLogprobs
-from gvm_trainer.losses.batching import collate_tokens
 
 ROOT = Path(__file__).parents[3]
 SMALL = {"vocab_size": 50, "hidden_size": 64, "intermediate_size": 160, "num_attention_heads": 8, "head_dim": 16}

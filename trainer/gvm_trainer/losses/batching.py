@@ -97,18 +97,12 @@ class TrainingBatch(TokenBatch):
     """[B, 3 + F] float64: each sample's `TokenBaseline` as a row, with 0 if it has none."""
 
 
-def collate_tokens(pairs: Sequence[tuple[Sequence[int], Sequence[int]]]) -> TokenBatch:
-    """Pairs (prompt token IDs, response token IDs) as a batch. Without pairs it has one token and no response.
+def collate_sequences(sequences: Sequence[TokenSequence]) -> TokenBatch:
+    """Sequences as a batch. Without sequences it has one token and no response.
 
     Raises:
         ValueError: a prompt is empty, so nothing predicts the response's first token.
     """
-    sequences = [TokenSequence(prompt_token_ids=tuple(p), response_token_ids=np.array(r, np.int32)) for p, r in pairs]
-    return collate_sequences(sequences)
-
-
-def collate_sequences(sequences: Sequence[TokenSequence]) -> TokenBatch:
-    """Sequences as a batch, see `collate_tokens`."""
     return TokenBatch(**token_tensors(sequences))
 
 
@@ -230,7 +224,7 @@ def _by_rank(batches: Sequence[list[int]], work: Sequence[float], num_ranks: int
 
 
 def token_tensors(sequences: Sequence[TokenSequence]) -> dict[str, Tensor]:
-    """The fields of a `TokenBatch`, see `collate_tokens`."""
+    """The fields of a `TokenBatch`, see `collate_sequences`."""
     tokens, in_mask, lengths, part_lengths, scored_lengths = [], [], [], [], []
     for i, sequence in enumerate(sequences or [_NO_SEQUENCE]):
         prompt, is_scored = sequence.prompt_token_ids, sequence.is_scored

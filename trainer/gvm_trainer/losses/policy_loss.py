@@ -32,12 +32,6 @@ class PolicyLoss:
     mask_mismatch_above: float | None = None
     """See `masked`."""
 
-    def __post_init__(self) -> None:
-        if 0.0 < self.importance_cap < 1.0 or self.importance_cap < 0.0:
-            raise ValueError(f"importance_cap is {self.importance_cap}: give 1 or more, or 0 to leave weights out")
-        if self.kl_coefficient < 0.0:
-            raise ValueError(f"kl_coefficient is {self.kl_coefficient}: give 0 or more")
-
     def __call__(
         self, scores: TokenScores, batch: TrainingBatch, reference_logprobs: Tensor | None = None
     ) -> tuple[Tensor, LossStats]:

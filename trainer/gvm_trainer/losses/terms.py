@@ -27,13 +27,8 @@ class Clip:
     """CISPO's only bound."""
 
     def __post_init__(self) -> None:
-        for name in ("low", "high"):
-            if getattr(self, name) < 0.0:
-                raise ValueError(f"clip.{name} is {getattr(self, name)}: give 0 or more")
         if self.low >= 1.0:
             raise ValueError(f"clip.low is {self.low}: give less than 1, or no ratio is too small")
-        if self.dual <= 1.0:
-            raise ValueError(f"clip.dual is {self.dual}: give more than 1")
 
 
 class TokenScores(NamedTuple):

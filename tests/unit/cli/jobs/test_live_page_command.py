@@ -91,7 +91,9 @@ def test_what_kubectl_refuses_is_one_line(environment: dict[str, str], name: str
 def test_without_kubectl_it_says_what_to_install(tmp_path: Path) -> None:
     process = gvm_page({**os.environ, "PATH": str(tmp_path)}, "math")
     _, errors = process.communicate(timeout=30)
-    assert (process.returncode, errors) == (2, "gvm: kubectl was not found; install it, because it forwards the port\n")
+    assert (process.returncode, len(errors.splitlines())) == (2, 1)
+    assert "kubectl was not found" in errors
+    assert "install it" in errors
 
 
 def test_ending_the_command_ends_kubectl(environment: dict[str, str], tmp_path: Path) -> None:

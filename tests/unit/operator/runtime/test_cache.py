@@ -168,7 +168,7 @@ def test_children_of_others_are_not_the_job_s(cache: Cache) -> None:
     assert names(cache) == ["kept-by-an-earlier-one", "of-a-replica-set"]
 
 
-def test_what_nobody_reads_is_not_kept(cache: Cache) -> None:
+def test_the_cache_drops_unused_pod_fields(cache: Cache) -> None:
     big = child(
         "Pod",
         "a-learner-0-x",

@@ -8,6 +8,7 @@ import copy
 
 import pytest
 import torch
+from token_batches import collate_tokens
 from torch import Tensor
 from transformers import AutoModelForCausalLM, GPT2Config, OPTConfig, PretrainedConfig, PreTrainedModel, Qwen2Config
 
@@ -17,7 +18,7 @@ from gvm_trainer.engine.adapter_gradients import AdapterGradients
 from gvm_trainer.engine.gradients import score_batch
 from gvm_trainer.engine.policy_model import TokenLogprobs
 from gvm_trainer.engine.signed_gradients import SignedGradientSum
-from gvm_trainer.losses.batching import TokenBatch, collate_tokens
+from gvm_trainer.losses.batching import TokenBatch
 
 LENGTHS = [(1, 1), (3, 40), (5, 2), (2, 17), (4, 9), (3, 30), (2, 2)]
 SIZES = {"vocab_size": 37, "hidden_size": 16, "num_hidden_layers": 2, "num_attention_heads": 4}

@@ -10,6 +10,7 @@ from typing import Any
 import numpy as np
 import pytest
 import torch
+from token_batches import collate_tokens
 from transformers import (
     CohereConfig,
     CohereForCausalLM,
@@ -31,7 +32,7 @@ from gvm_trainer.engine.head_gradients import Head, HeadInputs, score_head
 from gvm_trainer.engine.logit_transform import LogitTransform
 from gvm_trainer.engine.policy_model import TokenLogprobs
 from gvm_trainer.engine.signed_gradients import SignedGradientSum
-from gvm_trainer.losses.batching import TokenBatch, collate_tokens, token_tensors
+from gvm_trainer.losses.batching import TokenBatch, token_tensors
 from gvm_trainer.samples import TokenSequence
 
 LENGTHS = [(1, 1), (3, 40), (5, 2), (2, 17), (4, 9)]

@@ -2,6 +2,7 @@
 
 import pytest
 import torch
+from token_batches import collate_tokens
 from torch.utils._python_dispatch import TorchDispatchMode
 from torch.utils._pytree import tree_leaves
 from transformers import LlamaConfig, LlamaForCausalLM
@@ -9,7 +10,6 @@ from transformers import LlamaConfig, LlamaForCausalLM
 from gvm_trainer.engine.head_scores import from_logits, with_gradient
 from gvm_trainer.engine.policy_model import TokenLogprobs
 from gvm_trainer.engine.sketches import HeadSketch, SketchSum
-from gvm_trainer.losses.batching import collate_tokens
 
 VOCABULARY = 4096
 

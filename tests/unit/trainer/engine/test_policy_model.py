@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 import torch
+from token_batches import collate_tokens
 from torch import Tensor, nn
 from torch.utils._python_dispatch import TorchDispatchMode
 from transformers import (
@@ -41,7 +42,6 @@ from gvm_trainer.engine.logit_transform import LogitTransform
 from gvm_trainer.engine.packed_attention import flash_attention, packed_attention
 from gvm_trainer.engine.policy_model import TokenLogprobs, head_chunks
 from gvm_trainer.engine.prompt_features import MOST_FEATURES, pooled, projection
-from gvm_trainer.losses.batching import collate_tokens
 
 SIZES = {
     "vocab_size": 29,

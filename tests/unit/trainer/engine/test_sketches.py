@@ -6,12 +6,13 @@ from typing import Any
 import numpy as np
 import pytest
 import torch
+from token_batches import collate_tokens
 from torch import Tensor
 from transformers import Gemma2Config, Gemma2ForCausalLM, Qwen2Config, Qwen2ForCausalLM
 
 from gvm_trainer.engine.policy_model import TokenLogprobs
 from gvm_trainer.engine.sketches import NUM_BUCKETS, HeadSketch, SketchSum
-from gvm_trainer.losses.batching import TokenBatch, collate_tokens
+from gvm_trainer.losses.batching import TokenBatch
 
 NUM_VOCAB, WIDTH = 300, 16
 SEQUENCES = [([3, 4], [5, 6, 7, 2]), ([8], [290]), ([4, 4, 4], [1, 2]), ([9, 9], [271, 15, 2])]

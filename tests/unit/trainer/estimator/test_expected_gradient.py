@@ -14,6 +14,7 @@ import numpy as np
 import pytest
 import torch
 from drawn_samples import rollout_of
+from token_batches import collate_tokens
 from torch import Tensor
 from transformers import Qwen2Config, Qwen2ForCausalLM
 
@@ -27,7 +28,7 @@ from gvm_trainer.estimator.baselines.token import TokenFit, fit_token
 from gvm_trainer.estimator.baselines.weighted import Moments, WeightedFit, fit_weighted
 from gvm_trainer.estimator.choice import estimator_of, loss_of
 from gvm_trainer.estimator.weighting import training_samples
-from gvm_trainer.losses.batching import collate, collate_tokens
+from gvm_trainer.losses.batching import collate
 from gvm_trainer.losses.control_variate import control_variate, examples
 from gvm_trainer.samples import Group, Prompt, TrainingSample
 

@@ -8,8 +8,9 @@ import torch
 from drawn_samples import training_sample
 from hypothesis import given
 from hypothesis import strategies as st
+from token_batches import collate_tokens
 
-from gvm_trainer.losses.batching import collate, collate_tokens, micro_batches
+from gvm_trainer.losses.batching import collate, micro_batches
 from gvm_trainer.samples import TrainingSample
 
 WIDTH = 4

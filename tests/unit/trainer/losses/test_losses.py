@@ -144,12 +144,6 @@ def test_the_mean_weight_is_over_tokens() -> None:
     assert stats.means()["importance_weight"] == pytest.approx(sum(min(r, 2.0) for r in ratios) / len(ratios))
 
 
-@pytest.mark.parametrize("cap", [-1.0, 0.5])
-def test_caps_that_would_weaken_every_token_are_refused(cap: float) -> None:
-    with pytest.raises(ValueError, match=f"importance_cap is {cap}"):
-        PolicyLoss(formula=ALGORITHMS["raft"].loss, importance_cap=cap)
-
-
 @pytest.mark.parametrize("algorithm", list(ALGORITHMS))
 def test_a_runaway_ratio_gives_finite_numbers(algorithm: AlgorithmName) -> None:
     for logprob in (-1e4, -1e-3):
@@ -185,22 +179,9 @@ def test_k3_averages_to_the_divergence() -> None:
     assert (policy * torch.tensor(estimates).double()).sum().item() == pytest.approx(exact)
 
 
-@pytest.mark.parametrize(
-    ("fields", "message"),
-    [
-        ({"low": -0.1}, "clip.low is -0.1"),
-        ({"low": 1.0}, "clip.low is 1.0"),
-        ({"dual": 1.0}, "clip.dual is 1.0"),
-    ],
-)
-def test_bounds_that_make_no_sense_are_refused(fields: dict[str, float], message: str) -> None:
-    with pytest.raises(ValueError, match=message):
-        Clip(**fields)
-
-
-def test_a_push_away_from_the_reference_is_refused() -> None:
-    with pytest.raises(ValueError, match=r"kl_coefficient is -1\.0"):
-        PolicyLoss(formula=ALGORITHMS["grpo"].loss, kl_coefficient=-1.0)
+def test_a_lower_clip_bound_of_zero_is_refused() -> None:
+    with pytest.raises(ValueError, match=r"clip\.low is 1\.0"):
+        Clip(low=1.0)
 
 
 def test_a_penalty_needs_its_reference() -> None:

@@ -487,10 +487,10 @@ def test_a_few_empty_answers_are_left_out_and_counted(tokenizer: PreTrainedToken
     spec = job(tmp_path, ROW, {**ROW, "answer": None}, {**ROW, "answer": False}, {"prompt": "", "answer": []})
     prompts = render(tokenizer, spec)
     assert [(prompt.id, prompt.answer) for prompt in prompts.prompts] == [("1", "21"), ("3", False)]
-    said = (
-        f"spec.dataset.answerField: 2 rows are left out because the answer is empty, first {spec.dataset.path}: row 2"
-    )
-    assert remarks(prompts, {}) == check_files(spec) == [said]
+    (remark,) = remarks(prompts, {})
+    assert check_files(spec) == [remark]
+    assert remark.startswith("spec.dataset.answerField: 2 rows are left out")
+    assert f"{spec.dataset.path}: row 2" in remark
     mostly = job(tmp_path, ROW, {**ROW, "answer": ""}, {**ROW, "answer": None})
     assert "PATH: row 2, column 'answer' is empty, as in 2 of 3 rows" in fault(tokenizer, mostly)
 

@@ -95,7 +95,7 @@ def test_a_resumed_run_replaces_what_tensorboard_had_of_later_iterations(tmp_pat
     ]
 
 
-def test_a_disk_that_is_full_is_no_fault_of_the_job_s(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_tracker_that_cannot_be_opened_only_warns(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     (tmp_path / "tensorboard").write_text("a file where a folder should be")
     with caplog.at_level(logging.WARNING):
         open_trackers(job("tensorboard"), tmp_path).close()
