@@ -13,7 +13,6 @@ from gvm_api.changes import ANY_TIME, WHILE_SUSPENDED
 from gvm_api.spec import API_VERSION, KIND, PodSpec
 from tools.crd.definition import schema
 from tools.crd.immutability import paths
-from tools.crd.rules import rules
 from tools.crd.structural import Schema
 
 _HEAD = f"""\
@@ -21,9 +20,8 @@ _HEAD = f"""\
 
 Every field of a job and of its status. `make generate` writes this page from the models in `operator/gvm_api/`.
 
-A job is an object of kind `{KIND}` in `{API_VERSION}`. `gvm validate FILE` checks a job file, and
-`kubectl explain gvmjob.spec` shows the same descriptions in a terminal. The [examples](../README.md#a-job) are complete
-jobs. This is the smallest one:
+`gvm validate FILE` checks a job file, and `kubectl explain gvmjob.spec` shows these descriptions in a terminal. Only
+`model.path` and `dataset.path` are required. With the [recommended allocation](convergence.md#advice):
 
 ```yaml
 apiVersion: {API_VERSION}
@@ -33,10 +31,33 @@ metadata:
 spec:
   model: {{path: Qwen/Qwen2.5-Math-1.5B}}
   dataset: {{path: train.jsonl}}
+  allocation: {{policy: gvm_select, cost: total, samplesPerPrompt: 0.125}}
 ```
 
 Fields marked “–” have no default; the description says what happens if they are unset. A quantity is an amount in
 Kubernetes notation, such as `500m`, `4` or `16Gi`."""
+
+MAIN_FIELDS = {
+    "model.path": "the model",
+    "model.lora": "an adapter instead of all weights",
+    "dataset.path": "the prompts",
+    "dataset.promptField": "the column with the question",
+    "dataset.answerField": "the column with the answer",
+    "reward.type": "how responses are judged",
+    "algorithm.name": "the objective",
+    "algorithm.maxIterations": "the length of the run",
+    "algorithm.promptsPerIteration": "how many prompts an iteration considers",
+    "allocation.policy": "which of them are sampled",
+    "allocation.samplesPerPrompt": "the budget",
+    "rollout.maxResponseTokens": "the longest response",
+    "rollout.resources": "each server's GPUs",
+    "learner.resources": "the learner's GPUs",
+    "learner.learningRate": "the step size",
+    "evaluation.datasets": "held-out prompts",
+}
+"""The fields that most jobs set, below `spec`."""
+_OF_TWO_STAGES = {"pilotSamples", "revisitPilotSamples", "pilotReuse", "alpha", "beta", "gradNorm", "parity"}
+"""The fields of spec.allocation that the recommended policy does not read, because they serve the paper's."""
 
 
 class Row(NamedTuple):
@@ -47,12 +68,22 @@ class Row(NamedTuple):
     default: str
     meaning: str
 
+    @property
+    def top(self) -> str:
+        """The first part of the path."""
+        return re.split(r"[.\[`]", self.path)[1]
+
 
 def text() -> str:
     """The whole page as Markdown."""
     job = schema()["properties"]
     status = _section("status", job["status"]["description"], list(_rows(job["status"], "")), has_defaults=False)
-    return "\n\n".join((_HEAD, *_sections(job["spec"]), status, _fitting(), _changing())) + "\n"
+    return "\n\n".join((_HEAD, _main_fields(), *_sections(job["spec"]), status, _changing())) + "\n"
+
+
+def _main_fields() -> str:
+    lines = (f"- [`{path}`](#spec{path.partition('.')[0]}): {meaning}" for path, meaning in MAIN_FIELDS.items())
+    return "## The fields that matter first\n\n" + "\n".join(lines)
 
 
 def _sections(spec: Schema) -> Iterator[str]:
@@ -63,14 +94,24 @@ def _sections(spec: Schema) -> Iterator[str]:
         meaning = section["description"]
         if name in names.ROLES:
             meaning += " It also takes the [pod settings](#pod-settings)."
-        yield _section(f"spec.{name}", meaning, [row for row in _rows(section, "") if not _is_of_pods(name, row)])
+        yield _section(f"spec.{name}", meaning, [row for row in _rows(section, "") if not _is_apart(name, row)])
     rows = [row for row in _rows(spec["properties"][names.ROLLOUT], "") if _is_of_pods(names.ROLLOUT, row)]
     yield _section("Pod settings", "Fields of spec.rollout, spec.learner and spec.allocator.", rows)
+    rows = [row for row in _rows(sections["allocation"], "") if _is_of_two_stages("allocation", row)]
+    yield _section("Two stages", "Fields of spec.allocation for the paper's allocation, `policy: gvm_paper`.", rows)
+
+
+def _is_apart(section: str, row: Row) -> bool:
+    return _is_of_pods(section, row) or _is_of_two_stages(section, row)
+
+
+def _is_of_two_stages(section: str, row: Row) -> bool:
+    return section == "allocation" and row.top in _OF_TWO_STAGES
 
 
 def _is_of_pods(section: str, row: Row) -> bool:
     of_pods = {field.alias for field in PodSpec.model_fields.values()}
-    return section in names.ROLES and re.split(r"[.\[`]", row.path)[1] in of_pods
+    return section in names.ROLES and row.top in of_pods
 
 
 def _section(title: str, meaning: str, rows: list[Row], *, has_defaults: bool = True) -> str:
@@ -107,7 +148,7 @@ def _default(node: Schema, *, is_required: bool) -> str:
 
 def _kind(node: Schema) -> str:
     if "enum" in node:
-        return " or ".join(f"`{value}`" for value in node["enum"])
+        return ", ".join(f"`{value}`" for value in node["enum"])
     if node.get("x-kubernetes-int-or-string") or node.get("pattern", "").endswith("[numkMGTPE])?$"):
         return "quantity"
     if node["type"] == "array":
@@ -126,19 +167,6 @@ def _bounds(node: Schema) -> str:
 
 def _cell(meaning: str) -> str:
     return " ".join(meaning.split()).replace("|", "\\|")
-
-
-def _fitting() -> str:
-    lines: dict[str, None] = {}
-    for path, found in rules().items():
-        place = ".".join("*" if part in names.ROLES and path.count(".") > 1 else part for part in path.split("."))
-        said = [rule.message for rule in found if "oldSelf" not in rule.rule]
-        lines |= {f"- {f'`{place}`: ' if place else ''}{_cell(message)}": None for message in said}
-    head = (
-        "Jobs that break one of these rules are rejected by `gvm`, by the operator, and by Kubernetes 1.25 and later "
-        "on `kubectl apply`:"
-    )
-    return f"## Validation rules\n\n{head}\n\n" + "\n".join(lines)
 
 
 def _changing() -> str:

@@ -31,9 +31,8 @@ _SERVED = {
 _HEAD = """\
 # Metrics
 
-Every metric of the operator, the allocators and the learners, and how to collect them. `make generate` writes this page
-from `gvm_metrics.catalogue`. The [dashboards](monitoring.md#grafana-and-prometheus) and [alerts](alerts.md) use these
-names.
+`make generate` writes this page from `gvm_metrics.catalogue`. The [dashboards](monitoring.md#grafana-and-prometheus)
+and [alerts](alerts.md) use these names.
 
 All processes serve Prometheus' text format at `/metrics`, without authentication. Names begin with `gvm_`, times are in
 seconds, and shares range from 0 to 1. `namespace` and `job` identify the training job. A job has fewer than 500 series,
@@ -67,11 +66,7 @@ scrape_configs:
 
 Then add http://127.0.0.1:9090 to Grafana and import `charts/gvm-operator/dashboards/training.json`.
 
-## A cluster
-
-`monitoring.podMonitor.enabled` creates two PodMonitors: one for the operator and one for the jobs' pods, which gives
-all series, including vLLM's, the labels `namespace`, `job` and `role`. Set `settings.monitoringNamespace` to
-Prometheus' namespace, so that NetworkPolicies let it in. [Installation](install.md#monitoring) has an example."""
+For a cluster, see [Installation](install.md#monitoring)."""
 
 _VLLM = """\
 ## vLLM
@@ -92,12 +87,15 @@ def _section(process: str, families: Sequence[Family]) -> str:
         "allocator": f" `accept_rate` is a range of estimated acceptance rates: {_list(DIFFICULTIES)}.",
     }
     head = f"## {process.capitalize()}\n\n{_SERVED[process]}{words.get(process, '')}\n\n"
-    return head + _table(("metric", "type", "labels", "unit", "description"), [_row(family) for family in families])
+    shared = [label for label in families[0].labels if all(label in family.labels for family in families)]
+    if shared:
+        head += f"All have the labels {_list(shared)}. Further ones are in braces.\n\n"
+    return head + _table(("metric", "type", "description"), [_row(family, shared) for family in families])
 
 
-def _row(family: Family) -> tuple[str, ...]:
-    labels = ", ".join(family.labels) or "–"
-    return f"`{family.name}`", family.kind, labels, family.unit, family.meaning
+def _row(family: Family, shared: Sequence[str]) -> tuple[str, ...]:
+    labels = ",".join(label for label in family.labels if label not in shared)
+    return f"`{family.name}{{{labels}}}`" if labels else f"`{family.name}`", family.kind, family.meaning
 
 
 def _vllm() -> str:

@@ -272,11 +272,12 @@ def test_the_page_has_every_metric_under_its_process() -> None:
     page = reference.text()
     for process, families in BY_PROCESS.items():
         section = page.partition(f"\n## {process.capitalize()}\n")[2].partition("\n## ")[0]
-        rows = re.findall(r"^\| `(\w+)` \| (\w+) \| ([^|]*) \| ([^|]*) \| (.*) \|$", section, flags=re.MULTILINE)
-        assert [(name, kind, labels) for name, kind, labels, _, _ in rows] == [
-            (family.name, family.kind, ", ".join(family.labels) or "–") for family in families
+        rows = re.findall(r"^\| `(\w+)\{?([\w,]*)\}?` \| (\w+) \| (.*) \|$", section, flags=re.MULTILINE)
+        shared = re.findall(r"`(\w+)`", section.partition("All have the labels")[2].partition(".")[0])
+        assert [(name, kind, {*shared, *re.findall(r"\w+", labels)}) for name, labels, kind, _ in rows] == [
+            (family.name, family.kind, set(family.labels)) for family in families
         ]
-        assert all(unit and len(meaning) > 5 for _, _, _, unit, meaning in rows)
+        assert all(len(meaning) > 5 for *_, meaning in rows)
 
 
 def page_s_configuration() -> dict[str, Any]:

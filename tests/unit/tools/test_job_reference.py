@@ -4,7 +4,7 @@ import re
 from pathlib import Path
 from typing import Any
 
-from tools.job_reference import text
+from tools.job_reference import MAIN_FIELDS, text
 
 FILE = Path(__file__).parents[3] / "docs/job-reference.md"
 ROLES = ("rollout", "learner", "allocator")
@@ -33,8 +33,7 @@ def test_every_field_stands_in_its_section_with_type_default_and_meaning(api_ser
             continue
         if re.search(r"(env|volumes|volumeMounts)\[\]|podTemplate\.", field):
             continue  # pieces of the Kubernetes API, which are documented there
-        row = found[f"spec.{section}"].get(field) or found["Pod settings"][field]
-        assert section in ROLES or field in found[f"spec.{section}"]
+        row = found[f"spec.{section}"].get(field) or found["Pod settings" if section in ROLES else "Two stages"][field]
         assert row[2] == " ".join(node["description"].split()).replace("|", "\\|"), path
         checked += 1
     assert checked > 120
@@ -44,14 +43,17 @@ def test_every_field_stands_in_its_section_with_type_default_and_meaning(api_ser
     assert found["spec.allocation"]["prior"][:2] == ["object", "as below"]
     assert found["spec.storage"]["size"][:2] == ["quantity", "`100Gi`"]
     assert found["Pod settings"]["resources.limits"][:2] == ["map to quantity", "`{}`"]
-    assert found["spec.learner"]["zeroStage"][0] == "`0` or `1` or `2` or `3`"
+    assert found["spec.learner"]["zeroStage"][0] == "`0`, `1`, `2`, `3`"
+    assert "gradNorm.source" in found["Two stages"].keys() - found["spec.allocation"].keys()
     assert found["status"]["roles[].summary"] == ["string", "ready/desired, for kubectl's table."]
 
 
-def test_what_must_fit_and_what_may_change_are_listed() -> None:
+def test_the_fields_that_are_listed_first_exist(api_server: Any) -> None:
+    assert {f"spec.{path}" for path in MAIN_FIELDS} <= {path for path, _ in api_server.nodes()}
+
+
+def test_what_may_change_is_listed() -> None:
     page = text()
-    assert "- `spec.learner`: offload all needs zeroStage 3; set zeroStage: 3 or offload: optimizer\n" in page
-    assert page.count("limits must give a whole number of GPUs") == 1, "what holds of every role is said once"
     any_time, suspended = page.rpartition("## Changing a running job")[2].split("While the job is")
     assert "`spec.rollout.replicas`" in any_time
     assert ("`spec.learner.resources`" in any_time, "`spec.learner.resources`" in suspended) == (False, True)
