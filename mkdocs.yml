@@ -1,6 +1,6 @@
 # The documentation as a site: `make docs` builds it and checks all links.
 site_name: gvm-operator
-site_description: Trains language models to reason, and decides prompt by prompt how many responses are worth sampling.
+site_description: Reinforcement learning for language models, as a Kubernetes job.
 site_dir: build/site
 use_directory_urls: false
 hooks: [docs/hooks.py]
@@ -35,16 +35,36 @@ validation:
 
 nav:
 - Home: index.md
-- Tutorials:
+- Start:
+  - Concepts: concepts.md
   - Laptop: tutorials/laptop.md
   - GPU node: tutorials/gpu-node.md
   - Kubernetes cluster: tutorials/cluster.md
-  - Your own data and model: tutorials/own-data.md
-  - Your own reward: tutorials/own-reward.md
-  - Tools and agents: tutorials/tools.md
-  - Your own policy: examples/own_policy/README.md
   - Coming from TRL or verl: tutorials/from-trl.md
+- Guides:
+  - Data: tutorials/own-data.md
+  - Rewards: tutorials/own-reward.md
+  - Tools and agents: tutorials/tools.md
+  - Models and adapters: models.md
+  - Checking a job: doctor.md
+  - After training: after-training.md
+  - Python client: python-client.md
   - The allocator in another trainer: tutorials/other-trainer.md
+- Choosing an allocation:
+  - Savings and advice: convergence.md
+  - Policies: policies.md
+  - Simulation: simulation.md
+  - Probing a model: probe.md
+  - Your own policy: examples/own_policy/README.md
+- Cluster:
+  - Installation: install.md
+  - Images: images.md
+  - Operations: operations.md
+  - GPUs and scheduling: scheduling.md
+  - Monitoring: monitoring.md
+  - Alerts: alerts.md
+  - Troubleshooting: troubleshooting.md
+  - Security: security.md
 - Examples:
   - examples/README.md
   - Arithmetic: examples/arithmetic/README.md
@@ -55,38 +75,25 @@ nav:
   - Calculator: examples/calculator/README.md
   - Word problems: examples/word-problems/README.md
   - The paper's experiments: examples/paper/README.md
-- Running jobs:
-  - Checking before a paid run: doctor.md
-  - Forecasting the saving: probe.md
-  - After training: after-training.md
-  - Python client: python-client.md
-  - Installation: install.md
-  - Models: models.md
-  - Chart values: chart-values.md
-  - Images: images.md
-  - Operations: operations.md
-  - GPUs and scheduling: scheduling.md
-  - Monitoring: monitoring.md
-  - Simulation: simulation.md
-  - Troubleshooting: troubleshooting.md
+- How it works:
+  - How samples are allocated: algorithm.md
+  - Training objectives: objectives.md
+  - Architecture: architecture.md
+- Results:
+  - Performance: results.md
   - Reliability: reliability.md
-  - Alerts: alerts.md
-  - Security: security.md
+  - Measurements of gvm_select: benchmarks/results/allocation.md
+  - Studies of gvm: benchmarks/results/studies.md
+  - Full tables: benchmarks/results/README.md
+  - Benchmarks: benchmarks/results/performance.md
+  - Fault injection: benchmarks/results/chaos.md
 - Reference:
   - Job fields: job-reference.md
   - Commands: commands.md
+  - Chart values: charts/gvm-operator/README.md
   - Metrics: metrics.md
   - Run directory: run-directory.md
   - Compatibility: api-policy.md
-- Background:
-  - How samples are allocated: algorithm.md
-  - Allocation policies: policies.md
-  - Training objectives: objectives.md
-  - Architecture: architecture.md
-  - Convergence: convergence.md
-  - Performance: results.md
-  - Full tables: benchmarks/results/README.md
-  - Killed processes: benchmarks/results/chaos.md
 - Contributing:
   - CONTRIBUTING.md
   - Changelog: CHANGELOG.md

@@ -24,7 +24,7 @@ from gvm_api.iteration import IterationRecord, read_record
 ITERATIONS = 6
 STALENESS = (0, 1, 2, 4)
 EXAMPLE = {"main": 7.1, "train": 13.5, "sync": 0.5}
-"""Seconds per iteration of examples/arithmetic.yaml on two idle cores (docs/results.md)."""
+"""Seconds per iteration of examples/arithmetic.yaml on two idle cores (benchmarks/results/performance.md)."""
 
 
 class Pools:

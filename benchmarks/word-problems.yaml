@@ -1,4 +1,4 @@
-# The proving ground of docs/convergence.md: a pretrained model on real word problems, which it solves in its own words.
+# For benchmarks/results/studies.md: a pretrained model on real word problems, which it solves in its own words.
 # The data is not part of the project. `--data FOLDER` of the benchmarks links runs/data to it.
 apiVersion: gvm.rlhflow.dev/v1alpha1
 kind: GVMTrainingJob

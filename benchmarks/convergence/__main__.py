@@ -1,6 +1,6 @@
 """Compares allocation policies by their accuracy over generated tokens, over a GPU-like price and over time.
 
-    python -m benchmarks.convergence --study all --data FOLDER --parallel 2   # repeat docs/convergence.md
+    python -m benchmarks.convergence --study all --data FOLDER --parallel 2   # repeat benchmarks/results/studies.md
     python -m benchmarks.convergence --study sorting --reuse --variant short:algorithm.replay.maxAge=8
     python -m benchmarks.convergence --job job.yaml --designs gvm uniform-1 uniform-4 first_accept-replay
 

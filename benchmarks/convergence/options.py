@@ -47,7 +47,7 @@ def new_parser(description: str | None) -> argparse.ArgumentParser:
     add("--data", type=Path, help="folder with the word problems of the pretrained model's studies")
     add("--json", action="store_true", help="print one JSON object per study")
 
-    add, names = parser.add_argument_group("the studies of docs/convergence.md").add_argument, [*load_studies(), "all"]
+    add, names = parser.add_argument_group("the published studies").add_argument, [*load_studies(), "all"]
     add("--study", nargs="+", choices=names, metavar="NAME", help=", ".join(names))
     add("--reuse", action="store_true", help="use the records in benchmarks/results, and run only what they lack")
     add("--publish", action="store_true", help="write the records of new runs to benchmarks/results")

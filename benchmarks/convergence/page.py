@@ -5,12 +5,14 @@ In a page, a table stands between `<!-- KIND: STUDY … -->` and `<!-- end -->`.
 
 import json
 import re
+from dataclasses import replace
 from functools import cache
 from typing import get_args
 
+import numpy as np
 from benchmarks.convergence import tables
 from benchmarks.convergence.plots import draw
-from benchmarks.convergence.published import RECORDS, published_run, published_runs, published_scores
+from benchmarks.convergence.published import RECORDS, published_run, published_scores
 from benchmarks.convergence.results import Cost, Decoding, Results, by_design, shared_tokens
 from benchmarks.convergence.studies import load_studies
 from benchmarks.pool.tables import RECORD, levers_table
@@ -18,9 +20,8 @@ from benchmarks.versus_trl import record as trl
 
 from gvm_cli.compare.seed_statistics import Ratio
 
-ROOT = RECORDS.parents[1]
-README, SUMMARY, FULL_TABLES = ROOT / "README.md", ROOT / "docs/convergence.md", RECORDS / "README.md"
-PAGES = README, SUMMARY, FULL_TABLES, ROOT / "docs/results.md"
+STUDIES, FULL_TABLES = RECORDS / "studies.md", RECORDS / "README.md"
+PAGES = STUDIES, FULL_TABLES, RECORDS / "performance.md"
 _TABLE = re.compile(r"(<!-- (\w+): ([\w -]+) -->).*?(<!-- end -->)", re.DOTALL)
 _PICTURES: dict[str, list[Cost]] = {
     "arithmetic": ["tokens"],
@@ -45,7 +46,9 @@ _CLAIMS = {
     ("gvm", "uniform-4"): ("RAFT++", "RAFT++, 4 samples per prompt"),
     ("gvm-weighted-tuned", "grpo-8"): ("GRPO, fitted baseline", "GRPO, 8 samples per prompt"),
 }
-"""The README's comparisons on the pretrained model."""
+"""The main comparisons on the pretrained model."""
+_ON_SEVERAL_MACHINES = {"pretrained"}
+"""Studies whose seconds cannot be compared."""
 _TIMED = {"arithmetic": "wall-time", "countdown": "wall-time-countdown", "sorting": "wall-time-sorting"}
 """The study that times a task."""
 
@@ -79,19 +82,14 @@ def _table(kind: str, name: str) -> str:
         case "tokens":
             return tables.token_table(published_results(name))
         case "costs":
-            return tables.cost_table(published_results(name))
+            return tables.cost_table(_comparable(name, published_results(name)))
         case "savings":
-            return tables.saving_table(published_results(name), load_studies()[name].pairs)
+            return tables.saving_table(_comparable(name, published_results(name)), load_studies()[name].pairs)
         case "levers":
             pool, _, prices = name.partition(" ")
             return levers_table(json.loads(RECORD.read_text())[pool], [prices])
         case "trl":
-            return trl.trl_tables(_beside_trl(name))
-        case "ceilings":
-            return trl.ceiling_table(_beside_trl(name), published_runs(name), [run["seed"] for run in _trl_runs()])
-        case "paces":
-            paces = [trl.Pace(**pace) for pace in json.loads(trl.PACES.read_text())]
-            return trl.pace_table(_beside_trl(name), _trl_runs(), published_runs(name), paces)
+            return trl.trl_tables(_comparable(name, _beside_trl(name)))
         case "claims":
             return _claims(published_results(name))
         case "times":
@@ -108,12 +106,17 @@ def _table(kind: str, name: str) -> str:
     raise ValueError(f"a page asks for a table of kind {kind!r}, which benchmarks.convergence.page does not know")
 
 
-def _trl_runs() -> list[trl.Run]:
-    return list(json.loads(trl.RECORD.read_text()))
+def _comparable(name: str, results: Results) -> Results:
+    if name not in _ON_SEVERAL_MACHINES:
+        return results
+    return {
+        design: replace(result, curves=[curve._replace(seconds=curve.seconds * np.nan) for curve in result.curves])
+        for design, result in results.items()
+    }
 
 
 def _beside_trl(name: str) -> Results:
-    return trl.beside_trl(_trl_runs(), published_results(name), load_studies()[name].seeds)
+    return trl.beside_trl(json.loads(trl.RECORD.read_text()), published_results(name), load_studies()[name].seeds)
 
 
 def _claims(results: Results) -> str:
@@ -165,10 +168,6 @@ def main() -> None:
     for name, costs in _PICTURES.items():
         shown = {_LABELS[design]: result for design, result in published_results(name).items() if design in _LABELS}
         draw(shown, costs, RECORDS / f"{name}.png")
-    results = published_results("arithmetic")
-    best = _best_width(results)
-    three = {"gvm": "gvm", "uniform-replay": _LABELS["uniform-replay"], best: "uniform, best width, no replay"}
-    draw({label: results[design] for design, label in three.items()}, ["tokens"], ROOT / "docs/images/saving.png")
 
 
 if __name__ == "__main__":

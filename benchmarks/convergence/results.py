@@ -50,15 +50,12 @@ def read_metrics(run_dir: Path) -> list[dict[str, Any]]:
     return [json.loads(line) for line in (run_dir / "metrics.jsonl").read_text().splitlines()]
 
 
-def curve_of(metrics: Sequence[Mapping[str, Any]], stages: Sequence[str] = ()) -> Curve:
-    """The curve of the first evaluation set in these lines of metrics.jsonl. It starts with NaN if the run does.
-
-    With `stages`, only these count towards its seconds.
-    """
+def curve_of(metrics: Sequence[Mapping[str, Any]]) -> Curve:
+    """The curve of the first evaluation set in these lines of metrics.jsonl. It starts with NaN if the run does."""
     seconds, points = 0.0, []
     for line in metrics:
         if line["iteration"]:
-            seconds += counted_seconds(line["seconds"], stages) if line.get("seconds") else np.nan
+            seconds += counted_seconds(line["seconds"]) if line.get("seconds") else np.nan
         accuracies = {name: score["accuracy"] for name, score in (line.get("eval") or {}).items()}
         if accuracies or not line["iteration"]:
             first, greedy = next(iter(accuracies.values()), np.nan), accuracies.get(GREEDY, np.nan)
@@ -72,9 +69,9 @@ def late_accept_rate(run_dir: Path) -> float:
     return float(np.mean([line["accept_rate"] for line in trained[len(trained) // 2 :]]))
 
 
-def counted_seconds(taken: Mapping[str, float], stages: Sequence[str] = ()) -> float:
-    """What an iteration spent on these stages, or by default on everything but evaluation and checkpoint."""
-    return sum(taken[stage] for stage in stages) if stages else taken["total"] - taken["evaluate"] - taken["checkpoint"]
+def counted_seconds(taken: Mapping[str, float]) -> float:
+    """What an iteration spent on everything but evaluation and checkpoint."""
+    return taken["total"] - taken["evaluate"] - taken["checkpoint"]
 
 
 def _price(line: Mapping[str, Any]) -> float:

@@ -31,7 +31,9 @@ def link_data(folder: Path | None, studies: Iterable[Study]) -> None:
         return
     for name in ("train.jsonl", "tune.jsonl", "eval.jsonl"):
         if not (file := (folder or DATA) / name).is_file():
-            raise ValueError(f"{file} does not exist; give --data a folder of word problems, see docs/convergence.md")
+            raise ValueError(
+                f"{file} does not exist; give --data a folder of word problems, see benchmarks/results/studies.md"
+            )
     if folder and folder.resolve() != DATA.resolve():
         if DATA.exists():
             raise ValueError(f"{DATA} has other data than --data {folder}; remove it, and the runs that used it")

@@ -184,6 +184,6 @@ class Study(BaseModel, frozen=True, extra="forbid"):
 
 @cache
 def load_studies() -> Mapping[str, Study]:
-    """The studies of docs/convergence.md, by name."""
+    """The studies of benchmarks/results/studies.md, by name."""
     studies = yaml.safe_load(Path(__file__).with_suffix(".yaml").read_text())
     return {name: Study.model_validate(study) for name, study in studies.items()}

@@ -1,4 +1,4 @@
-# The measurements of docs/convergence.md. studies.py describes the fields.
+# The measurements of benchmarks/results/studies.md. studies.py describes the fields.
 
 arithmetic: &raftpp
   job: examples/arithmetic.yaml

@@ -88,11 +88,13 @@ def lead(interval: Interval) -> str:
 
 
 def saving(ratio: Ratio) -> str:
-    """A ratio with its bootstrap interval."""
+    """A ratio with its bootstrap interval, which starts at 0 if some resamples never reach the target."""
     if ratio.estimate == 0:
         return "ends below it"
     if not math.isfinite(ratio.estimate):
         return "nothing to reach"
+    if round(ratio.low, 1) == 0:
+        return f"{ratio.estimate:.1f}× (at most {ratio.high:.1f})" if ratio.high < 1 else "no clear difference"
     return f"{ratio.estimate:.1f}×" + ("" if math.isnan(ratio.low) else f" ({ratio.low:.1f} to {ratio.high:.1f})")
 
 

@@ -103,12 +103,16 @@ def main() -> None:
     """Run the command."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("folder", type=Path, help="where the pool is kept")
-    parser.add_argument("--data", type=Path, required=True, help="folder with train.jsonl, see docs/convergence.md")
+    parser.add_argument(
+        "--data", type=Path, required=True, help="folder with train.jsonl, see benchmarks/results/studies.md"
+    )
     parser.add_argument("--model", help="a checkpoint's model folder; default: the job's model")
     parser.add_argument("--parts", type=int, default=8, help=f"of {PROMPTS_PER_PART} prompts each; default: 8")
     options = parser.parse_args()
     if not (prompts := options.data / "train.jsonl").is_file():
-        parser.error(f"--data: {prompts} does not exist; docs/convergence.md says how to get the word problems")
+        parser.error(
+            f"--data: {prompts} does not exist; benchmarks/results/studies.md says how to get the word problems"
+        )
     spec = load_job(JOB).spec
     model, revision = (options.model, None) if options.model else (spec.model.path, spec.model.revision)
     options.folder.mkdir(parents=True, exist_ok=True)

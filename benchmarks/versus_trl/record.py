@@ -7,15 +7,14 @@ from typing import Any, NamedTuple
 import numpy as np
 from benchmarks.convergence import tables
 from benchmarks.convergence.published import RECORDS, Record
-from benchmarks.convergence.results import Curve, Result, Results, counted_seconds, curve_of
+from benchmarks.convergence.results import Curve, Result, Results, counted_seconds
 
 RECORD = RECORDS / "versus-trl.json"
 PACES = RECORDS / "versus-trl-paces.json"
 STUDY, DESIGN = "pretrained", "grpo-8"
 """TRL trains with this design's job."""
 _OURS = ("gvm", "gvm-weighted", DESIGN)
-_CEILINGS = {"only sampling and updates": ("main", "train"), "only sampling": ("main",)}
-"""The stages of an iteration that still take time."""
+
 
 Run = dict[str, Any]
 """The `seed`, the `seconds` of each iteration, the generated `tokens`, and the final `accuracy` and `greedy`."""
@@ -41,20 +40,6 @@ def beside_trl(runs: Sequence[Run], results: Results, seeds: Sequence[int]) -> R
 def trl_tables(results: Results) -> str:
     """What each side of `beside_trl` spent and reached, and our savings."""
     return f"{tables.cost_table(results)}\n\n{tables.saving_table(results, [(name, 'TRL') for name in _OURS])}"
-
-
-def ceiling_table(results: Results, records: Mapping[str, Record], seeds: Sequence[int]) -> str:
-    """Our savings in seconds if only some stages took time. `results` are those of `beside_trl`, with these `seeds`."""
-
-    def saving(name: str, stages: Sequence[str]) -> str:
-        curves = [
-            curve._replace(seconds=curve_of(records[f"{name}-{seed}"].metrics, stages).seconds)
-            for seed, curve in zip(seeds, results[name].curves, strict=True)
-        ]
-        return tables.saving(replace(results[name], curves=curves).saving_over(results["TRL"], "seconds"))
-
-    rows = [[name, *(saving(name, stages) for stages in _CEILINGS.values())] for name in _OURS]
-    return tables.table(["design", *_CEILINGS], rows)
 
 
 def pace_table(results: Results, runs: Sequence[Run], records: Mapping[str, Record], paces: Sequence[Pace]) -> str:

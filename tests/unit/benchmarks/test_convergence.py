@@ -13,6 +13,7 @@ from benchmarks.convergence.results import Curve, Result, by_design, curve_of, l
 from benchmarks.convergence.studies import Trial, load_studies
 
 from gvm_api.load import validate_job
+from gvm_cli.compare.seed_statistics import Ratio
 
 STUDIES = load_studies()
 
@@ -95,6 +96,13 @@ def test_the_bootstrap_draws_the_same_seeds_for_both_designs() -> None:
     ours = straight(lucky, 100, 1)
     assert tables.saving(ours.saving_over(straight(usual, 100, 1))) == "1.2× (1.0 to 1.6)"
     assert tables.saving(ours.saving_over(straight(lucky, 200, 1))) == "2.0× (2.0 to 2.0)"
+
+
+@pytest.mark.parametrize(
+    ("estimate", "high", "shown"), [(1.4, 1.7, "no clear difference"), (0.6, 0.8, "0.6× (at most 0.8)")]
+)
+def test_no_interval_starts_at_0_and_a_clear_loss_stays_one(estimate: float, high: float, shown: str) -> None:
+    assert tables.saving(Ratio(estimate=estimate, low=0, high=high, smallest=0, largest=high, num_seeds=5)) == shown
 
 
 @pytest.mark.parametrize("job", ["examples/arithmetic.yaml", "examples/grpo.yaml"])

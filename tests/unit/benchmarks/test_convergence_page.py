@@ -11,14 +11,14 @@ import numpy as np
 import pytest
 from benchmarks.convergence import published, unpack
 from benchmarks.convergence.options import chosen_studies, new_parser
-from benchmarks.convergence.page import FULL_TABLES, PAGES, SUMMARY, with_tables
+from benchmarks.convergence.page import FULL_TABLES, PAGES, STUDIES, with_tables
 from benchmarks.convergence.results import read_curve
 from benchmarks.convergence.studies import Trial, load_studies
 from typer.testing import CliRunner
 
 from gvm_cli.main import app
 
-TEXT = SUMMARY.read_text()
+TEXT = STUDIES.read_text()
 
 
 @pytest.fixture(autouse=True)
@@ -56,7 +56,7 @@ def test_every_study_has_a_table_and_every_record_belongs_to_a_study() -> None:
         assert set(published.published_runs(name)) == {f"{each.design}-{each.seed}" for each in study.trials({})}
 
 
-@pytest.mark.parametrize("page", PAGES, ids=["readme", "summary", "full", "performance"])
+@pytest.mark.parametrize("page", PAGES, ids=["studies", "full", "performance"])
 def test_the_tables_are_up_to_date(page: Path) -> None:
     assert "<!-- end -->" in page.read_text()
     assert with_tables(page.read_text()) == page.read_text(), "run python -m benchmarks.convergence.page"

@@ -1,4 +1,4 @@
-"""The real allocator and client on a simulated clock, at a quarter of the size that docs/results.md reports."""
+"""The real allocator and client on a simulated clock, at a quarter of the size that the benchmark reports."""
 
 from benchmarks.scale import idle
 

@@ -49,9 +49,9 @@ def test_a_job_that_a_page_shows_is_valid(job: dict[str, Any]) -> None:
     validate_job(whole)
 
 
-def test_the_readme_shows_a_part_of_the_arithmetic_example() -> None:
+def test_the_readme_shows_a_part_of_an_example() -> None:
     (block,) = re.findall(r"```yaml\n(.*?)```", (ROOT / "README.md").read_text(), flags=re.DOTALL)
-    example = yaml.safe_load((ROOT / "examples/arithmetic.yaml").read_text())
+    example = yaml.safe_load((ROOT / "examples/qwen2.5-math-1.5b.yaml").read_text())
     assert merged(example, yaml.safe_load(block)) == example
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 import yaml
-from rendered_chart import CHART, KEY, ROOT, objects, of_kind, pod, refusal, settings, the
+from rendered_chart import CHART, KEY, objects, of_kind, pod, refusal, settings, the
 
 
 @pytest.mark.parametrize(
@@ -78,7 +78,7 @@ def leaves(schema: dict[str, Any], values: dict[str, Any], path: str = "") -> It
 def test_the_page_about_values_lists_each_with_default_and_description() -> None:
     values = yaml.safe_load((CHART / "values.yaml").read_text())
     schema = json.loads((CHART / "values.schema.json").read_text())
-    page = (ROOT / "docs/chart-values.md").read_text()
+    page = (CHART / "README.md").read_text()
     long = {"resources", "podSecurityContext", "securityContext"}
     assert re.findall(r"^\| `([\w.]+)` \| (.*?) \| (.*) \|$", page, flags=re.MULTILINE) == [
         (name, "see values.yaml" if name in long else f"`{json.dumps(value)}`", description)
