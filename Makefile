@@ -101,8 +101,9 @@ bench: $(READY) ## every benchmark, one JSON object each (the operator's where K
 	$(BIN)/python -m benchmarks.weight_sync --folder /dev/shm --json
 	@test -z "$$KUBECONFIG" || $(BIN)/python -m benchmarks.operator_load --json
 
-chaos: $(READY) ## kill processes of runs in every stage, and write benchmarks/results/chaos.md (resumable)
+chaos: $(READY) ## kill and freeze processes of runs, interrupt judge and store, and write benchmarks/results/chaos.md (resumable)
 	$(BIN)/python -m benchmarks.chaos
+	$(BIN)/python -m benchmarks.chaos --outages
 	$(BIN)/python -m benchmarks.chaos --vllm
 
 e2e: $(READY) ## the whole product on a cluster: images, chart, kubectl apply (CLUSTER=folder of up, kubeconfig, build-image)

@@ -11,8 +11,9 @@ from typing import Any
 
 from benchmarks.chaos.invariants import faults
 from benchmarks.chaos.jobs import SCHEDULES, num_ranks, write_job
-from benchmarks.chaos.points import Point, draw_points
+from benchmarks.chaos.points import Point, draw_outage_points, draw_points
 from benchmarks.chaos.run import DisturbedRun, StuckError
+from benchmarks.chaos.services import Services
 
 Record = dict[str, Any]
 """The entry of one run: seed, number and schedule, hits as in `DisturbedRun`, and faults, empty if all is well."""
@@ -36,16 +37,18 @@ class Campaign:
     points_per_run: int = 8
     schedules: Sequence[str] = SCHEDULES
     """The jobs that new runs take in turn. A run that is repeated keeps its own."""
+    services: Services | None = None
+    """With them, jobs have a judge and a mirror, and both have outages."""
 
     def records(self) -> list[Record]:
         """Entries of all calls so far."""
         return [json.loads(line) for line in self.log.read_text().splitlines()] if self.log.exists() else []
 
-    def go_on(self, num_points: int) -> Iterator[Record]:
-        """Run until this many points have been hit in total."""
+    def go_on(self, num_points: float, num_runs: float) -> Iterator[Record]:
+        """Run until this many points have been hit in total, or there are this many runs."""
         for number in itertools.count():
             done = self.records()
-            if sum(len(record["hits"]) for record in done) >= num_points:
+            if sum(len(record["hits"]) for record in done) >= num_points or len(done) >= num_runs:
                 return
             if (self.seed, number) in [(record["seed"], record["run"]) for record in done]:
                 continue
@@ -64,7 +67,10 @@ class Campaign:
         schedule = recorded.get(number, self.schedules[number % len(self.schedules)])
         if points is None:
             seed, ranks = self.seed * 10**6 + number, num_ranks(schedule)
-            points = draw_points(seed, schedule=schedule, num_ranks=ranks, num_points=self.points_per_run)
+            if self.services is None:
+                points = draw_points(seed, schedule=schedule, num_ranks=ranks, num_points=self.points_per_run)
+            else:
+                points = draw_outage_points(seed, num_ranks=ranks)
         undisturbed = self._undisturbed(schedule)
         run_dir = self.folder / f"{schedule}-{self.seed}-{number}"
         hits, wrong = self._run(schedule, run_dir, points, undisturbed)
@@ -84,17 +90,22 @@ class Campaign:
     ) -> tuple[list[dict[str, Any]], list[str]]:
         shutil.rmtree(run_dir, ignore_errors=True)
         run_dir.parent.mkdir(parents=True, exist_ok=True)
-        job = write_job(self.folder, schedule, iterations=self.iterations, on_vllm=self.on_vllm)
+        services, settings = self.services, None
+        if services is not None:
+            services.end_outages()
+            settings = services.settings()
+        job = write_job(self.folder, schedule, iterations=self.iterations, on_vllm=self.on_vllm, settings=settings)
         with tempfile.TemporaryDirectory(prefix="chaos-") as temporary:
-            run = DisturbedRun(job=job, run_dir=run_dir, temporary=Path(temporary))
+            run = DisturbedRun(job=job, run_dir=run_dir, temporary=Path(temporary), services=services)
             try:
                 run.finish(points)
             except StuckError as error:
                 return run.hits, [str(error)]
-            return run.hits, faults(
+            wrong = faults(
                 run_dir,
                 undisturbed,
                 temporary=Path(temporary),
                 segments=run.segments,
                 tolerance=_ROUNDING if self.on_vllm else 0.0,
             )
+            return run.hits, wrong + (services.mirror_faults(run_dir) if services else [])

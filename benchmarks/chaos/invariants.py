@@ -12,9 +12,10 @@ import pyarrow.dataset as ds
 from benchmarks.chaos.victims import left_of
 from safetensors.numpy import load_file
 
+from gvm_api.iteration import IterationRecord
 from gvm_cli.records import run_directory
 
-_HALF_DONE = (".writing-*", ".deleting-*", ".*.writing", "*.tmp", ".probe-*", "*.partial")
+_HALF_DONE = (".writing-*", ".deleting-*", ".*.writing", "*.tmp", ".probe-*", "*.partial", ".restoring-*")
 
 
 def faults(
@@ -38,7 +39,7 @@ def faults(
 
 
 def _of_records(run_dir: Path, undisturbed: Path) -> Iterator[str]:
-    """Each iteration is recorded once, and lines, plans, samples and the ledger have the same counts."""
+    """Each iteration is recorded once, and lines, plans, samples and the ledger have the same counts and verdicts."""
     phase = run_directory.read_status(run_dir).phase
     if phase != "Succeeded":
         yield f"status.json says {phase}"
@@ -46,6 +47,9 @@ def _of_records(run_dir: Path, undisturbed: Path) -> Iterator[str]:
     if (found := [line.iteration for line in lines]) != list(range(len(expected))):
         yield f"metrics.jsonl has iterations {found}"
         return
+    for line, usual in zip(lines, expected, strict=True):
+        if _verdicts(line) != _verdicts(usual):
+            yield f"iteration {line.iteration} has the verdicts {_verdicts(line)}, and undisturbed {_verdicts(usual)}"
     counts = {
         "metrics.jsonl": (lines[-1].samples_total, lines[-1].tokens_total),
         "samples/": _sampled(run_dir),
@@ -58,6 +62,10 @@ def _of_records(run_dir: Path, undisturbed: Path) -> Iterator[str]:
     planned = sum(sum(plan["pilot_sizes"]) + sum(plan["sample_sizes"]) for plan in plans)
     if planned != lines[-1].samples_total:
         yield f"plans/ have {planned} samples, metrics.jsonl {lines[-1].samples_total}"
+
+
+def _verdicts(line: IterationRecord) -> list[object]:
+    return [line.accept_rate, *((score.accuracy, score.num_unjudged) for score in line.scores.values())]
 
 
 def _sampled(run_dir: Path) -> tuple[int, int]:

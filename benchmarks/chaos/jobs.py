@@ -55,10 +55,11 @@ _SCHEDULES: dict[str, Spec] = {
 SCHEDULES = tuple(_SCHEDULES)
 
 
-def write_job(folder: Path, schedule: str, *, iterations: int, on_vllm: bool) -> Path:
+def write_job(folder: Path, schedule: str, *, iterations: int, on_vllm: bool, settings: Spec | None = None) -> Path:
     """Write a job file, and everything that the job needs, into a directory. Returns the file.
 
-    Unless vLLM is requested, the servers are `benchmarks.chaos.server`, which start within a second.
+    Unless vLLM is requested, the servers are `benchmarks.chaos.server`, which start within a second. `settings`
+    replace fields of the job, by section.
     """
     own = _SCHEDULES[schedule]
     spec = _on_vllm() if on_vllm else _on_fast_servers(folder)
@@ -69,6 +70,8 @@ def write_job(folder: Path, schedule: str, *, iterations: int, on_vllm: bool) ->
     spec["learner"] = {"learningRate": rate, "microBatchTokens": 512, "env": _ONE_THREAD} | own["learner"]
     spec["storage"] = {"checkpointEveryIterations": 2}
     spec["runPolicy"] = {"backoffLimit": 1000}
+    for section, fields in (settings or {}).items():
+        spec[section] |= fields
     head = {"apiVersion": "gvm.rlhflow.dev/v1alpha1", "kind": "GVMTrainingJob", "metadata": {"name": "chaos"}}
     file = folder / f"{schedule}.yaml"
     file.write_text(yaml.safe_dump({**head, "spec": spec}, sort_keys=False))

@@ -9,14 +9,14 @@ from statistics import median
 from typing import Any
 
 from benchmarks.chaos.campaign import Record
-from benchmarks.chaos.points import SIGNALS, VICTIMS
+from benchmarks.chaos.points import JUDGE, OUTAGES, SIGNALS, STORE, VICTIMS, VOLUME
 
 PAGE = Path("benchmarks/results/chaos.md")
 
 
-def log_file(*, on_vllm: bool) -> Path:
-    """The records behind a table."""
-    return PAGE.with_name(f"chaos-{_name(on_vllm)}.jsonl")
+def log_file(name: str) -> Path:
+    """The records behind a table: fast, vllm or outages."""
+    return PAGE.with_name(f"chaos-{name}.jsonl")
 
 
 def replace_record(new: Record, log: Path) -> None:
@@ -26,17 +26,12 @@ def replace_record(new: Record, log: Path) -> None:
     log.write_text("".join(json.dumps(record) + "\n" for record in records))
 
 
-def write_table(records: Sequence[Record], *, on_vllm: bool) -> None:
+def write_table(records: Sequence[Record], name: str) -> None:
     """Replace the part of the page between its markers."""
-    name = _name(on_vllm)
     begin, end = f"<!-- {name}: written by make chaos -->\n", f"<!-- end of {name} -->"
     pattern = re.compile(f"{re.escape(begin)}.*?{re.escape(end)}", re.DOTALL)
     text = f"{begin}{tables(records)}{end}"
     PAGE.write_text(pattern.sub(lambda _: text, PAGE.read_text()))
-
-
-def _name(on_vllm: bool) -> str:
-    return "vllm" if on_vllm else "fast"
 
 
 def tables(records: Sequence[Record]) -> str:
@@ -45,16 +40,19 @@ def tables(records: Sequence[Record]) -> str:
     blows = [(blow, hit) for hit in hits for blow in hit["blows"]]
     wrong = sum(bool(record["faults"]) for record in records)
     stages = sorted({hit["stage"] for hit in hits}, key=lambda stage: (_order(stage), stage))
+    has_outages = any(blow["victim"] == JUDGE for blow, _ in blows)
+    kinds = (*SIGNALS, *OUTAGES, "lost") if has_outages else SIGNALS
     rows = []
-    for victim in VICTIMS:
+    for victim in (*VICTIMS, JUDGE, STORE, VOLUME) if has_outages else VICTIMS:
         own = [(blow, hit) for blow, hit in blows if blow["victim"] == victim]
-        signals = [sum(blow["signal"] == signal for blow, _ in own) for signal in SIGNALS]
+        signals = [sum(blow["signal"] == signal for blow, _ in own) for signal in kinds]
         alone = [hit["stall"] for _, hit in own if len(hit["blows"]) == 1]
         stall = f"{median(alone):.0f}, {max(alone):.0f}" if alone else "–"
         rows.append([victim, *signals, *(sum(hit["stage"] == stage for _, hit in own) for stage in stages), stall])
-    head = ["hit", *SIGNALS, *stages, "seconds until the next iteration: median, longest"]
+    head = ["hit", *kinds, *stages, "seconds until the next iteration: median, longest"]
     seeds = ", ".join(map(str, sorted({record["seed"] for record in records})))
-    counts = f"{len(hits)} points in {len(records)} runs (seed {seeds}), {len(blows)} signals"
+    noun = "faults injected" if has_outages else "signals"
+    counts = f"{len(hits)} points in {len(records)} runs (seed {seeds}), {len(blows)} {noun}"
     jobs = ", ".join(f"{num} {job}" for job, num in Counter(record["schedule"] for record in records).items())
     return f"\n{counts}; runs with a fault: {wrong}.\nRuns by job: {jobs}.\n\n{_table(head, rows)}\n"
 

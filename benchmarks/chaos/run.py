@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shutil
 import subprocess
 import sys
 import time
@@ -15,7 +16,8 @@ from typing import Any, NamedTuple, TypeVar
 from urllib.request import urlopen
 
 import psutil
-from benchmarks.chaos.points import FIRST_SYNC, RUNNER, SAVING, Point
+from benchmarks.chaos.points import FIRST_SYNC, JUDGE, RUNNER, SAVING, STORE, VICTIMS, VOLUME, Blow, Point
+from benchmarks.chaos.services import Services
 from benchmarks.chaos.victims import family, strike
 
 from gvm_api.run_directory import RunDirectory
@@ -24,7 +26,7 @@ from gvm_cli.run import shared_memory
 
 T = TypeVar("T")
 
-_POLL_SECONDS = 0.02
+_POLL_SECONDS, _STAGE_POLL_SECONDS = 0.2, 0.02
 _STAGE = re.compile(r'^gvm_stage\{.*stage="(\w+)"\} 1\.0$', re.MULTILINE)
 _ITERATION = re.compile(r"^gvm_iteration\{.*\} (\d+)\.0$", re.MULTILINE)
 _RESTING = "idle"
@@ -54,6 +56,7 @@ class DisturbedRun:
     job: Path
     run_dir: Path
     temporary: Path
+    services: Services | None = None
     hits: list[dict[str, Any]] = field(default_factory=list)
     """What was hit, where, and the seconds until the current and the next iteration were finished."""
     segments: set[str] = field(default_factory=set)
@@ -70,13 +73,18 @@ class DisturbedRun:
         self._start()
         try:
             for point in points:
+                if any(blow.is_lasting_freeze for blow in point.blows):  # silence only counts once it is Running
+                    self._wait(lambda: run_directory.read_status(self.run_dir).phase == "Running" or None)
                 place = self._await_stage(point.stage)
                 if place is None:
                     break
                 began = time.monotonic()
                 runner = psutil.Process(self._runner.pid)
                 self.segments |= shared_memory.used_by(family(runner))
-                met = strike(point.blows, runner)
+                met = [
+                    *self._disturb_services(point.blows),
+                    *strike([b for b in point.blows if b.victim in VICTIMS], runner),
+                ]
                 self._was_hit |= any(blow.victim == RUNNER and not blow.seconds for blow in met)
                 self._await_more(place.iteration + 1)  # the signal may only take effect in the next iteration
                 stall = round(time.monotonic() - began, 1)
@@ -86,10 +94,27 @@ class DisturbedRun:
             self._runner.terminate()
             self._runner.wait()
 
+    def _disturb_services(self, blows: Sequence[Blow]) -> list[Blow]:
+        met = [blow for blow in blows if blow.victim in (JUDGE, STORE, VOLUME)]
+        for blow in met:
+            assert self.services is not None
+            if blow.victim != VOLUME:
+                self.services.interrupt(blow)
+                continue
+            self._runner.terminate()
+            self._runner.wait()
+            shutil.rmtree(self.run_dir)
+            self._start()
+        return met
+
     def _start(self) -> None:
         command = [sys.executable, "-m", "gvm_cli.main", "run", str(self.job), "--run-dir", str(self.run_dir)]
         with self.run_dir.with_suffix(".log").open("ab") as log:
-            variables = {**os.environ, "TMPDIR": str(self.temporary)}
+            variables = {
+                **os.environ,
+                **(self.services.variables if self.services else {}),
+                "TMPDIR": str(self.temporary),
+            }
             self._runner = subprocess.Popen(command, env=variables, stdout=log, stderr=log)
         self._was_hit = False
 
@@ -102,7 +127,7 @@ class DisturbedRun:
             self._start()
         return code == 0
 
-    def _wait(self, look: Callable[[], T | None]) -> T | None:
+    def _wait(self, look: Callable[[], T | None], pause: float = _POLL_SECONDS) -> T | None:
         """Wait until `look` returns something, and return it. None if the run ends first."""
         done, since = -1, time.monotonic()
         while not self._is_over():
@@ -112,7 +137,7 @@ class DisturbedRun:
                 done, since = self._num_done(), time.monotonic()
             if time.monotonic() - since > _LONGEST_STALL_SECONDS:
                 raise StuckError(f"no progress for {_LONGEST_STALL_SECONDS:g} s after iteration {done}")
-            time.sleep(_POLL_SECONDS)
+            time.sleep(pause)
         return None
 
     def _await_stage(self, stage: str) -> Place | None:
@@ -127,7 +152,7 @@ class DisturbedRun:
             is_late = stage == FIRST_SYNC or (stage != SAVING and place.iteration > first[0] + _PATIENCE_ITERATIONS)
             return place if place.stage == stage or is_late else None
 
-        return self._wait(look)
+        return self._wait(look, _STAGE_POLL_SECONDS)
 
     def _await_more(self, iteration: int) -> None:
         """Wait until an iteration after this one is finished, or the whole run."""

@@ -13,9 +13,9 @@ def records_in(log: Path) -> list[dict]:
     return [json.loads(line) for line in log.read_text().splitlines()]
 
 
-@pytest.mark.parametrize("on_vllm", [False, True])
-def test_the_tables_are_up_to_date(on_vllm):
-    assert tables(records_in(ROOT / log_file(on_vllm=on_vllm))) in (ROOT / PAGE).read_text()
+@pytest.mark.parametrize("name", ["fast", "vllm", "outages"])
+def test_the_tables_are_up_to_date(name):
+    assert tables(records_in(ROOT / log_file(name))) in (ROOT / PAGE).read_text()
 
 
 def test_a_repeated_run_replaces_only_its_own_record(tmp_path):
