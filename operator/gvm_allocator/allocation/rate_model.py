@@ -15,8 +15,8 @@ from dataclasses import dataclass, field
 from typing import NamedTuple, Self
 
 import numpy as np
-from scipy.optimize import minimize
-from scipy.special import betaln, digamma
+from scipy.optimize import minimize  # type: ignore[import-untyped]  # has no type hints
+from scipy.special import betaln, digamma  # type: ignore[import-untyped]  # has no type hints
 
 from gvm_allocator.allocation.arrays import FloatArray, IntArray
 
