@@ -3,7 +3,10 @@
 The limits are far above real files. Without them, a few hundred bytes can exhaust the stack or the memory.
 """
 
+import codecs
+import io
 import json
+import re
 from collections.abc import Iterator
 from typing import IO, Any, AnyStr
 
@@ -17,6 +20,7 @@ MAX_JOB_VALUES = 20_000
 """Keys and values in a job file, each counted as often as YAML aliases repeat it. A large job has about 1,000."""
 
 TOO_DEEP = f"lists and objects are nested more than {MAX_DEPTH} levels deep; flatten them"
+_UNDECODED = re.compile("[\udc80-\udcff\0]")
 
 
 class LimitError(ValueError):
@@ -38,6 +42,22 @@ def numbered_lines(stream: IO[AnyStr]) -> Iterator[tuple[int, AnyStr]]:
                 "shorten or remove it, and write one record per line"
             )
         yield number, line
+
+
+def read_lines(stream: IO[bytes]) -> Iterator[str]:
+    """The lines of UTF-8 text, or of UTF-16 as PowerShell writes it, with any line ends. Closes the stream.
+
+    Raises:
+        ValueError: a line is too long, or in another encoding. The message names its number.
+    """
+    buffered = io.BufferedReader(stream)  # type: ignore[type-var]  # it only needs readinto
+    is_wide = buffered.peek(2).startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    encoding, errors = ("utf-16", "replace") if is_wide else ("utf-8", "surrogateescape")
+    with io.TextIOWrapper(buffered, encoding=encoding, errors=errors) as text:
+        for number, line in numbered_lines(text):
+            if _UNDECODED.search(line):
+                raise ValueError(f"line {number}: is not UTF-8 text; save the file as UTF-8, or decompress it")
+            yield line
 
 
 def parse_json(text: str, *, line: int = 1, decoder: json.JSONDecoder | None = None) -> Any:

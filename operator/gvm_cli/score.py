@@ -10,6 +10,7 @@ from typing import Annotated, Literal
 import typer
 from pydantic import ValidationError
 
+from gvm_api.limits import read_lines
 from gvm_api.load import describe_problem, load_job
 from gvm_api.spec import RewardSpec
 from gvm_cli.job_inputs import learner_variables
@@ -47,7 +48,7 @@ def score(
 
     Example: echo '{"completion": "so \\\\boxed{1/2}", "answer": "0.5"}' | gvm score --reward math
     """
-    from gvm_trainer.rewards import Verifier, read_lines, score_lines  # other commands need not wait for this
+    from gvm_trainer.rewards import Verifier, score_lines  # other commands need not wait for this
 
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # so that the workers end too
     try:

@@ -1,7 +1,5 @@
 """Reads prompts from JSON lines: {accept_rate}, and optionally grad_norm, tokens and id."""
 
-import codecs
-import io
 import json
 import re
 from collections.abc import Mapping
@@ -11,7 +9,7 @@ from typing import Annotated
 import numpy as np
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
-from gvm_api.limits import numbered_lines, parse_json
+from gvm_api.limits import parse_json, read_lines
 from gvm_api.load import describe_problem, one_line
 from gvm_cli.simulation.worlds import Pool, Spread, pool_of
 
@@ -43,9 +41,10 @@ def read_pool(path: Path, spread: Spread, seed: int) -> Pool:
         ValueError: the file cannot be read, is empty, or has an invalid line.
     """
     try:
-        with _open(path) as file:
-            lines = {number: _line(number, text) for number, text in numbered_lines(file) if text.strip()}
-    except (OSError, UnicodeError) as error:
+        with path.open("rb") as file:
+            texts = (text.lstrip("\ufeff") for text in read_lines(file))
+            lines = {number: _line(number, text) for number, text in enumerate(texts, start=1) if text.strip()}
+    except OSError as error:
         raise ValueError(f"--rates {path}: cannot be read ({error}); give a file of JSON lines in UTF-8") from error
     except ValueError as error:
         raise ValueError(f"--rates {path}: {error}") from error
@@ -68,12 +67,6 @@ def _check_ids(path: Path, lines: Mapping[int, RateLine]) -> None:
                 f"--rates {path}: line {number}: id: {line.id!r} is also used in line {first[line.id]}; use a "
                 "different one for each prompt, or omit id"
             )
-
-
-def _open(path: Path) -> io.TextIOWrapper:
-    file = path.open("rb")
-    is_wide = file.peek(2)[:2] in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)  # as Windows PowerShell writes it
-    return io.TextIOWrapper(file, encoding="utf-16" if is_wide else "utf-8-sig")
 
 
 def _line(number: int, text: str) -> RateLine:

@@ -4,7 +4,7 @@ Responses are untrusted text, and judging one may hang, crash or use up memory. 
 workers start quickly and stay small.
 """
 
-from gvm_trainer.rewards.lines import read_lines, score_lines
+from gvm_trainer.rewards.lines import score_lines
 from gvm_trainer.rewards.verifier import Verdict, Verifier
 
-__all__ = ["Verdict", "Verifier", "read_lines", "score_lines"]
+__all__ = ["Verdict", "Verifier", "score_lines"]

@@ -1,16 +1,13 @@
 """Judges JSON lines and returns the results as JSON lines, for `gvm score`."""
 
-import codecs
-import io
 import json
-import re
 import reprlib
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future
-from typing import IO, Any
+from typing import Any
 
-from gvm_api.limits import numbered_lines, parse_json
+from gvm_api.limits import parse_json
 from gvm_api.spec import DatasetSpec, RewardSpec
 from gvm_trainer.prompts.cells import WrittenFloat, WrittenInt, as_answer, plain, value_of
 from gvm_trainer.rewards.context import Context
@@ -19,26 +16,10 @@ from gvm_trainer.rewards.math import reference_remarks
 from gvm_trainer.rewards.verifier import Verdict, Verifier
 
 _MOST_IN_FLIGHT = 1024  # lines, so that endless input needs limited memory
-_UNDECODED = re.compile("[\udc80-\udcff\0]")
 _ONE_PER_LINE = 'write one object {"completion": ..., "answer": ...} per line'
 _DECODER = json.JSONDecoder(
     parse_int=WrittenInt, parse_float=WrittenFloat.of, parse_constant=lambda _: None, strict=False
 )
-
-
-def read_lines(stream: IO[bytes]) -> Iterator[str]:
-    """The lines of UTF-8 text, or of UTF-16 as PowerShell writes it, with any line ends.
-
-    Raises:
-        ValueError: a line is too long, or in another encoding. The message names its number.
-    """
-    buffered = io.BufferedReader(stream)  # type: ignore[type-var]  # it only needs readinto
-    is_wide = buffered.peek(2).startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    encoding, errors = ("utf-16", "replace") if is_wide else ("utf-8", "surrogateescape")
-    for number, line in numbered_lines(io.TextIOWrapper(buffered, encoding=encoding, errors=errors)):
-        if _UNDECODED.search(line):
-            raise ValueError(f"line {number}: is not UTF-8 text; save the file as UTF-8, or decompress it")
-        yield line
 
 
 def score_lines(

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from gvm_api.limits import MAX_LINE_LENGTH
+from gvm_api.limits import MAX_LINE_LENGTH, read_lines
 from gvm_api.spec import RewardSpec
-from gvm_trainer.rewards import Verifier, read_lines, score_lines
+from gvm_trainer.rewards import Verifier, score_lines
 
 GOOD = '{"completion": "#é", "answer": "é"}'
 
