@@ -148,7 +148,7 @@ class Cost(Figures):
 
 
 class Decision(Figures):
-    """What the run chose for one of its levers, and why."""
+    """What the run chose for one of the settings that it tunes, and why."""
 
     model_config = ConfigDict(extra="allow")
 
@@ -511,7 +511,7 @@ class IterationRecord(Synced, Resent, Updated, Replayed, Planned, Sampled, Place
     """Share of the iteration's generated tokens that produced no gradient, see `Work.without_gradient`."""
 
     decisions: dict[str, Decision] | None = None
-    """By lever, such as predictor, width, replay or baseline."""
+    """By setting, such as predictor, width, replay or baseline."""
 
     mirror: Mirror | None = None
     """Null unless the job has `storage.mirror`."""

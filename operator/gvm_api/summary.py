@@ -197,11 +197,11 @@ def _episodes(lines: Sequence[IterationRecord]) -> str:
 
 def changed_decisions(line: IterationRecord, before: IterationRecord | None) -> dict[str, Decision]:
     """The decisions that differ from those of the record before by more than their numbers."""
-    earlier = {lever: _gist(each) for lever, each in ((before.decisions if before else None) or {}).items()}
-    return {lever: each for lever, each in (line.decisions or {}).items() if _gist(each) != earlier.get(lever)}
+    earlier = {name: _signature(each) for name, each in ((before.decisions if before else None) or {}).items()}
+    return {name: each for name, each in (line.decisions or {}).items() if _signature(each) != earlier.get(name)}
 
 
-def _gist(decision: Decision) -> tuple[object, str]:
+def _signature(decision: Decision) -> tuple[object, str]:
     value = decision.value
     return value if isinstance(value, str) else bool(value), without_numbers(decision.reason)
 

@@ -39,7 +39,7 @@ def writing(path: Path, *, needed_bytes: int | None = None, remedy: str = FEWER_
     except StorageError:
         raise
     except (OSError, RuntimeError, SafetensorError) as error:
-        fault = error if isinstance(error, OSError) else _told(error) or _fault_of_the_disk(path.parent)
+        fault = error if isinstance(error, OSError) else _os_error_in(error) or _fault_of_the_disk(path.parent)
         if fault is None:
             raise
         cause = os.strerror(fault.errno) if fault.errno else str(fault)
@@ -73,7 +73,7 @@ def _fix(fault: OSError, folder: Path, needed_bytes: int | None, free_bytes: int
     return f"{needed}{_size(free_bytes)} were free. Free some space on the disk of {folder}, or {remedy}"
 
 
-def _told(error: Exception) -> OSError | None:
+def _os_error_in(error: Exception) -> OSError | None:
     """The system's error number in a library's message, which safetensors writes as "(os error 28)"."""
     found = _OS_ERROR.search(str(error))
     return OSError(int(found[1]), os.strerror(int(found[1]))) if found else None

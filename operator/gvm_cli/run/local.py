@@ -74,7 +74,7 @@ class LocalRun:
     _learner_id: str = ""
     """Distinguishes the running gang from earlier ones, whose last report the allocator still has."""
     _gang_awaited: float = 0.0
-    _said: str = ""
+    _last_message: str = ""
     """The last message from the learner that was passed on."""
     _is_silent: bool = False
     """Whether the learner has stopped reporting."""
@@ -405,8 +405,8 @@ class LocalRun:
                 self._startup_stage, self._gang_awaited = stage, self.clock()
             was_silent, self._is_silent = self._is_silent, progress.silent_since is not None
             message = progress.message if progress.silent_since is None else self._silence(progress.silent_since)
-            if message != self._said and (message or was_silent):
-                self._said = changes["message"] = message
+            if message != self._last_message and (message or was_silent):
+                self._last_message = changes["message"] = message
             if progress.phase == "Running":
                 changes["phase"] = "Running"
         self._set(**changes)

@@ -93,22 +93,22 @@ class Learner:
         at = np.flatnonzero(drawn)
         n, k, p = used[0][at], used[1][at], batch.rates[at]
         prompt, response = batch.prompt_tokens[at], batch.tokens[at]
-        believed = p * np.nan if rules is None else np.array(rules.accept_rates)[at]
+        estimated = p * np.nan if rules is None else np.array(rules.accept_rates)[at]
         if self._estimator == "raft":
             is_filtered = (k == n) & (rules is not None and rules.needs_both_verdicts)
-            right = (k > 0) * ~is_filtered * (accepted_weight(believed) if self._spec.allocation.selects else 1.0)
+            right = (k > 0) * ~is_filtered * (accepted_weight(estimated) if self._spec.allocation.selects else 1.0)
             wrong, num_wrong = np.zeros(at.size), np.zeros_like(n)
         elif self._estimator == "rloo":
             right = wrong = _each(_CONTRASTS[self._spec.algorithm.name], rules, at, n, k) * ((k > 0) & (k < n))
             num_wrong = n - k
         else:
             share = _each(_accept_rate, rules, at, n, k)
-            right, wrong, num_wrong = self._with_baseline(believed, share, n - k, np.stack([prompt, response], axis=1))
+            right, wrong, num_wrong = self._with_baseline(estimated, share, n - k, np.stack([prompt, response], axis=1))
         # The gradient is right·s̄⁺ − wrong·s̄⁻, and the mean scores of both kinds of responses are qδ and −pδ.
         trained = k * (right > 0) + num_wrong * (wrong > 0)
         self._num_updates += 1
         if self._spec.allocation.cost == "total" and at.size and self._num_updates % _WIDTH_EVERY == 1:
-            self._choose_width(believed, prompt, float(response.mean()))
+            self._choose_width(estimated, prompt, float(response.mean()))
         return Update(
             ids=tuple(batch.ids[each] for each in at.tolist()),
             rates=p,
@@ -121,30 +121,30 @@ class Learner:
         )
 
     def _with_baseline(
-        self, believed: FloatArray, accepted_share: FloatArray, rejected: IntArray, lengths: FloatArray
+        self, estimated: FloatArray, accepted_share: FloatArray, rejected: IntArray, lengths: FloatArray
     ) -> tuple[FloatArray, FloatArray, IntArray]:
         """Weights of both kinds, and the rejected responses that are kept. All are equally noisy, so b is p̂."""
-        variances = np.maximum(believed * (1.0 - believed), _LEAST_VARIANCE)
-        scales = variances**-0.5 if self._spec.algorithm.name == "grpo" else np.ones_like(believed)
-        kept, shrunk = np.ones((2, believed.size))
-        if self._spec.allocation.cost == "total" and believed.size:
-            is_accepted = np.repeat([True, False], believed.size)
+        variances = np.maximum(estimated * (1.0 - estimated), _LEAST_VARIANCE)
+        scales = variances**-0.5 if self._spec.algorithm.name == "grpo" else np.ones_like(estimated)
+        kept, shrunk = np.ones((2, estimated.size))
+        if self._spec.allocation.cost == "total" and estimated.size:
+            is_accepted = np.repeat([True, False], estimated.size)
             expected = Observed(
                 rewards=is_accepted.astype(float),
                 is_accepted=is_accepted,
-                shares=np.r_[believed, 1.0 - believed],
-                accept_rates=np.tile(believed, 2),
+                shares=np.r_[estimated, 1.0 - estimated],
+                accept_rates=np.tile(estimated, 2),
                 scales=np.tile(scales, 2),
                 lengths=np.tile(lengths, (2, 1)).astype(np.int64),
                 squares=np.ones((is_accepted.size, 1)),
             )
-            kept, shrunk = fit_thinning(expected, self._prices).at(believed, scales)
-            self._rejected_share = min(float(np.average(kept, weights=1.0 - believed)), 1.0)
-        baseline, num_kept = shrunk * believed, self._generator.binomial(rejected, kept)
+            kept, shrunk = fit_thinning(expected, self._prices).at(estimated, scales)
+            self._rejected_share = min(float(np.average(kept, weights=1.0 - estimated)), 1.0)
+        baseline, num_kept = shrunk * estimated, self._generator.binomial(rejected, kept)
         wrong = scales * baseline * (1.0 - accepted_share) * num_kept / kept / np.maximum(rejected, 1)
         return scales * (1.0 - baseline) * accepted_share, wrong, num_kept
 
-    def _choose_width(self, believed: FloatArray, prompt_tokens: FloatArray, tokens: float) -> None:
+    def _choose_width(self, estimated: FloatArray, prompt_tokens: FloatArray, tokens: float) -> None:
         """For the next iterations, from this one's sampled prompts. Accepted responses are taken to differ."""
         allocation = self._spec.allocation
         size = allocation.tokens_per_prompt / tokens if allocation.tokens_per_prompt else allocation.samples_per_prompt
@@ -152,7 +152,7 @@ class Learner:
         if not is_single or selected_width(self._estimator, size, allocation) > 1:
             return
         sampled = CostModel(
-            rates=np.clip(believed, 0.01, 0.99),
+            rates=np.clip(estimated, 0.01, 0.99),
             prompt_tokens=prompt_tokens,
             accepted_tokens=tokens,
             rejected_tokens=tokens,
@@ -161,7 +161,7 @@ class Learner:
             rejected_share=self._rejected_share if self._estimator == "baseline" else 0.0,
             prices=self._prices,
         )
-        self._width = int(choose_width(sampled, self._spec, alike=0.0).value or 1)
+        self._width = int(choose_width(sampled, self._spec, p_duplicate=0.0).value or 1)
 
 
 def _accept_rate(stopped: Stopped) -> float:

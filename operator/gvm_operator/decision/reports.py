@@ -32,50 +32,50 @@ _PARTS = {
 """The reason if a part has trouble, and the reason and message if it has none."""
 
 
-def figures(status: JobStatus, said: Progress | None, max_iterations: int | None = None) -> JobProgress:
+def figures(status: JobStatus, report: Progress | None, max_iterations: int | None = None) -> JobProgress:
     """The learner's metrics. A restarted learner has none at first, so the previous ones are kept until it does."""
     new: dict[str, Any] = {} if max_iterations is None else {"max_iterations": max_iterations}
-    if said is not None and said.phase != "Starting":
-        found = said.model_dump(include=set(_FIGURES), by_alias=False)
+    if report is not None and report.phase != "Starting":
+        found = report.model_dump(include=set(_FIGURES), by_alias=False)
         new |= {name: value for name, value in found.items() if value is not None and math.isfinite(value)}
     return status.progress.updated(**new)
 
 
-def final_figures(status: JobStatus, said: Progress | None) -> JobProgress:
+def final_figures(status: JobStatus, report: Progress | None) -> JobProgress:
     """The figures of a run that has succeeded. None but the last known counts if its last report was not read."""
-    known = figures(status, said)
-    if _is_final(known, said):
+    known = figures(status, report)
+    if _is_final(known, report):
         return known
     counts = known.model_dump(include={"iteration", "max_iterations", "step"})
     return JobProgress(**counts, summary=f"?/{known.max_iterations}")
 
 
-def result(status: JobStatus, said: Progress | None) -> str:
+def result(status: JobStatus, report: Progress | None) -> str:
     """The result of a run that has succeeded, in one line."""
-    known = figures(status, said)
-    if not _is_final(known, said):
+    known = figures(status, report)
+    if not _is_final(known, report):
         return "the learner has finished, but its final figures are unknown; metrics.jsonl on the volume has them"
-    if said is not None and said.phase == "Succeeded" and known.iteration and not known.step:
-        return said.message if said.message.startswith(UNCHANGED) else UNCHANGED
-    if said is not None and said.message.startswith(STOPPED):
-        return said.message
+    if report is not None and report.phase == "Succeeded" and known.iteration and not known.step:
+        return report.message if report.message.startswith(UNCHANGED) else UNCHANGED
+    if report is not None and report.message.startswith(STOPPED):
+        return report.message
     accuracy = "" if known.accuracy is None else f", accuracy {known.accuracy:.3f}"
     return f"{counted(known.iteration, 'iteration')}{accuracy}"
 
 
-def _is_final(known: JobProgress, said: Progress | None) -> bool:
-    return (said is not None and said.phase == "Succeeded") or 0 < known.max_iterations <= known.iteration
+def _is_final(known: JobProgress, report: Progress | None) -> bool:
+    return (report is not None and report.phase == "Succeeded") or 0 < known.max_iterations <= known.iteration
 
 
-def verdicts(status: JobStatus, said: Progress | None) -> list[Verdict]:
+def verdicts(status: JobStatus, report: Progress | None) -> list[Verdict]:
     """The conditions of reward, environment and mirror, and the last warning. Each exists once it is reported."""
-    if said is None:
+    if report is None:
         return []
-    found = {kind: part(kind, message) for kind, message in said.troubles.items() if kind in _PARTS}
-    unjudged = _unjudged(status, said)
-    if unjudged is not None and (unjudged.is_trouble or not said.troubles.get(unjudged.type)):
+    found = {kind: part(kind, message) for kind, message in report.troubles.items() if kind in _PARTS}
+    unjudged = _unjudged(status, report)
+    if unjudged is not None and (unjudged.is_trouble or not report.troubles.get(unjudged.type)):
         found[unjudged.type] = unjudged
-    return [*found.values(), *_warning(said)]
+    return [*found.values(), *_warning(report)]
 
 
 def part(kind: str, trouble: str) -> Verdict:
@@ -86,22 +86,26 @@ def part(kind: str, trouble: str) -> Verdict:
     return Verdict(type=kind, status=True, reason=good, message=message)
 
 
-def _unjudged(status: JobStatus, said: Progress) -> Verdict | None:
-    kind, fraction = conditions.REWARD_JUDGING, said.unjudged_fraction
+def _unjudged(status: JobStatus, report: Progress) -> Verdict | None:
+    kind, fraction = conditions.REWARD_JUDGING, report.unjudged_fraction
     if fraction is None or not (fraction or conditions.find(status.conditions, kind)):
         return None
     if not fraction:
         return part(kind, "")
-    message = f"{percent(fraction)} of the samples of iteration {said.iteration} could not be judged"
-    message += f": {one_line(said.unjudged_message, _LONGEST)}" if said.unjudged_message else ""
+    message = f"{percent(fraction)} of the samples of iteration {report.iteration} could not be judged"
+    message += f": {one_line(report.unjudged_message, _LONGEST)}" if report.unjudged_message else ""
     if fraction < _MANY_UNJUDGED:
         return Verdict(type=kind, status=True, reason="Judging", message=message)
     return Verdict(type=kind, status=False, reason="NoVerdicts", message=message, is_trouble=True)
 
 
-def _warning(said: Progress) -> list[Verdict]:
+def _warning(report: Progress) -> list[Verdict]:
     """While the learner starts, its message is that of LearnerRunning."""
-    if said.phase == "Starting" or said.message in ("", *said.troubles.values()) or said.message.startswith(STOPPED):
+    if (
+        report.phase == "Starting"
+        or report.message in ("", *report.troubles.values())
+        or report.message.startswith(STOPPED)
+    ):
         return []
-    message = one_line(said.message, _LONGEST)
+    message = one_line(report.message, _LONGEST)
     return [Verdict(type=conditions.LEARNER_WARNING, status=True, reason=conditions.LEARNER_WARNING, message=message)]

@@ -34,7 +34,7 @@ class Trained:
     work: Work = field(default_factory=Work)
     """See `work.training_work`."""
     decisions: Mapping[str, Decision] = field(default_factory=dict)
-    """What was chosen for the levers of training, such as replay and the baseline."""
+    """What was chosen for the tuned settings of training, such as replay and the baseline."""
 
 
 def sample_metrics(groups: Sequence[Group], sampling_seconds: float) -> Sampled:

@@ -244,11 +244,11 @@ def _labelled_gauges(line: IterationRecord) -> dict[tuple[str, ...], float | Non
     costs = {"gvm_cost_tokens": spent.cost if spent else None, "gvm_iteration_cost_tokens": line.cost}
     for name, cost in costs.items():
         values |= {(name, part): getattr(cost, part, None) for part in PARTS}
-    for lever, decision in (line.decisions or {}).items():
+    for setting, decision in (line.decisions or {}).items():
         if isinstance(decision.value, str):
-            values["gvm_lever_choice", lever, decision.value] = 1.0
+            values["gvm_lever_choice", setting, decision.value] = 1.0
         else:
-            values["gvm_lever_setting", lever] = decision.value
+            values["gvm_lever_setting", setting] = decision.value
     values |= {("gvm_reward_part_mean", name): part.mean for name, part in (line.reward_parts or {}).items()}
     values |= {("gvm_reward_metric_mean", name): mean for name, mean in (line.reward_metrics or {}).items()}
     for name, source in (line.sources or {}).items():

@@ -112,7 +112,7 @@ def _loaded(point: EntryPoint) -> Policy:
         with redirect_stdout(sys.stderr):  # as when it decides
             offered = point.load()
     except (Exception, SystemExit) as error:  # a package that exits must not end the allocator
-        raise ValueError(f"{where} cannot be imported: {_said(error)}; fix the package") from error
+        raise ValueError(f"{where} cannot be imported: {_describe(error)}; fix the package") from error
     if not (isinstance(offered, type) and issubclass(offered, Policy)):
         raise ValueError(f"{where} is {offered!r:.80}; let the entry point name a subclass of {_path(Policy)}")
     missing = [field for field in ("name", "families") if not hasattr(offered, field)]
@@ -125,10 +125,10 @@ def _loaded(point: EntryPoint) -> Policy:
     try:
         return offered()
     except (Exception, SystemExit) as error:
-        raise ValueError(f"{where} cannot be created: {_said(error)}; it must not need arguments") from error
+        raise ValueError(f"{where} cannot be created: {_describe(error)}; it must not need arguments") from error
 
 
-def _said(error: BaseException) -> str:
+def _describe(error: BaseException) -> str:
     return f"{type(error).__name__}: {error}"
 
 

@@ -27,7 +27,9 @@ def test_information_is_that_of_simulated_gradients(width, common, estimator) ->
     assert information(predicted, width, common, estimator) == pytest.approx(drawn, rel=0.04)
 
 
-def chosen(*, rate=0.1, prompt=60, response=50, alike=0.0, most=64, num_samples=256, engine=SMALL_BLOCKS, kept=0.0):
+def chosen(
+    *, rate=0.1, prompt=60, response=50, p_duplicate=0.0, most=64, num_samples=256, engine=SMALL_BLOCKS, kept=0.0
+):
     model = CostModel(
         rates=np.full(1024, rate),
         prompt_tokens=np.resize(prompt, 1024).astype(float),
@@ -40,7 +42,7 @@ def chosen(*, rate=0.1, prompt=60, response=50, alike=0.0, most=64, num_samples=
     )
     parts = {"algorithm": {"updatesPerIteration": 4}, "allocation": {"maxSamples": most}}
     spec = {"model": {"path": "m"}, "dataset": {"path": "d"}, "rollout": {"engineArgs": engine}, **parts}
-    return choose_width(model.chosen(), JobSpec.model_validate(spec), alike=alike)
+    return choose_width(model.chosen(), JobSpec.model_validate(spec), p_duplicate=p_duplicate)
 
 
 def test_short_varied_responses_share_a_prefill_and_the_saving_is_no_more_than_that_prefill() -> None:
@@ -58,7 +60,7 @@ def test_a_fitted_baseline_has_groups_unless_training_on_rejected_responses_is_m
     "task",
     [
         {"prompt": 100, "response": 1000},
-        {"prompt": 2000, "response": 3, "rate": 0.5, "alike": 1.0},
+        {"prompt": 2000, "response": 3, "rate": 0.5, "p_duplicate": 1.0},
         {"prompt": 20, "rate": 0.75},
         {"prompt": [10, 2000]},
     ],

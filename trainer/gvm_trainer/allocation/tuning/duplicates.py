@@ -24,8 +24,8 @@ def duplicate_probability(groups: Sequence[Group]) -> float:
     return min(same / accepted, 1.0) if accepted and np.isfinite(same) else 0.0
 
 
-def common_share(alike: float) -> float:
-    """The share of what an accepted response teaches that another one to its prompt teaches too, if `alike` is the
-    probability that they are the same.
+def common_share(p_duplicate: float) -> float:
+    """The share of what an accepted response teaches that another one to its prompt teaches too, if `p_duplicate` is
+    the probability that they are the same.
     """
-    return _SHARED_IF_VARIED + (1.0 - _SHARED_IF_VARIED) * alike
+    return _SHARED_IF_VARIED + (1.0 - _SHARED_IF_VARIED) * p_duplicate

@@ -37,8 +37,8 @@ def replay_size(
         prefilled=sum(len(group.prompt.token_ids) for group in groups if group.rollouts),
         trained=trained_tokens,
     )
-    alike = duplicate_probability(groups)
-    worth = common_share(alike)
+    p_duplicate = duplicate_probability(groups)
+    worth = common_share(p_duplicate)
     relative_cost = prices.trained * stored_tokens * num_new / max(cost, 1.0)
     ratios = np.arange(most + 1) / num_new
     savings = (1.0 + worth * np.log1p(ratios)) / (1.0 + relative_cost * ratios)
@@ -47,7 +47,7 @@ def replay_size(
         value=size,
         reason=f"training again on earlier correct responses is {'' if size else 'not '}worth its cost",
         measured={
-            "alike": alike,
+            "alike": p_duplicate,
             "relative_worth": worth,
             "relative_cost": relative_cost,
             "expected_saving": float(savings[size]),

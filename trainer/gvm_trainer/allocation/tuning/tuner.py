@@ -156,7 +156,7 @@ class Tuner:
 
     def _with_width(self, sampled: CostModel) -> SamplingSettings:
         total, num_accepted = self._duplicates.tolist()
-        decision = choose_width(sampled, self._spec, alike=total / num_accepted if num_accepted else 1.0)
+        decision = choose_width(sampled, self._spec, p_duplicate=total / num_accepted if num_accepted else 1.0)
         return SamplingSettings(width=int(decision.value or 1), decisions={"width": decision})
 
     def _cost_model(self, rates: FloatArray, prompt_tokens: FloatArray, num_prompts: int) -> CostModel:

@@ -28,28 +28,30 @@ _MOSTLY = 0.5
 """Least share of the prompts' tokens that the prefix cache must hold."""
 
 
-def choose_width(model: CostModel, spec: JobSpec, *, alike: float) -> Decision:
+def choose_width(model: CostModel, spec: JobSpec, *, p_duplicate: float) -> Decision:
     """The width with which the iteration learns most per cost.
 
     Args:
         model: of typical sampled prompts, at width 1.
-        alike: the chance that two accepted responses to a prompt are the same.
+        p_duplicate: the chance that two accepted responses to a prompt are the same.
     """
     most = min(spec.allocation.max_samples, model.num_samples / spec.algorithm.updates_per_iteration / _FEWEST_PROMPTS)
     if not (widths := [each for each in _WIDTHS if each <= most]):
         return Decision(value=1, reason="maxSamples or the size of an update leaves no room for groups")
-    saving, width = max((_saving(model, each, alike), each) for each in widths)
+    saving, width = max((_saving(model, each, p_duplicate), each) for each in widths)
     if saving < _WORTHWHILE:
         saving, width, reason = 1.0, 1, "one sample each of more prompts is the better use of the budget"
     elif _cached_share(model.prompt_tokens, spec.rollout) < _MOSTLY:
         saving, width, reason = 1.0, 1, "the servers' prefix cache would keep too little of these prompts to share them"
     else:
         reason = f"prompts are long, so it is cheaper to draw {_WIDTHS[width]} samples of each"
-    return Decision(value=width, reason=reason, measured={"alike": alike, "expected_saving": saving})
+    return Decision(value=width, reason=reason, measured={"alike": p_duplicate, "expected_saving": saving})
 
 
-def _saving(model: CostModel, width: int, alike: float) -> float:
-    grouped, single = (information(model.rates, each, common_share(alike), model.estimator) for each in (width, 1))
+def _saving(model: CostModel, width: int, p_duplicate: float) -> float:
+    grouped, single = (
+        information(model.rates, each, common_share(p_duplicate), model.estimator) for each in (width, 1)
+    )
     # Groups give hard prompts more weight, which can look like a gain. The choice of prompts has that gain already.
     return min(grouped / single, 1.0) * model.cost / replace(model, width=width).cost
 
