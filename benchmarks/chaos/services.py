@@ -69,7 +69,7 @@ class Services:
         assert mirror is not None
         store = S3Store.from_url(
             mirror.url,
-            endpoint=mirror.endpoint,
+            endpoint=f"http://127.0.0.1:{self.relay_port}",
             access_key_id=KEYS["AWS_ACCESS_KEY_ID"],
             secret_access_key=KEYS["AWS_SECRET_ACCESS_KEY"],
             client_options={"allow_http": True},
