@@ -43,19 +43,27 @@ class PythonReward:
         self._function, self._arguments = imports.resolve(path, field=f"{field}.function"), dict(arguments or {})
         self._parameters = Parameters(self._function, self._arguments)
         convention = self._parameters.convention(signature)
-        if (convention is None or inspect.isclass(self._function)) and self._parameters.binds():
-            try:
-                made = self._function(**self._arguments)
-            except (Exception, SystemExit) as error:  # a user's function may raise anything
-                raise ValueError(f"{field}.function: {path!r} {raised(error)}; correct it, or its arguments") from error
-            if callable(made):
-                self._function, self._arguments, self._parameters = made, {}, Parameters(made)
-                convention = self._parameters.convention(signature)
+        if callable(made := self._made(may_be_reward=convention is not None and not inspect.isclass(self._function))):
+            self._function, self._arguments, self._parameters = made, {}, Parameters(made)
+            convention = self._parameters.convention(signature)
         if convention is None:
             raise ValueError(f"{field}.function: {path!r} {self._why_not(signature)}")
         self.convention, self.is_async = convention, is_async(self._function)
         self._is_inferred, self._reads_chat, self._is_probed = signature is None, signature == "trl_chat", False
         self._may_be_verl = self._is_inferred and self._parameters.names[:2] == ["solution_str", "ground_truth"]
+
+    def _made(self, *, may_be_reward: bool) -> Any:
+        """What the function returns for just `arguments`. None if it is no factory."""
+        is_reward = may_be_reward and (is_async(self._function) or not self._parameters.are_settings)
+        if is_reward or not self._parameters.binds():
+            return None
+        try:
+            return self._function(**self._arguments)
+        except (Exception, SystemExit) as error:  # a user's function may raise anything
+            if may_be_reward:  # then it has missed its response
+                return None
+            fault = f"{self._path!r} {raised(error)}"
+            raise ValueError(f"{self._field}.function: {fault}; correct it, or its arguments") from error
 
     def checksum(self) -> str:
         """Changes if the user edits the function's files."""

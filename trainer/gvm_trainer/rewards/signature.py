@@ -67,6 +67,12 @@ class Parameters:
             return False
         return self.takes_any or not self._all or {*names, *self._arguments} <= set(self._all)
 
+    @property
+    def are_settings(self) -> bool:
+        """Whether it names parameters, and none of them as a reward would. With defaults, it may then be a factory."""
+        named = {name for name, each in self._all.items() if not _is_variadic(each)}
+        return bool(named) and named.isdisjoint({*_NAMES["response"], *_OF_TRL})
+
     def convention(self, signature: Signature | None) -> Convention | None:
         """The convention that `reward.signature` sets, or else the names ask for. None if it is unclear, or unfit."""
         names = set(self.names)

@@ -56,6 +56,10 @@ class Judge:
 @functools.wraps(logs)
 def decorated(*args, **kwargs): return logs(*args, **kwargs)
 def broken_factory(size): return 1 / size
+def with_defaults(low=0.0, high=1.0, max_len=100): return lambda completions, **kwargs: [high * max_len]
+def with_options(max_len=100, **options): return lambda completion, answer: max_len
+def optional(text=None, truth=None, max_len=100): return len(text) * max_len
+def lenient(text="", truth="", max_len=100): return len(text) * max_len
 
 def guarded(completions, **kwargs):
     try:
@@ -176,6 +180,12 @@ def test_anything_but_a_list_with_one_number_is_refused(value):
 def test_arguments_that_do_not_fit_are_refused(function, arguments, words):
     with pytest.raises(ValueError, match=rf"^reward\.parts\[1\]\.function: .*{words}"):
         PythonReward(f"brought:{function}", True, arguments, "reward.parts[1]")
+
+
+@pytest.mark.parametrize("function", ["with_defaults", "with_options", "optional", "lenient"])
+@pytest.mark.parametrize(("arguments", "reward"), [({"max_len": 50}, 50), ({}, 100)])
+def test_a_function_with_only_defaults_is_a_factory_if_it_returns_a_function(function, arguments, reward):
+    assert PythonReward(f"brought:{function}", True, arguments)("7", "7") in (reward, Score(reward))
 
 
 @pytest.fixture
