@@ -39,7 +39,7 @@ _SUPPOSED = re.compile(
     r"(?i)(?:(?:\b(?:if|whether|suppose|assume|assuming)|n[o']t (?:think|believe|true|mean))(?: that)? \w+( final)?"
     r"|\bwrong|\bincorrect) $"
 )
-_CHECKED = re.compile(r"\b(?:check|verify|confirm|test)(?:ing)?(?: of)? (?:\w+ )?(?:final )?$", re.IGNORECASE)
+_CHECKED = re.compile(r"(?i)\b(?:(?:check|verify|confirm|test)(?:ing)?(?: of)?|explanation of) (?:\w+ )?(?:final )?$")
 _SENTENCE_END = re.compile(r"(?<!\bM[rs])(?<!\b[DR][rs])(?<!\bMrs)\.(?:\s|$)|。|$", re.MULTILINE)
 _FIRST_STEP = re.compile(r"1[.)] +\S")
 _NUMBERED_TITLE = re.compile(r"\d[.):] +([A-Z][a-z]+(?: [^\s.!?]+){0,7}) *$", re.MULTILINE)

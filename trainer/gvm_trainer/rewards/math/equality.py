@@ -10,7 +10,6 @@ from gvm_trainer.rewards.math.grammar import Node, parse, split_choice
 from gvm_trainer.rewards.math.intervals import is_same_set
 from gvm_trainer.rewards.math.values import is_proportional, is_same_number, real_number, variables
 
-_QUESTION = re.compile(r"(?:[a-zA-Z] ?= ?)?[\d.]+(?: ?[-+] ?[\d.]+)+")  # 48 + 24 is no answer to "What is 48 + 24?"
 _OF_SETS = re.compile(r"[<>≤≥≠∪∩∖]|\\mathbb\{R\}")
 
 
@@ -28,11 +27,17 @@ def _is_same_text(gold: str, given: str, require_order: bool) -> bool:
     # If one list has spaces, the other's commas may be separators too: 101,102 is then no number.
     for prefers_lists in {False, ", " in gold or ", " in given}:
         first, second = parse(gold, prefers_lists=prefers_lists), parse(given, prefers_lists=prefers_lists)
-        if first and second and not (isinstance(first.formula, Fraction) and _QUESTION.fullmatch(given)):
+        if first and second and not _is_question(first, second):
             is_sequence = require_order and first.kind == "list"
             if _is_same(first._replace(kind="tuple", signs=()) if is_sequence else first, second):
                 return True
     return False
+
+
+def _is_question(gold: Node, given: Node) -> bool:
+    """48 + 24 is no answer to "What is 48 + 24?"."""
+    is_sum = re.fullmatch(r"(?:[a-zA-Z] ?= ?)?\(?[\d.]+(?: ?[-+] ?[\d.]+)+\)?", given.without_unit.text)
+    return isinstance(gold.without_unit.formula, Fraction) and is_sum is not None
 
 
 def _spelling(text: str) -> str:
@@ -130,7 +135,8 @@ def _quantities(gold: Node, given: Node) -> bool:
         products = [parse(node.text.replace(" ", "")) if node.unit else node for node in (gold, given)]
         if products[0] and products[1] and is_same_number(products[0], products[1]):
             return True
-    is_known = units.is_known(unit) or second.text == "1" or {*units.canonical(unit)} <= {*units.canonical(gold_unit)}
+    is_asked = {*units.canonical(unit)} <= {*units.canonical(gold_unit)}
+    is_known = is_asked or second.text == "1" or units.is_known(unit, second.text)
     return is_known and units.is_same_unit(gold_unit, unit) and _is_same(first, second)
 
 

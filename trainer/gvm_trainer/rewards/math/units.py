@@ -40,13 +40,21 @@ _SAME_UNIT = {
 }  # fmt: skip
 _FILLERS = {"left", "more", "remaining", "altogether", "total", "each"}
 _MEASURES = {*_SAME_UNIT.values(), "/", "day", "week", "month", "year", "cent"} - {"person", "child", "in"}
-# What may follow an answer if the reference has no unit: a listed unit, a plural, or a listed word that needs none.
-_KNOWN = re.compile(
-    rf"(?<![\w'])(?:{_SYMBOL}|{_SHORT}|(?![wh]as|t?his|its|does)\w+[^\Wsu]s|(?i:{'|'.join([*_SAME_UNIT, *_FILLERS])}"
+_LISTED = (
+    rf"{_SYMBOL}|{_SHORT}|[%€£¥₹°]|[一-鿿]+|/\w+|(?i:{'|'.join([*_SAME_UNIT, *_FILLERS])}"
     r"|min|rad|atm|gal|tsp|tbsp|amu|psi|yen|yuan|rmb|day|week|month|year|cent|cup|per|every|daily|weekly|monthly|st|nd"
     r"|rd|th|teeth|geese|mice|dice|sheep|deer|cattle|shrimp|salmon|fruit|candy|corn|bread|sushi|staff|money|cash|change"
-    r"|profit|increase|interest|one|two|three|four|five|six|seven|eight|nine|ten|o'clock|\w*men|\w*fish))(?!\w)"
-    r"|[%€£¥₹°一-鿿]"
+    r"|degree|dollar|profit|increase|interest|o'clock|\w*men|\w*fish)"
+)
+_PLURAL = r"(?!(?:[wh]as|t?his|its|does)\b)\w+[^\Wsu]s"
+_AFTER_PLURAL = r"of|on|at|to|for|from|by|an?|long|wide|tall|high|away|apart|remain|present|sold|spent|\w+ed"
+_NUMBERS = ("zero", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten", "eleven", "twelve")
+_NO_UNIT = (
+    rf"(?:{'|'.join(_NUMBERS)}|quarter|score|negative|loss|grand|pi)(?:e?s)?|(?<!ordered )pairs(?! of)|fewer|less|short"
+)
+_KNOWN = re.compile(
+    rf"(?!.*\b(?i:{_NO_UNIT})\b).*?(?<![\w'])"
+    rf"(?:(?:{_LISTED})(?:e?s)?(?!\w).*|{_PLURAL}(?:[\W\d]*|\W+(?:{_AFTER_PLURAL})\b.*))"
 )
 
 
@@ -63,10 +71,11 @@ def split_unit(text: str) -> tuple[str, str]:
     return (text, "") if found[2] == "°" and re.search(FUNCTIONS, text) else (found[1], found[2])
 
 
-def is_known(unit: str) -> bool:
-    """Whether a unit contains a listed word or a plural, and so is more than a word that follows a number."""
+def is_known(unit: str, value: str) -> bool:
+    """Whether words after a value are a unit: a listed word, or a plural that is last, or as in "bags of flour"."""
     unit = re.sub(r"^(?:\\\$|[€£¥₹]|base\w+) ?|\\text", "", unit)
-    return not unit or bool(_KNOWN.search(unit))
+    is_spelt = (value, unit.strip("{( )}")) in ((str(number), word) for number, word in enumerate(_NUMBERS))
+    return not unit or is_spelt or bool(_KNOWN.fullmatch(unit))
 
 
 def is_same_unit(first: str, second: str) -> bool:
