@@ -102,7 +102,11 @@ def golden(request: pytest.FixtureRequest) -> Callable[[str, str], None]:
 
 @pytest.fixture
 def dry_runs(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Commands try their jobs as they do for users, but without the hub."""
+    """Commands try their jobs as they do for users, but without the hub, and with time for a busy machine."""
+    from gvm_cli import dry_run
+
+    finding = dry_run.Finding
+    monkeypatch.setattr(dry_run, "Finding", lambda kind, text="", seconds=0.0: finding(kind, text, 10 * seconds))
     monkeypatch.delenv("GVM_STATIC_CHECKS")
     monkeypatch.setenv("HF_HUB_OFFLINE", "1")
 

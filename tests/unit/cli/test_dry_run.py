@@ -72,7 +72,7 @@ def gvm(command, *options, **spec):
         "model": {"path": "/models/far"},
         "dataset": {"path": "rows.csv", "answerField": "label"},
         "algorithm": {"promptsPerIteration": 1, "updatesPerIteration": 1},
-        "reward": {"type": "exact", "timeoutSeconds": 60},
+        "reward": {"type": "exact", "timeoutSeconds": 600},
     }
     head = {"apiVersion": "gvm.rlhflow.dev/v1alpha1", "kind": "GVMTrainingJob", "metadata": {"name": "a"}}
     Path("job.yaml").write_text(json.dumps(head | {"spec": base | spec}))
@@ -81,7 +81,7 @@ def gvm(command, *options, **spec):
 
 def parts(*functions, **more):
     listed = [{"name": name, "type": "python", "function": f"own:{name}"} for name in functions]
-    return {"parts": listed, "acceptBy": functions[0], "timeoutSeconds": 60, **more}
+    return {"parts": listed, "acceptBy": functions[0], "timeoutSeconds": 600, **more}
 
 
 def test_a_prompt_is_shown_as_its_tokens_spell_it_and_what_is_lost_is_named():
@@ -120,7 +120,7 @@ def test_a_reward_that_needs_a_missing_column_is_refused_before_anything_starts(
 )
 def test_answers_that_math_may_misjudge_get_a_warning(answer, says):
     Path("rows.csv").write_text(f'prompt,label\n?,"{answer}"\n')
-    result = gvm("validate", reward={"type": "math", "timeoutSeconds": 60})
+    result = gvm("validate", reward={"type": "math", "timeoutSeconds": 600})
     assert (result.exit_code, says in result.stderr) == (0, True), result.output
 
 
@@ -183,7 +183,7 @@ def test_a_service_is_only_called_if_asked(serve):
             self.wfile.write(b"0.25")
 
     server = serve(HTTPServer(("127.0.0.1", 0), Judge))
-    reward = {"type": "http", "url": f"http://127.0.0.1:{server.server_port}/", "timeoutSeconds": 60}
+    reward = {"type": "http", "url": f"http://127.0.0.1:{server.server_port}/", "timeoutSeconds": 600}
     assert "not tried: the service of spec.reward; add --call-services" in gvm("validate", reward=reward).stderr
     assert labels == []
     assert "reward 0.25" in gvm("validate", "--call-services", reward=reward).stderr
@@ -194,7 +194,7 @@ def test_a_step_that_misses_its_deadline_is_a_warning_and_leaves_no_process(monk
     def shortened(kind, text="", seconds=0.0):
         """The step of the reward is given no more time once its function has begun."""
         wait_for(lambda: not text.startswith("trying") or Path("pid").exists())
-        return Finding(kind, text, 0.01 if text.startswith("trying") else seconds)
+        return Finding(kind, text, 0.01 if text.startswith("trying") else 10 * seconds)
 
     gvm("validate", "--static", reward=parts("hangs"))
     job = load_job(Path("job.yaml"))

@@ -1,11 +1,6 @@
-"""Starts the workers of `spec.environment`, and checks the user's code in one of them. Loads no torch.
+"""Starts the workers of `spec.environment`, and checks the user's code in one of them. Loads no torch."""
 
-`python -m gvm_trainer.environments.startup SPEC` only imports that code, and prints why if it cannot.
-"""
-
-import asyncio
-import sys
-from contextlib import AsyncExitStack, suppress
+from contextlib import AsyncExitStack
 
 from gvm_api.spec import JobSpec
 from gvm_api.spec.environment import MOST_EPISODES
@@ -60,19 +55,3 @@ def _workers(spec: JobSpec) -> Forks:
         memory_gib=own.worker_memory_gib,
         memory_field="environment.workerMemoryGib",
     )
-
-
-async def _print_import_error(spec: JobSpec) -> None:
-    workers = _workers(spec)
-    try:
-        with suppress(TimeoutError, CallError):  # the learner has more time, and reports a crash
-            async with asyncio.timeout(60), workers.acquire():
-                pass
-    except ValueError as error:
-        sys.stdout.write(str(error))
-    finally:
-        await workers.close()
-
-
-if __name__ == "__main__":
-    asyncio.run(_print_import_error(JobSpec.model_validate_json(sys.stdin.read())))

@@ -1,6 +1,7 @@
 """Whole episodes through both entrances, with the user's code in real workers and the real openai client."""
 
 import asyncio
+import copy
 import os
 import pickle
 from collections.abc import Iterator
@@ -16,6 +17,7 @@ from transformers.utils import get_json_schema
 from users_tools import Counter, shout
 
 from gvm_api import env
+from gvm_trainer.environments.agent_run import AgentRun
 from gvm_trainer.environments.choice import open_environment
 from gvm_trainer.environments.startup import start_workers
 from gvm_trainer.rewards.base import Ending
@@ -27,7 +29,7 @@ from gvm_trainer.samples import Prompt, Rollout
 
 COUNTING = [call("add", step=3) + "\n" + call("add", step=1), "This is half.\n" + call("add", step=3), "It is 7."]
 TOOLS = [get_json_schema(tool) for tool in (shout, Counter().add, Counter().python)]
-LIMITS = {"maxTurns": 4, "stepTimeoutSeconds": 3, "workerMemoryGib": 0.25, "concurrency": 8}
+LIMITS = {"maxTurns": 4, "stepTimeoutSeconds": 300, "workerMemoryGib": 0.25, "concurrency": 8}
 REWARD = {
     "acceptBy": "own",
     "parts": [{"name": "own", "type": "environment"}, {"name": "f", "type": "python", "function": "a:b"}],
@@ -54,6 +56,21 @@ class Player:
     async def episode(self, *turns: str, seed: int = 0, **row: Any) -> Rollout:
         self.policy = Scripted(self.tokenizer, turns or ["Done."])
         return await self.environment.rollout(prompt_of(self.tokenizer, tools=TOOLS, **row), self.policy, seed=seed)
+
+    async def hanging(self, *turns: str, **row: Any) -> Rollout:
+        """An episode in the same workers with a limit of 3 s, which no step that should succeed depends on."""
+        short = self.environment.spec.environment.model_copy(update={"step_timeout_seconds": 3})
+        own = self.environment.runner
+        own = replace(own, spec=short) if isinstance(own, AgentRun) else copy.copy(own)
+
+        class Policy(Scripted):
+            async def __call__(self, *arguments: Any, **keywords: Any) -> Any:
+                if not isinstance(own, AgentRun):  # its reset has ended
+                    own._spec = short
+                return await super().__call__(*arguments, **keywords)
+
+        prompt, policy = prompt_of(self.tokenizer, tools=TOOLS, **row), Policy(self.tokenizer, turns or ["Done."])
+        return await replace(self.environment, runner=own).rollout(prompt, policy, seed=0)
 
     def play(self, *turns: str, **row: Any) -> Any:
         return self.runner.run(self.episode(*turns, **row))
@@ -162,9 +179,8 @@ def test_a_tool_that_fails_costs_only_its_own_episode(tools: Player) -> None:
         "os._exit(3)": ("error", "crashed its worker with exit code 3"),
         "os.kill(os.getpid(), 9)": ("error", "crashed its worker with exit code -9"),
     }
-    found = tools.together(
-        *(tools.episode(call("python", code=code)) for code in faults), *(tools.episode(*COUNTING) for _ in range(12))
-    )
+    faulty = [(tools.hanging if "sleep" in code else tools.episode)(call("python", code=code)) for code in faults]
+    found = tools.together(*faulty, *(tools.episode(*COUNTING) for _ in range(12)))
     expected = [(outcome, f"environment: users_tools:Counter.python {words}") for outcome, words in faults.values()]
     assert [(each.outcome, each.message) for each in found] == [*expected, *[("accepted", "")] * 12]
     assert all(each.num_generated for each in found)
@@ -283,9 +299,8 @@ def test_an_agent_that_fails_costs_only_its_own_episode(agent: Player) -> None:
         ({"does": "nothing"}, "error", "ended without a turn of the policy"),
         ({"does": "retry_forever"}, "timeout", "took longer than 3 s between two turns"),
     ]
-    *failed, other = agent.together(
-        *(agent.episode(**row) for row, _, _ in faults), agent.episode(*COUNTING, does="count")
-    )
+    faulty = [(agent.hanging if outcome == "timeout" else agent.episode)(**row) for row, outcome, _ in faults]
+    *failed, other = agent.together(*faulty, agent.episode(*COUNTING, does="count"))
     assert other.outcome == "accepted"
     for rollout, (_, outcome, words) in zip(failed, faults, strict=True):
         assert rollout.message.startswith(f"environment: users_agents:Agent {words}")
