@@ -4,6 +4,7 @@ docs/run-directory.md describes the formats. What the files mean is left to thos
 """
 
 import contextlib
+import json
 import os
 import re
 from collections.abc import Iterator
@@ -123,6 +124,13 @@ class RunDirectory:
         # Release 0.2.0 wrote its own defaults into the job file of such a run, and then failed to resume it.
         is_first = any((path / FIRST_RELEASE_RANKS).exists() for path in self.find_checkpoints().values())
         return as_first_release(job) if is_first and job.spec.allocation.discount_per is None else job
+
+    def adapts_rows(self) -> bool:
+        """Whether rows are adapted to the chat template. Runs that began up to release 0.4.0 keep their prompts."""
+        for checkpoint in reversed(self.find_checkpoints().values()):
+            with contextlib.suppress(OSError, ValueError, AttributeError):  # damage is reported when it is loaded
+                return bool(json.loads((checkpoint / "loop.json").read_bytes()).get("adaptsRows"))
+        return True
 
     def read_metrics(self, *, needs_newline: bool = False) -> Metrics:
         """The records so far, or none without a file. With `needs_newline`, a last line without one is left out."""

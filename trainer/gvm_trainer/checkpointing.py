@@ -145,6 +145,7 @@ class Checkpointer:
             best_iteration=state.best_iteration,
             prompt_order=dict(state.order.state()),
             data_checksum=self.training.checksum,
+            adapts_rows=self.training.adapts_rows,
             metrics_line=line,
             allocator=await self.allocator.snapshot(),
             ahead=state.ahead,
@@ -210,6 +211,9 @@ class Checkpointer:
     async def _load(self, found: Path) -> LoopState:
         """Read all of a checkpoint, and write nothing."""
         saved = await asyncio.to_thread(self.checkpoints.load, found)
+        if self.training.is_adaptable and saved.adapts_rows != self.training.adapts_rows:
+            # It was restored from a mirror after the prompts were loaded. The next attempt finds it in time.
+            raise RuntimeError("the run began with another release; the learner restarts with the prompts that it had")
         # Release 0.1.0 recorded no checksum.
         is_shorter = saved.prompt_order["num_prompts"] > len(self.training.prompts)
         if is_shorter or not self.training.continues(saved.data_checksum, is_earlier_release=saved.format < 2):

@@ -10,6 +10,7 @@ from transformers import PreTrainedTokenizerBase
 
 from gvm_api import env, hub
 from gvm_api.model_source import locate
+from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.user_code import with_code
 from gvm_trainer.checkpoints.shared_volume import check_shared
@@ -83,7 +84,7 @@ def _load_prompts(
     job: GVMTrainingJob, tokenizer: PreTrainedTokenizerBase, settings: env.LearnerEnv
 ) -> tuple[PromptSet, dict[str, PromptSet]]:
     """Data sets may come from the hub."""
-    load = partial(load_prompts, job.spec, tokenizer)
+    load = partial(load_prompts, job.spec, tokenizer, adapts_rows=RunDirectory(settings.run_dir).adapts_rows())
     return with_hub(job, settings, partial(hub.patiently, load))
 
 

@@ -62,13 +62,15 @@ def run(
     if new and resume:
         raise InvalidJobError(["--resume: cannot be combined with --new; remove one of them"])
     job, warnings = read_here(file, overrides)
-    remarks = check_job(job, runs_here=True, static=static)
-    exit_unless_installed(job.spec, has_gpus=bool(visible_gpus()))
     base = run_dir or Path("runs") / job.metadata.name
     if resume:
         chosen = run_directory.choose_to_resume(base, job=job, is_named=run_dir is not None)
     else:
         chosen = run_directory.choose(base, job=job, fresh=new, is_named=run_dir is not None)
+    # A dry run would judge a run of an earlier release by prompts that it does not get.
+    keeps_prompts = chosen.resumes and not RunDirectory(chosen.path).adapts_rows()
+    remarks = check_job(job, runs_here=True, static=static or keeps_prompts)
+    exit_unless_installed(job.spec, has_gpus=bool(visible_gpus()))
     if not chosen.resumes:
         _check_mirror(job, beside=chosen.path)
     if new and job.spec.storage.mirror is not None:

@@ -52,6 +52,8 @@ class LoopState(Contract):
     prompt_order: dict[str, Any]
     data_checksum: str = ""
     """`PromptSet.checksum` of the training prompts, which `prompt_order` and the allocator refer to."""
+    adapts_rows: bool = False
+    """See `PromptRenderer`. False for a run that began with release 0.4.0 or earlier."""
     metrics_line: IterationRecord
     """The iteration's record, because a crash can happen between writing the checkpoint and metrics.jsonl."""
     allocator: Snapshot

@@ -49,6 +49,10 @@ class PromptSet:
     """Whether the rows come from a folder, the hub or Parquet, in which release 0.2.0 misread some answers."""
     markup: str = ""
     """A special token that rows contain as text, if there is one."""
+    adapts_rows: bool = True
+    """See `PromptRenderer`. A run keeps the value with which it began."""
+    is_adaptable: bool = False
+    """Whether a prompt depends on `adapts_rows`."""
     warnings: Sequence[str] = ()
 
     @property
@@ -74,7 +78,9 @@ class PromptSet:
         return is_corrected
 
 
-def load_prompts(spec: JobSpec, tokenizer: PreTrainedTokenizerBase) -> tuple[PromptSet, dict[str, PromptSet]]:
+def load_prompts(
+    spec: JobSpec, tokenizer: PreTrainedTokenizerBase, *, adapts_rows: bool = True
+) -> tuple[PromptSet, dict[str, PromptSet]]:
     """The training prompts, and the evaluation prompts by name of their set, all rendered in the same way.
 
     IDs are unique within a set, but not across sets.
@@ -83,19 +89,22 @@ def load_prompts(spec: JobSpec, tokenizer: PreTrainedTokenizerBase) -> tuple[Pro
         ValueError: a data set cannot be read or rendered, or is smaller than an iteration. The message names the spec's
             field and the fix.
     """
-    training, evaluation = prompts_of(read_problems(spec), tokenizer)
+    training, evaluation = prompts_of(read_problems(spec), tokenizer, adapts_rows=adapts_rows)
     for warning in training.warnings:
         logger.warning(warning)
     return training, evaluation
 
 
-def prompts_of(problems: JobProblems, tokenizer: PreTrainedTokenizerBase) -> tuple[PromptSet, dict[str, PromptSet]]:
+def prompts_of(
+    problems: JobProblems, tokenizer: PreTrainedTokenizerBase, *, adapts_rows: bool = True
+) -> tuple[PromptSet, dict[str, PromptSet]]:
     """`load_prompts` for data sets that have been read, without warnings in the log."""
     spec = problems.spec
     limit = spec.dataset.max_prompt_tokens
 
     def renderer_of(dataset: DatasetSpec, each: Problems) -> PromptRenderer:
-        return PromptRenderer(spec.model_copy(update={"dataset": dataset}), tokenizer, each.placeholders)
+        own = spec.model_copy(update={"dataset": dataset})
+        return PromptRenderer(own, tokenizer, each.placeholders, adapts_rows=adapts_rows)
 
     renderers = list(map(renderer_of, spec.dataset.sets, problems.training))
     if spec.dataset.use_chat_template and not renderers[0].has_chat_template:
@@ -126,6 +135,8 @@ def _joined(sources: Sequence[PromptSet]) -> PromptSet:
         answers=hashlib.sha256("".join(each.checksum for each in sources).encode()).hexdigest(),
         fingerprints=array("q", itertools.chain.from_iterable(each.fingerprints for each in sources)),
         markup=next((each.markup for each in sources if each.markup), ""),
+        adapts_rows=sources[0].adapts_rows,
+        is_adaptable=any(each.is_adaptable for each in sources),
     )
 
 
@@ -266,10 +277,11 @@ def _prompt_set(problems: Problems, renderer: PromptRenderer, *, limit: int, sou
     lengths = Lengths(renderer, limit - renderer.num_repeated)
     numbers, fingerprints = array("q"), array("q")
     answers, questions = hashlib.sha256(), hashlib.sha256(b"[")
-    num_dropped, markup = 0, ""
+    num_dropped, markup, is_adaptable = 0, "", False
     warnings: dict[str, str] = {}
     for batch in _checked_batches(problems, renderer):
         warnings = _check_conversations(batch, problems, renderer) | warnings
+        is_adaptable = is_adaptable or any(map(renderer.is_adaptable, batch))
         kept = list(itertools.compress(batch, lengths.fit(batch)))
         num_dropped += len(batch) - len(kept)
         # In parts, the JSON of a list with one entry for each prompt.
@@ -280,6 +292,11 @@ def _prompt_set(problems: Problems, renderer: PromptRenderer, *, limit: int, sou
         numbers.extend(each.number for each in kept)
         fingerprints.extend(hash(each.texts) for each in kept)
     questions.update(b"]")
+    if is_adaptable and not renderer.adapts_rows:
+        warnings[""] = (
+            f"{problems.field_name}.path: the run keeps the prompts of the release with which it began; a new run also "
+            "gives the chat template the column tools, and adapts developer messages and earlier calls to it"
+        )
     if num_dropped and not numbers:
         raise ValueError(
             f"spec.dataset.maxPromptTokens: {limit} is less than the shortest prompt of {problems.rows.source}; "
@@ -293,6 +310,8 @@ def _prompt_set(problems: Problems, renderer: PromptRenderer, *, limit: int, sou
         fingerprints=fingerprints,
         is_typed=format_of(Path(problems.data.path)) in (None, ".parquet"),
         markup=markup,
+        adapts_rows=renderer.adapts_rows,
+        is_adaptable=is_adaptable,
         warnings=tuple(warnings.values()),
     )
 
@@ -309,7 +328,10 @@ def _checked_batches(problems: Problems, renderer: PromptRenderer) -> Iterator[l
 
 
 def _check_conversations(batch: Sequence[Problem], problems: Problems, renderer: PromptRenderer) -> dict[str, str]:
-    """Raise ValueError if the chat template loses a part of a row. If it may mean to, returns a warning by its fix."""
+    """Raise ValueError if the chat template loses a part of a row.
+
+    If it may mean to, or if the run began before this was refused, returns a warning by its fix.
+    """
     warnings: dict[str, str] = {}
     for problem in batch:
         if isinstance(problem.question, str) and not problem.tools:
@@ -323,7 +345,7 @@ def _check_conversations(batch: Sequence[Problem], problems: Problems, renderer:
                 f"{problems.field_name}.path: {problems.rows.where(problem.number)}: the chat template leaves out "
                 f"{each.what}; {each.fix}, or set another spec.model.chatTemplate"
             )
-            if not each.may_be_meant:
+            if renderer.adapts_rows and not each.may_be_meant:
                 raise ValueError(said)
             warnings.setdefault(each.fix, said)
     return warnings

@@ -27,9 +27,20 @@ _MOST_SHAPES = 10_000
 
 
 class PromptRenderer:
-    """Converts problems to text, and text to token IDs. Special tokens from rows are marked in between."""
+    """Converts problems to text, and text to token IDs. Special tokens from rows are marked in between.
 
-    def __init__(self, spec: JobSpec, tokenizer: PreTrainedTokenizerBase, placeholders: Sequence[Placeholder]) -> None:
+    Without `adapts_rows`, the chat template gets messages unchanged and no column `tools`, as up to release 0.4.0.
+    """
+
+    def __init__(
+        self,
+        spec: JobSpec,
+        tokenizer: PreTrainedTokenizerBase,
+        placeholders: Sequence[Placeholder],
+        *,
+        adapts_rows: bool = True,
+    ) -> None:
+        self.adapts_rows = adapts_rows
         self.special = SpecialText(tokenizer)
         self._tokenizer = tokenizer
         self._names = [each.name for each in placeholders]
@@ -57,7 +68,8 @@ class PromptRenderer:
         """
         messages = self._conversation(problem)
         if self.is_chat:
-            return self._apply_chat_template(messages, problem.variables, self._tools(problem))
+            tools = self._tools(problem) if self.adapts_rows else ()
+            return self._apply_chat_template(messages, problem.variables, tools)
         return "\n\n".join(message["content"] for message in messages)
 
     def messages(self, problem: Problem) -> list[Message]:
@@ -101,7 +113,14 @@ class PromptRenderer:
             return []
         self._checked.add(shape)
         dialect = Dialect(lambda messages, tools: self._apply_chat_template(messages, problem.variables, tools))
-        return list(dialect.omissions(without_prefill(self._conversation(problem))[0], self._tools(problem)))
+        tools = self._tools(problem) if self.adapts_rows else ()
+        return list(dialect.omissions(without_prefill(self._conversation(problem))[0], tools))
+
+    def is_adaptable(self, problem: Problem) -> bool:
+        """Whether what the chat template gets for this problem depends on `adapts_rows`."""
+        messages = () if isinstance(problem.question, str) else problem.question
+        changes = (repr(self._dialect.message(each)) != repr(each) for each in messages)
+        return self.is_chat and (bool(self._tools(problem)) or any(changes))
 
     def remarks(self, row_variables: Mapping[str, Any]) -> Iterator[str]:
         """Names the variables of the job and of a row that the chat template does not know."""
@@ -117,7 +136,7 @@ class PromptRenderer:
         """Chat messages. The template applies to the question. The spec's system message is added if none is there."""
         marked, question = self.special.marked, problem.question
         messages = [{"role": "user", "content": question}] if isinstance(question, str) else question
-        messages = [_with_texts(self._dialect.message(each), marked) for each in messages]
+        messages = [_with_texts(self._dialect.message(each) if self.adapts_rows else each, marked) for each in messages]
         (*before, last), prefill = without_prefill(messages)
         values = dict(zip(self._names, map(marked, problem.values), strict=True))
         content = substitute(self._template, {**values, "prompt": last["content"]})

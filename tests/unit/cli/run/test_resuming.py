@@ -17,6 +17,7 @@ from gvm_cli.records import run_directory
 from gvm_cli.run import command
 from gvm_cli.run.results import change_facts, model_facts
 from gvm_cli.run.resuming import schedule_warnings
+from gvm_trainer.checkpoints import Checkpoints
 
 SPEC = {"model": {"path": "m"}, "dataset": {"path": "d"}, "evaluation": {"datasets": [{"name": "test", "path": "t"}]}}
 
@@ -61,6 +62,16 @@ def test_resume_is_refused_if_nothing_would_be_trained(started: list, arguments:
     result = gvm_run("--resume", *arguments)
     assert (result.exit_code, started) == (2, [])
     assert message in result.stderr
+
+
+def test_no_dry_run_refuses_a_run_that_keeps_the_prompts_of_its_release(started: list, monkeypatch) -> None:
+    skipped, checkpoints = [], Checkpoints(Path("run"), keep_last=1, keep_best=False)
+    monkeypatch.setattr(command, "check_job", lambda *_, static, **__: skipped.append(static) or [])
+    state = checkpoints.load(latest := checkpoints.latest())
+    assert (gvm_run().exit_code, gvm_run("--resume").exit_code) == (0, 0)
+    assert (skipped, state.adapts_rows) == ([False, True], False)
+    (latest / "loop.json").write_text(state.model_copy(update={"adapts_rows": True}).model_dump_json())
+    assert RunDirectory(Path("run")).adapts_rows()
 
 
 def test_resume_never_starts_over_in_a_run_whose_checkpoints_were_deleted(started: list) -> None:

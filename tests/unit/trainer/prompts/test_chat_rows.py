@@ -11,6 +11,7 @@ from tokenizers import Tokenizer, decoders, models, pre_tokenizers
 from transformers import PreTrainedTokenizerFast
 from trl import chat_template_utils
 
+from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import JobSpec
 from gvm_trainer.prompts.prompt_set import PromptSet, load_prompts
 
@@ -47,7 +48,7 @@ def loaded(file: Path, rows: list[dict[str, Any]], template: str = QWEN, **datas
         "dataset": {"path": str(file), **dataset},
         "algorithm": {"promptsPerIteration": 1, "updatesPerIteration": 1},
     }
-    return load_prompts(JobSpec.model_validate(spec), tokenizer)[0]
+    return load_prompts(JobSpec.model_validate(spec), tokenizer, adapts_rows=RunDirectory(file.parent).adapts_rows())[0]
 
 
 @pytest.fixture
@@ -126,6 +127,24 @@ def test_a_part_that_the_template_may_mean_to_leave_out_gets_one_warning(file: P
 )
 def test_tools_that_are_described_already_or_are_no_functions_add_nothing(file: Path, row: Any, dataset: Any) -> None:
     assert "# Tools" not in loaded(file, [row], **dataset).prompts[0].text
+
+
+@pytest.mark.parametrize(
+    ("row", "warning"),
+    [
+        ({"prompt": "3+4?", "tools": [WEATHER]}, "the run keeps the prompts of the release with which it began"),
+        ({"prompt": [said("developer", "Use digits."), said("user")]}, "the run keeps the prompts"),
+        ({"prompt": [said("human", "x is 3."), said("user")]}, "leaves out message 1, with the role 'human'"),
+    ],
+)
+def test_a_run_of_an_earlier_release_keeps_its_prompts(file: Path, row: Any, warning: str) -> None:
+    (checkpoint := RunDirectory(file.parent).checkpoint(3)).mkdir(parents=True)
+    (checkpoint / "loop.json").write_text('{"format": 3}')
+    plain, resumed = (loaded(file, [each], maxPromptTokens=300) for each in ({"prompt": "3+4?"}, row))
+    assert (resumed.prompts[0].text, resumed.adapts_rows, plain.warnings) == (plain.prompts[0].text, False, ())
+    assert warning in " ".join(resumed.warnings)
+    (checkpoint / "loop.json").write_text('{"adaptsRows": true}')
+    assert "# Tools" in loaded(file, [{"prompt": "3+4?", "tools": [WEATHER]}]).prompts[0].text
 
 
 def test_a_rows_tools_count_towards_its_length(file: Path) -> None:
