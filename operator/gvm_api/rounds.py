@@ -45,13 +45,14 @@ def selected_width(estimator: EstimatorKind, mean_size: float, allocation: Alloc
     return min(needed, allocation.max_samples)
 
 
-def accepted_weight(accept_rate: Rates) -> Rates:
+def accepted_weight(accept_rate: Rates, focus: float = 1.0) -> Rates:
     """The advantage of an accepted response under gvm_select with RAFT, from its prompt's rate as estimated before.
 
-    The mean gradient of accepted responses is proportional to 1 − p, and their noise is not. But the weight 1 − p costs
-    accuracy in training, and its fourth root does not. It is 1 at p = ½, like the advantage of a stored response.
+    The mean gradient of accepted responses is proportional to 1 − p, and their noise is not. The weight 1 − p itself
+    costs accuracy in training, so this is its fourth root at full `wire.RulesRequest.focus`. It is 1 at p = ½, like the
+    advantage of a stored response.
     """
-    return cast("Rates", (2.0 * (1.0 - accept_rate)) ** 0.25)
+    return cast("Rates", (2.0 * (1.0 - accept_rate)) ** (focus / 4))
 
 
 def first_size(estimator: EstimatorKind, mean_size: float, allocation: AllocationSpec) -> int:

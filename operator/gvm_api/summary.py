@@ -22,6 +22,7 @@ LEGEND = (
 _DECISION_NAMES = {
     "predictor": "prompts read to predict their difficulty",
     "width": "samples per chosen prompt",
+    "focus": "focus on the most useful prompts, from 0 to 1",
     "replay": "stored responses trained on again",
     "baseline": "baseline for the advantages",
 }

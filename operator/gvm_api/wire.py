@@ -241,6 +241,10 @@ class RulesRequest(Mutation):
     sources: tuple[str, ...] = _unless(())
     """Name of each prompt's source. Each source has its own prior, lengths and exploration. Empty: there is one."""
 
+    focus: Rate = _unless(1.0)
+    """How strongly policy gvm_select favours the prompts that are worth most. 1 suits reasoning in words, and 0 tasks
+    whose accepted responses to a prompt are nearly alike."""
+
     known_accepted: tuple[Known, ...] = _unless(())
     """For policy gvm_select: how many of each prompt's `known_samples` were accepted."""
 

@@ -231,6 +231,8 @@ class PlanFigures:
     """Prompt tokens that the learner read to predict acceptance rates."""
     width: int = 1
     """How many samples were asked for in place of a single one, so that they share a prefill."""
+    focus: float = 0.0
+    """See `wire.RulesRequest.focus`; 0 under other policies than gvm_select."""
     decisions: dict[str, Decision] = field(default_factory=dict)
     """The settings that the run chose for this plan, and why."""
 

@@ -19,7 +19,7 @@ from gvm_trainer.estimator.weighting import Estimator, to_replay, training_sampl
 from gvm_trainer.records.iteration_metrics import Trained, replay_metrics, update_metrics
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.work import training_work
-from gvm_trainer.samples import Group, SampledBatch, TrainingSample
+from gvm_trainer.samples import Group, PlanFigures, SampledBatch, TrainingSample
 from gvm_trainer.termination import InvalidInputError
 
 
@@ -48,7 +48,7 @@ class Updater:
         with self._reporter.timed("train"):
             size, of_replay = self._tuner.num_replayed(groups, self._new_samples(groups), self.replay)
             replayed = self._replayed(batch.iteration, groups, size)
-            done = await self._updates(batch.iteration, groups, replayed, batch.plan.width)
+            done = await self._updates(batch.iteration, groups, replayed, batch.plan)
             sketches: Sketches = {}
             agreed = Agreement()
             for samples, stats in done:
@@ -98,13 +98,13 @@ class Updater:
         )
 
     async def _updates(
-        self, iteration: int, groups: Sequence[Group], replayed: Sequence[StoredResponse], width: int
+        self, iteration: int, groups: Sequence[Group], replayed: Sequence[StoredResponse], plan: PlanFigures
     ) -> list[tuple[list[TrainingSample], UpdateStats]]:
         """One optimiser step for each mini-batch that has something to train on."""
         num, done = self._spec.algorithm.updates_per_iteration, []
         shares = (np.array_split(np.arange(len(each)), num) for each in (groups, replayed))
         for number, (new, stored) in enumerate(zip(*shares, strict=True)):
-            if samples := self._mini_batch([groups[i] for i in new], [replayed[i] for i in stored], width):
+            if samples := self._mini_batch([groups[i] for i in new], [replayed[i] for i in stored], plan):
                 position = (iteration - 1) * num + number
                 done.append((samples, await self._collective.call(self._collective.engine.update, samples, position)))
             self._reporter.fraction("train", (number + 1) / num)
@@ -116,15 +116,15 @@ class Updater:
         return done
 
     def _mini_batch(
-        self, groups: Sequence[Group], stored: Sequence[StoredResponse], width: int
+        self, groups: Sequence[Group], stored: Sequence[StoredResponse], plan: PlanFigures
     ) -> list[TrainingSample]:
         estimator = self._estimator
         averaged = unfiltered(groups, estimator.advantage)
-        samples = training_samples(averaged, estimator)
+        samples = training_samples(averaged, estimator, focus=plan.focus)
         if estimator.baseline is not None:
             # A group stands for `width` prompts with a sample each. If it counted as one, the gradient would shrink
             # with the width, and Adam, which remembers earlier gradients, would take smaller steps.
-            samples = [replace(sample, weight=width * sample.weight) for sample in samples]
+            samples = [replace(sample, weight=plan.width * sample.weight) for sample in samples]
         return with_replay(
             samples,
             stored,

@@ -55,7 +55,8 @@ def assumptions(shown: ReplayedLog) -> list[str]:
     lines = [
         "Scorings: the first two assume that all prompts teach one skill, and that a response's gradient has "
         f"{NOISE:g} times as much noise as signal (r = {NOISE:g}). Low noise: r = {LOW_NOISE:g}. Unrelated: each "
-        f"prompt teaches only itself. ± is the standard deviation between {counted(len(shown.seeds), 'seed')}.",
+        "prompt teaches only itself. Correct responses are taken to differ, as in reasoning. "
+        f"± is the standard deviation between {counted(len(shown.seeds), 'seed')}.",
         f"Total cost: a prefilled token costs {prices.prefilled:g} generated ones, and a trained one "
         f"{prices.trained:g}. Responses without a gradient are not trained on. {_lengths(shown)}",
         f"Pool: {_pool(shown)}. The job's {counted(spec.algorithm.max_iterations, 'iteration')} of "

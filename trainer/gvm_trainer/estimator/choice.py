@@ -40,7 +40,6 @@ def estimator_of(spec: JobSpec, prices: Prices | None = None) -> Estimator:
         advantage=advantage,
         baseline=baseline,
         weighting=algorithm.weighting,
-        weighs_by_rate=spec.allocation.selects and algorithm.family == "raft",
         response_length=spec.rollout.max_response_tokens,
         keeps_zero_advantage=algorithm.kl_coefficient > 0,
         masks_truncated=algorithm.mask_truncated,

@@ -44,8 +44,6 @@ class Estimator:
     weighting: Weighting = "prompt_mean"
     strata: Callable[[Group], Strata] = as_one
     """Given by the schedule. The shares must not depend on results."""
-    weighs_by_rate: bool = False
-    """Whether advantages are multiplied by the `accepted_weight` of their prompt."""
     response_length: int = 1
     """T0, the largest possible number of tokens in a response."""
     keeps_zero_advantage: bool = False
@@ -62,13 +60,14 @@ class Estimator:
             raise ValueError(f"response_length is {self.response_length}: give a number of tokens, 1 or more")
 
 
-def training_samples(groups: Sequence[Group], estimator: Estimator) -> list[TrainingSample]:
+def training_samples(groups: Sequence[Group], estimator: Estimator, *, focus: float = 0.0) -> list[TrainingSample]:
     """The rollouts of a mini-batch to train on, with their advantages and weights.
 
     Args:
         groups: every prompt of the mini-batch, including those without rollouts, except filtered ones (see
             `unfiltered`).
         estimator: advantage and weights.
+        focus: that of the plan. Above 0, RAFT's advantages are the `accepted_weight` of their prompt.
     """
     strata = [(group, share, rollouts) for group in groups for share, rollouts in estimator.strata(group)]
     if estimator.weighting == "token_mean" and any(group.rule is not None for group in groups):
@@ -81,8 +80,8 @@ def training_samples(groups: Sequence[Group], estimator: Estimator) -> list[Trai
         for rollout, advantage, divisor in estimator.advantage.grade(rollouts, group.rule)
         if not (estimator.masks_truncated and rollout.finish_reason == "length")
     ]
-    if estimator.weighs_by_rate:
-        graded = [(g, rollout, a * accepted_weight(g.accept_rate), weight) for g, rollout, a, weight in graded]
+    if focus and not estimator.advantage.trains_on_rejected:
+        graded = [(g, rollout, accepted_weight(g.accept_rate, focus), weight) for g, rollout, _, weight in graded]
     num_tokens = sum(rollout.num_generated for _, rollout, _, _ in graded)
     if estimator.weighting == "token_mean":
         graded = [(group, rollout, advantage, 1.0) for group, rollout, advantage, _ in graded]

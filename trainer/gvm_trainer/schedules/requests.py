@@ -27,6 +27,7 @@ class Requests:
         response_tokens: float,
         costs: wire.SampleCosts | None = None,
         sources: Sequence[str] = (),
+        focus: float = 1.0,
         known: tuple[Iterable[float], Iterable[float]] = ((), ()),
     ) -> wire.RulesRequest:
         """Asks for stopping rules that spend the iteration's budget. `known` are accepted and all earlier samples."""
@@ -44,6 +45,7 @@ class Requests:
             fits_baseline=self.spec.algorithm.fits_baseline,
             costs=costs,
             sources=tuple(sources) if any(sources) else (),
+            focus=focus if self.spec.allocation.selects else 1.0,
             known_accepted=tuple(map(float, known[0])),
             known_samples=tuple(map(float, known[1])),
         )

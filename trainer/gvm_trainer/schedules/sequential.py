@@ -44,6 +44,7 @@ class Sequential(Schedule):
                 response_tokens=min(self.first_score.response_tokens_mean or longest / 2, longest),
                 costs=self.tuner.costs(prompts, settings),
                 sources=[prompt.source for prompt in prompts],
+                focus=settings.focus,
                 known=self.known_rates.of(ids) if self.known_rates else ((), ()),
             )
             answer = await self.allocator.rules(request)
@@ -60,6 +61,7 @@ class Sequential(Schedule):
             prior=answer.prior,
             prior_strength=answer.prior_strength,
             width=settings.width,
+            focus=settings.focus,
             decisions=settings.decisions,
         )
         return SamplingPlan(

@@ -100,6 +100,9 @@ class Block:
     sources: IntArray | None = None
     """A number for each prompt's source, shape (m,), or None unless the data set is a mixture."""
 
+    focus: float = 1.0
+    """See `wire.RulesRequest.focus`."""
+
     def __post_init__(self) -> None:
         # What a policy changed here would also be missing from the record of its decision.
         for each in fields(self):

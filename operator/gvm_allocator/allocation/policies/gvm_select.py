@@ -1,6 +1,6 @@
 """The recommended policy: choose the prompts that are worth most, and sample each a fixed few times, in one round.
 
-    value = E[p q (q + s·p)]        priority = value / (1 + n/8)^(2/3)        P(chosen) ∝ priority⁹
+    value = E[p q (q + s·p)]    priority = value / (1 + n/8)^(2/3)    P(chosen) ∝ priority^(2 + 7·focus)
 
 p is the prompt's acceptance rate as `rate_model` estimates it, q = 1 − p, and n its number of samples so far. s is what
 rejected responses add: 0 with RAFT, 1 with groups, and in between with a fitted baseline. Dividing by n spreads
@@ -18,9 +18,6 @@ from gvm_allocator.allocation.arrays import BoolArray, FloatArray
 from gvm_allocator.allocation.policies.base import Block, Decision, Policy
 from gvm_api.rounds import selected_width
 from gvm_api.spec.policies import BOTH, REJECTED_NOISE, estimator_kind
-
-SHARPNESS = 9.0
-"""Exponent of the priority."""
 
 DIMINISHING = 2 / 3
 """Exponent with which a prompt's earlier samples lower its priority."""
@@ -41,7 +38,7 @@ class GvmSelect(Policy):
         width = selected_width(estimator, block.asked / block.num_prompts, block.allocation, asked=asked)
         share = min(max(block.budget / width, 1.0) / block.num_prompts, 1.0)
         least = block.allocation.exploration * share
-        chances = probabilities(priorities(block), share, least=least)
+        chances = probabilities(priorities(block), share, sharpness=2.0 + 7.0 * block.focus, least=least)
         is_chosen = drawn(chances, block.generator().random())
         return Decision(
             first_rounds=width * is_chosen,
@@ -62,9 +59,9 @@ def priorities(block: Block) -> FloatArray:
     return priority
 
 
-def probabilities(priority: FloatArray, share: float, *, least: float) -> FloatArray:
+def probabilities(priority: FloatArray, share: float, *, sharpness: float, least: float) -> FloatArray:
     """Each prompt's probability of being chosen, from `least` to 1, with the mean `share`."""
-    logs = SHARPNESS * np.log(priority)
+    logs = sharpness * np.log(priority)
     low, high = math.log(share) - logs.max(), -logs.min()
     for _ in range(40):
         middle = (low + high) / 2

@@ -76,6 +76,7 @@ def make_rules(allocation: AllocationSpec, posterior: Posterior, totals: LedgerT
         memory=totals.memory.values if totals.memory.policy == policy.name else (),
         fits_baseline=request.estimator == "baseline",
         costs=request.costs,
+        focus=request.focus,
         sources=source_numbers(request.sources) if request.sources else None,
     )
     decision = decide(policy, block)

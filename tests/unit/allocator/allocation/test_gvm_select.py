@@ -116,19 +116,21 @@ def test_prompts_that_were_written_off_come_back_once_they_can_be_solved(family,
     assert sizes[40:60, :160].mean() < sizes[40:60, 160:320].mean() / 3
     assert (sizes[60:, :40].sum(axis=0) > 0).mean() > 0.85
     assert sizes[100:, :40].mean() > 0.8 * sizes[100:, 160:320].mean()
-    assert forecasts[-1, :40].mean() > 4 * forecasts[-1, 40:160].mean()
+    assert (forecasts[-1, :40].mean(), forecasts[-1, 40:160].mean()) == pytest.approx((0.4, 0.0), abs=0.125)
 
 
-def test_each_prompt_is_chosen_with_its_probability_and_none_below_the_floor():
-    chances = probabilities(np.array([1.0, 0.9, 0.5, 0.5, 1e-9, 3.0]), 1 / 3, least=0.05)
+@pytest.mark.parametrize(("focus", "sharpness"), [(0, 2), (1, 9)])
+def test_each_prompt_is_chosen_with_its_probability_and_none_below_the_floor(focus, sharpness):
+    chances = probabilities(np.array([1.0, 0.9, 0.5, 0.5, 1e-9, 3.0]), 1 / 3, sharpness=9, least=0.05)
     first = 0.85 / (1 + 0.9**9)
     assert chances == pytest.approx([first, first * 0.9**9, 0.05, 0.05, 0.05, 1.0])
 
-    asked = asking(0, 4, 1, known_accepted=(0, 2, 4, 8), known_samples=(8,) * 4)
-    chosen = [InMemoryAllocator(SELECT).rules(asked.model_copy(update={"seed": s})).first_rounds for s in range(800)]
-    a = 0.5 + np.array([0, 1, 2, 4])
-    priority = a * (5 - a) * (6 - a)
-    assert np.mean(chosen, axis=0) == pytest.approx(probabilities(priority, 0.25, least=0.025), abs=0.04)
+    known = np.random.default_rng(0).choice([0, 2, 4, 8], 12_000)
+    asked = asking(0, 12_000, 3000, known_accepted=tuple(known.tolist()), known_samples=(8,) * 12_000, focus=focus)
+    chosen, a = np.array(InMemoryAllocator(SELECT).rules(asked).first_rounds), 0.5 + known / 2
+    chances = probabilities(a * (5 - a) * (6 - a), 0.25, sharpness=sharpness, least=0.025)
+    for each in (0, 2, 4, 8):
+        assert chosen[known == each].mean() == pytest.approx(chances[known == each].mean(), abs=0.025)
 
 
 @pytest.mark.parametrize(

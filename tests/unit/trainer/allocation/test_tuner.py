@@ -21,7 +21,7 @@ from gvm_trainer.allocation.predictor.correction import Correction, Evidence
 from gvm_trainer.allocation.tuning.cost_model import CostModel
 from gvm_trainer.allocation.tuning.reading import EXPLORATION, LEAST_EXPLORATION, best_stride, choose_reading
 from gvm_trainer.allocation.tuning.tuner import Tuner
-from gvm_trainer.samples import Prompt, SampledBatch
+from gvm_trainer.samples import Group, Prompt, SampledBatch
 from gvm_trainer.schedules.choice import schedule_type
 
 CHEAP, DEAR = Prices(prefilled=0.05, trained=0.4), Prices(prefilled=2.0, trained=0.4)
@@ -201,7 +201,20 @@ def test_expensive_prefill_is_shared_from_the_second_iteration_and_after_resumin
 def test_gvm_select_reads_no_prompts_and_keeps_single_samples_if_prefill_is_cheap() -> None:
     run = Run(CHEAP, by_hidden=3.0, spec=job(maxSamples=64, policy="gvm_select"))
     run.iterate(3)
-    assert (run.sizes, run.tokens_read, list(run.decisions)) == ({0, 1}, [0, 0, 0], ["width"])
+    assert (run.sizes, run.tokens_read, list(run.decisions)) == ({0, 1}, [0, 0, 0], ["width", "focus"])
+
+
+@pytest.mark.parametrize(("logprob", "focus"), [(-0.1, 0.0), (-0.625, 0.5), (-2.0, 1.0)])
+def test_the_focus_follows_the_entropy_of_accepted_responses_also_after_resuming(tmp_path, logprob, focus) -> None:
+    spec = job(policy="gvm_select", cost="generated")
+    tuner, resumed = (Tuner(spec, CHEAP, None) for _ in range(2))
+    assert tuner.for_sampling(8).focus == 1.0
+    accepted = rollout_of("accepted", token_ids=[7] * 40, logprobs=[logprob] * 40)
+    prompt = Prompt(id="a", text="", token_ids=(1,), answer="")
+    tuner.observe_samples([Group(prompt=prompt, accept_rate=0.5, rollouts=(accepted, RESPONSES[False]))])
+    tuner.save(tmp_path)
+    resumed.load(tmp_path)
+    assert tuner.for_sampling(8).focus == resumed.for_sampling(8).focus == focus
 
 
 @pytest.mark.parametrize("allocation", [{"policy": "first_accept"}, {"samplesPerPrompt": 1}])

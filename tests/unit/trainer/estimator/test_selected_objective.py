@@ -19,7 +19,7 @@ RATES = POLICIES @ IS_ACCEPTED
 ESTIMATES, CHANCES = [0.1, 0.5, 0.7], np.array([0.6, 0.3, 0.1])
 
 
-def expected_gradient(name, width):
+def expected_gradient(name, width, focus):
     """By each prompt's logits. One prompt is chosen."""
     parts = {"algorithm": {"name": name}, "allocation": {"policy": "gvm_select"}, "rollout": {"maxResponseTokens": 1}}
     estimator = estimator_of(JobSpec.model_validate({"model": {"path": "m"}, "dataset": {"path": "d"}, **parts}))
@@ -38,7 +38,7 @@ def expected_gradient(name, width):
             )
             for at, estimate in enumerate(ESTIMATES)
         ]
-        for sample in training_samples(groups, estimator):
+        for sample in training_samples(groups, estimator, focus=focus):
             score = np.eye(4)[sample.response_token_ids[0]] - POLICIES[chosen]
             total[chosen] += 0.1 * POLICIES[chosen, responses].prod() * sample.weight * sample.advantages[0] * score
     return total
@@ -48,11 +48,12 @@ def weighted_rate_gradients(weights):
     return (CHANCES * weights / 3)[:, None] * POLICIES * (IS_ACCEPTED - RATES[:, None])
 
 
+@pytest.mark.parametrize("focus", [0, 0.5, 1])
 @pytest.mark.parametrize("width", [1, 2, 3])
-def test_raft_follows_each_rate_weighted_by_its_chance_and_by_its_estimated_failures(width):
-    weights = (2 * (1 - np.array(ESTIMATES))) ** 0.25 * (1 - (1 - RATES) ** width) / RATES
-    assert expected_gradient("raftpp", width) == pytest.approx(weighted_rate_gradients(weights))
+def test_raft_follows_each_rate_weighted_by_its_chance_and_by_its_estimated_failures(width, focus):
+    weights = (2 * (1 - np.array(ESTIMATES))) ** (focus / 4) * (1 - (1 - RATES) ** width) / RATES
+    assert expected_gradient("raftpp", width, focus) == pytest.approx(weighted_rate_gradients(weights))
 
 
 def test_groups_follow_each_rate_weighted_by_its_chance_alone():
-    assert expected_gradient("rloo", 4) == pytest.approx(weighted_rate_gradients(1.0))
+    assert expected_gradient("rloo", 4, 1) == pytest.approx(weighted_rate_gradients(1.0))

@@ -1,7 +1,7 @@
-"""Turns a run's measurements into its next settings: width, replay size, thinning, and how many prompts are read.
+"""Turns a run's measurements into its next settings: width, focus, replay size, thinning, and prompts to read.
 
 Nothing else decides these, and the tuner calls nobody back: schedules and the updater ask it, and tell it results.
-Without `allocation.cost: total` it returns what the job says.
+Without `allocation.cost: total` it only decides the focus.
 """
 
 from collections.abc import Sequence
@@ -21,6 +21,7 @@ from gvm_trainer.allocation.predictor.correction import Evidence
 from gvm_trainer.allocation.saved_arrays import FloatArray, load_arrays, save_arrays
 from gvm_trainer.allocation.tuning.cost_model import CostModel
 from gvm_trainer.allocation.tuning.duplicates import duplicate_probability
+from gvm_trainer.allocation.tuning.focus import choose_focus
 from gvm_trainer.allocation.tuning.reading import Reading, choose_reading, trial_reads
 from gvm_trainer.allocation.tuning.replay_size import replay_size
 from gvm_trainer.allocation.tuning.width import choose_width
@@ -40,6 +41,8 @@ class SamplingSettings:
 
     width: int = 1
     """How many samples to ask for where the policy would draw a single one."""
+    focus: float = 0.0
+    """See `wire.RulesRequest.focus`; 0 under other policies than gvm_select."""
     reading: Reading = field(default_factory=lambda: Reading(reason="there are no results to predict from yet"))
     decisions: dict[str, Decision] = field(default_factory=dict)
     """For the records."""
@@ -51,6 +54,7 @@ class Tuner:
     def __init__(self, spec: JobSpec, prices: Prices, baseline: Baseline[Any] | None) -> None:
         self._spec, self._prices, self._baseline = spec, prices, baseline
         self._is_on = spec.allocation.cost == "total"
+        self._measures = self._is_on or spec.allocation.selects
         self._estimator = estimator_kind(spec.algorithm.family, fits_baseline=spec.algorithm.fits_baseline)
         self._lengths: FloatArray = np.zeros((2, 2))
         """Discounted tokens and numbers (columns) of accepted and of rejected responses (rows)."""
@@ -58,16 +62,27 @@ class Tuner:
         """Discounted sum of the duplicate probability of accepted responses, and their number."""
         self._sampled: FloatArray = np.zeros((2, 0))
         """Estimated rates and lengths of the prompts that the last iteration sampled."""
+        self._entropy: FloatArray = np.zeros(2)
+        """Discounted sum of −log π of accepted responses, and their number."""
         self._reading_budget = 0.0
         """Cost that has been put aside for trial reads, and not spent yet."""
 
     def for_sampling(self, num_prompts: int) -> SamplingSettings:
         """The settings of a job without a predictor, if the next sampled prompts are like the last ones."""
         allocation, (rates, prompt_tokens) = self._spec.allocation, self._sampled
-        is_single = selected_width(self._estimator, allocation.samples_per_prompt, allocation) == 1
-        if not (allocation.selects and is_single and rates.size):
-            return SamplingSettings()
-        return self._with_width(self._cost_model(np.clip(rates, 0.01, 0.99), prompt_tokens, num_prompts))
+        settings, (entropy, num_accepted) = SamplingSettings(), self._entropy.tolist()
+        if not allocation.selects:
+            return settings
+        if (
+            self._is_on
+            and rates.size
+            and selected_width(self._estimator, allocation.samples_per_prompt, allocation) == 1
+        ):
+            settings = self._with_width(self._cost_model(np.clip(rates, 0.01, 0.99), prompt_tokens, num_prompts))
+        if not num_accepted:
+            return replace(settings, focus=1.0)
+        focus = choose_focus(entropy / num_accepted)
+        return replace(settings, focus=float(focus.value or 0.0), decisions=settings.decisions | {"focus": focus})
 
     def for_predicted(self, prompts: Sequence[Prompt], rates: FloatArray, evidence: Evidence) -> SamplingSettings:
         """The settings of a job with a predictor, from the rates that it predicts without reading."""
@@ -102,13 +117,16 @@ class Tuner:
 
     def observe_samples(self, groups: Sequence[Group]) -> None:
         """Measure an iteration's judged rollouts."""
-        if not self._is_on:
+        if not self._measures:
             return
         lengths, sampled = np.zeros((2, 2)), [group for group in groups if group.rollouts]
         for rollout in (rollout for group in sampled for rollout in group.rollouts):
             lengths[0 if rollout.is_accepted else 1] += (rollout.num_generated, 1)
         self._lengths = _KEPT * self._lengths + lengths
         self._duplicates = _KEPT * self._duplicates + lengths[0, 1] * np.array([duplicate_probability(sampled), 1.0])
+        entropies = [-r.logprobs.sum(dtype=np.float64) for g in sampled for r in g.rollouts if r.is_accepted]
+        finite = list(filter(np.isfinite, entropies))
+        self._entropy = _KEPT * self._entropy + (sum(finite), len(finite))
         self._sampled = np.array([[g.accept_rate for g in sampled], [len(g.prompt.token_ids) for g in sampled]])
 
     def num_replayed(
@@ -140,19 +158,20 @@ class Tuner:
         """Add the measurements and the baseline to a checkpoint."""
         if self._baseline is not None:
             self._baseline.save(directory)
-        if self._is_on:
+        if self._measures:
             save_arrays(directory / _LENGTHS_FILE, lengths=self._lengths, allowance=np.array([self._reading_budget]))
             save_arrays(directory / _DUPLICATES_FILE, alike=self._duplicates)
-            save_arrays(directory / _SAMPLED_FILE, sampled=self._sampled)
+            save_arrays(directory / _SAMPLED_FILE, sampled=self._sampled, entropy=self._entropy)
 
     def load(self, directory: Path) -> None:
         """Restore what `save` wrote. Checkpoints of earlier releases lack some of it."""
         if self._baseline is not None:
             self._baseline.load(directory)
-        if self._is_on and (found := load_arrays(directory / _LENGTHS_FILE, "lengths", "allowance")):
+        if self._measures and (found := load_arrays(directory / _LENGTHS_FILE, "lengths", "allowance")):
             self._lengths, self._reading_budget = found["lengths"], float(found["allowance"][0])
             self._duplicates = load_arrays(directory / _DUPLICATES_FILE, "alike").get("alike", self._duplicates)
-            self._sampled = load_arrays(directory / _SAMPLED_FILE, "sampled").get("sampled", self._sampled)
+        if self._measures and (found := load_arrays(directory / _SAMPLED_FILE, "sampled", "entropy")):
+            self._sampled, self._entropy = found["sampled"], found["entropy"]
 
     def _with_width(self, sampled: CostModel) -> SamplingSettings:
         total, num_accepted = self._duplicates.tolist()

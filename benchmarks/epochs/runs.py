@@ -1,0 +1,102 @@
+"""One run of the study in the lab, in a fork of this process, because the imports take longer than the run."""
+
+import gc
+import importlib
+import json
+import multiprocessing
+import shutil
+import tempfile
+import time
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import torch
+from benchmarks.epochs.designs import NUM_ITERATIONS, design_of
+from benchmarks.job_files import set_fields
+from benchmarks.lab.run import run
+
+from gvm_api import yaml_format
+from gvm_api.cost import GPU_LIKE
+from gvm_api.spec import API_VERSION, KIND
+
+_IMPORTED_LATE = (
+    "deepspeed.runtime.zero.muon.muon_optimizer",
+    "transformers.models.qwen2.modeling_qwen2",
+    "transformers.models.qwen2.tokenization_qwen2",
+)
+
+
+class Trial(NamedTuple):
+    """What identifies a run."""
+
+    variant: str
+    algorithm: str
+    design: str
+    learning_rate: float
+    replay: int | None
+    """Stored responses per iteration; None leaves it to the run."""
+    split: str
+    seed: int
+
+
+def run_all(trials: Sequence[Trial], folder: Path, parallel: int) -> Iterator[dict[str, Any]]:
+    """The record of each trial, as it ends."""
+    for module in _IMPORTED_LATE:
+        importlib.import_module(module)
+    gc.freeze()
+    gc.set_threshold(50_000)
+    with multiprocessing.get_context("fork").Pool(parallel, maxtasksperchild=1) as pool:
+        yield from pool.imap_unordered(_run, [(trial, folder) for trial in trials])
+
+
+def _run(task: tuple[Trial, Path]) -> dict[str, Any]:
+    trial, folder = task
+    multiprocessing.current_process().daemon = False  # the run starts workers for its reward
+    torch.set_num_threads(1)
+    directory = Path(tempfile.mkdtemp(prefix="gvm-epochs-"))
+    settings, patch = design_of(trial.design, trial.algorithm)
+    patch()
+    spec = _spec(trial, folder / trial.variant)
+    set_fields(spec, settings)
+    job = {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": "epochs"}, "spec": spec}
+    (directory / "lab.yaml").write_text(yaml_format.dump(job))
+    run(directory / "lab.yaml", directory)
+    lines = [json.loads(line) for line in (directory / "metrics.jsonl").read_text().splitlines()][1:]
+    shutil.rmtree(directory)
+    return trial._asdict() | {
+        "accuracy": lines[-1]["eval"]["heldout"]["accuracy"],
+        "entropy": lines[-1].get("decisions", {}).get("focus", {}).get("measured", {}).get("entropy"),
+        "seconds": round(time.process_time(), 1),
+        "samples": sum(line["num_samples_main"] for line in lines),
+        "replayed": sum(line["num_replayed"] for line in lines),
+        "tokens": sum(line["tokens_generated_main"] for line in lines),
+        "cost": round(sum(sum(line["cost"].values()) for line in lines)),
+    }
+
+
+def _spec(trial: Trial, task: Path) -> dict[str, Any]:
+    held_out = {"name": "heldout", "path": str(task / f"{trial.split}.jsonl"), "temperature": 1.0, "samples": 2}
+    return {
+        "model": {"path": str(task / "policy"), "dtype": "float32"},
+        "dataset": {"path": str(task / "train.jsonl"), "idField": "id", "maxPromptTokens": 32},
+        "reward": {"type": "exact", "pattern": r"#(\d+)$", "workers": 1},
+        "algorithm": {
+            "name": trial.algorithm,
+            "maxIterations": NUM_ITERATIONS,
+            "updatesPerIteration": 1,
+            "replay": {} if trial.replay is None else {"responsesPerIteration": trial.replay},
+            "seed": trial.seed,
+        },
+        "allocation": {"cost": "total", "prices": {"prefilled": GPU_LIKE.prefilled, "trained": GPU_LIKE.trained}},
+        "rollout": {"maxResponseTokens": 21},
+        "learner": {
+            "learningRate": trial.learning_rate,
+            "learningRateSchedule": "linear",
+            "warmupSteps": 4,
+            "zeroStage": 0,
+        },
+        "weightSync": {"paritySamples": 1},
+        "evaluation": {"beforeTraining": False, "everyIterations": NUM_ITERATIONS, "datasets": [held_out]},
+        "storage": {"checkpointEveryIterations": NUM_ITERATIONS, "saveSamples": False},
+    }
