@@ -30,7 +30,7 @@ from gvm_trainer.termination import InvalidInputError, StorageError
 
 logger = logging.getLogger(__name__)
 
-FORMAT = 3
+FORMAT = 4
 """Version of a checkpoint's files, kept in loop.json. Raise it with every change to them, and let the functions that
 load them accept the older ones too."""
 
