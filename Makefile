@@ -10,7 +10,7 @@ BIN := $(VENV)/bin
 READY := $(VENV)/.ready
 # PyTorch's own index of CPU wheels, asked when pip's indexes have none.
 TORCH_INDEX ?= https://download.pytorch.org/whl/cpu
-PACKAGES := operator/gvm_api operator/gvm_metrics operator/gvm_operator operator/gvm_allocator operator/gvm_cli operator/gvm_client trainer/gvm_trainer trainer/gvm_vllm
+PACKAGES := operator/gvm_api operator/gvm_host operator/gvm_metrics operator/gvm_operator operator/gvm_allocator operator/gvm_cli operator/gvm_client trainer/gvm_trainer trainer/gvm_vllm
 # tests/conftest.py says how many workers run, and which tests stay together. Not reordered: the long ones come first.
 PARALLEL := --numprocesses auto --maxprocesses 8 --no-loadscope-reorder
 
@@ -53,7 +53,7 @@ test: $(READY) ## the unit tests, and one real run on vLLM and DeepSpeed
 test-quick: $(READY) ## the unit tests alone
 	$(BIN)/python -m pytest $(PARALLEL) -m "$(APART)" tests/unit
 
-test-integration: $(READY) ## all other tests on real servers, in a browser and on a Kubernetes control plane
+test-integration: $(READY) ## all other tests: real servers, a browser, a Kubernetes control plane, benchmarks and examples
 	$(BIN)/python -m pytest $(PARALLEL) -m "$(APART)" tests/cluster tests/integration
 
 test-slow: $(READY) $(MLFLOW) $(AGENTS) ## real architectures through a whole iteration, one at a time: an hour, and most of 24 GB of memory

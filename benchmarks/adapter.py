@@ -26,7 +26,7 @@ from benchmarks.weight_sync import LoadedWeights, server_job
 from transformers import AutoModelForCausalLM
 
 from gvm_api.spec import LoraSpec
-from gvm_trainer.engine.adapter import adapter_parameters, add_adapter, weights
+from gvm_trainer.engine.model.adapter import adapter_parameters, add_adapter, weights
 from gvm_trainer.rollouts import samples_api
 from gvm_trainer.rollouts.messages import Completion, SampleRequest, SamplingParams
 from gvm_trainer.weight_sync import HttpWeightSync

@@ -19,7 +19,7 @@ from torch.profiler import ProfilerActivity, profile
 from transformers import Qwen2Config, Qwen2ForCausalLM
 
 from gvm_api.spec import AlgorithmSpec
-from gvm_trainer.engine.policy_model import TokenLogprobs, head_chunks
+from gvm_trainer.engine.model.policy_model import TokenLogprobs, head_chunks
 from gvm_trainer.engine.sketches import HeadSketch, SketchSum
 from gvm_trainer.estimator.baselines.token import Token
 from gvm_trainer.estimator.choice import loss_of

@@ -52,7 +52,7 @@ def validate(spec: JobSpec) -> Work:
 def learner(spec: JobSpec) -> Work:
     from gvm_trainer.prompts.order import PromptOrder
     from gvm_trainer.prompts.prompt_set import load_prompts
-    from gvm_trainer.tokenizer import load_tokenizer
+    from gvm_trainer.prompts.tokenizer import load_tokenizer
 
     tokenizer = load_tokenizer(spec.model)
 
@@ -66,7 +66,7 @@ def learner(spec: JobSpec) -> Work:
 def peer(spec: JobSpec, *, filters: bool) -> Work:
     import datasets
 
-    from gvm_trainer.tokenizer import load_tokenizer
+    from gvm_trainer.prompts.tokenizer import load_tokenizer
 
     datasets.disable_progress_bars()
     tokenizer = load_tokenizer(spec.model)

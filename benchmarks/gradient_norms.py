@@ -20,9 +20,9 @@ from torch import Tensor
 from transformers import Qwen2Config, Qwen2ForCausalLM
 
 from gvm_api.spec import LoraSpec
-from gvm_trainer.engine.adapter import adapter_parameters, add_adapter
-from gvm_trainer.engine.gradients import NormParameters, score_batch
-from gvm_trainer.engine.policy_model import TokenLogprobs
+from gvm_trainer.engine.grad_norms.gradients import NormParameters, score_batch
+from gvm_trainer.engine.model.adapter import adapter_parameters, add_adapter
+from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.losses.batching import collate_sequences, micro_batches
 from gvm_trainer.samples import TokenSequence
 

@@ -27,7 +27,7 @@ from gvm_cli.capacity.learner import learner_memory
 from gvm_cli.capacity.model_shape import model_shape
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.gang import Gang
-from gvm_trainer.engine.gradients import NormParameters
+from gvm_trainer.engine.grad_norms.gradients import NormParameters
 from gvm_trainer.samples import TrainingSample
 
 NUM_SEQUENCES, PROMPT_TOKENS = 2, 16

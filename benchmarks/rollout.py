@@ -26,7 +26,7 @@ from benchmarks.servers import rollout_server
 from transformers import AutoTokenizer
 
 from gvm_allocator.allocation.posterior import Posterior
-from gvm_allocator.allocation.sequential.pricing import make_rules
+from gvm_allocator.allocation.stopping_rules import make_rules
 from gvm_api import wire
 from gvm_api.load import load_job
 from gvm_api.spec import GVMTrainingJob

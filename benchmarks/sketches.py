@@ -15,7 +15,7 @@ import torch
 from benchmarks.devices import Device, add_device, seconds
 from transformers import Qwen2Config, Qwen2ForCausalLM
 
-from gvm_trainer.engine.policy_model import TokenLogprobs
+from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.engine.sketches import HeadSketch, SketchSum
 from gvm_trainer.losses.batching import TokenBatch, collate_sequences
 from gvm_trainer.samples import TokenSequence

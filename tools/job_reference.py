@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from gvm_api import names
-from gvm_api.changes import ANY_TIME, WHILE_SUSPENDED
+from gvm_api.job_file.changes import ANY_TIME, WHILE_SUSPENDED
 from gvm_api.spec import API_VERSION, KIND, PodSpec
 from tools.crd.definition import schema
 from tools.crd.immutability import paths

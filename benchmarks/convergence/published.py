@@ -17,8 +17,8 @@ from benchmarks.job_files import read_job
 from pydantic import TypeAdapter
 
 from gvm_api import names, yaml_format
+from gvm_api.job_file.recorded import upgraded_job
 from gvm_api.load import validate_job
-from gvm_api.recorded import upgraded_job
 
 RECORDS = Path(__file__).parents[1] / "results"
 _EXACT = (

@@ -10,8 +10,8 @@ import numpy as np
 from benchmarks.convergence.studies import Trial
 
 from gvm_api.cost import GPU_LIKE
+from gvm_api.figures.spending import cost_of
 from gvm_api.iteration import Work
-from gvm_api.spending import cost_of
 from gvm_cli.compare.costs import COSTS, CostName
 from gvm_cli.compare.seed_statistics import ENOUGH_SEEDS, Curves, Interval, Ratio, difference_interval, reach_ratio
 from gvm_cli.records.curves import FloatArray

@@ -21,7 +21,7 @@ from benchmarks.sampler_app import Response
 from transformers import AutoConfig, AutoTokenizer, PretrainedConfig, PreTrainedTokenizerBase
 
 from gvm_api.load import load_job
-from gvm_trainer.checksums import Sums
+from gvm_trainer.disk.checksums import Sums
 from gvm_trainer.engine.engine import Engine, UpdateStats
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.losses.stats import LossStats

@@ -15,8 +15,8 @@ from torch import Tensor
 from transformers import AutoModelForCausalLM
 
 from gvm_api.spec import LoraSpec
-from gvm_trainer.engine.adapter import add_adapter
-from gvm_trainer.engine.prompt_features import projection
+from gvm_trainer.engine.model.adapter import add_adapter
+from gvm_trainer.engine.model.prompt_features import projection
 
 Tokens = Sequence[int]
 _CHANGE = 0.005

@@ -32,7 +32,7 @@ from trl.trainer import grpo_trainer
 from gvm_api.load import load_job
 from gvm_api.spec import JobSpec, LoraSpec
 from gvm_api.stopping import StoppingRule
-from gvm_trainer.engine import adapter
+from gvm_trainer.engine.model import adapter
 from gvm_trainer.environments.choice import open_environment
 from gvm_trainer.prompts.prompt_set import PromptSet, load_prompts
 from gvm_trainer.rewards import Verifier

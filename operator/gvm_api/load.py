@@ -11,11 +11,12 @@ from typing import Any
 
 from pydantic import BaseModel, ValidationError
 
-from gvm_api import earlier_releases, limits, recorded, yaml_format
+from gvm_api import limits, yaml_format
 from gvm_api.base import IS_RECORDED
+from gvm_api.job_file import earlier_releases, recorded
 from gvm_api.job_file.overrides import overridden
+from gvm_api.job_file.unused_fields import unused_fields
 from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob
-from gvm_api.unused_fields import unused_fields
 
 _MAX_VALUE, _MAX_LINE = 80, 400
 _NOT_A_SECTION = ("model_type", "dict_type", "tuple_type")

@@ -10,7 +10,7 @@ from typing import Annotated, Any, Literal, Self
 from pydantic import BeforeValidator, Field, model_validator
 
 from gvm_api.base import Contract
-from gvm_api.recorded import upgraded_allocation
+from gvm_api.job_file.recorded import upgraded_allocation
 from gvm_api.spec import MAX_PROMPTS, AllocationSpec, Family
 from gvm_api.spec.policies import EstimatorKind, estimator_kind
 from gvm_api.stopping import StoppingRule

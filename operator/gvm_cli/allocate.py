@@ -18,9 +18,9 @@ import typer
 
 from gvm_allocator.allocation.apportion import apportion
 from gvm_allocator.allocation.arrays import FloatArray, IntArray
-from gvm_allocator.allocation.reference import reference_sizes
 from gvm_allocator.allocation.two_stage import PromptStatistics, TwoStageSettings, get_coefficients
-from gvm_allocator.allocation.variance import predicted_variance
+from gvm_allocator.allocation.two_stage.reference import reference_sizes
+from gvm_allocator.allocation.two_stage.variance import predicted_variance
 from gvm_api.limits import MAX_DEPTH, MAX_LINE_LENGTH, LimitError, parse_json
 
 _BLOCK_BYTES = 2**17

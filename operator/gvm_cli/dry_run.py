@@ -13,10 +13,10 @@ from contextlib import suppress
 from typing import IO
 
 from gvm_api import env
-from gvm_api.parent_end import end_with_this_process
 from gvm_api.spec import GVMTrainingJob
-from gvm_api.user_code import code_folder
 from gvm_cli.job_inputs import learner_variables
+from gvm_host.parent_end import end_with_this_process
+from gvm_host.user_code import code_folder
 from gvm_trainer.dry_run.findings import STEP_SECONDS, Finding, Request
 
 

@@ -10,14 +10,14 @@ from typing import Annotated, Any
 import typer
 
 from gvm_api.cost import ModelSize
+from gvm_api.job_file.training_warnings import training_warnings
 from gvm_api.load import InvalidJobError, one_line
-from gvm_api.model_folder import check_folder, check_model_files, check_positions, is_hub_id
 from gvm_api.spec import GVMTrainingJob, JobSpec
-from gvm_api.training_warnings import training_warnings
-from gvm_api.user_code import code_folder
 from gvm_cli.dry_run import dry_run
 from gvm_cli.model_configuration import configuration_here
 from gvm_cli.terminal import printable, progress
+from gvm_host.model_folder import check_folder, check_model_files, check_positions, is_hub_id
+from gvm_host.user_code import code_folder
 from gvm_operator.children.pods import is_for_one_node
 from gvm_trainer.dry_run.findings import Request, not_here, not_installed
 
@@ -99,7 +99,7 @@ def _model(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
     if _is_plain(job.spec, configuration) or model.trust_remote_code:  # checking a file must not run a model's code
         return
     try:
-        from gvm_trainer.engine.model_check import check_model
+        from gvm_trainer.engine.model.model_check import check_model
     except ModuleNotFoundError as error:
         yield not_installed("the model's architecture was", error.name)
     else:

@@ -6,8 +6,8 @@ from typing import Annotated
 import typer
 
 from gvm_api import yaml_format
+from gvm_api.job_file.training_warnings import allocation_advice
 from gvm_api.load import InvalidJobError, load_with_warnings
-from gvm_api.training_warnings import allocation_advice
 from gvm_cli.job_argument import JobFile, Overrides, read_here
 from gvm_cli.job_checks import Static, check_job, warn
 from gvm_operator.children import manifests

@@ -3,7 +3,7 @@
 import os
 
 from gvm_api.spec import GVMTrainingJob
-from gvm_api.user_code import code_folder
+from gvm_host.user_code import code_folder
 
 
 def learner_variables(job: GVMTrainingJob) -> dict[str, str]:

@@ -5,8 +5,8 @@ from pathlib import Path
 from typing import Any
 
 from gvm_api.limits import parse_json
-from gvm_api.model_folder import base_of, check_folder, is_hub_id
 from gvm_api.spec import ModelSpec
+from gvm_host.model_folder import base_of, check_folder, is_hub_id
 
 _FILE = "config.json"
 _TIMEOUT_SECONDS = 10.0

@@ -13,8 +13,8 @@ import pytest
 import yaml
 from cluster_in_memory import new_job
 
-from gvm_api import gpus
 from gvm_cli.run.ports import free_ports
+from gvm_host import gpus
 
 
 def ended(container: str, **end) -> dict:

@@ -14,11 +14,11 @@ import psutil
 import torch
 from safetensors import safe_open
 
-from gvm_trainer.checksums import sha256
-from gvm_trainer.engine import file_writer, optimizer_state
+from gvm_trainer.disk.checksums import sha256
 from gvm_trainer.engine.gang import Gang
-from gvm_trainer.engine.random_states import random_states
-from gvm_trainer.engine.saved_state import load_state, save_state
+from gvm_trainer.engine.state import file_writer, optimizer_state
+from gvm_trainer.engine.state.random_states import random_states
+from gvm_trainer.engine.state.saved_state import load_state, save_state
 
 ZERO = {
     "0": {"stage": 0},

@@ -19,7 +19,7 @@ from featured_records import MESSAGES, featured
 from live_run import TOKEN, Learner, Run, metrics_line, plan, sample
 from needed import CHROMIUM, NO_CHROMIUM, NO_PLAYWRIGHT
 
-from gvm_api.transcript import transcript
+from gvm_api.figures.transcript import transcript
 from gvm_cli.run.ports import free_ports
 
 playwright_api = pytest.importorskip("playwright.sync_api", reason=NO_PLAYWRIGHT)

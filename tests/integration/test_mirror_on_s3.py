@@ -15,8 +15,8 @@ from s3_server import BUCKET, KEYS, READ_ONLY_KEYS, s3_server
 
 from gvm_api.outages import OutageError
 from gvm_cli.run.ports import free_ports
-from gvm_trainer.mirror import layout
-from gvm_trainer.termination import InvalidInputError
+from gvm_trainer.checkpoints.mirror import layout
+from gvm_trainer.process.termination import InvalidInputError
 
 pytestmark = pytest.mark.skipif(not HAS_S3, reason=NO_S3)
 

@@ -6,8 +6,8 @@ from benchmarks.learner_memory import Case, run
 from token_batches import collate_tokens
 from transformers import Qwen2Config, Qwen2ForCausalLM
 
-from gvm_trainer.engine.gradients import score_batch
-from gvm_trainer.engine.policy_model import TokenLogprobs
+from gvm_trainer.engine.grad_norms.gradients import score_batch
+from gvm_trainer.engine.model.policy_model import TokenLogprobs
 
 pytestmark = [pytest.mark.gpu, pytest.mark.skipif(not torch.cuda.is_available(), reason="no NVIDIA GPU")]
 

@@ -32,7 +32,7 @@ from transformers import AutoTokenizer, PreTrainedTokenizerFast, Qwen2Config, Qw
 from gvm_api.spec import LoraSpec, RewardSpec
 from gvm_cli.run.ports import free_ports
 from gvm_operator.children.containers import ADAPTER_MIDDLEWARE, MIDDLEWARE
-from gvm_trainer.engine.adapter import add_adapter, weights
+from gvm_trainer.engine.model.adapter import add_adapter, weights
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rollouts import samples_api
 from gvm_trainer.rollouts.client import RolloutClient, RolloutError, SampleRequest, SamplingParams

@@ -13,8 +13,8 @@ from gvm_api.wire import Snapshot
 from gvm_operator.children.manifests import job_file
 from gvm_trainer.checkpointing import prepare
 from gvm_trainer.checkpoints import Checkpoints, LoopState, write_final
-from gvm_trainer.mirror.bucket import connect
-from gvm_trainer.mirror.uploading import Uploader
+from gvm_trainer.checkpoints.mirror.bucket import connect
+from gvm_trainer.checkpoints.mirror.uploading import Uploader
 from gvm_trainer.records.startup import Startup
 
 

@@ -4,7 +4,7 @@ Owns names, printed columns and everything around the schema. The validation rul
 """
 
 from gvm_api import names
-from gvm_api.earlier_releases import DEADLINES
+from gvm_api.job_file.earlier_releases import DEADLINES
 from gvm_api.spec import API_VERSION, KIND, JobSpec
 from gvm_api.status import FLAT_FIGURES, JobStatus
 from tools.crd.rules import rules
@@ -84,7 +84,7 @@ def schema() -> Schema:
 
 
 def _admit_earlier_releases(job: Schema) -> None:
-    """Widen the schema by what `gvm_api.earlier_releases` translates, and by the status fields of 0.1.0."""
+    """Widen the schema by what `gvm_api.job_file.earlier_releases` translates, and by the status fields of 0.1.0."""
     policy = at(job, "spec.runPolicy")["properties"]
     policy["suspend"] = {
         "type": "boolean",

@@ -1,4 +1,4 @@
-"""CEL rules that prevent changes to a job after its start, except for those that `gvm_api.changes` allows.
+"""CEL rules that prevent changes to a job after its start, except for those that `gvm_api.job_file.changes` allows.
 
 `acceptance` does the same for clusters that are too old for these rules.
 """
@@ -9,7 +9,7 @@ from typing import NamedTuple
 from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 
-from gvm_api import changes
+from gvm_api.job_file import changes
 from gvm_api.spec import JobSpec
 
 
@@ -34,7 +34,7 @@ def rules() -> Iterator[Rule]:
 
 
 def paths(names: Sequence[str]) -> list[str]:
-    """One of the lists in `gvm_api.changes` as users write it, e.g. spec.rollout.replicas."""
+    """One of the lists in `gvm_api.job_file.changes` as users write it, e.g. spec.rollout.replicas."""
     return [path for name, path, _ in _places() if name in names]
 
 

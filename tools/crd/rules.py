@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from gvm_api import names
-from gvm_api.earlier_releases import ALGORITHMS_OF_0_1, LATER_FIELDS
+from gvm_api.job_file.earlier_releases import ALGORITHMS_OF_0_1, LATER_FIELDS
 from gvm_api.spec.mirror import SECRETS
 from gvm_api.spec.model import SERVED_RANKS
 from gvm_api.spec.policies import BUILT_IN, only_for, those_that, usual_size
@@ -87,7 +87,7 @@ _IS_GVM_OF_0_1 = " && ".join(
         *_are_defaults("self", LATER_FIELDS),
     )
 )
-"""Whether the operator reads policy gvm as gvm_paper if nothing else fits, as `gvm_api.earlier_releases` says."""
+"""Whether the operator reads policy gvm as gvm_paper if nothing else fits; see `job_file.earlier_releases`."""
 
 _SPEC = (
     *(

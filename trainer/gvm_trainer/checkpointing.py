@@ -11,29 +11,29 @@ from typing import Protocol
 
 from transformers import PreTrainedTokenizerBase
 
+from gvm_api.figures.summary import RECENT_ITERATIONS
 from gvm_api.iteration import IterationRecord
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.status import LearnerCondition
-from gvm_api.summary import RECENT_ITERATIONS
 from gvm_trainer.allocation.client import AllocatorClient
 from gvm_trainer.checkpoints import Checkpoints, LoopState, model_files, write_final
 from gvm_trainer.checkpoints.background import BackgroundSave
 from gvm_trainer.checkpoints.identity import check_identity
-from gvm_trainer.checksums import Sums
+from gvm_trainer.checkpoints.mirror.bucket import connect
+from gvm_trainer.checkpoints.mirror.layout import OWNER
+from gvm_trainer.checkpoints.mirror.restoring import restore
+from gvm_trainer.checkpoints.mirror.uploading import Uploader
+from gvm_trainer.disk.checksums import Sums
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.estimator.replay import ReplayBuffer
-from gvm_trainer.mirror.bucket import connect
-from gvm_trainer.mirror.layout import OWNER
-from gvm_trainer.mirror.restoring import restore
-from gvm_trainer.mirror.uploading import Uploader
+from gvm_trainer.process.termination import InvalidInputError, as_invalid_input
 from gvm_trainer.prompts.mixture import prompt_order
 from gvm_trainer.prompts.prompt_set import PromptSet
+from gvm_trainer.prompts.tokenizer import end_of_turn
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.run_directory import Records
 from gvm_trainer.records.startup import Startup
 from gvm_trainer.run_state import RunState
-from gvm_trainer.termination import InvalidInputError, as_invalid_input
-from gvm_trainer.tokenizer import end_of_turn
 
 
 async def prepare(job: GVMTrainingJob, run_dir: Path, checkpoints: Checkpoints, startup: Startup) -> str:

@@ -9,16 +9,17 @@ import signal
 import sys
 from pathlib import Path
 
-from gvm_api import env, gpus
+from gvm_api import env
 from gvm_api.load import load_job
-from gvm_api.model_source import hand_on, locate
-from gvm_api.parent_end import signal_at_parent_end
 from gvm_api.spec import LearnerSpec
+from gvm_host import gpus
+from gvm_host.model_source import hand_on, locate
+from gvm_host.parent_end import signal_at_parent_end
 from gvm_trainer.checkpoints import fence
-from gvm_trainer.model_record import recorded_commits
-from gvm_trainer.pod_files import keep_output
+from gvm_trainer.checkpoints.model_record import recorded_commits
+from gvm_trainer.process.pod_files import keep_output
+from gvm_trainer.process.termination import as_invalid_input, termination_message
 from gvm_trainer.records.startup import with_hub
-from gvm_trainer.termination import as_invalid_input, termination_message
 
 _TORCHRUN_PID = "GVM_TORCHRUN_PID"
 """Environment variable by which a rank recognises its parent."""

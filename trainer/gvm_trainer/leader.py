@@ -19,14 +19,15 @@ from gvm_trainer.allocation.known_rates import KnownRates, load_known_rates
 from gvm_trainer.allocation.tuning.tuner import Tuner
 from gvm_trainer.checkpointing import Checkpointer, ReplayPart, prepare, uploader_of
 from gvm_trainer.checkpoints import Checkpoints
-from gvm_trainer.colocation import Turns, in_turn
+from gvm_trainer.checkpoints.model_record import ModelRecord
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.environments.choice import open_environment
 from gvm_trainer.estimator.choice import estimator_of
 from gvm_trainer.evaluation import Evaluator
 from gvm_trainer.loop import TrainingLoop
-from gvm_trainer.model_record import ModelRecord
+from gvm_trainer.process.termination import as_invalid_input
 from gvm_trainer.prompts.prompt_set import PromptSet
+from gvm_trainer.prompts.tokenizer import end_of_turn
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.run_directory import Records
@@ -37,12 +38,11 @@ from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rewards.watch import RewardWatch
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.schedules.choice import schedule_type
-from gvm_trainer.termination import as_invalid_input
-from gvm_trainer.tokenizer import end_of_turn
 from gvm_trainer.trials.choice import train_or_try
 from gvm_trainer.update import Updater
 from gvm_trainer.weight_sync import WeightSync
 from gvm_trainer.weight_sync.choice import weight_sync
+from gvm_trainer.weight_sync.colocation import Turns, in_turn
 from gvm_trainer.weight_sync.policy_sync import PolicySync
 from gvm_trainer.workers.services import Services
 

@@ -10,11 +10,13 @@ import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from gvm_api.early_stop import stop_message
+from gvm_api.figures.early_stop import stop_message
 from gvm_api.iteration import IterationRecord, Synced
 from gvm_api.spec import JobSpec
 from gvm_trainer.checkpointing import Checkpointer
 from gvm_trainer.evaluation import Evaluator
+from gvm_trainer.process.tasks import beside
+from gvm_trainer.process.termination import InvalidInputError
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.prompts.prompt_set import PromptSet, remarks
 from gvm_trainer.records.iteration_metrics import Trained
@@ -23,8 +25,6 @@ from gvm_trainer.rewards.watch import RewardWatch
 from gvm_trainer.run_state import RunState
 from gvm_trainer.samples import Group, SampledBatch
 from gvm_trainer.schedules.base import Schedule
-from gvm_trainer.tasks import beside
-from gvm_trainer.termination import InvalidInputError
 from gvm_trainer.update import Updater
 from gvm_trainer.weight_sync.parity import probes
 from gvm_trainer.weight_sync.policy_sync import PolicySync

@@ -8,27 +8,28 @@ from functools import partial
 import torch.distributed as dist
 from transformers import PreTrainedTokenizerBase
 
-from gvm_api import env, hub
-from gvm_api.model_source import locate
+from gvm_api import env
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob, JobSpec
-from gvm_api.user_code import with_code
+from gvm_host import hub
+from gvm_host.model_source import locate
+from gvm_host.user_code import with_code
+from gvm_trainer.checkpoints.mirror.bucket import connect
 from gvm_trainer.checkpoints.shared_volume import check_shared
-from gvm_trainer.colocation import put_to_sleep
 from gvm_trainer.engine.collective import open_collective
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.gang import Gang
-from gvm_trainer.engine.model_check import check_model
-from gvm_trainer.hardware import survey
+from gvm_trainer.engine.model.model_check import check_model
 from gvm_trainer.leader import lead
-from gvm_trainer.mirror.bucket import connect
+from gvm_trainer.process.hardware import survey
+from gvm_trainer.process.termination import as_invalid_input, termination_message
 from gvm_trainer.prompts.prompt_set import PromptSet, check_tokens, load_prompts
+from gvm_trainer.prompts.tokenizer import load_tokenizer
 from gvm_trainer.records import prometheus
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.records.run_directory import job_to_run
 from gvm_trainer.records.startup import with_hub
-from gvm_trainer.termination import as_invalid_input, termination_message
-from gvm_trainer.tokenizer import load_tokenizer
+from gvm_trainer.weight_sync.colocation import put_to_sleep
 
 logger = logging.getLogger(__name__)
 

@@ -16,11 +16,11 @@ from gvm_trainer.engine.update_watch import UpdateWatch, skipped_message
 from gvm_trainer.estimator.gradient_signal import Agreement, agreement
 from gvm_trainer.estimator.replay import ReplayBuffer, StoredResponse, with_replay
 from gvm_trainer.estimator.weighting import Estimator, to_replay, training_samples, unfiltered
+from gvm_trainer.process.termination import InvalidInputError
 from gvm_trainer.records.iteration_metrics import Trained, replay_metrics, update_metrics
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.work import training_work
 from gvm_trainer.samples import Group, PlanFigures, SampledBatch, TrainingSample
-from gvm_trainer.termination import InvalidInputError
 
 
 class Updater:

@@ -52,7 +52,7 @@ def merged(
 
 
 def rounded(values: Tensor, dtype: torch.dtype, *, seed: int) -> Tensor:
-    """Convert float32 `values` as the learner does when it merges; see `gvm_trainer.engine.adapter.rounded`."""
+    """Convert float32 `values` as the learner does when it merges; see `gvm_trainer.engine.model.adapter.rounded`."""
     if dtype != torch.bfloat16:
         return values.to(dtype)
     generator = torch.Generator(values.device).manual_seed(seed)

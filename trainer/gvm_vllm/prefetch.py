@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 from starlette.requests import Request
 from starlette.responses import JSONResponse, PlainTextResponse, Response
 
-from gvm_api.file_server import FileServer
+from gvm_host.file_server import FileServer
 from gvm_vllm.shards import (
     HttpSource,
     Shard,

@@ -22,7 +22,8 @@ from typing import TYPE_CHECKING, Any
 from blake3 import blake3
 from safetensors import safe_open
 
-from gvm_api import env, temporary
+from gvm_api import env
+from gvm_host import temporary
 
 if TYPE_CHECKING:
     import torch

@@ -15,11 +15,11 @@ import numpy.typing as npt
 from gvm_allocator.allocation.arrays import BoolArray, FloatArray, IntArray
 from gvm_allocator.allocation.lengths import Lengths, lengths_of, usual_lengths
 from gvm_allocator.allocation.moments import PairSums, tenth
-from gvm_allocator.allocation.prior import Prior
-from gvm_allocator.allocation.prior_choice import prior_of
+from gvm_allocator.allocation.priors.prior import Prior
+from gvm_allocator.allocation.priors.prior_choice import prior_of
+from gvm_allocator.allocation.priors.visit_log import VisitLog
 from gvm_allocator.allocation.rate_model import History, RateModel, known_counts
 from gvm_allocator.allocation.rows import COLUMNS, Rows, source_numbers
-from gvm_allocator.allocation.visit_log import VisitLog
 from gvm_api.spec import AllocationSpec
 from gvm_api.wire import GradientsRequest, ObserveRequest, PriorSource, PromptPosterior
 

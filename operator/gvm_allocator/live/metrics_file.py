@@ -13,8 +13,8 @@ from pathlib import Path
 
 from gvm_allocator.live.views import Derived
 from gvm_api.figures.intervals import score_estimate
+from gvm_api.figures.summary import RECENT_ITERATIONS, VARIANCES, variance_ratio
 from gvm_api.iteration import IterationRecord, read_record
-from gvm_api.summary import RECENT_ITERATIONS, VARIANCES, variance_ratio
 
 _TAIL_BYTES = 256
 

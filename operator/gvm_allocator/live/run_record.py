@@ -16,10 +16,10 @@ from gvm_allocator.live.metrics_file import Line, MetricsFile, thinned
 from gvm_allocator.live.plan_points import view_plan
 from gvm_allocator.live.views import EvaluationsView, RunFacts, SamplesView, SetView
 from gvm_api.figures.before_and_after import BeforeAndAfter, before_and_after
+from gvm_api.figures.summary import RECENT_ITERATIONS, decision_text, variance_verdict
 from gvm_api.iteration import read_object
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
-from gvm_api.summary import RECENT_ITERATIONS, decision_text, variance_verdict
 
 MOST_LINES = 2000
 """Largest number of records in one answer."""

@@ -11,15 +11,15 @@ from contextlib import contextmanager
 from dataclasses import replace
 from typing import NamedTuple
 
-from gvm_allocator.allocation.planning import make_plan
 from gvm_allocator.allocation.policies import check_policy
-from gvm_allocator.allocation.sequential.pricing import make_rules
 from gvm_allocator.allocation.sequential.realised import realised
+from gvm_allocator.allocation.stopping_rules import make_rules
+from gvm_allocator.allocation.two_stage.planning import make_plan
 from gvm_allocator.service.ledger import Kind, Ledger
 from gvm_allocator.service.snapshots import restore_snapshot, take_snapshot
 from gvm_allocator.service.state import JobState
 from gvm_allocator.service.store import Store
-from gvm_api.recorded import FIRST_DISCOUNT
+from gvm_api.job_file.recorded import FIRST_DISCOUNT
 from gvm_api.spec import AllocationSpec, Family
 from gvm_api.spec.running import SILENCE_SECONDS
 from gvm_api.wire import (

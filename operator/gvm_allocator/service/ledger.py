@@ -7,7 +7,7 @@ import hashlib
 from dataclasses import dataclass
 from typing import Literal, NamedTuple
 
-from gvm_allocator.allocation.sequential.pricing import spent_budget
+from gvm_allocator.allocation.stopping_rules import spent_budget
 from gvm_api.spec import AllocationSpec
 from gvm_api.wire import LedgerTotals, Mutation, ObserveRequest, Pacing, Rules
 

@@ -13,8 +13,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from statistics import NormalDist, fmean
 
+from gvm_api.figures.summary import counted
 from gvm_api.iteration import EvaluationScore
-from gvm_api.summary import counted
 
 LEVEL = 0.95
 

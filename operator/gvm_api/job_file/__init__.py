@@ -1,1 +1,1 @@
-"""From the text of a job file to a job."""
+"""A job beyond its schema: overrides, earlier releases' spellings and defaults, allowed changes, and warnings."""

@@ -7,8 +7,8 @@ from typing import Any
 
 from kubernetes.utils.quantity import parse_quantity
 
+from gvm_api.figures.summary import counted
 from gvm_api.spec import JobSpec
-from gvm_api.summary import counted
 from gvm_cli.capacity.cpus import CpuEstimate, Room
 from gvm_cli.capacity.duration import EFFICIENT_TRAFFIC, Assumptions
 from gvm_cli.capacity.estimate import Estimate

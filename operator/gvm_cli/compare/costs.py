@@ -7,8 +7,8 @@ from itertools import accumulate, pairwise
 from typing import Literal
 
 from gvm_api.cost import GPU_LIKE
+from gvm_api.figures.spending import cost_of
 from gvm_api.iteration import IterationRecord
-from gvm_api.spending import cost_of
 from gvm_cli.records.figures import total_tokens
 from gvm_cli.records.run import or_nan
 

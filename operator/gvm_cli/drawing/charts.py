@@ -13,7 +13,7 @@ from matplotlib.figure import Figure
 from matplotlib.ticker import FuncFormatter, MaxNLocator
 from numpy.typing import NDArray
 
-from gvm_api.series import Scale
+from gvm_api.figures.series import Scale
 from gvm_cli.drawing.plots import MUTED, SERIES, Size, add_legend, new_figure
 from gvm_cli.records.figures import compact
 from gvm_cli.terminal import printable

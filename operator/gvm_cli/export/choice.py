@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from gvm_api.early_stop import recorded_stop_message
+from gvm_api.figures.early_stop import recorded_stop_message
 from gvm_api.figures.evaluations import best_iteration
 from gvm_api.iteration import IterationRecord
 from gvm_api.run_directory import RunDirectory

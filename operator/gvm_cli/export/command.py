@@ -5,7 +5,6 @@ from typing import Annotated
 
 import typer
 
-from gvm_api.model_folder import is_adapter
 from gvm_api.outages.policy import OutageError
 from gvm_api.run_directory import RunDirectory
 from gvm_cli.export import card, hub, writing
@@ -16,6 +15,7 @@ from gvm_cli.packages import missing_package
 from gvm_cli.records.location import NAMESPACE_HELP, Location, RunArgument, located
 from gvm_cli.records.run import open_run
 from gvm_cli.terminal import exit_on_problems, printable
+from gvm_host.model_folder import is_adapter
 
 
 @exit_on_problems()

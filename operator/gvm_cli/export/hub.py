@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from gvm_api.load import one_line
-from gvm_api.model_folder import ADAPTER_CONFIG
+from gvm_host.model_folder import ADAPTER_CONFIG
 
 _OF_EARLIER_MODEL = ("config.json", ADAPTER_CONFIG, "model*.safetensors", "model*.index.json", "adapter_model.*")
 """Left in a repository, these would be loaded instead of the new files."""

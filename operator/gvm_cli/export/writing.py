@@ -9,11 +9,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
-from gvm_api.model_folder import ADAPTER_CONFIG, base_of, is_adapter, is_hub_id, read_adapter_config
-from gvm_api.model_source import locate
 from gvm_api.spec import JobSpec
 from gvm_cli.export.choice import Chosen, checkpoint_format, hub_commits
-from gvm_trainer.checksums import SUMS, sha256
+from gvm_host.model_folder import ADAPTER_CONFIG, base_of, is_adapter, is_hub_id, read_adapter_config
+from gvm_host.model_source import locate
+from gvm_trainer.disk.checksums import SUMS, sha256
 
 Format = Literal["merged", "adapter"]
 

@@ -16,8 +16,8 @@ import typer
 
 from gvm_api import names
 from gvm_api.load import one_line
-from gvm_api.parent_end import end_with_this_process
 from gvm_api.tokens import read_token
+from gvm_host.parent_end import end_with_this_process
 
 _ANSWER_SECONDS = 30.0
 _AGAIN_SECONDS = 2.0

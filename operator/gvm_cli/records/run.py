@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from gvm_api.early_stop import recorded_stop_message
+from gvm_api.figures.early_stop import recorded_stop_message
 from gvm_api.iteration import EvaluationScore, IterationRecord, read_object
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob

@@ -14,8 +14,8 @@ from pydantic import ValidationError
 
 from gvm_api import yaml_format
 from gvm_api.iteration import IterationRecord
+from gvm_api.job_file.recorded import resuming
 from gvm_api.load import InvalidJobError, one_line
-from gvm_api.recorded import resuming
 from gvm_api.run_directory import RunDirectory, replace_file
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus

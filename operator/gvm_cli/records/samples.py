@@ -13,9 +13,9 @@ from operator import and_, or_
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from gvm_api.figures.transcript import transcript
 from gvm_api.iteration import with_nulls
 from gvm_api.run_directory import RunDirectory
-from gvm_api.transcript import transcript
 from gvm_cli.records.run import RecordedPlan, read_plan
 from gvm_cli.records.sample_query import COLUMNS, Query, Row, SortKey
 

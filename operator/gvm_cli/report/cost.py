@@ -3,8 +3,8 @@
 import math
 from collections.abc import Sequence
 
+from gvm_api.figures.summary import counted, percent, stage_name, variance_basis, variance_ratio
 from gvm_api.iteration import EvaluationScore, IterationRecord, VarianceKind
-from gvm_api.summary import counted, percent, stage_name, variance_basis, variance_ratio
 from gvm_cli.records.figures import (
     Table,
     duration,

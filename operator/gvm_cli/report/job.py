@@ -4,8 +4,8 @@ from importlib.metadata import PackageNotFoundError, version
 
 import yaml
 
-from gvm_api.redaction import without_secrets
 from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob
+from gvm_host.redaction import without_secrets
 
 
 def job_yaml(job: GVMTrainingJob, *, with_defaults: bool) -> str:

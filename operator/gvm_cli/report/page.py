@@ -2,9 +2,9 @@
 
 from collections.abc import Mapping, Sequence
 
-from gvm_api.early_stop import recorded_stop_message
+from gvm_api.figures.early_stop import recorded_stop_message
+from gvm_api.figures.summary import unchanged_message
 from gvm_api.status import TERMINAL
-from gvm_api.summary import unchanged_message
 from gvm_cli.drawing.html import (
     beside,
     cards,

@@ -8,7 +8,7 @@ from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
 from gvm_api.figures.intervals import score_estimate
-from gvm_api.series import CHARTS, Chart, Scale, Section, values
+from gvm_api.figures.series import CHARTS, Chart, Scale, Section, values
 from gvm_cli.drawing.charts import MOST_DOTS, in_percent, in_short, line_chart, stacked_chart, whole_numbers
 from gvm_cli.drawing.plots import SERIES, Plot, Size, add_legend, finished, new_figure
 from gvm_cli.records.figures import has_pilot, total_tokens
@@ -47,7 +47,7 @@ def cost_plots(run: Run) -> list[Plot]:
 
 
 def series_plots(run: Run, section: Section, size: Size = "normal") -> list[Plot]:
-    """The charts of a section of `gvm_api.series`."""
+    """The charts of a section of `gvm_api.figures.series`."""
     records, plots = {line.iteration: line.figures() for line in run.lines}, []
     for chart in (chart for chart in CHARTS if chart.section == section and chart.in_report):
         lines = run.evaluated if chart.is_of_evaluations else run.trained

@@ -5,9 +5,9 @@ from dataclasses import replace
 from pathlib import Path
 
 from gvm_api.figures.before_and_after import BeforeAndAfter
+from gvm_api.figures.summary import counted
 from gvm_api.iteration import read_object
 from gvm_api.run_directory import RunDirectory
-from gvm_api.summary import counted
 from gvm_cli.drawing.html import Card
 from gvm_cli.records.sample_query import COLUMNS, OPTIONAL_COLUMNS, Query, Row
 from gvm_cli.records.samples import find, scores_of, texts_of

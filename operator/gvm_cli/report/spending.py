@@ -3,8 +3,8 @@
 from itertools import pairwise
 
 from gvm_api.cost import GPU_LIKE
-from gvm_api.spending import PARTS, UNKNOWN, Spending, spending
-from gvm_api.summary import changed_decisions, decision_name, decision_value, percent
+from gvm_api.figures.spending import PARTS, UNKNOWN, Spending, spending
+from gvm_api.figures.summary import changed_decisions, decision_name, decision_value, percent
 from gvm_cli.records.figures import Table
 from gvm_cli.records.run import Run
 

@@ -6,8 +6,7 @@ from types import MappingProxyType
 
 from gvm_api.figures.before_and_after import BeforeAndAfter
 from gvm_api.figures.intervals import score_estimate
-from gvm_api.iteration import EvaluationScore, IterationRecord
-from gvm_api.summary import (
+from gvm_api.figures.summary import (
     VARIANCE_CAVEAT,
     counted,
     percent,
@@ -17,6 +16,7 @@ from gvm_api.summary import (
     variance_ratio,
     variance_verdict,
 )
+from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_cli.records.figures import (
     READ_AGAINST,
     Table,

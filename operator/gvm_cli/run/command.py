@@ -5,13 +5,13 @@ from typing import Annotated
 
 import typer
 
-from gvm_api.early_stop import recorded_stop_message
+from gvm_api.figures.early_stop import recorded_stop_message
+from gvm_api.figures.summary import unchanged_message
+from gvm_api.job_file.recorded import is_of_first_release
 from gvm_api.load import InvalidJobError
-from gvm_api.recorded import is_of_first_release
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.spec.mirror import MirrorSpec
-from gvm_api.summary import unchanged_message
 from gvm_cli.job_argument import JobFile, Overrides, read_here
 from gvm_cli.job_checks import Static, check_job, warn
 from gvm_cli.packages import exit_unless_installed

@@ -12,13 +12,9 @@ from rich.text import Text
 
 from gvm_allocator.live.kept_file import version_of
 from gvm_api import names
-from gvm_api.early_stop import STOPPED
-from gvm_api.iteration import EvaluationScore, IterationRecord
-from gvm_api.run_directory import RunDirectory
-from gvm_api.spec import JobSpec
-from gvm_api.spending import PARTS, UNKNOWN, spending
-from gvm_api.status import JobStatus
-from gvm_api.summary import (
+from gvm_api.figures.early_stop import STOPPED
+from gvm_api.figures.spending import PARTS, UNKNOWN, spending
+from gvm_api.figures.summary import (
     LEGEND,
     RECENT_ITERATIONS,
     VARIANCE_CAVEAT,
@@ -35,6 +31,10 @@ from gvm_api.summary import (
     variance_basis,
     variance_ratio,
 )
+from gvm_api.iteration import EvaluationScore, IterationRecord
+from gvm_api.run_directory import RunDirectory
+from gvm_api.spec import JobSpec
+from gvm_api.status import JobStatus
 from gvm_api.wire import Progress as LearnerProgress
 from gvm_api.wire import Waiting
 from gvm_cli.records.figures import READ_AGAINST, duration, skips_prompts, total

@@ -17,19 +17,19 @@ from typing import Any
 import httpx
 
 from gvm_api import env, names
-from gvm_api.early_stop import recorded_stop_message
+from gvm_api.figures.early_stop import recorded_stop_message
+from gvm_api.figures.summary import counted, unchanged_message
 from gvm_api.load import InvalidJobError
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobProgress, JobStatus, RoleStatus
-from gvm_api.summary import counted, unchanged_message
-from gvm_api.temporary import TemporaryFolder
 from gvm_api.tokens import read_token
 from gvm_api.wire import Progress
 from gvm_cli.records import run_directory
 from gvm_cli.run import gpus, ports, processes, temporary
 from gvm_cli.run.processes import Process
 from gvm_cli.run.restarts import MAX_RESTARTS, Restarts
+from gvm_host.temporary import TemporaryFolder
 from gvm_operator.children import manifests
 from gvm_operator.children.site import Site
 from gvm_operator.decision.observed import stamp

@@ -14,8 +14,8 @@ import typer
 from pydantic.alias_generators import to_camel
 
 from gvm_api import names, yaml_format
-from gvm_api.changes import WHILE_SUSPENDED
-from gvm_api.early_stop import STOPPED
+from gvm_api.figures.early_stop import STOPPED
+from gvm_api.job_file.changes import WHILE_SUSPENDED
 from gvm_api.load import InvalidJobError, validate_job, with_overrides
 from gvm_api.spec import KIND, GVMTrainingJob
 from gvm_api.status import TERMINAL, JobStatus

@@ -1,6 +1,6 @@
 """Training a run further than it was first meant to go: whether that is possible, and what it means."""
 
-from gvm_api.early_stop import recorded_stop_message
+from gvm_api.figures.early_stop import recorded_stop_message
 from gvm_api.load import InvalidJobError
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import JobSpec

@@ -8,7 +8,7 @@ import os
 import tempfile
 from pathlib import Path
 
-from gvm_api import temporary
+from gvm_host import temporary
 
 _PREFIX = "gvm-run-"
 _LONGEST_BASE = 50

@@ -8,8 +8,8 @@ from typing import Annotated
 
 import typer
 
+from gvm_api.figures.summary import counted
 from gvm_api.run_directory import RunDirectory
-from gvm_api.summary import counted
 from gvm_cli.records.location import NAMESPACE_HELP, RunArgument, located
 from gvm_cli.records.sample_query import (
     ALL_COLUMNS,

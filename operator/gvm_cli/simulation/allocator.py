@@ -5,9 +5,9 @@ The parts that are missing (database, repeated requests, snapshots) do not affec
 
 from collections.abc import Sequence
 
-from gvm_allocator.allocation.planning import make_plan
 from gvm_allocator.allocation.posterior import Posterior
-from gvm_allocator.allocation.sequential.pricing import make_rules
+from gvm_allocator.allocation.stopping_rules import make_rules
+from gvm_allocator.allocation.two_stage.planning import make_plan
 from gvm_allocator.service.ledger import Ledger
 from gvm_allocator.service.state import JobState
 from gvm_api.spec import AllocationSpec

@@ -9,7 +9,7 @@ import numpy as np
 
 from gvm_allocator.allocation.arrays import FloatArray, IntArray
 from gvm_allocator.allocation.moments import PRIOR_NOISE
-from gvm_allocator.allocation.prior import clipped, log_evidence
+from gvm_allocator.allocation.priors.prior import clipped, log_evidence
 from gvm_cli.records.run import RecordedPlan, Run
 from gvm_cli.records.sample_query import Query, sample_files
 from gvm_cli.records.samples import find

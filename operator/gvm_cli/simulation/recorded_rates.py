@@ -17,7 +17,7 @@ from dataclasses import dataclass
 import numpy as np
 
 from gvm_allocator.allocation.arrays import FloatArray
-from gvm_allocator.allocation.prior import PREDICTED_STRENGTHS, clipped, log_evidence
+from gvm_allocator.allocation.priors.prior import PREDICTED_STRENGTHS, clipped, log_evidence
 from gvm_cli.records.run import RecordedPlan
 from gvm_cli.simulation.worlds import logit, sigmoid
 

@@ -4,9 +4,9 @@ from typing import Any
 
 import numpy as np
 
+from gvm_api.figures.summary import counted, percent
 from gvm_api.rollout_logs import RolloutLog
 from gvm_api.rollout_logs.responses import CHARACTERS_PER_TOKEN
-from gvm_api.summary import counted, percent
 from gvm_cli.records.figures import Table
 from gvm_cli.simulation.figures import Policy, Spread
 from gvm_cli.simulation.gains import LOW_NOISE, SCORINGS, no_gradient_share

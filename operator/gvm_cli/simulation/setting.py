@@ -6,8 +6,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from gvm_api.figures.summary import counted
 from gvm_api.spec import DataSpec, JobSpec
-from gvm_api.summary import counted
 from gvm_cli.records.run import Run
 from gvm_cli.simulation.experiment import Replayed, Synthetic
 from gvm_cli.simulation.rates_file import read_pool

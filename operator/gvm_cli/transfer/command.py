@@ -8,8 +8,8 @@ from typing import Annotated
 import typer
 
 from gvm_api import names
+from gvm_api.figures.summary import counted
 from gvm_api.load import load_with_warnings
-from gvm_api.summary import counted
 from gvm_cli.job_argument import JobFile, Overrides
 from gvm_cli.records.job_files import JobFiles
 from gvm_cli.records.kubectl import ClusterFilesError

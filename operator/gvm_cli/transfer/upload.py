@@ -17,8 +17,8 @@ from pathlib import Path
 from typing import Any
 
 from gvm_api import names
+from gvm_api.figures.summary import counted
 from gvm_api.spec import GVMTrainingJob
-from gvm_api.summary import counted
 from gvm_cli.records import reader_pod
 from gvm_cli.records.kubectl import ANSWER_SECONDS, ClusterFilesError, Kubectl, cause
 from gvm_cli.transfer import receiver

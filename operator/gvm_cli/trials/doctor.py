@@ -9,9 +9,9 @@ import typer
 from rich.table import Table
 from rich.text import Text
 
+from gvm_api.figures.summary import counted
 from gvm_api.load import InvalidJobError
 from gvm_api.spec import GVMTrainingJob
-from gvm_api.summary import counted
 from gvm_api.trial import Check, read_findings
 from gvm_cli.job_argument import JobFile, read_here
 from gvm_cli.job_checks import check_job

@@ -7,8 +7,8 @@ from dataclasses import asdict, dataclass
 from rich.console import Console
 
 from gvm_api.figures.intervals import Estimate, accuracy_estimate, paired_difference
+from gvm_api.figures.summary import counted
 from gvm_api.iteration import EvaluationScore
-from gvm_api.summary import counted
 from gvm_api.trial import Evaluated
 from gvm_cli.terminal import print_table, printable
 

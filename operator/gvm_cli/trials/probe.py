@@ -11,7 +11,7 @@ import typer
 from rich.console import Console
 
 from gvm_api import yaml_format
-from gvm_api.summary import percent
+from gvm_api.figures.summary import percent
 from gvm_api.trial import PROBE_PROMPTS, Forecast, Interval, Probe, Quantiles
 from gvm_cli.job_argument import JobFile, read_here
 from gvm_cli.job_checks import check_job, warn

@@ -7,9 +7,10 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
-from gvm_api import env, gpus, names
+from gvm_api import env, names
 from gvm_api.spec import GVMTrainingJob, LoraSpec, PodSpec
 from gvm_api.spec.model import SERVED_RANKS
+from gvm_host import gpus
 from gvm_operator.children.site import PORT, Site
 
 TOKEN_KEY = "token"

@@ -1,6 +1,6 @@
 """Decides whether a job's spec is valid, and which spec to use.
 
-A job keeps the spec with which it was started, except for what `gvm_api.changes` allows.
+A job keeps the spec with which it was started, except for what `gvm_api.job_file.changes` allows.
 
 Pure. The CRD checks most of this on admission, but the cluster may be too old for its rules, or the job may be older
 than the rules.
@@ -11,7 +11,8 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any
 
-from gvm_api import changes, limits, names, recorded
+from gvm_api import limits, names
+from gvm_api.job_file import changes, recorded
 from gvm_api.load import InvalidJobError, job_warnings, one_line, parse_job, validate_job
 from gvm_api.spec import OPERATOR, GVMTrainingJob
 from gvm_operator.children.site import JOB_FILE_NAME

@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any
 
-from gvm_api.last_error import last_error
 from gvm_api.load import one_line
-from gvm_api.root_cause import is_consequence, is_error, root_cause
+from gvm_host.last_error import last_error
+from gvm_host.root_cause import is_consequence, is_error, root_cause
 from gvm_operator.decision.observed import condition_of, is_active, is_out_of_reach, node_of, phase_of, time_of
 
 Manifest = dict[str, Any]

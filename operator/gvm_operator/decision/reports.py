@@ -3,10 +3,10 @@
 import math
 from typing import Any
 
-from gvm_api.early_stop import STOPPED
+from gvm_api.figures.early_stop import STOPPED
+from gvm_api.figures.summary import UNCHANGED, counted, percent
 from gvm_api.load import one_line
 from gvm_api.status import JobProgress, JobStatus
-from gvm_api.summary import UNCHANGED, counted, percent
 from gvm_api.wire import Progress
 from gvm_operator.decision import conditions
 from gvm_operator.decision.conditions import Verdict

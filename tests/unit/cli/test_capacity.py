@@ -25,8 +25,8 @@ from gvm_cli.capacity.gpus import GPUS, gpu_named
 from gvm_cli.capacity.model_shape import ModelShape, model_shape
 from gvm_cli.capacity.remedies import faults
 from gvm_cli.main import app
-from gvm_trainer.engine.adapter import add_adapter
-from gvm_trainer.engine.policy_model import TokenLogprobs
+from gvm_trainer.engine.model.adapter import add_adapter
+from gvm_trainer.engine.model.policy_model import TokenLogprobs
 
 ROOT = Path(__file__).parents[3]
 SMALL = {"vocab_size": 50, "hidden_size": 64, "intermediate_size": 160, "num_attention_heads": 8, "head_dim": 16}

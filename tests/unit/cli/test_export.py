@@ -19,7 +19,7 @@ from upload_hub import TOKEN, UploadHub
 
 from gvm_api.spec import LoraSpec, ModelSpec
 from gvm_cli.main import app
-from gvm_trainer.engine.adapter import adapter_parameters, add_adapter, weights, write_adapter
+from gvm_trainer.engine.model.adapter import adapter_parameters, add_adapter, weights, write_adapter
 
 TOKENS = torch.tensor([[1, 5, 6, 7]])
 LAST = Path("run/checkpoints/iteration-000004")

@@ -31,7 +31,7 @@ def test_importing_a_module_loads_only_what_its_process_needs(module: str, unwan
 def test_every_module_of_the_contract_and_of_the_operator_s_side_can_be_imported_without_torch() -> None:
     modules = [
         ".".join(path.relative_to(ROOT / "operator").with_suffix("").parts)
-        for package in ("gvm_api", "gvm_operator", "gvm_allocator", "gvm_cli")
+        for package in ("gvm_api", "gvm_host", "gvm_operator", "gvm_allocator", "gvm_cli")
         for path in sorted((ROOT / "operator" / package).rglob("*.py"))
         if path.name != "__main__.py"
     ]

@@ -13,7 +13,7 @@ from job_cases import BAD, FROZEN, FROZEN_FIELDS, GOOD, GOOD_CHANGES, MUTABLE_VA
 from tools.crd.immutability import paths
 from tools.crd.rules import rules
 
-from gvm_api.changes import ANY_TIME, WHILE_SUSPENDED
+from gvm_api.job_file.changes import ANY_TIME, WHILE_SUSPENDED
 from gvm_api.load import InvalidJobError, validate_job
 
 

@@ -6,7 +6,7 @@ import math
 import pytest
 from drawn_samples import named, rollout_of
 
-from gvm_api.early_stop import recorded_stop_message
+from gvm_api.figures.early_stop import recorded_stop_message
 from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_api.spec import JobSpec
 from gvm_trainer.evaluation import score

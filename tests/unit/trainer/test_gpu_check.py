@@ -3,7 +3,8 @@
 import pytest
 import torch
 
-from gvm_api import env, gpus
+from gvm_api import env
+from gvm_host import gpus
 from gvm_trainer.launch import check_gpus
 
 

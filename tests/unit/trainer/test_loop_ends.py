@@ -16,6 +16,7 @@ from drawn_samples import rollout_of
 from gvm_api.spec import JobSpec
 from gvm_trainer.checkpointing import Checkpointer
 from gvm_trainer.loop import TrainingLoop
+from gvm_trainer.process.termination import InvalidInputError
 from gvm_trainer.prompts.order import PromptOrder
 from gvm_trainer.prompts.prompt_set import PromptSet
 from gvm_trainer.records.stopwatch import Stopwatch
@@ -23,7 +24,6 @@ from gvm_trainer.rewards.watch import RewardWatch
 from gvm_trainer.rollouts.client import RolloutError
 from gvm_trainer.run_state import RunState
 from gvm_trainer.samples import Group, PlanFigures, Prompt, Rollout, SampledBatch, Variances
-from gvm_trainer.termination import InvalidInputError
 from gvm_trainer.weight_sync.parity import probes
 
 PROMPT = Prompt(id="a", text="12+9=", token_ids=(1, 5), answer="21")

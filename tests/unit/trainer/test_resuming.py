@@ -18,11 +18,11 @@ from gvm_api.outages import OutageError
 from gvm_api.spec.mirror import MirrorSpec
 from gvm_trainer.allocation.client import AllocatorClient
 from gvm_trainer.checkpointing import prepare
-from gvm_trainer.checksums import write_sums
-from gvm_trainer.mirror import bucket, restoring
-from gvm_trainer.mirror.bucket import MirrorError, connect
-from gvm_trainer.mirror.uploading import TakenError
-from gvm_trainer.termination import InvalidInputError
+from gvm_trainer.checkpoints.mirror import bucket, restoring
+from gvm_trainer.checkpoints.mirror.bucket import MirrorError, connect
+from gvm_trainer.checkpoints.mirror.uploading import TakenError
+from gvm_trainer.disk.checksums import write_sums
+from gvm_trainer.process.termination import InvalidInputError
 
 SEED, RATE = "spec/algorithm/seed", "spec/learner/learningRate"
 DEADLINE = {"spec/runPolicy/outageDeadlineSeconds": 20}

@@ -20,7 +20,7 @@ from starlette.applications import Starlette
 from starlette.responses import PlainTextResponse
 from starlette.routing import Route
 
-from gvm_api.file_server import FileServer
+from gvm_host.file_server import FileServer
 from gvm_trainer.weight_sync.shards import Shard, Staging, write_shards
 from gvm_vllm.prefetch import PATH, PrefetchEndpoint
 from gvm_vllm.shards import HttpSource, Spool, WeightsRejectedError, delete_abandoned, stop_sharing

@@ -14,8 +14,8 @@ from tenacity import AsyncRetrying, retry_if_exception_type, stop_after_attempt,
 from gvm_api import wire
 from gvm_api.base import Contract
 from gvm_api.spec import AllocationSpec, Family
-from gvm_trainer.readiness import wait_for
-from gvm_trainer.termination import InvalidInputError, StorageError
+from gvm_trainer.process.readiness import wait_for
+from gvm_trainer.process.termination import InvalidInputError, StorageError
 
 
 class AllocatorError(RuntimeError):

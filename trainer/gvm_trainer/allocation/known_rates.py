@@ -12,10 +12,10 @@ from numpy.typing import NDArray
 
 from gvm_api.rollout_logs import Acceptance, RolloutLog, key_of, read_log
 from gvm_api.spec import JobSpec
+from gvm_trainer.process.termination import InvalidInputError
 from gvm_trainer.prompts.logged_text import TextMatcher, contains
 from gvm_trainer.prompts.problems import Problems, read_problems
 from gvm_trainer.prompts.rate_cells import as_results
-from gvm_trainer.termination import InvalidInputError
 
 FIELD = "spec.allocation.knownRates"
 

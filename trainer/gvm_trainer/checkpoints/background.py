@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Any
 
 from gvm_trainer.checkpoints.store import Checkpoints, LoopState
-from gvm_trainer.checksums import Sums
-from gvm_trainer.storage import folder_bytes
+from gvm_trainer.disk.checksums import Sums
+from gvm_trainer.disk.storage import folder_bytes
 
 Begin = Callable[[Path], Coroutine[Any, Any, Future[Sums]]]
 """Writes or copies all that training would change. Its result ends when the remaining files are in the directory."""

@@ -13,12 +13,12 @@ from typing import Any
 
 from pydantic.alias_generators import to_camel
 
-from gvm_api import changes
+from gvm_api.job_file import changes
+from gvm_api.job_file.recorded import resuming
 from gvm_api.load import InvalidJobError, one_line, parse_job
-from gvm_api.recorded import resuming
 from gvm_api.run_directory import replace_file
 from gvm_api.spec import GVMTrainingJob
-from gvm_trainer.termination import InvalidInputError
+from gvm_trainer.process.termination import InvalidInputError
 
 JOB, RUN_ID = "job.yaml", "run-id"
 

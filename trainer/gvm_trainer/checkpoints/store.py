@@ -24,9 +24,9 @@ from gvm_api.wire import Snapshot
 from gvm_trainer.checkpoints.identity import record_identity
 from gvm_trainer.checkpoints.saved_batch import SavedBatch
 from gvm_trainer.checkpoints.shared_volume import SHARE_IT, missing_files
-from gvm_trainer.checksums import Sums, damage, write_sums
-from gvm_trainer.storage import folder_bytes, writing
-from gvm_trainer.termination import InvalidInputError, StorageError
+from gvm_trainer.disk.checksums import Sums, damage, write_sums
+from gvm_trainer.disk.storage import folder_bytes, writing
+from gvm_trainer.process.termination import InvalidInputError, StorageError
 
 logger = logging.getLogger(__name__)
 

@@ -7,7 +7,7 @@ from concurrent.futures import Future
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from gvm_api.model_folder import base_of, has_tokenizer, is_hub_id
+from gvm_host.model_folder import base_of, has_tokenizer, is_hub_id
 from gvm_trainer.dry_run.findings import STEP_SECONDS, Finding, Request, not_installed
 from gvm_trainer.prompts.file_checks import is_here
 from gvm_trainer.prompts.files.formats import one_line
@@ -37,7 +37,7 @@ def find_tokenizer(request: Request, say: Callable[[Finding], None]) -> "PreTrai
         sys.modules.setdefault("torch", None)  # type: ignore[arg-type]  # None makes an import fail
     try:
         folder = _folder(model.path, model.revision)
-        from gvm_trainer.tokenizer import load_tokenizer
+        from gvm_trainer.prompts.tokenizer import load_tokenizer
 
         return load_tokenizer(model.model_copy(update={"path": folder}))
     except Exception as error:  # noqa: BLE001 - `tokenizers` raises this very class, and the hub's client many others

@@ -22,42 +22,42 @@ from torch import Tensor, nn
 from transformers import PreTrainedModel
 from transformers.integrations.deepspeed import HfDeepSpeedConfig
 
-from gvm_api.model_source import locate
 from gvm_api.spec import JobSpec
-from gvm_trainer.checksums import Sums
-from gvm_trainer.engine.adapter import (
+from gvm_host.model_source import locate
+from gvm_trainer.disk.checksums import Sums
+from gvm_trainer.engine.deepspeed_config import deepspeed_config
+from gvm_trainer.engine.gang import Gang, Tensors
+from gvm_trainer.engine.grad_norms.gradients import require_closed_form, score_batch
+from gvm_trainer.engine.grad_norms.signed_gradients import SignedGradientSum
+from gvm_trainer.engine.learning_rate import learning_rate
+from gvm_trainer.engine.model.adapter import (
     adapter_parameters,
     add_adapter,
     weights,
     without_adapter,
     write_adapter,
 )
-from gvm_trainer.engine.deepspeed_config import deepspeed_config
-from gvm_trainer.engine.gang import Gang, Tensors
-from gvm_trainer.engine.gradients import require_closed_form, score_batch
-from gvm_trainer.engine.learning_rate import learning_rate
-from gvm_trainer.engine.policy_model import TokenLogprobs, head_chunks
-from gvm_trainer.engine.pretrained import (
+from gvm_trainer.engine.model.policy_model import TokenLogprobs, head_chunks
+from gvm_trainer.engine.model.pretrained import (
     choose_frequencies,
     derive_buffers,
     load_pretrained,
     save_pretrained,
     switch_off_dropout,
 )
-from gvm_trainer.engine.prompt_features import pooled, projection
-from gvm_trainer.engine.random_states import seed_everything
-from gvm_trainer.engine.saved_state import load_state, save_state
+from gvm_trainer.engine.model.prompt_features import pooled, projection
+from gvm_trainer.engine.model.starting_adapter import StartingAdapter
 from gvm_trainer.engine.scatter import Batch, Shard, scatter
 from gvm_trainer.engine.scoring_batch import ScoringBatch, collate_scoring
-from gvm_trainer.engine.signed_gradients import SignedGradientSum
 from gvm_trainer.engine.sketches import HeadSketch, SketchSum
-from gvm_trainer.engine.starting_adapter import StartingAdapter
+from gvm_trainer.engine.state.random_states import seed_everything
+from gvm_trainer.engine.state.saved_state import load_state, save_state
 from gvm_trainer.estimator.choice import loss_of
-from gvm_trainer.hardware import RankFacts, survey
 from gvm_trainer.losses.batching import TokenBatch, TrainingBatch, collate, collate_sequences
 from gvm_trainer.losses.control_variate import NUM_LIKELY, examples
 from gvm_trainer.losses.stats import LossStats
 from gvm_trainer.losses.terms import TokenScores
+from gvm_trainer.process.hardware import RankFacts, survey
 from gvm_trainer.samples import Logprobs, Mask, SequenceScore, TokenSequence, TrainingSample
 
 

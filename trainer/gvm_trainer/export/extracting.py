@@ -8,10 +8,10 @@ from peft import LoraConfig
 from safetensors import safe_open
 from safetensors.torch import save_file
 
-from gvm_api.model_folder import read_adapter_config
+from gvm_host.model_folder import read_adapter_config
 
 _MATRIX = re.compile(r"model\.(?P<layer>.+)\.(?P<matrix>lora_[AB])\.default\.weight/weight")
-"""A key in the files of `engine.optimizer_state`."""
+"""A key in the files of `engine.state.optimizer_state`."""
 
 
 def extract_adapter(state: Path, directory: Path, *, alpha: float, starting_adapter: str | None) -> None:

@@ -4,12 +4,12 @@ from pathlib import Path
 
 import torch
 
-from gvm_api.model_source import locate
 from gvm_api.spec import JobSpec
+from gvm_host.model_source import locate
 from gvm_trainer.checkpoints import model_files
-from gvm_trainer.engine.pretrained import load_pretrained, save_pretrained
-from gvm_trainer.engine.starting_adapter import StartingAdapter
-from gvm_trainer.tokenizer import end_of_turn, load_tokenizer
+from gvm_trainer.engine.model.pretrained import load_pretrained, save_pretrained
+from gvm_trainer.engine.model.starting_adapter import StartingAdapter
+from gvm_trainer.prompts.tokenizer import end_of_turn, load_tokenizer
 
 
 def merge_adapter(adapter: Path, directory: Path, spec: JobSpec) -> None:

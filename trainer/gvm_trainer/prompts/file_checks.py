@@ -49,7 +49,7 @@ def _has_tokenizer(model: ModelSpec) -> bool:
 
 def _rendered(problems: JobProblems) -> list[str]:
     from gvm_trainer.prompts.prompt_set import prompts_of, remarks
-    from gvm_trainer.tokenizer import load_tokenizer
+    from gvm_trainer.prompts.tokenizer import load_tokenizer
 
     try:
         tokenizer = load_tokenizer(problems.spec.model)

@@ -11,8 +11,8 @@ from typing import Any, TypeVar
 import httpx
 import numpy as np
 
-from gvm_api.model_folder import is_hub_id
 from gvm_api.spec import DatasetSpec, DataSpec, JobSpec
+from gvm_host.model_folder import is_hub_id
 from gvm_trainer.prompts.cells import Message, Row, as_question, as_text, folded, value_of
 from gvm_trainer.prompts.files.arrow import batch_rows, label_name
 from gvm_trainer.prompts.files.folders import Split, find_split, listed

@@ -16,8 +16,8 @@ from pathlib import Path
 from typing import Any
 
 from gvm_api.load import one_line
-from gvm_api.redaction import without_passwords
-from gvm_trainer.storage import replace_text
+from gvm_host.redaction import without_passwords
+from gvm_trainer.disk.storage import replace_text
 
 logger = logging.getLogger(__name__)
 

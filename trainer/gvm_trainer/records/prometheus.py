@@ -11,10 +11,10 @@ import numpy as np
 from prometheus_client import start_http_server
 
 from gvm_api import names
+from gvm_api.figures.spending import PARTS, spending
+from gvm_api.figures.summary import VARIANCES
 from gvm_api.iteration import IterationRecord, VarianceKind
 from gvm_api.spec import GVMTrainingJob
-from gvm_api.spending import PARTS, spending
-from gvm_api.summary import VARIANCES
 from gvm_api.wire import PriorSource
 from gvm_metrics.catalogue import DIFFICULTIES, DIFFICULTY_BOUNDS, LEARNER, STAGES
 from gvm_metrics.registry import Registry

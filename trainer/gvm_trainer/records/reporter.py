@@ -12,10 +12,8 @@ from contextlib import asynccontextmanager, contextmanager, suppress
 
 from gvm_api import names, wire
 from gvm_api.cost import Prices
-from gvm_api.iteration import EvaluationScore, IterationRecord, Mirror, Resent, Synced, TokenPrices, Work
-from gvm_api.spending import cost_of
-from gvm_api.status import LearnerCondition
-from gvm_api.summary import (
+from gvm_api.figures.spending import cost_of
+from gvm_api.figures.summary import (
     RECENT_ITERATIONS,
     VARIANCES,
     remarks,
@@ -26,8 +24,11 @@ from gvm_api.summary import (
     variance_saved,
     without_numbers,
 )
+from gvm_api.iteration import EvaluationScore, IterationRecord, Mirror, Resent, Synced, TokenPrices, Work
+from gvm_api.status import LearnerCondition
 from gvm_trainer.allocation.client import AllocatorClient, AllocatorError
-from gvm_trainer.pod_files import leave_result
+from gvm_trainer.process.pod_files import leave_result
+from gvm_trainer.process.tasks import in_background
 from gvm_trainer.records.iteration_metrics import Trained, plan_metrics, sample_metrics
 from gvm_trainer.records.prometheus import RESTING, LearnerMetrics
 from gvm_trainer.records.run_directory import Records
@@ -37,7 +38,6 @@ from gvm_trainer.records.work import sampling_work
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.run_state import RunState
 from gvm_trainer.samples import Group, PlanFigures, SampledBatch
-from gvm_trainer.tasks import in_background
 
 logger = logging.getLogger(__name__)
 

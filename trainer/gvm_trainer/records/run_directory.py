@@ -13,13 +13,13 @@ from typing import Any
 from gvm_api import yaml_format
 from gvm_api.figures.evaluations import SetResults
 from gvm_api.iteration import IterationRecord, with_nulls
+from gvm_api.job_file.recorded import is_of_first_release, resuming
 from gvm_api.load import InvalidJobError, load_job
-from gvm_api.recorded import is_of_first_release, resuming
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
+from gvm_trainer.disk.storage import replace_text, writing
 from gvm_trainer.records.sample_rows import evaluation_preview, preview_rows, write_parquet
 from gvm_trainer.samples import Group, PlanFigures
-from gvm_trainer.storage import replace_text, writing
 
 logger = logging.getLogger(__name__)
 

@@ -8,8 +8,8 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.parquet as pq
 
+from gvm_api.figures.transcript import transcript
 from gvm_api.run_directory import replacing
-from gvm_api.transcript import transcript
 from gvm_trainer.samples import Group
 
 Row = dict[str, Any]

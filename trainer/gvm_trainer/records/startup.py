@@ -10,14 +10,14 @@ from contextlib import asynccontextmanager, suppress
 from typing import TypeVar
 
 from gvm_api import env, wire
-from gvm_api.hub import HUB
 from gvm_api.outages import Outage
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import LearnerCondition
+from gvm_host.hub import HUB
 from gvm_trainer.allocation.client import AllocatorClient, AllocatorError
-from gvm_trainer.tasks import in_background
-from gvm_trainer.termination import InvalidInputError, StorageError
+from gvm_trainer.process.tasks import in_background
+from gvm_trainer.process.termination import InvalidInputError, StorageError
 
 T = TypeVar("T")
 

@@ -12,11 +12,11 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from gvm_api.iteration import IterationRecord
-from gvm_api.redaction import without_secrets
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
+from gvm_host.redaction import without_secrets
+from gvm_trainer.disk.storage import replace_text
 from gvm_trainer.records.mlflow_run import MlflowRun
-from gvm_trainer.storage import replace_text
 
 logger = logging.getLogger(__name__)
 

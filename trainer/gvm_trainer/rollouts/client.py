@@ -11,7 +11,7 @@ from typing import Self
 import httpx
 
 from gvm_api.wire import Waiting
-from gvm_trainer.readiness import wait_for
+from gvm_trainer.process.readiness import wait_for
 from gvm_trainer.rollouts import generate_api, samples_api
 from gvm_trainer.rollouts.call import Endpoint, Route
 from gvm_trainer.rollouts.dispatcher import Dispatcher

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 
 import httpx
 
-from gvm_trainer.tasks import in_background
+from gvm_trainer.process.tasks import in_background
 
 DNS_PREFIX = "dns+"
 LOOKUP_SECONDS = 3.0

@@ -6,7 +6,7 @@ from typing import get_args
 
 from gvm_api.trial import TRIAL, Trial
 from gvm_trainer.loop import TrainingLoop
-from gvm_trainer.termination import InvalidInputError
+from gvm_trainer.process.termination import InvalidInputError
 
 
 async def train_or_try(loop: TrainingLoop) -> None:

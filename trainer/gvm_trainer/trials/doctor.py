@@ -13,17 +13,17 @@ from pathlib import Path
 import httpx
 import numpy as np
 
-from gvm_api.last_error import last_error
+from gvm_api.figures.summary import counted
 from gvm_api.run_directory import replace_file
 from gvm_api.spec import JobSpec
-from gvm_api.summary import counted
 from gvm_api.trial import Check
+from gvm_host.last_error import last_error
+from gvm_trainer.disk.storage import FEWER_CHECKPOINTS, writing
 from gvm_trainer.engine.engine import Engine, whole_shape
 from gvm_trainer.loop import TrainingLoop
 from gvm_trainer.prompts.prompt_set import remarks
 from gvm_trainer.run_state import RunState
 from gvm_trainer.samples import SampledBatch, TrainingSample
-from gvm_trainer.storage import FEWER_CHECKPOINTS, writing
 from gvm_trainer.trials import machines
 from gvm_trainer.trials.steps import begin, sample_evenly, say
 from gvm_trainer.weight_sync.control import open_http

@@ -4,8 +4,8 @@ from gvm_api.figures.evaluations import read_results
 from gvm_api.run_directory import RunDirectory
 from gvm_api.trial import Evaluated, EvaluatedSet
 from gvm_trainer.loop import TrainingLoop
+from gvm_trainer.process.termination import InvalidInputError
 from gvm_trainer.prompts.prompt_set import remarks
-from gvm_trainer.termination import InvalidInputError
 from gvm_trainer.trials.steps import begin, say
 
 

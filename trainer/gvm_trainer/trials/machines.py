@@ -6,10 +6,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Self
 
+from gvm_api.figures.summary import counted
 from gvm_api.spec import JobSpec
-from gvm_api.summary import counted
 from gvm_api.trial import Check
-from gvm_trainer.hardware import RankFacts
+from gvm_trainer.process.hardware import RankFacts
 
 _NCCL = re.compile(r"nvidia-nccl-cu\d+")
 _SLOWEST_LINK = 5e9

@@ -13,9 +13,9 @@ from gvm_api.spec import JobSpec
 from gvm_api.trial import PROBE_PROMPTS, PROBE_SAMPLES, Probe, Quantiles, Responses
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.loop import TrainingLoop
+from gvm_trainer.process.termination import InvalidInputError
 from gvm_trainer.prompts.mixture import largest_draw
 from gvm_trainer.samples import Group, TrainingSample
-from gvm_trainer.termination import InvalidInputError
 from gvm_trainer.trials.forecast import forecast
 from gvm_trainer.trials.pool import Pool
 from gvm_trainer.trials.steps import begin, sample_evenly, say

@@ -7,8 +7,8 @@ from functools import partial
 import numpy as np
 
 from gvm_api.iteration import Synced
-from gvm_api.model_folder import is_hub_id
 from gvm_api.spec import JobSpec
+from gvm_host.model_folder import is_hub_id
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.rollouts.client import RolloutClient

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from gvm_api import env
-from gvm_trainer.checksums import sha256
+from gvm_trainer.disk.checksums import sha256
 
 _INSTALLED = "site-packages"
 _FIX = 'write "package.module:function", with the package on PYTHONPATH'

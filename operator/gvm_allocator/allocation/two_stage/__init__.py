@@ -1,4 +1,4 @@
-"""Variance coefficients for two-stage plans: one formula per file, chosen by name."""
+"""Two-stage plans (`planning`), and their variance coefficients: one formula per file, chosen by name."""
 
 from collections.abc import Mapping
 from types import MappingProxyType

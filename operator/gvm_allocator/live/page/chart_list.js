@@ -1,5 +1,5 @@
 /* Every chart of the page, in order: its section, its words, and what of the run it reads. A caption says what good
-   looks like. Those that draw recorded fields as they are come from SERIES_CHARTS, the table in gvm_api/series.py. */
+   looks like. Those that draw recorded fields as they are come from SERIES_CHARTS, the table in gvm_api/figures/series.py. */
 
 const fromTable = (section) =>
   SERIES_CHARTS.filter((chart) => chart.section === section).map((chart) => ({

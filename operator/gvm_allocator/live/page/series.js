@@ -169,7 +169,7 @@ function stageSeconds(state) {
   };
 }
 
-/** The y axis for each scale of gvm_api/series.py. */
+/** The y axis for each scale of gvm_api/figures/series.py. */
 const SCALES = {
   free: { kind: "number" },
   "from zero": { kind: "number", fromZero: true },
@@ -181,7 +181,7 @@ const SCALES = {
 /** Series that are not solid lines in the colours' order. */
 const STYLE = { tokens_per_second: { colour: 2 }, idle_learner: { colour: 2 }, reference_kl: { dash: "dot" }, reward_std: { dash: "dot" } };
 
-/** The numbers at a path into a record, each with the names that its stars stand for; see gvm_api/series.py. */
+/** The numbers at a path into a record, each with the names that its stars stand for; see gvm_api/figures/series.py. */
 function matches(value, [first, ...rest], names = []) {
   if (first === undefined) return isNumber(value) ? [[names, value]] : [];
   if (value === null || typeof value !== "object") return [];
@@ -189,7 +189,7 @@ function matches(value, [first, ...rest], names = []) {
   return Object.entries(value).flatMap(([name, inner]) => matches(inner, rest, [...names, name]));
 }
 
-/** The traces of one series of gvm_api/series.py, without their places on the x axis. */
+/** The traces of one series of gvm_api/figures/series.py, without their places on the x axis. */
 function seriesTraces({ key: path, label, needs_nonzero: needsNonzero, remark }, lines) {
   const found = new Map();
   lines.forEach((line, at) => {
@@ -203,7 +203,7 @@ function seriesTraces({ key: path, label, needs_nonzero: needsNonzero, remark },
   return traces.filter(({ y }) => !needsNonzero || y.some(Boolean));
 }
 
-/** A chart of gvm_api/series.py. Those on learning and health follow their values, so that changes can be seen. */
+/** A chart of gvm_api/figures/series.py. Those on learning and health follow their values, so that changes can be seen. */
 function plain({ section, unit, scale, is_stacked: isStacked, is_of_evaluations: isOfEvaluations, series }, state) {
   const lines = isOfEvaluations ? evaluated(state) : trained(state);
   const by = section === "convergence" ? BY[state.by] : BY.iteration;

@@ -10,10 +10,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from gvm_allocator.allocation.apportion import apportion
-from gvm_allocator.allocation.planning import make_plan
 from gvm_allocator.allocation.posterior import Posterior
-from gvm_allocator.allocation.reference import reference_sizes
-from gvm_allocator.allocation.variance import predicted_variance
+from gvm_allocator.allocation.two_stage.planning import make_plan
+from gvm_allocator.allocation.two_stage.reference import reference_sizes
+from gvm_allocator.allocation.two_stage.variance import predicted_variance
 from gvm_api.spec import AllocationSpec
 from gvm_api.wire import ObserveRequest, Plan, PlanRequest, PromptOutcome
 

@@ -17,7 +17,7 @@ from gvm_allocator.allocation.policies.greso import kept_chance, rates
 from gvm_allocator.allocation.policies.knapsack import gains
 from gvm_allocator.allocation.policies.lots import drawn
 from gvm_allocator.allocation.posterior import Posterior
-from gvm_allocator.allocation.sequential.pricing import make_rules
+from gvm_allocator.allocation.stopping_rules import make_rules
 from gvm_allocator.service.jobs import Jobs
 from gvm_allocator.service.store import Store
 from gvm_api.spec import BUILT_IN, AllocationSpec

@@ -6,8 +6,8 @@ import numpy as np
 import pytest
 
 from gvm_allocator.allocation.posterior import Posterior
-from gvm_allocator.allocation.sequential.pricing import make_rules
 from gvm_allocator.allocation.sequential.realised import realised
+from gvm_allocator.allocation.stopping_rules import make_rules
 from gvm_api.spec import AllocationSpec
 from gvm_api.wire import (
     GradientMoments,

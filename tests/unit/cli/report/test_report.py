@@ -21,11 +21,11 @@ from earlier_releases import ARCHIVES, release_of, unpack
 
 from gvm_api.figures.before_and_after import before_and_after
 from gvm_api.figures.intervals import accuracy_estimate, score_estimate
+from gvm_api.figures.summary import variance_saved
 from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_api.load import parse_job
 from gvm_api.run_directory import RunDirectory
 from gvm_api.status import JobStatus
-from gvm_api.summary import variance_saved
 from gvm_cli.records.allocation import difficulty_table, reliability, share_at, shares_by_difficulty
 from gvm_cli.records.figures import READ_AGAINST, compact, duration
 from gvm_cli.records.run import RecordedPlan, Run, read_run

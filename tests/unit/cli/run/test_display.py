@@ -10,10 +10,10 @@ import pytest
 from featured_records import featured
 from rich.console import Console
 
+from gvm_api.figures.summary import summary_line
 from gvm_api.iteration import IterationRecord
 from gvm_api.spec import JobSpec
 from gvm_api.status import JobProgress, JobStatus
-from gvm_api.summary import summary_line
 from gvm_api.wire import Progress, Waiting
 from gvm_cli.run.display import Display, final_table
 
@@ -183,7 +183,7 @@ def test_the_start_says_what_is_being_loaded(tmp_path: Path) -> None:
         (tmp_path / "logs").mkdir()
         for logged, progress in (
             ("", None),
-            ("INFO gvm_trainer.readiness: waiting for http://127.0.0.1:8000\n", None),
+            ("INFO gvm_trainer.process.readiness: waiting for http://127.0.0.1:8000\n", None),
             ("", Progress(phase="Starting", stage="first sync", max_iterations=20)),
         ):
             (tmp_path / "logs/learner-0.log").write_text(logged)

@@ -375,7 +375,7 @@ def test_children_end_when_their_runner_is_killed(tmp_path: Path) -> None:
 
 DIES_WHILE_STARTING = """
 import os, signal, time
-from gvm_api import parent_end
+from gvm_host import parent_end
 
 def kill_runner(runner=os.getpid()):
     print(os.getpid(), flush=True)

@@ -12,7 +12,7 @@ import numpy as np
 import pytest
 from cluster_in_memory import new_job
 
-from gvm_allocator.allocation.prior import log_evidence
+from gvm_allocator.allocation.priors.prior import log_evidence
 from gvm_allocator.service.jobs import Jobs
 from gvm_allocator.service.store import Store
 from gvm_api.load import validate_job

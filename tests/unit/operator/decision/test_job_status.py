@@ -14,9 +14,9 @@ from typing import Any
 
 import pytest
 
+from gvm_api.figures.summary import UNCHANGED
 from gvm_api.load import validate_job
 from gvm_api.status import JobProgress, JobStatus, RoleStatus
-from gvm_api.summary import UNCHANGED
 from gvm_api.wire import Progress, Waiting
 from gvm_operator.decision import conditions, events, job_status
 from gvm_operator.decision.acceptance import Acceptance

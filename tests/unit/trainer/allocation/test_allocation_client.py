@@ -20,12 +20,12 @@ from gvm_allocator.service.store import Store
 from gvm_api import wire
 from gvm_api.spec import AllocationSpec
 from gvm_trainer.allocation.client import AllocatorClient, AllocatorError
+from gvm_trainer.process.termination import StorageError
 from gvm_trainer.samples import Group, Outcome, Prompt, Rollout, SequenceScore, Stage
 from gvm_trainer.schedules.base import outcomes
 from gvm_trainer.schedules.budgets import main_budget, pilot_sizes
 from gvm_trainer.schedules.sequential import ruled
 from gvm_trainer.schedules.two_stage.schedule import planned
-from gvm_trainer.termination import StorageError
 
 T = TypeVar("T")
 

@@ -10,7 +10,7 @@ from token_batches import collate_tokens
 from torch import Tensor
 from transformers import Gemma2Config, Gemma2ForCausalLM, Qwen2Config, Qwen2ForCausalLM
 
-from gvm_trainer.engine.policy_model import TokenLogprobs
+from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.engine.sketches import NUM_BUCKETS, HeadSketch, SketchSum
 from gvm_trainer.losses.batching import TokenBatch
 

@@ -13,9 +13,9 @@ from transformers import AutoModelForCausalLM, Qwen2Config
 
 from gvm_api.spec import LoraSpec
 from gvm_trainer.checkpoints.saved_batch import SavedBatch
-from gvm_trainer.engine.adapter import adapter_parameters, add_adapter
-from gvm_trainer.engine.gradients import score_batch
-from gvm_trainer.engine.policy_model import TokenLogprobs
+from gvm_trainer.engine.grad_norms.gradients import score_batch
+from gvm_trainer.engine.model.adapter import adapter_parameters, add_adapter
+from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.estimator.replay import ReplayBuffer
 from gvm_trainer.losses.batching import collate
 from gvm_trainer.prompt import Prompt
@@ -59,7 +59,7 @@ def test_parts_do_not_see_each_other_and_share_one_gradient(
         logprobs.append(own.detach())
         sq_norms.append(sum(each.square().sum() for each in torch.autograd.grad(own.sum(), weights)))
     if is_padded:
-        monkeypatch.setattr("gvm_trainer.engine.policy_model.use_packed_attention", lambda _: False)
+        monkeypatch.setattr("gvm_trainer.engine.model.policy_model.use_packed_attention", lambda _: False)
     batch = collate([TrainingSample.of(PROMPT, rollout, advantage=1.0, weight=1.0) for rollout in GROUP.rollouts])
 
     scores = score_batch(TokenLogprobs(model.eval()), batch, parameters=parameters)

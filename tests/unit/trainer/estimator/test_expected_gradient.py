@@ -20,8 +20,8 @@ from transformers import Qwen2Config, Qwen2ForCausalLM
 
 from gvm_api.cost import GPU_LIKE
 from gvm_api.spec import JobSpec
-from gvm_trainer.engine.gradients import score_batch
-from gvm_trainer.engine.policy_model import TokenLogprobs
+from gvm_trainer.engine.grad_norms.gradients import score_batch
+from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.engine.sketches import HeadSketch, SketchSum
 from gvm_trainer.estimator.baselines.base import Baseline, Responses
 from gvm_trainer.estimator.baselines.token import TokenFit, fit_token

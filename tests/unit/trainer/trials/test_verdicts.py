@@ -6,7 +6,7 @@ import pytest
 from job_cases import job_with
 
 from gvm_api.load import validate_job
-from gvm_trainer.hardware import RankFacts
+from gvm_trainer.process.hardware import RankFacts
 from gvm_trainer.trials import machines
 from gvm_trainer.trials.machines import ServerFacts
 

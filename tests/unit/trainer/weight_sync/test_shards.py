@@ -20,7 +20,7 @@ from blake3 import blake3
 from listed_weights import WEIGHTS
 from torch import Tensor
 
-from gvm_api.file_server import FileServer
+from gvm_host.file_server import FileServer
 from gvm_trainer.weight_sync.shards import SHARD_BYTES, Shard, Staging, write_shards
 from gvm_vllm import shards as plugin
 

@@ -6,7 +6,7 @@ import pytest
 from job_lives import DONE, fail_gang, start, told
 
 from gvm_api import yaml_format
-from gvm_api.changes import NEVER, SUSPEND_FIRST
+from gvm_api.job_file.changes import NEVER, SUSPEND_FIRST
 from gvm_operator.decision.actions import Patch
 
 

@@ -1,0 +1,85 @@
+"""Makes a two-stage plan: estimates, the policy's coefficients, sample sizes and their predicted variance.
+
+Pure: reads the posterior and changes nothing.
+"""
+
+import numpy as np
+
+from gvm_allocator.allocation.apportion import apportion
+from gvm_allocator.allocation.arrays import IntArray
+from gvm_allocator.allocation.posterior import Belief, Posterior
+from gvm_allocator.allocation.two_stage import (
+    COEFFICIENTS,
+    PromptStatistics,
+    TwoStageSettings,
+    get_coefficients,
+)
+from gvm_allocator.allocation.two_stage.reference import reference_sizes
+from gvm_allocator.allocation.two_stage.variance import predicted_variance
+from gvm_api.spec import AllocationSpec
+from gvm_api.wire import Plan, PlanRequest
+
+
+def make_plan(allocation: AllocationSpec, posterior: Posterior, request: PlanRequest) -> Plan:
+    """Divide the requested budget among the requested prompts.
+
+    Raises:
+        ValueError: the budget does not fit minSamples and maxSamples, or parity reference has no pilot.
+    """
+    if allocation.policy not in (*COEFFICIENTS, "gvm"):
+        raise ValueError(
+            f"policy {allocation.policy} plans no sizes; ask for stopping rules, POST /v1/jobs/{{job}}/rules"
+        )
+    is_reference = allocation.parity == "reference"
+    belief = _belief(allocation, posterior, request)
+    has = _pooled_sizes(request)
+    if is_reference:
+        sizes = reference_sizes(
+            belief.accept_rate, belief.grad_norm, request.budget, alpha=allocation.alpha, beta=allocation.beta
+        )
+        floor, cap = 0, None
+        even = apportion(np.ones(sizes.size), request.budget)
+    else:
+        floor, cap = allocation.min_samples, allocation.max_samples
+        statistics = PromptStatistics(accept_rate=belief.accept_rate, grad_norm=belief.grad_norm)
+        settings = TwoStageSettings(alpha=allocation.alpha, beta=allocation.beta)
+        coefficients = get_coefficients(allocation.policy)(statistics, settings)
+        # Pooled pilot samples count: the variance depends on all of a prompt's samples, not only on the new ones.
+        total = request.budget + int(has.sum())
+        sizes = apportion(coefficients, total, floor=has + floor, cap=has + cap) - has
+        even = apportion(np.ones(sizes.size), total, floor=min(floor, total // sizes.size))
+    return Plan(
+        policy=allocation.policy,
+        prompt_ids=request.prompt_ids,
+        sample_sizes=tuple(sizes.tolist()),
+        accept_rates=tuple(belief.accept_rate.tolist()),
+        grad_norms=tuple(belief.grad_norm.tolist()),
+        num_observed=tuple(belief.num_observed.tolist()),
+        predicted_variance=predicted_variance(belief.accept_rate, belief.grad_norm, has + sizes),
+        predicted_variance_uniform=predicted_variance(belief.accept_rate, belief.grad_norm, even),
+        num_at_floor=int((sizes == floor).sum()),
+        num_at_cap=0 if cap is None else int((sizes == cap).sum()),
+    )
+
+
+def _pooled_sizes(request: PlanRequest) -> IntArray:
+    if not request.pooled_sizes:
+        return np.zeros(len(request.prompt_ids), dtype=np.int64)
+    if len(request.pooled_sizes) != len(request.prompt_ids):
+        raise ValueError(
+            f"pooledSizes has {len(request.pooled_sizes)} entries for {len(request.prompt_ids)} prompts; "
+            "give one for each prompt, or none at all"
+        )
+    return np.array(request.pooled_sizes, dtype=np.int64)
+
+
+def _belief(allocation: AllocationSpec, posterior: Posterior, request: PlanRequest) -> Belief:
+    if allocation.parity == "reference":
+        return posterior.believe_pilot(request.prompt_ids, request.iteration)
+    return posterior.believe(
+        request.prompt_ids,
+        allocation,
+        iteration=request.iteration,
+        policy_version=request.policy_version,
+        gradient_source=request.gradient_source,
+    )

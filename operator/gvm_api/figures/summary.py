@@ -1,0 +1,378 @@
+"""What the records of a run say, in the figures and words that terminal, log, status and report share."""
+
+import math
+import re
+from collections.abc import Iterable, Sequence
+from operator import attrgetter
+from typing import get_args
+
+from gvm_api.figures.spending import PARTS, spending
+from gvm_api.iteration import Decision, IterationRecord, VarianceKind
+
+VARIANCES: tuple[VarianceKind, ...] = get_args(VarianceKind)
+"""Variance of the gradient under a plan, as measured from its samples and as predicted by the allocator."""
+RECENT_ITERATIONS = 10
+"""Number of iterations that `variance_ratio` covers, because the measurement of a single one scatters widely."""
+VARIANCE_CAVEAT = "skipping prompts can lower it without any gain, so judge the run by its accuracy"
+UNCHANGED = "no update was made; the model is unchanged"
+LEGEND = (
+    "accuracy is measured on held-out prompts; reward, len (tokens) and entropy are\n"
+    "means over the training samples; KL is how far an iteration moved the model"
+)
+_DECISION_NAMES = {
+    "predictor": "prompts read to predict their difficulty",
+    "width": "samples per chosen prompt",
+    "focus": "focus on the most useful prompts, from 0 to 1",
+    "replay": "stored responses trained on again",
+    "baseline": "baseline for the advantages",
+}
+_STAGE_NAMES = {
+    "pilot": "pilot sampling",
+    "grad_norms": "gradient norms",
+    "plan": "allocation",
+    "main": "sampling",
+    "score": "scoring",
+    "train": "training",
+    "sync": "weight sync",
+    "first sync": "weight sync",
+    "evaluate": "evaluation",
+    "records": "writing samples",
+}
+_MISSING, _BEFORE = "–", "before training"
+_OF_ENVIRONMENT = "environment: "
+_NUM_STAGES = 3
+_LONGEST_MESSAGE = 200
+_SMALLEST_SHARE = 0.03
+"""Stages with a smaller share of the time are not named."""
+
+
+def variance_ratio(lines: Iterable[IterationRecord], kind: VarianceKind) -> float | None:
+    """Σ variance / Σ variance with equal sample sizes, over the last RECENT_ITERATIONS. None if none has both.
+
+    Sums over a whole run would say little: the variance falls as the model learns, so its first iterations decide.
+
+    Example:
+        variances 3 and 5 where those of equal sample sizes are 6 and 4 give 8/10 = 0.8
+    """
+    known = _recent_variances(list(lines), kind)
+    return sum(own for own, _ in known) / sum(uniform for _, uniform in known) if known else None
+
+
+def variance_saved(lines: Iterable[IterationRecord], kind: VarianceKind) -> float | None:
+    """1 − `variance_ratio`, the form that it has in realisedVarianceReduction and gvm_variance_saved."""
+    ratio = variance_ratio(lines, kind)
+    return None if ratio is None else 1 - ratio
+
+
+def variance_verdict(ratio: float) -> str:
+    """A variance ratio in words. For example: a loss: 30 % more gradient noise than uniform sampling."""
+    if not (change := round(100 * (ratio - 1))):
+        return "as much gradient noise as uniform sampling"
+    amount = f"a loss: {change:,} % more" if change > 0 else f"{-change} % less"
+    return f"{amount} gradient noise than uniform sampling"
+
+
+def variance_basis(lines: Sequence[IterationRecord]) -> str:
+    """The iterations that `variance_ratio` covers, in words."""
+    num = sum(line.iteration > 0 for line in _recent(lines))
+    return f"last {num} iterations" if num > 1 else "last iteration"
+
+
+def _recent(lines: Sequence[IterationRecord]) -> list[IterationRecord]:
+    return [line for line in lines[-RECENT_ITERATIONS:] if line.iteration > lines[-1].iteration - RECENT_ITERATIONS]
+
+
+def _recent_variances(lines: Sequence[IterationRecord], kind: VarianceKind) -> list[tuple[float, float]]:
+    pairs = [tuple(map(_finite, line.variances(kind))) for line in _recent(lines)]
+    return [(own, uniform) for own, uniform in pairs if own is not None and uniform is not None and uniform > 0]
+
+
+def summary_line(line: IterationRecord, max_iterations: int, *, width: int | None = None) -> str:
+    """One iteration as text. Columns keep their position, with a dash for what was not measured.
+
+    The most important columns come first, and those beyond `width` are left out. `LEGEND` explains the first five, and
+    `remarks` has the rest.
+
+    Example:
+        iteration  4/20  accuracy 0.807  reward 0.677  len   48  entropy 0.033  KL 0.005   6.1 s  accepted 0.677
+          loss -0.395  19.2k tokens     91 samples/s  (sampling 2.9, training 2.7)
+    """
+    accuracy, length = next(iter(_accuracies(line).values()), None), _finite(line.response_tokens_mean)
+    seconds = f"{_seconds(_finite(line.stage_seconds('total'))):>6}"
+    columns = [
+        f"iteration {line.iteration:>{len(str(max_iterations))}}/{max_iterations}".ljust(len(_BEFORE)),
+        f"accuracy {_padded(accuracy, '.3f', 5)}",
+        f"reward {_fitted(line.reward_mean, 5)}",
+        f"len {_MISSING if length is None else _length(length):>4}",
+        f"entropy {_fitted(line.entropy, 5)}",
+        f"KL {_fitted(line.kl, 5)}",
+        seconds,
+        *([f"KL to start {_fitted(line.reference_kl, 5)}"] if line.reference_kl is not None else []),
+        f"accepted {_padded(_finite(line.accept_rate), '.3f', 5)}",
+        f"loss {_fitted(line.loss, 6, sign='+')}",
+        f"{compact(_generated_tokens(line)):>5} tokens",
+        f"{compact(_finite(line.samples_per_second)):>5} samples/s",
+    ]
+    if not line.iteration:
+        columns = [_BEFORE.ljust(len(columns[0])), columns[1], seconds]
+    if stages := list(largest_stages([line]).items())[:_NUM_STAGES]:
+        columns.append(f"({', '.join(f'{name} {seconds:.1f}' for name, seconds in stages)})")
+    while width is not None and len(columns) > 1 and len("  ".join(columns)) > width:
+        columns.pop()
+    return "  ".join(columns).rstrip()
+
+
+def remarks(line: IterationRecord, earlier: Iterable[IterationRecord] = ()) -> list[str]:
+    """The lines below an iteration's: evaluations, now and then the cost, decisions that changed, and warnings."""
+    before = max(
+        (each for each in earlier if each.iteration < line.iteration), key=attrgetter("iteration"), default=None
+    )
+    is_due = line.iteration == 1 or line.iteration % RECENT_ITERATIONS == 0
+    decisions = [decision_text(name, decision) for name, decision in changed_decisions(line, before).items()]
+    return [*_evaluations(line), *(_overview(line) if is_due else ()), *decisions, *_warnings(line)]
+
+
+def _evaluations(line: IterationRecord) -> list[str]:
+    others = [f"{name} {_padded(value, '.3f', 0)}" for name, value in list(_accuracies(line).items())[1:]]
+    passes = [
+        f"{name}: " + ", ".join(f"pass@{k} {_padded(chance, '.3f', 0)}" for k, chance in score.pass_at.items())
+        for name, score in line.scores.items()
+        if score.pass_at
+    ]
+    return [*([f"accuracy on {', '.join(others)}"] if others else []), *passes]
+
+
+def _overview(line: IterationRecord) -> list[str]:
+    spent = spending(line)
+    shares = [f"{percent(share)} {PARTS[part]}" for part, share in (spent.shares if spent else {}).items() if share]
+    found = {**task_facts([line]), "cost so far": ", ".join(shares)}
+    return [f"{name}: {text}" for name, text in found.items() if text]
+
+
+def task_facts(lines: Sequence[IterationRecord]) -> dict[str, str]:
+    """Reward parts, sources and episodes of these iterations together, as far as the job has them."""
+    found = {"reward parts": _parts(lines), "sources": _sources(lines), "per episode": _episodes(lines)}
+    return {name: text for name, text in found.items() if text}
+
+
+def _parts(lines: Sequence[IterationRecord]) -> str:
+    scores: dict[str, list[tuple[float, int]]] = {}
+    for name, part in (each for line in lines for each in (line.reward_parts or {}).items()):
+        if part.mean is not None and part.num_scored:
+            scores.setdefault(name, []).append((part.mean, part.num_scored))
+    means = {name: sum(mean * n for mean, n in own) / sum(n for _, n in own) for name, own in scores.items()}
+    return ", ".join(f"{name} {mean:.3f}" for name, mean in means.items())
+
+
+def source_shares(lines: Sequence[IterationRecord]) -> dict[str, tuple[float, float]]:
+    """Each source's share of the prompts and of the samples of these iterations."""
+    found = [each for line in lines for each in (line.sources or {}).items()]
+    num_prompts = sum(source.num_prompts or 0 for _, source in found) or 1
+    num_samples = sum(source.num_samples or 0 for _, source in found) or 1
+    return {
+        name: (
+            sum(source.num_prompts or 0 for own, source in found if own == name) / num_prompts,
+            sum(source.num_samples or 0 for own, source in found if own == name) / num_samples,
+        )
+        for name in dict(found)
+    }
+
+
+def _sources(lines: Sequence[IterationRecord]) -> str:
+    shares = source_shares(lines).items()
+    return "; ".join(
+        f"{name} {percent(prompts)} of prompts, {percent(own)} of samples" for name, (prompts, own) in shares
+    )
+
+
+def _episodes(lines: Sequence[IterationRecord]) -> str:
+    known = [line for line in lines if line.turns_mean is not None]
+    if not (num := sum(line.num_samples for line in known)):
+        return ""
+    turns = sum((line.turns_mean or 0) * line.num_samples for line in known)
+    calls, tokens = sum(line.num_tool_calls or 0 for line in known), sum(line.tokens_tool or 0 for line in known)
+    seconds = sum(line.tool_seconds or 0 for line in known)
+    tools = f"{calls / num:.1f} calls, {tokens / num:.0f} tool tokens, {seconds / num:.2f} s in tools"
+    return f"{turns / num:.1f} turns, {tools}"
+
+
+def changed_decisions(line: IterationRecord, before: IterationRecord | None) -> dict[str, Decision]:
+    """The decisions that differ from those of the record before by more than their numbers."""
+    earlier = {name: _signature(each) for name, each in ((before.decisions if before else None) or {}).items()}
+    return {name: each for name, each in (line.decisions or {}).items() if _signature(each) != earlier.get(name)}
+
+
+def _signature(decision: Decision) -> tuple[object, str]:
+    value = decision.value
+    return value if isinstance(value, str) else bool(value), without_numbers(decision.reason)
+
+
+def without_numbers(message: str) -> str:
+    """What stays the same in a message that is repeated in every iteration."""
+    return re.sub(r"[-+]?\d[\d.,]*", "", message)
+
+
+def decision_value(decision: Decision) -> str:
+    """What was chosen, as text."""
+    if isinstance(decision.value, int | float):
+        return f"{decision.value:,.10g}"
+    return _MISSING if decision.value is None else decision.value
+
+
+def decision_text(name: str, decision: Decision) -> str:
+    """What was decided and why. For example: samples per chosen prompt: 2 (they share the cost of reading it)."""
+    reason = f" ({_cut(decision.reason)})" if decision.reason else ""
+    return f"{decision_name(name)}: {decision_value(decision)}{reason}"
+
+
+def decision_name(name: str) -> str:
+    """What readers are told for a key of `decisions`."""
+    return _DECISION_NAMES.get(name, name.replace("_", " "))
+
+
+def _warnings(line: IterationRecord) -> list[str]:
+    unjudged = [("", unjudged_fraction(line), line.unjudged_message)]
+    unjudged += [(f" of {name}", each.unjudged_fraction, each.unjudged_message) for name, each in line.scores.items()]
+    found = [
+        f"warning: {percent(fraction)} of the samples{where} were not judged" + (f": {_cut(why)}" if why else "")
+        for where, fraction, why in unjudged
+        if fraction
+    ]
+    if line.num_updates_skipped:
+        found.append(f"warning: {counted(line.num_updates_skipped, 'update')} skipped: loss or gradient not finite")
+    return found
+
+
+def tool_trouble(line: IterationRecord) -> str:
+    """Why episodes failed, or else how many tool calls raised, with the most frequent message. Empty if none did."""
+    if (why := line.unjudged_message or "").startswith(_OF_ENVIRONMENT):
+        return _cut(why)
+    if not line.num_tool_errors:
+        return ""
+    calls = counted(line.num_tool_calls or line.num_tool_errors, "tool call")
+    return f"{line.num_tool_errors:,} of {calls} failed: {_cut(line.tool_error_message or 'no message')}"
+
+
+def unchanged_message(lines: Sequence[IterationRecord]) -> str:
+    """That a run has not made a single update, and why. Empty if it has, or if that was not recorded."""
+    trained = [line for line in lines if line.iteration > 0]
+    if not trained or trained[-1].step != 0:
+        return ""
+    return f"{UNCHANGED}: {_why_unchanged(trained)}"
+
+
+def _why_unchanged(lines: Sequence[IterationRecord]) -> str:
+    if num_skipped := sum(line.num_updates_skipped or 0 for line in lines):
+        return f"{counted(num_skipped, 'update')} had a loss or gradient that was not finite"
+    num_samples, rate = sum(line.num_samples for line in lines), accept_rate(lines)
+    if not num_samples:
+        return "no response was sampled; raise spec.allocation.samplesPerPrompt"
+    responses = counted(num_samples, "response")
+    if rate is None:
+        why = next((line.unjudged_message for line in reversed(lines) if line.unjudged_message), None)
+        causes = [f"none of {responses} could be judged" + (f" ({_cut(why)})" if why else "")]
+    elif rate == 0:
+        causes = [f"none of {responses} was accepted"]
+    else:
+        causes = [f"{percent(rate)} of {responses} were accepted, but no prompt's responses gave a gradient"]
+        causes += ["the algorithm needs different rewards among the responses to one prompt"]
+    if num_cut := round(sum((line.truncated_fraction or 0) * line.num_samples for line in lines)):
+        causes.append(f"{percent(num_cut / num_samples)} were cut off at spec.rollout.maxResponseTokens")
+    return "; ".join(causes)
+
+
+def accept_rate(lines: Sequence[IterationRecord]) -> float | None:
+    """Accepted share of all judged samples of these iterations. None if there are none."""
+    known = [(line.accept_rate, line.num_judged) for line in lines if line.accept_rate is not None]
+    num_judged = sum(num for _, num in known)
+    return sum(rate * num for rate, num in known) / num_judged if num_judged else None
+
+
+def unjudged_fraction(line: IterationRecord) -> float | None:
+    """Share of an iteration's samples that could not be judged. None if nothing was sampled."""
+    return (line.num_samples - line.num_judged) / line.num_samples if line.num_samples else None
+
+
+def stage_name(stage: str) -> str:
+    """What readers are told for a stage of the loop: sampling for main."""
+    return _STAGE_NAMES.get(stage, stage.replace("_", " "))
+
+
+def largest_stages(lines: Sequence[IterationRecord]) -> dict[str, float]:
+    """Seconds by `stage_name`, largest first, without those that hardly count."""
+    spent: dict[str, float] = {}
+    for stage, seconds in (each for line in lines for each in (line.seconds or {}).items()):
+        spent[stage] = spent.get(stage, 0.0) + (_finite(seconds) or 0.0)
+    total = spent.pop("total", 0.0)
+    ordered = sorted(spent, key=lambda stage: -spent[stage])
+    return {stage_name(stage): spent[stage] for stage in ordered if total and spent[stage] > _SMALLEST_SHARE * total}
+
+
+def counted(num: float, noun: str) -> str:
+    """A number with its noun: 1 GPU, 1,024 prompts."""
+    return f"{num:,.0f} {noun}{'' if round(num) == 1 else 's'}"
+
+
+def percent(fraction: float) -> str:
+    """Formats a share so that it never reads 0 % or 100 % unless it is exactly that."""
+    if not fraction:
+        return "0 %"
+    shown = f"{100 * fraction:.{0 if fraction >= 0.1 else 1}f}"
+    if fraction < 1 and float(shown) == 100:
+        return "more than 99 %"
+    return f"{shown} %" if float(shown) else "less than 0.1 %"
+
+
+def compact(value: float | None) -> str:
+    """At most five characters: 412, 19.1k, 8.40M."""
+    if value is None:
+        return _MISSING
+    for unit, size in (("G", 1e9), ("M", 1e6), ("k", 1e3)):
+        if value >= 0.9995 * size:
+            scaled = value / size
+            return f"{scaled:.{2 if scaled < 9.995 else 1 if scaled < 99.95 else 0}f}{unit}"
+    return f"{value:.0f}" if value >= 9.95 or value == int(value) else f"{value:.1f}"
+
+
+def _cut(text: str) -> str:
+    text = " ".join(text.split())
+    return text if len(text) <= _LONGEST_MESSAGE else f"{text[: _LONGEST_MESSAGE - 1]}…"
+
+
+def _accuracies(line: IterationRecord) -> dict[str, float | None]:
+    return {name: _finite(score.accuracy) if score else None for name, score in (line.eval or {}).items()}
+
+
+def _finite(value: float | None) -> float | None:
+    return value if value is not None and math.isfinite(value) else None
+
+
+def _generated_tokens(line: IterationRecord) -> float | None:
+    known = [tokens for tokens in (line.tokens_generated_pilot, line.tokens_generated_main) if tokens is not None]
+    return sum(known) if known else None
+
+
+def _padded(value: float | None, form: str, width: int) -> str:
+    return (_MISSING if value is None else format(value, form)).ljust(width)
+
+
+def _fitted(value: float | None, width: int, *, sign: str = "") -> str:
+    """As many decimals as fit, up to three: 0.395, 12.25, -0.25. A tiny value has an exponent: 4e-05."""
+    if (value := _finite(value)) is None:
+        return _MISSING.ljust(width)
+    fitting = (text for digits in (3, 2, 1, 0) if len(text := f"{value:{sign}.{digits}f}") <= width)
+    with_exponent = f"{value:{sign}.0e}"
+    is_tiny = 0 < abs(value) < 1e-3 and len(with_exponent) <= width
+    return (with_exponent if is_tiny else next(fitting, with_exponent)).ljust(width)
+
+
+def _length(tokens: float) -> str:
+    """At most four characters: 48, 3072, 16k."""
+    return f"{tokens:.0f}" if tokens < 9999.5 else f"{tokens / 1000:.0f}k"
+
+
+def _seconds(value: float | None) -> str:
+    """At most six characters: 6.1 s, 1234 s, 3.5 h."""
+    if value is None:
+        return f"{_MISSING} s"
+    return f"{value:.1f} s" if value < 99.95 else f"{value:.0f} s" if value < 9999.5 else f"{value / 3600:.1f} h"

@@ -1,0 +1,132 @@
+"""Downloads a model from the Hugging Face hub: completely, or with an error.
+
+transformers takes a file that it could not fetch for one that does not exist. A busy hub would then give it a tokenizer
+without a chat template, or with another EOS. So everything is loaded from the folder that `download` returns.
+"""
+
+import errno
+import logging
+import time
+from collections.abc import Callable, Sequence
+from fnmatch import fnmatch
+from pathlib import Path
+from typing import TypeVar
+
+from gvm_api.outages import Outage, as_transient
+from gvm_api.outages.errors import with_causes
+from gvm_api.outages.policy import FIRST_CONTACT_SECONDS
+from gvm_host.model_folder import ADAPTER_CONFIG, check_model_files
+
+logger = logging.getLogger(__name__)
+
+T = TypeVar("T")
+
+HUB = "the Hugging Face hub"
+"""Its name in messages."""
+
+_SETTINGS = ("*.json", "*.jinja", "*.txt", "*.model", "*.model.v*", "*.tiktoken", "*.py")
+_WEIGHTS = ("model*.safetensors", "*.safetensors", "pytorch_model*.bin", "adapter_model.bin")
+"""The first of these that a repository has. Many contain the same weights in several formats."""
+_REFUSED = (400, 401, 403, 404)
+
+
+def download(repository: str, revision: str | None, *, with_weights: bool = True, outage: Outage | None = None) -> Path:
+    """The folder of a model or adapter in the hub's cache. Its name is the commit.
+
+    If the hub cannot be reached, a model that is complete in the cache is used. Without `outage`, it is waited for a
+    minute.
+
+    Raises:
+        ValueError: there is no such model or revision, or access is denied.
+        OutageError: the hub fails until the deadline.
+    """
+
+    def attempt() -> Path:
+        try:
+            return _download(repository, revision, with_weights=with_weights)
+        except Exception as error:  # the client also raises the errors of its HTTP library and of Xet
+            cause = " ".join(f"{type(error).__name__}: {error}".split())[:300]
+            if not _is_refusal(error):
+                raise ConnectionError(f"downloading {repository} failed with {cause}") from error
+            raise ValueError(
+                f"spec.model.path: cannot read a model from {repository!r}{f' at {revision}' if revision else ''}; "
+                "give a directory that exists where the job runs, or a hub ID such as org/name, and HF_TOKEN if "
+                f"the model is private or gated ({cause})"
+            ) from error
+
+    return patiently(attempt, outage or Outage(HUB, deadline_seconds=FIRST_CONTACT_SECONDS))
+
+
+def patiently(load: Callable[[], T], outage: Outage) -> T:
+    """The result of something that reads from the hub. It is repeated while the hub or the network fails.
+
+    Raises:
+        OutageError: they fail until the deadline.
+    """
+    while True:
+        try:
+            result = load()
+        except (OSError, ValueError) as error:
+            if (transient := as_transient(error)) is None or any(map(_is_refusal, with_causes(error))):
+                raise
+            time.sleep(outage.failed(" ".join(str(error).split())[:400], transient))
+        else:
+            outage.worked()
+            return result
+
+
+def _download(repository: str, revision: str | None, *, with_weights: bool) -> Path:
+    from huggingface_hub import model_info, snapshot_download
+
+    try:
+        info = model_info(repository, revision=revision, timeout=30)
+    except Exception as error:  # the hub's client raises its own errors, the system's and those of its HTTP library
+        if (cached := _cached(repository, revision)) is None:
+            raise
+        logger.warning("the hub did not describe %s (%s), so the cached copy is used", repository, type(error).__name__)
+        return cached
+    settings, weights = _needed([each.rfilename for each in info.siblings or ()])
+    # Weights come last, so that a folder that has them is complete.
+    for names in (settings, settings + weights) if with_weights else (settings,):
+        try:
+            folder = Path(snapshot_download(repository, revision=revision, allow_patterns=names))
+        except OSError as error:
+            if not _is_read_only(error) or (cached := _cached(repository, revision)) is None:
+                raise
+            return cached
+        if missing := [name for name in names if not (folder / name).is_file()]:
+            raise ConnectionError(f"{missing[0]} did not arrive")
+    return folder
+
+
+def _needed(files: Sequence[str]) -> tuple[list[str], list[str]]:
+    """The small files of a repository, and its weights in one format."""
+    own = [name for name in files if "/" not in name or name.startswith("additional_chat_templates/")]
+    formats = ([name for name in own if fnmatch(name, pattern)] for pattern in _WEIGHTS)
+    return [name for name in own if any(fnmatch(name, each) for each in _SETTINGS)], next(filter(None, formats), [])
+
+
+def _cached(repository: str, revision: str | None) -> Path | None:
+    """The model's folder in the cache, if it is complete."""
+    from huggingface_hub import try_to_load_from_cache
+
+    for name in ("config.json", ADAPTER_CONFIG):
+        if isinstance(found := try_to_load_from_cache(repository, name, revision=revision), str):
+            try:
+                check_model_files(str(Path(found).parent))
+            except ValueError:
+                return None
+            return Path(found).parent
+    return None
+
+
+def _is_read_only(error: OSError) -> bool:
+    return error.errno in (errno.EROFS, errno.EACCES)
+
+
+def _is_refusal(error: BaseException) -> bool:
+    """Whether asking again would not help."""
+    from huggingface_hub.errors import HFValidationError, OfflineModeIsEnabled
+
+    status = getattr(getattr(error, "response", None), "status_code", None)
+    return status in _REFUSED or isinstance(error, OfflineModeIsEnabled | HFValidationError)

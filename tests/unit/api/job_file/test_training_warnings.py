@@ -1,0 +1,81 @@
+"""Warnings about settings that are valid, but probably not meant."""
+
+import pytest
+
+from gvm_api.job_file.training_warnings import allocation_advice, median_gradient, training_warnings
+from gvm_api.spec import JobSpec
+
+PARTS = [{"name": "right", "type": "exact"}, {"name": "form", "type": "regex", "pattern": "{answer}", "weight": 0.2}]
+LARGE = {
+    "algorithm": {"promptsPerIteration": 4096},
+    "allocation": {"samplesPerPrompt": 0.6},
+    "rollout": {"maxResponseTokens": 3072},
+}
+GPU = {"resources": {"limits": {"nvidia.com/gpu": 1}}}
+
+
+def job(**sections: object) -> JobSpec:
+    return JobSpec.model_validate({"model": {"path": "m"}, "dataset": {"path": "d"}, **sections})
+
+
+@pytest.mark.parametrize(
+    ("algorithm", "policy", "fix"),
+    [
+        ({"name": "raftpp"}, "uniform", "name: grpo"),
+        ({"name": "maxrl"}, "gvm", "name: grpo"),
+        ({"name": "rloo", "partialCredit": False}, "gvm", "partialCredit: true"),
+        ({"name": "maxrl"}, "uniform", None),
+        ({"name": "grpo"}, "gvm", None),
+        ({"name": "grpo", "baseline": "token"}, "gvm", None),
+    ],
+)
+def test_a_job_is_told_if_only_one_part_of_its_reward_is_trained_on(algorithm: dict, policy: str, fix: str) -> None:
+    spec = job(
+        algorithm=algorithm,
+        allocation={"policy": policy, "cost": "total"},
+        reward={"parts": PARTS, "acceptBy": "right"},
+    )
+    found = training_warnings(spec, None)
+    assert [("only acceptBy (right)" in each, each.endswith(fix)) for each in found] == [(True, True)] * bool(fix)
+
+
+def test_parts_without_weight_are_meant_to_be_reported_only() -> None:
+    parts = [PARTS[0], PARTS[1] | {"weight": 0}]
+    assert training_warnings(job(reward={"parts": parts, "acceptBy": "right"}), None) == []
+
+
+@pytest.mark.parametrize(("cost", "num"), [("generated", 1), ("total", 0)])
+def test_a_fitted_baseline_is_told_to_count_its_training(cost: str, num: int) -> None:
+    spec = job(algorithm={"name": "grpo", "baseline": "weighted"}, allocation={"cost": cost})
+    assert ["set allocation.cost: total" in each for each in training_warnings(spec, None)] == [True] * num
+
+
+def test_gspo_with_the_bounds_for_tokens_is_told_the_papers() -> None:
+    gspo = {"loss": "gspo", "oldLogprobs": "learner"}
+    assert "clipHigh: 0.0004" in training_warnings(job(algorithm=gspo), None)[0]
+    assert training_warnings(job(algorithm=gspo | {"clipLow": 3e-4, "clipHigh": 4e-4}), None) == []
+
+
+def test_the_default_epsilon_is_too_large_for_a_job_of_the_papers_size_only() -> None:
+    assert median_gradient(job(**LARGE), 1_540_000_000) == pytest.approx(4e-8, rel=0.1)
+    assert "set adamEpsilon: 1.0e-15" in training_warnings(job(**LARGE), 1_540_000_000)[0]
+    assert len(training_warnings(job(**LARGE, learner=GPU), None)) == 1
+    assert training_warnings(job(**LARGE, learner={"adamEpsilon": 1e-15}), 1_540_000_000) == []
+    assert training_warnings(job(**LARGE), 800_000) == training_warnings(job(**LARGE), None) == []
+
+
+@pytest.mark.parametrize(
+    ("name", "allocation", "advised"),
+    [
+        ("raftpp", {}, "samplesPerPrompt: 0.125} and algorithm.promptsPerIteration: 4096,"),
+        ("grpo", {"samplesPerPrompt": 4}, "samplesPerPrompt: 0.5} and algorithm.promptsPerIteration: 8192,"),
+        ("raftpp", {"policy": "gvm_select", "samplesPerPrompt": 0.125}, "cost: total, samplesPerPrompt: 0.125};"),
+        ("grpo", {"policy": "gvm_select", "cost": "total", "samplesPerPrompt": 4}, "samplesPerPrompt: 0.5}"),
+        ("grpo", {"policy": "gvm_select", "cost": "total", "samplesPerPrompt": 1}, ""),
+        ("grpo", {"policy": "uniform"}, ""),
+    ],
+)
+def test_the_recommended_allocation_is_advised_for_the_same_samples(name, allocation, advised) -> None:
+    spec = {"model": {"path": "m"}, "dataset": {"path": "d"}, "algorithm": {"name": name}, "allocation": allocation}
+    advice = allocation_advice(JobSpec.model_validate(spec))
+    assert advised in advice if advised else not advice

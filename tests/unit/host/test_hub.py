@@ -1,0 +1,159 @@
+"""A hub that fails never changes the tokenizer and never ends a job for good, and a resumed run keeps its commit."""
+
+import json
+import os
+import shutil
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from flaky_hub import CUT, FlakyHub
+from huggingface_hub import constants, hf_api
+
+from gvm_api.outages import Outage, OutageError
+from gvm_api.spec import DatasetSpec, ModelSpec
+from gvm_host.hub import patiently
+from gvm_host.model_source import hand_on, locate
+from gvm_trainer.checkpoints.model_record import ModelRecord, recorded_commits
+from gvm_trainer.process.termination import InvalidInputError, as_invalid_input
+from gvm_trainer.prompts.rows import _hub_rows
+from gvm_trainer.prompts.tokenizer import load_tokenizer
+
+POLICY = Path(__file__).parents[3] / "examples/arithmetic/policy"
+MODEL = ModelSpec(path="org/model")
+
+
+@pytest.fixture
+def hub(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[FlakyHub]:
+    hub = FlakyHub()
+    hub.publish(POLICY)
+    monkeypatch.setattr(os, "environ", {**os.environ, "NO_PROXY": "127.0.0.1", "no_proxy": "127.0.0.1"})
+    monkeypatch.setattr(hf_api.api, "endpoint", hub.url)
+    monkeypatch.setattr(constants, "ENDPOINT", hub.url)
+    monkeypatch.setattr(constants, "HUGGINGFACE_CO_URL_TEMPLATE", hub.url + "/{repo_id}/resolve/{revision}/{filename}")
+    monkeypatch.setattr(constants, "HF_HUB_CACHE", str(tmp_path / "cache"))
+    monkeypatch.setattr(constants, "HF_HUB_OFFLINE", False)
+    monkeypatch.setattr(constants, "HF_HUB_DISABLE_IMPLICIT_TOKEN", True)
+    monkeypatch.setattr(time, "sleep", lambda _: None)
+    yield hub
+    hub.close()
+
+
+@pytest.mark.parametrize(
+    ("name", "fault"),
+    [
+        ("chat_template.jinja", 429),
+        ("tokenizer_config.json", 429),
+        ("model.safetensors", 503),
+        ("model.safetensors", CUT),
+        ("api", 503),
+    ],
+)
+def test_a_failing_hub_restarts_the_learner_which_then_has_the_right_tokenizer(hub: FlakyHub, name, fault) -> None:
+    hub.faults[name] = fault
+    with (
+        pytest.raises(OutageError, match=r"hub has been unavailable .*downloading org/model failed"),
+        as_invalid_input(),
+    ):
+        locate(MODEL, outage=Outage("the hub", deadline_seconds=1))
+
+    hub.faults.clear()
+    loaded, meant = load_tokenizer(MODEL), load_tokenizer(ModelSpec(path=str(POLICY)))
+
+    assert (loaded.chat_template, loaded.eos_token) == (meant.chat_template, meant.eos_token)
+
+
+def test_a_partial_download_is_not_used_while_the_hub_is_down(hub: FlakyHub) -> None:
+    for name in ("chat_template.jinja", "api"):
+        hub.faults[name] = 429
+        with pytest.raises(OutageError):
+            load_tokenizer(MODEL)
+
+
+def test_a_fault_that_passes_costs_no_restart(hub: FlakyHub, monkeypatch: pytest.MonkeyPatch) -> None:
+    hub.faults["api"] = 429
+    monkeypatch.setattr(time, "sleep", lambda _: hub.faults.clear())
+
+    assert (Path(locate(MODEL).weights) / "model.safetensors").is_file()
+
+
+@pytest.mark.parametrize("what", ["model", "data set"])
+def test_a_rate_limit_is_waited_out_for_as_long_as_the_hub_says(hub: FlakyHub, monkeypatch, what) -> None:
+    hub.faults["api"], hub.fault_headers, slept = 429, {"RateLimit": '"api";r=0;t=255'}, []
+    monkeypatch.setattr(time, "sleep", slept.append)
+    monkeypatch.setattr("datasets.config.HF_ENDPOINT", hub.url)
+    monkeypatch.setattr("datasets.config.HF_HUB_OFFLINE", False)
+    monkeypatch.setattr("datasets.config.HF_UPDATE_DOWNLOAD_COUNTS", False)
+    hub.faults["README.md"] = 429
+    outage = Outage("the hub", deadline_seconds=600)
+    with pytest.raises(OutageError, match="unavailable for 600 s"), as_invalid_input():  # noqa: PT012
+        if what == "model":
+            locate(MODEL, outage=outage)
+        patiently(lambda: list(_hub_rows(DatasetSpec(path="org/model"))), outage)
+    assert slept.count(255) == 2
+
+
+def test_a_checkpoint_cannot_override_a_pinned_revision(hub: FlakyHub, tmp_path: Path) -> None:
+    pinned, other = next(iter(hub.commits)), hub.publish(shutil.copytree(POLICY, tmp_path / "newer"))
+    model = ModelSpec(path="org/model", revision=pinned, trust_remote_code=True)
+    with pytest.raises(ValueError, match=rf"^spec\.model\.revision: org/model is pinned to {pinned}, but .* {other}"):
+        locate(model, commits={"org/model": other})
+    assert not hub.downloads
+    for recorded in (pinned, "refs/pr/1"):
+        assert locate(model, commits={"org/model": recorded}).commits == {"org/model": pinned}
+
+
+def test_a_complete_download_needs_no_hub(hub: FlakyHub) -> None:
+    first = locate(MODEL)
+    hub.faults["api"] = 503
+
+    assert locate(MODEL) == first
+
+
+def test_ranks_use_what_their_launcher_downloaded(hub: FlakyHub, tmp_path: Path) -> None:
+    hand_on(first := locate(MODEL))
+    hub.publish(shutil.copytree(POLICY, tmp_path / "newer"))
+
+    assert locate(MODEL) == first
+    assert set(hub.downloads.values()) == {1}
+
+
+def test_weights_are_downloaded_in_one_format(hub: FlakyHub, tmp_path: Path) -> None:
+    hub.publish(folder := shutil.copytree(POLICY, tmp_path / "many"))
+    for name in ("pytorch_model.bin", "consolidated.safetensors", "model.gguf"):
+        (folder / name).write_text(name)
+
+    locate(MODEL)
+
+    assert hub.downloads.keys() == {file.name for file in POLICY.iterdir()}
+
+
+@pytest.mark.usefixtures("hub")
+def test_a_model_that_does_not_exist_is_invalid_input() -> None:
+    with pytest.raises(InvalidInputError, match="cannot read a model from 'org/other'"), as_invalid_input():
+        locate(ModelSpec(path="org/other"))
+
+
+def test_a_resumed_run_keeps_its_commit_and_so_its_template(hub: FlakyHub, tmp_path: Path) -> None:
+    (checkpoint := tmp_path / "run/checkpoints/iteration-000001").mkdir(parents=True)
+    ModelRecord.of(MODEL).save(checkpoint)
+    hub.publish(newer := shutil.copytree(POLICY, tmp_path / "newer"))
+    (newer / "chat_template.jinja").write_text("{{ messages[-1]['content'] }}?")
+
+    with pytest.raises(RuntimeError, match=f"restarts with its commit {1:040x}"):
+        ModelRecord.of(MODEL).load(checkpoint)
+    hand_on(locate(MODEL, commits=recorded_commits(tmp_path / "run")))
+    ModelRecord.of(MODEL).load(checkpoint)
+
+    assert load_tokenizer(MODEL).chat_template == (POLICY / "chat_template.jinja").read_text()
+
+
+def test_an_adapter_brings_its_model_from_the_hub(hub: FlakyHub, tmp_path: Path) -> None:
+    config = {"peft_type": "LORA", "r": 4, "lora_alpha": 8, "base_model_name_or_path": "org/model"}
+    (tmp_path / "adapter_config.json").write_text(json.dumps(config))
+
+    source = locate(ModelSpec(path=str(tmp_path)))
+
+    assert (source.adapter, source.base, source.tokenizer) == (str(tmp_path), "org/model", source.weights)
+    assert source.commits == {"org/model": next(iter(hub.commits))}

@@ -1,0 +1,56 @@
+"""A volume that is another folder on each node is found at the start, and no checkpoint is committed on it."""
+
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from mirrored_runs import MirroredRun, checkpoint_names
+
+from gvm_api.trial import Check
+from gvm_cli.trials.doctor import checks_of
+from gvm_cli.trials.running import Outcome
+from gvm_trainer.checkpoints.shared_volume import check_shared
+from gvm_trainer.process.termination import InvalidInputError, StorageError
+
+
+@pytest.fixture(autouse=True)
+def _without_pauses(monkeypatch):
+    monkeypatch.setattr(time, "sleep", lambda _: None)
+
+
+def errors_of_ranks(folders):
+    values, meeting = [None] * len(folders), threading.Barrier(len(folders), timeout=60)
+
+    def start(rank):
+        def all_gather(own):
+            values[rank] = own
+            meeting.wait()
+            found = list(values)
+            meeting.wait()
+            return found
+
+        check_shared(folders[rank], rank, all_gather)
+
+    with ThreadPoolExecutor(len(folders)) as ranks:
+        return [each.exception() for each in [ranks.submit(start, rank) for rank in range(len(folders))]]
+
+
+def test_ranks_with_one_folder_start_and_leave_nothing(tmp_path):
+    assert (errors_of_ranks([tmp_path] * 3), list(tmp_path.iterdir())) == ([None] * 3, [])
+
+
+def test_all_ranks_refuse_folders_of_their_own_and_the_doctor_blames_the_volume(tmp_path):
+    errors = errors_of_ranks([tmp_path / "a", tmp_path / "a", tmp_path / "b"])
+    assert {type(error) for error in errors} == {InvalidInputError}
+    check: Check = checks_of(Outcome(log="", failure=f"learner-0: {errors[0]}"))[-1]
+    assert (check.name, check.result, "ReadWriteMany" in check.remedy) == ("volume", "failed", True)
+
+
+def test_a_checkpoint_is_not_committed_without_the_files_of_another_node(tmp_path):
+    run = MirroredRun(tmp_path / "run", {"url": f"file://{tmp_path}/store"})
+    run.train(5)
+    state = run.checkpoints.load(run.checkpoints.latest()).model_copy(update={"iteration": 10})
+    with pytest.raises(StorageError, match=r"another node has written state/0008\.safetensors, which is not in"):
+        run.checkpoints.save(state, lambda directory: {directory / "state/0008.safetensors": "0" * 64})
+    assert checkpoint_names(run.path) == ["iteration-000005"]

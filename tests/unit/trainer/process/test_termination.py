@@ -1,0 +1,104 @@
+"""A learner's last word: the exception's own, on one line, the first rank's; and which ends a restart cannot fix."""
+
+import errno
+import socket
+from pathlib import Path
+
+import httpx
+import pytest
+from huggingface_hub.errors import OfflineModeIsEnabled
+
+from gvm_api import env
+from gvm_trainer.process.termination import InvalidInputError, StorageError, as_invalid_input, termination_message
+
+
+@pytest.fixture
+def log(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    path = tmp_path / "termination-log"
+    monkeypatch.setenv(env.TERMINATION_LOG, str(path))
+    return path
+
+
+def end_by(error: Exception) -> None:
+    with pytest.raises(type(error)), termination_message():
+        raise error
+
+
+def test_bad_input_is_written_down_on_one_line_and_raised(log: Path) -> None:
+    with pytest.raises(ValueError, match="promptField"), termination_message(), as_invalid_input():
+        raise ValueError("spec.dataset.promptField: 'x' is no column;\n  name one of: prompt")
+    assert log.read_text() == "InvalidInput: spec.dataset.promptField: 'x' is no column; name one of: prompt"
+
+
+def test_another_error_is_told_by_its_type_and_its_own_words(log: Path) -> None:
+    with pytest.raises(RuntimeError), termination_message(), as_invalid_input():
+        raise RuntimeError("CUDA out of memory:\n tried to allocate 2 GiB")
+    assert log.read_text() == "RuntimeError: CUDA out of memory: tried to allocate 2 GiB"
+
+
+def test_a_long_message_is_cut_at_its_end(log: Path) -> None:
+    end_by(RuntimeError("shapes differ: " + "x" * 5000))
+    assert log.read_text() == "RuntimeError: shapes differ: " + "x" * 1971
+
+
+def caused_by(cause: Exception) -> ValueError:
+    """An error as libraries raise them: the cause is one or two levels below."""
+    outer = ValueError("spec.model.path: cannot read a model from 'org/name'")
+    outer.__cause__ = OSError("we could not connect to the hub")
+    outer.__cause__.__context__ = cause
+    return outer
+
+
+@pytest.mark.parametrize(
+    "cause",
+    [
+        ConnectionRefusedError(errno.ECONNREFUSED, "refused"),
+        TimeoutError("no answer"),
+        socket.gaierror(socket.EAI_AGAIN, "try again"),
+        OSError(errno.ESTALE, "stale file handle"),
+        httpx.HTTPStatusError("down", request=httpx.Request("GET", "http://hub"), response=httpx.Response(503)),
+    ],
+    ids=lambda cause: type(cause).__name__,
+)
+def test_a_hub_or_a_volume_that_is_away_is_no_bad_input(log: Path, cause: Exception) -> None:
+    with pytest.raises(ValueError, match="cannot read a model"), termination_message(), as_invalid_input():
+        raise caused_by(cause)
+    assert log.read_text() == "ValueError: spec.model.path: cannot read a model from 'org/name'"
+
+
+@pytest.mark.parametrize(
+    "cause",
+    [
+        OfflineModeIsEnabled("HF_HUB_OFFLINE is set"),
+        FileNotFoundError(errno.ENOENT, "no such file"),
+        httpx.HTTPStatusError("none", request=httpx.Request("GET", "http://hub"), response=httpx.Response(404)),
+    ],
+    ids=lambda cause: type(cause).__name__,
+)
+def test_what_another_start_would_not_find_either_is_bad_input(cause: Exception) -> None:
+    with pytest.raises(InvalidInputError, match="cannot read a model"), as_invalid_input():
+        raise caused_by(cause)
+
+
+@pytest.mark.parametrize(
+    ("code", "word"), [(errno.ENOSPC, "StorageUnusable: run/a is full"), (errno.EIO, "run/a is full")]
+)
+def test_a_full_disk_is_an_end_and_one_that_stumbles_is_not(log: Path, code: int, word: str) -> None:
+    end_by(StorageError(code, "run/a is full"))
+    assert log.read_text() == word
+
+
+def test_the_rank_that_failed_first_is_heard_and_the_ones_that_fail_by_it_are_not(log: Path) -> None:
+    log.touch()  # as the kubelet makes it
+    end_by(RuntimeError("illegal memory access"))
+    end_by(RuntimeError("connection closed by peer"))
+    assert log.read_text() == "RuntimeError: illegal memory access"
+    end_by(InvalidInputError("spec.reward: no verdicts"))
+    assert log.read_text() == "InvalidInput: spec.reward: no verdicts"
+
+
+def test_a_learner_without_a_termination_log_ends_by_its_own_error(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv(env.TERMINATION_LOG, raising=False)
+    end_by(RuntimeError("out of memory"))
+    monkeypatch.setenv(env.TERMINATION_LOG, "/nowhere/at/all")
+    end_by(RuntimeError("out of memory"))

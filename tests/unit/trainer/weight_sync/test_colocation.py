@@ -1,0 +1,160 @@
+"""Servers and learner take turns on their GPUs, as a server that records its calls and an engine that does see it.
+
+| who is used | what must happen before |
+|---|---|
+| the learner, at the start | every server is up, and asleep |
+| servers, after the learner | the learner leaves the GPUs, then they wake |
+| the learner, after the servers | they sleep, then it takes the GPUs |
+| the same again | nothing |
+| a weight sync | the weights are read on the GPU, the learner leaves, servers wake, and then they get them |
+| a server that is gone | the others take their turn |
+"""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+from typing import Any, cast
+
+import pytest
+import torch
+from torch import Tensor, nn
+from weight_server import FakeServer
+
+from gvm_trainer.engine.collective import Collective, open_collective
+from gvm_trainer.rollouts.client import RolloutClient
+from gvm_trainer.rollouts.servers import RolloutError
+from gvm_trainer.weight_sync import FilesystemWeightSync
+from gvm_trainer.weight_sync.colocation import Turns, in_turn, put_to_sleep
+from gvm_trainer.weight_sync.live_weights import LiveWeights
+
+
+class Gang:
+    device = torch.device("cpu")
+
+    def call(self, target: object, method: str, *args: Any) -> Any:
+        return getattr(target, method)(*args)
+
+    def broadcast_call(self, method: str, *args: Any) -> None:
+        """There is one rank."""
+
+
+class Engine:
+    """Writes its calls where the server writes its own."""
+
+    def __init__(self, calls: list[str]) -> None:
+        self.calls = calls
+        self.policy = nn.Module()
+
+    def take_gpu(self) -> None:
+        self.calls.append("learner takes GPUs")
+
+    def leave_gpu(self) -> None:
+        self.calls.append("learner leaves GPUs")
+
+    def score(self) -> None:
+        self.calls.append("learner scores")
+
+    def each_weight(self, trained_only: bool) -> Iterator[tuple[str, Tensor]]:
+        self.calls.append("learner reads weights")
+        yield "a", torch.ones(1)
+
+    def follow_weights(self) -> None:
+        """There is one rank."""
+
+
+@pytest.fixture
+def server() -> Iterator[FakeServer]:
+    server = FakeServer()
+    yield server
+    server.close()
+
+
+@asynccontextmanager
+async def colocated(*urls: str, calls: list[str]) -> AsyncIterator[tuple[Collective, RolloutClient]]:
+    """The learner's hold on its engines, and the client of the servers, as the loop has them."""
+    with open_collective(cast(Any, Gang()), cast(Any, Engine(calls))) as collective:
+        turns = Turns(collective, urls, timeout_seconds=5)
+        client = RolloutClient(
+            urls, max_tokens=8, concurrency=8, timeout_seconds=5, retries=0, before_use=turns.servers
+        )
+        async with client:
+            yield in_turn(collective, turns), client
+
+
+def calls_of(
+    server: FakeServer, work: Callable[[Collective, RolloutClient], Coroutine[Any, Any, None]], *others: str
+) -> list[str]:
+    async def run() -> None:
+        async with colocated(server.url, *others, calls=server.calls) as (collective, client):
+            await work(collective, client)
+
+    asyncio.run(run())
+    calls: list[str] = server.calls
+    return calls
+
+
+TO_SERVERS = ["learner leaves GPUs", "wake_up"]
+TO_LEARNER = ["sleep?level=1", "learner takes GPUs"]
+
+
+async def sample(client: RolloutClient) -> None:
+    async with client.stream():
+        pass
+
+
+def test_who_is_used_has_the_gpus_and_keeps_them(server: FakeServer) -> None:
+    async def work(collective: Collective, client: RolloutClient) -> None:
+        score = collective.engine.score
+        for use in (
+            lambda: collective.call(score),
+            lambda: sample(client),
+            lambda: sample(client),
+            lambda: collective.call(score),
+            lambda: collective.call(score),
+            lambda: sample(client),
+        ):
+            await use()
+
+    scored = "learner scores"
+    assert calls_of(server, work) == [scored, *TO_SERVERS, *TO_LEARNER, scored, scored, *TO_SERVERS]
+
+
+def test_weights_are_read_on_the_gpu_and_reach_servers_that_are_awake(server: FakeServer, tmp_path: Path) -> None:
+    sync = FilesystemWeightSync([server.url], directory=tmp_path, timeout_seconds=5)
+
+    async def work(collective: Collective, client: RolloutClient) -> None:
+        await sample(client)
+        await sync.push(LiveWeights(collective, client.prepare), 1)
+        await sample(client)
+
+    calls = calls_of(server, work)
+    assert calls[:6] == [*TO_SERVERS, *TO_LEARNER, "learner reads weights", "learner leaves GPUs"]
+    assert calls[6:8] == ["wake_up", "pause?mode=wait&clear_cache=true"]
+    assert calls[-1] == "resume"
+
+
+def test_a_server_that_is_gone_holds_up_nobody(server: FakeServer) -> None:
+    async def work(collective: Collective, client: RolloutClient) -> None:
+        await sample(client)
+        await collective.call(collective.engine.score)
+
+    assert calls_of(server, work, "http://127.0.0.1:9") == [*TO_SERVERS, *TO_LEARNER, "learner scores"]
+
+
+def test_a_server_that_does_not_fall_asleep_is_an_error_and_the_learner_stays_off(server: FakeServer) -> None:
+    server.fail = {"sleep": (500, "Sleep mode is not enabled")}.get
+
+    async def work(collective: Collective, client: RolloutClient) -> None:
+        await sample(client)
+        with pytest.raises(Exception, match=rf"{server.url}: sleep failed .*Sleep mode is not enabled"):
+            await collective.call(collective.engine.score)
+
+    assert "learner takes GPUs" not in calls_of(server, work)
+
+
+def test_a_learner_waits_for_the_servers_and_puts_them_to_sleep_before_it_loads(server: FakeServer) -> None:
+    asyncio.run(put_to_sleep([server.url], startup_seconds=5, timeout_seconds=5))
+    assert server.calls == ["sleep?level=1"]
+    with pytest.raises(RolloutError, match=r"http://127\.0\.0\.1:9: not up after 0\.1 s"):
+        asyncio.run(put_to_sleep(["http://127.0.0.1:9"], startup_seconds=0.1, timeout_seconds=5))

@@ -1,0 +1,171 @@
+"""Compares the run directory with the mirror at every start. The newest intact checkpoint wins."""
+
+import asyncio
+import logging
+import secrets
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from gvm_api.outages import Outage, OutageError
+from gvm_api.run_directory import RunDirectory
+from gvm_api.spec import GVMTrainingJob
+from gvm_trainer.checkpoints import Checkpoints
+from gvm_trainer.checkpoints.identity import JOB, RUN_ID, Identity, run_id
+from gvm_trainer.checkpoints.mirror import layout
+from gvm_trainer.checkpoints.mirror.bucket import Bucket, MirrorError
+from gvm_trainer.checkpoints.mirror.fetching import Fetch, OnProgress, discard_downloads
+from gvm_trainer.disk.checksums import SUMS, sums_text
+from gvm_trainer.disk.storage import replace_text
+from gvm_trainer.process.termination import InvalidInputError
+
+logger = logging.getLogger(__name__)
+
+_REFUSAL = {"field": "spec.storage.mirror.url", "fix": "give each run its own url"}
+_PROBE = ".probe"
+_NUM_LOOKS, _LOOK_SECONDS = 15, 5.0
+"""Together more than two heartbeats of a run that uploads."""
+
+
+async def restore(
+    bucket: Bucket,
+    job: GVMTrainingJob,
+    run_dir: Path,
+    checkpoints: Checkpoints,
+    outage: Outage,
+    on_progress: OnProgress,
+) -> str:
+    """Copy the mirror's newest intact checkpoint with the records, if it is newer than those in the run directory.
+
+    The best checkpoint follows during training, see `Uploader`.
+
+    Returns:
+        What the user should know, or an empty string.
+
+    Raises:
+        InvalidInputError: the mirror holds another job's run. Or there is no checkpoint on the volume, and the store
+            refuses, or has only damaged ones.
+        OutageError: the store has a newer checkpoint or the only one, or may have, and fails until the deadline.
+        StorageError: the run directory cannot be written.
+    """
+    attempts = _Restore(bucket, job, RunDirectory(run_dir), checkpoints, outage, on_progress)
+    while True:
+        try:
+            warning = await attempts.run()
+        except MirrorError as error:
+            may_go_on = checkpoints.latest() is not None and not attempts.has_seen_newer
+            unread = "the run continues from its volume, although the mirror may have a newer checkpoint"
+            if error.is_lasting and not attempts.has_access:
+                if may_go_on:
+                    return f"{error}; {unread}"
+                raise InvalidInputError(f"{error}; check the url, and the credentials in learner.envFrom") from None
+            try:
+                await asyncio.sleep(outage.failed(error.cause, error.transient))
+            except OutageError as end:
+                if may_go_on:
+                    return f"{end}; {unread}"
+                raise
+        else:
+            outage.worked()
+            return warning
+
+
+@dataclass(slots=True)
+class _Restore:
+    bucket: Bucket
+    job: GVMTrainingJob
+    files: RunDirectory
+    checkpoints: Checkpoints
+    outage: Outage
+    on_progress: OnProgress
+    has_access: bool = False
+    has_seen_newer: bool = False
+
+    async def run(self) -> str:
+        sizes = await self.bucket.sizes()
+        if not self.has_access:
+            await self.bucket.write(_PROBE, b"")  # keys that only read should not cost a whole run
+            await self.bucket.delete([_PROBE])
+            self.has_access = self.outage.has_worked = True
+        owner = await self._text(layout.OWNER, sizes)
+        is_ours, complete = layout.is_owner(self.files.path, owner), layout.complete_checkpoints(sizes)
+        newer = [each for each in complete if each >= self.checkpoints.next_iteration]
+        self.has_seen_newer |= bool(newer)
+        if newer:
+            warning = await self._fetch(newer, sizes, is_ours=is_ours)
+        elif complete:
+            warning = (await self._identity(complete[-1], sizes, is_ours=is_ours)).check(self.job, **_REFUSAL)
+        else:
+            warning = "" if is_ours else await self._replace_other_job(sizes)
+        discard_downloads(self.files)
+        if complete and not owner:
+            await self.bucket.write(layout.OWNER, (owner := secrets.token_hex(16)).encode())
+        if owner and not is_ours:  # the first upload then takes the mirror over
+            replace_text(self.files.path / layout.OWNER, owner)
+        return warning
+
+    async def _fetch(self, newer: list[int], sizes: Mapping[str, int], *, is_ours: bool) -> str:
+        before, notes = self.checkpoints.latest(), []
+        records = {key for key in sizes if layout.is_record(key)}
+        if self.files.job.exists():  # `gvm run` has written the job as it is now
+            records.discard(JOB)
+        for iteration in reversed(newer):
+            changed = (await self._identity(iteration, sizes, is_ours=is_ours)).check(self.job, **_REFUSAL)
+            if fault := await Fetch(self.bucket, self.files, sizes, iteration, records).run(self._advanced):
+                notes.append(fault)
+                continue
+            restored = self.files.checkpoint(iteration)
+            logger.info("restored %s from %s", restored.name, self.bucket.url)
+            if theirs := run_id(restored):
+                replace_text(self.files.path / RUN_ID, theirs)
+            await self._delete_superseded(sizes)
+            if before is not None:
+                notes.append(f"the mirror has a newer checkpoint than the volume's {before.name}")
+            best, here = self.checkpoints.load(restored).best_iteration, self.files.find_checkpoints()
+            if self.checkpoints.keep_best and best not in (None, *here, *layout.complete_checkpoints(sizes)):
+                notes.append(f"the best checkpoint, iteration-{best:06}, had not been uploaded")
+            if notes:
+                notes.append(f"the run continues from {restored.name}")
+            return "; ".join(filter(None, [*notes, changed]))
+        if before is None:
+            raise InvalidInputError(
+                f"spec.storage.mirror: {'; '.join(notes)}, and there is no intact one to resume from; repair one, or "
+                "choose another url to start from the beginning"
+            )
+        return f"{'; '.join(notes)}; the run continues from {before.name}"
+
+    def _advanced(self, stage: str, fraction: float) -> None:
+        self.outage.worked()
+        self.on_progress(stage, fraction)
+
+    async def _delete_superseded(self, sizes: Mapping[str, int]) -> None:
+        """Older checkpoints that the run has written anew elsewhere must not replace those in the mirror."""
+        for iteration, path in list(self.files.find_checkpoints().items())[:-1]:
+            theirs = await self._text(f"checkpoints/{path.name}/{SUMS}", sizes)
+            if theirs and theirs != await asyncio.to_thread(sums_text, path):
+                await asyncio.to_thread(self.checkpoints.delete, iteration)
+
+    async def _identity(self, iteration: int, sizes: Mapping[str, int], *, is_ours: bool) -> Identity:
+        folder = f"checkpoints/{self.files.checkpoint(iteration).name}"
+        if theirs := await self._text(f"{folder}/{RUN_ID}", sizes):
+            key, is_same_run = f"{folder}/{JOB}", theirs == run_id(self.files.path)
+        else:  # releases before 0.5.0 only recorded the job beside the checkpoints
+            key, is_same_run = JOB, is_ours
+        return Identity(place=self.bucket.url, job_text=await self._text(key, sizes), is_same_run=is_same_run)
+
+    async def _replace_other_job(self, sizes: Mapping[str, int]) -> str:
+        """Another job that has no checkpoint yet keeps the mirror if it is still running."""
+        other = Identity(place=self.bucket.url, job_text=await self._text(JOB, sizes), is_same_run=False)
+        if not other.differences(self.job, **_REFUSAL):
+            return ""
+        before = (sizes, await self._text(layout.HEARTBEAT, sizes))
+        for look in range(_NUM_LOOKS):
+            self.on_progress("waiting for another job in the mirror", look / _NUM_LOOKS)
+            await asyncio.sleep(_LOOK_SECONDS)
+            now = await self.bucket.sizes()
+            if (now, await self._text(layout.HEARTBEAT, now)) != before:
+                other.check(self.job, **_REFUSAL)
+        return f"{self.bucket.url} has the records of another job, which ended without a checkpoint; they are replaced"
+
+    async def _text(self, key: str, sizes: Mapping[str, int]) -> str:
+        return (await self.bucket.read(key)).decode(errors="replace") if key in sizes else ""

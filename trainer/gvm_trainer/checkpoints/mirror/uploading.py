@@ -1,0 +1,250 @@
+"""Keeps the mirror up to date in the background, beside the training loop.
+
+Each pass compares the run directory with the mirror and sends what is missing, so a pass that failed or was killed
+needs no cleaning up. If checkpoints are written faster than the store takes them, some are left out. A
+checkpoint that is newer than this run's is never deleted.
+"""
+
+import asyncio
+import logging
+import secrets
+from collections.abc import AsyncIterator, Callable, Iterable
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+
+from gvm_api.iteration import Mirror
+from gvm_api.outages import Outage, backoff_seconds
+from gvm_api.run_directory import RunDirectory
+from gvm_trainer.checkpoints import Checkpoints
+from gvm_trainer.checkpoints.mirror import layout
+from gvm_trainer.checkpoints.mirror.bucket import Bucket, MirrorError
+from gvm_trainer.checkpoints.mirror.fetching import Fetch
+from gvm_trainer.disk.checksums import SUMS, sums_text
+from gvm_trainer.disk.storage import replace_text
+from gvm_trainer.process.tasks import in_background
+
+logger = logging.getLogger(__name__)
+
+_EVERY_SECONDS = 30.0
+"""How often records are sent between checkpoints."""
+
+_Version = tuple[int, int]
+"""Size and time of the last change."""
+
+
+class TakenError(MirrorError):
+    """Another run uses the mirror."""
+
+
+class Uploader:
+    """Uploads one run directory, and downloads the best checkpoint if only the mirror has it.
+
+    Args:
+        on_trouble: called after every pass with what went wrong, or with an empty string.
+        deadline_seconds: how long `finish` waits for a store that fails. Training never does.
+    """
+
+    def __init__(
+        self,
+        bucket: Bucket,
+        run_dir: Path,
+        checkpoints: Checkpoints,
+        *,
+        on_trouble: Callable[[str], None],
+        deadline_seconds: float,
+    ) -> None:
+        self._bucket, self._run, self._checkpoints = bucket, RunDirectory(run_dir), checkpoints
+        self._on_trouble, self._deadline_seconds = on_trouble, deadline_seconds
+        self._due, self._one_pass = asyncio.Event(), asyncio.Lock()
+        self._has_begun = False
+        self._taken: TakenError | None = None
+        self._damaged_best: int | None = None
+        self._sizes: dict[str, int] = {}
+        """The files in the mirror."""
+        self._sent: dict[str, _Version] = {}
+        """The versions of those that are known to be as they are here."""
+        self._num_bytes, self._trouble = 0, ""
+
+    def state(self) -> Mirror:
+        """The figures for an iteration's record."""
+        newest = max(layout.complete_checkpoints(self._sizes), default=None)
+        return Mirror(iteration=newest, bytes_uploaded=self._num_bytes, message=self._trouble or None)
+
+    @asynccontextmanager
+    async def in_background(self) -> AsyncIterator[None]:
+        """Upload during the block, from the first `wake` on."""
+
+        async def follow() -> None:
+            await self._due.wait()
+            num_failures = 0
+            while True:
+                self._due.clear()
+                try:
+                    await self._pass()
+                    num_failures = 0
+                except MirrorError:  # reported by the pass
+                    num_failures += 1
+                pause = backoff_seconds(num_failures) if num_failures else _EVERY_SECONDS
+                with suppress(TimeoutError):
+                    await asyncio.wait_for(self._due.wait(), pause)
+
+        async with in_background(follow()):
+            yield
+
+    def wake(self) -> None:
+        """Start a pass now, or after the current one."""
+        self._due.set()
+
+    def check(self) -> None:
+        """Raise TakenError if another run has come first since the start. A restart compares the two."""
+        if self._taken is not None and not self._has_begun:
+            raise self._taken
+
+    async def finish(self) -> None:
+        """Return once everything is in the mirror, including the trained model.
+
+        Raises:
+            TakenError: another run has taken the mirror over.
+            OutageError: the store fails until the deadline.
+        """
+        outage = Outage("the mirror", deadline_seconds=self._deadline_seconds, has_worked=True)
+        while True:
+            try:
+                return await self._pass(is_last=True)
+            except TakenError:
+                raise
+            except MirrorError as error:
+                await asyncio.sleep(outage.failed(error.cause, error.transient))
+
+    async def _pass(self, *, is_last: bool = False) -> None:
+        async with self._one_pass:
+            try:
+                await self._send_all(is_last=is_last)
+            except OSError as error:
+                failure = MirrorError(f"{self._run.path} cannot be used: {error}")
+                self._tell(str(failure))
+                raise failure from error
+            except MirrorError as error:
+                self._tell(str(error))
+                raise
+            self._tell("")
+
+    def _tell(self, trouble: str) -> None:
+        self._trouble = trouble
+        self._on_trouble(trouble)
+
+    async def _send_all(self, *, is_last: bool) -> None:
+        await self._look()
+        found = await asyncio.to_thread(self._run.find_checkpoints)
+        if not found:
+            await self._send_records()
+        for iteration in reversed(found):
+            is_needed = is_last or iteration in (max(found), self._checkpoints.best)
+            if self._due.is_set() and not is_needed:
+                continue  # a newer one goes first
+            async with self._checkpoints.held(iteration) as is_there:
+                if is_there:
+                    await self._send_records()  # first, so that each checkpoint in the mirror has its records
+                    await self._send_folder(found[iteration])
+                    await self._prune(max(found))
+        await self._fetch_best()
+        if is_last:
+            await self._send_folder(self._run.final_model)
+            await asyncio.to_thread(self._checkpoints.prune, self._checkpoints.best)
+            await self._prune(max(found, default=0))
+
+    async def _fetch_best(self) -> None:
+        best = self._checkpoints.best if self._checkpoints.keep_best else None
+        missing = set(layout.complete_checkpoints(self._sizes)) - {self._damaged_best, *self._run.find_checkpoints()}
+        if best is None or best not in missing:
+            return
+        if fault := await Fetch(self._bucket, self._run, self._sizes, best).run():
+            logger.warning("the best checkpoint is not restored: %s", fault)
+            self._damaged_best = best
+        await asyncio.to_thread(lambda: self._checkpoints.prune(self._checkpoints.best))
+
+    async def _look(self) -> None:
+        """List the mirror, and make sure that it is this run's."""
+        file, sizes = self._run.path / layout.OWNER, await self._bucket.sizes()
+        theirs = (await self._bucket.read(layout.OWNER)).decode(errors="replace") if layout.OWNER in sizes else ""
+        is_ours, complete = layout.is_owner(self._run.path, theirs), layout.complete_checkpoints(sizes)
+        is_behind = bool(complete) and complete[-1] >= self._checkpoints.next_iteration
+        if not is_ours and (theirs or is_behind):
+            fix = f"delete {layout.OWNER} there to let this one replace the other's records and checkpoints"
+            if is_behind:
+                fix = f"restart this one to continue from the newer checkpoint of iteration {complete[-1]}"
+            self._taken = TakenError(
+                f"another run has begun or continued in {self._bucket.url}, so this one uploads nothing; give each "
+                f"run its own url, or {fix}"
+            )
+            raise self._taken
+        if not is_ours:
+            self._sent = {}  # another run may have replaced those files
+        if is_ours and not self._has_begun:  # an iteration's files are written once, and most have been sent
+            files = await asyncio.to_thread(_versions, layout.records, self._run.path)
+            self._sent = {key: seen for key, seen in files.items() if "/" in key and sizes.get(key) == seen[0]}
+        if not (is_ours and self._has_begun):  # a new ID ends the uploads of the run that this one was restored from
+            new = secrets.token_hex(16)
+            replace_text(file, f"{new}\n{theirs}")  # both, because the next line may fail
+            await self._bucket.write(layout.OWNER, new.encode())
+        self._has_begun, self._sizes = True, sizes
+        if not complete:
+            await self._bucket.write(layout.HEARTBEAT, secrets.token_hex(16).encode())
+            self._sizes[layout.HEARTBEAT] = 0
+
+    async def _send_records(self) -> None:
+        for key, version in (await asyncio.to_thread(_versions, layout.records, self._run.path)).items():
+            if self._is_sent(key, version):
+                continue
+            path = self._run.path / key
+            if path.suffix == ".parquet":
+                await self._bucket.upload(key, path)
+            else:  # it may grow meanwhile
+                await self._bucket.write(key, await asyncio.to_thread(path.read_bytes))
+            self._note(key, version)
+
+    async def _send_folder(self, folder: Path) -> None:
+        """Send a checkpoint or the trained model. In the mirror it has no checksums until it is complete."""
+        prefix = f"{folder.relative_to(self._run.path).as_posix()}/"
+        marker, sums = prefix + SUMS, (await asyncio.to_thread(sums_text, folder)).encode()
+        if marker in self._sizes and await self._bucket.read(marker) == sums:
+            return
+        files = await asyncio.to_thread(_versions, _files, folder)
+        files.pop(SUMS, None)
+        await self._delete(key for key in self._sizes if key.startswith(prefix) and key[len(prefix) :] not in files)
+        for name, version in files.items():
+            if not self._is_sent(prefix + name, version):
+                await self._bucket.upload(prefix + name, folder / name)
+                self._note(prefix + name, version)
+        await self._bucket.write(marker, sums)
+        self._note(marker, (len(sums), 0))
+
+    async def _prune(self, newest: int) -> None:
+        """Keep as many complete checkpoints as the run directory does, and all that are newer."""
+        complete = [each for each in layout.complete_checkpoints(self._sizes) if each <= newest]
+        if newest in complete:
+            old = set(range(newest)) - {*self._checkpoints.kept(complete), *self._run.find_checkpoints()}
+            await self._delete(k for k in self._sizes if layout.iteration_of(k) in old or k == layout.HEARTBEAT)
+
+    async def _delete(self, keys: Iterable[str]) -> None:
+        doomed = sorted(keys, key=lambda key: not key.endswith(SUMS))
+        for key in doomed:
+            del self._sizes[key]
+            self._sent.pop(key, None)
+        await self._bucket.delete(doomed)
+
+    def _is_sent(self, key: str, version: _Version) -> bool:
+        return key in self._sizes and self._sent.get(key) == version
+
+    def _note(self, key: str, version: _Version) -> None:
+        self._sizes[key], self._sent[key] = version[0], version
+        self._num_bytes += version[0]
+
+
+def _files(folder: Path) -> dict[str, Path]:
+    return {path.relative_to(folder).as_posix(): path for path in sorted(folder.rglob("*")) if path.is_file()}
+
+
+def _versions(find: Callable[[Path], dict[str, Path]], folder: Path) -> dict[str, _Version]:
+    stats = {name: path.stat() for name, path in find(folder).items()}
+    return {name: (each.st_size, each.st_mtime_ns) for name, each in stats.items()}

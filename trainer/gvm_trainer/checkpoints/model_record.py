@@ -1,0 +1,55 @@
+"""What a checkpoint records about a model from the hub, so that a resumed run has the same one."""
+
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Self
+
+from gvm_api.run_directory import RunDirectory
+from gvm_api.spec import ModelSpec
+from gvm_host.model_source import locate
+
+_FILE = "hub.json"
+
+
+@dataclass(frozen=True, slots=True)
+class ModelRecord:
+    """A part of every checkpoint, see `checkpointing.Part`. The commits also fix tokenizer and chat template."""
+
+    commits: Mapping[str, str]
+    """By hub ID. Empty for a model in a directory."""
+
+    @classmethod
+    def of(cls, model: ModelSpec) -> Self:
+        """The record of this process's model."""
+        return cls(locate(model, with_weights=False).commits)
+
+    def save(self, directory: Path) -> None:
+        """Write the record, if the model is from the hub."""
+        if self.commits:
+            (directory / _FILE).write_text(json.dumps({"commits": self.commits}))
+
+    def load(self, directory: Path) -> None:
+        """Check that the run continues with the commits that it had.
+
+        Raises:
+            RuntimeError: it would not, because the checkpoint was restored from a mirror after the model was
+                downloaded. The next attempt finds the record in time.
+        """
+        saved = json.loads((directory / _FILE).read_text())["commits"] if (directory / _FILE).exists() else {}
+        for repository, commit in saved.items():
+            if self.commits.get(repository, commit) != commit:
+                raise RuntimeError(
+                    f"{repository} has changed since this run started; the learner restarts with its commit {commit}"
+                )
+
+
+def recorded_commits(run_dir: Path) -> dict[str, str]:
+    """The commits in the newest checkpoint that has readable ones, by hub ID."""
+    for checkpoint in reversed(RunDirectory(run_dir).find_checkpoints().values()):
+        try:
+            return dict(json.loads((checkpoint / _FILE).read_text())["commits"])
+        except (OSError, ValueError, KeyError, TypeError):  # a damaged checkpoint is reported when it is loaded
+            continue
+    return {}

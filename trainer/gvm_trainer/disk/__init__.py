@@ -1,0 +1,1 @@
+"""Writing files on the run's volume, and their checksums."""

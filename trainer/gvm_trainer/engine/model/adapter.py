@@ -1,0 +1,197 @@
+"""A low-rank adapter (LoRA) in the policy: adding it, switching it off, merging it into the weights, and writing it.
+
+PEFT's layers are inserted into the Hugging Face model, so other modules use that model as before. If parameters are
+sharded, the caller must gather those of a `Weight` before reading it.
+
+An adapted layer computes W x + s B A x. A [r, in] and B [out, r] are trained, and s = alpha / rank. GPT-2's layers
+store the transpose of W.
+"""
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+from typing import Any, NamedTuple, cast
+from zlib import crc32
+
+import torch
+from peft import LoraConfig, get_peft_model_state_dict, inject_adapter_in_model
+from peft.tuners.lora import LoraLayer
+from safetensors.torch import save_file
+from torch import Tensor, nn
+from transformers import PreTrainedModel
+from transformers.pytorch_utils import Conv1D
+
+from gvm_api.spec import LoraSpec, ModelSpec
+from gvm_host.model_source import base_name
+from gvm_trainer.engine.model.language_part import is_other_part
+
+_NAME = "default"
+"""Name of the only adapter, as used by PEFT."""
+
+
+class Weight(NamedTuple):
+    """A weight by the name that files and servers use.
+
+    parameters: needed to compute it; the first has the same shape and type.
+    read: returns the tensor, if the parameters are gathered.
+    """
+
+    name: str
+    parameters: tuple[nn.Parameter, ...]
+    read: Callable[[], Tensor]
+
+
+def add_adapter(model: PreTrainedModel, spec: LoraSpec) -> None:
+    """Freeze the model and add an adapter to its linear layers. A new adapter does not change the output.
+
+    Raises:
+        ValueError: a name in `spec.target_modules` does not match a linear layer.
+    """
+    head = model.get_output_embeddings()  # type: ignore[no-untyped-call]  # transformers
+    layers = [name for name, each in model.named_modules() if isinstance(each, nn.Linear | Conv1D) and each is not head]
+    layers = [name for name in layers if not is_other_part(model, name)]
+    adapted: set[str] = set()
+    for name in spec.target_modules:
+        found = {layer for layer in layers if f".{layer}".endswith(f".{name}")}
+        if not found:
+            known = ", ".join(sorted({layer.rpartition(".")[2] for layer in layers}))
+            raise ValueError(
+                f"spec.model.lora.targetModules: {name!r} does not match a linear layer of {type(model).__name__}; "
+                f"use some of {known}, or leave it empty for all"
+            )
+        adapted |= found
+    config = LoraConfig(
+        r=spec.rank,
+        lora_alpha=spec.alpha,
+        # By their full names: from shorter ones, PEFT would also adapt experts, which are no layers of their own.
+        target_modules=sorted(adapted or layers),
+        fan_in_fan_out=any(type(module) is Conv1D for module in model.modules()),
+        task_type="CAUSAL_LM",
+    )
+    inject_adapter_in_model(config, model, adapter_name=_NAME)
+
+
+def weights(model: nn.Module, *, trained_only: bool = False) -> Iterator[Weight]:
+    """All weights of the model, with the adapter merged into them, by the names they have without an adapter.
+
+    Args:
+        model: the policy's Hugging Face model.
+        trained_only: if there is an adapter, return only two matrices for each layer, LAYER.lora_B and LAYER.lora_A,
+            whose product is added to the weight: s B in float32 and A, or Aᵀ and s Bᵀ if the layer stores Wᵀ.
+    """
+    layers = dict(_layers(model))
+    if layers and trained_only:
+        yield from _matrices(layers)
+        return
+    for name, parameter in model.named_parameters():
+        place, _, own = name.rpartition(".base_layer.")
+        if own == "weight":
+            left, right = _product(layers[place])
+            merged = partial(_merged, f"{place}.weight", parameter, left.read, right.read)
+            yield Weight(f"{place}.weight", (parameter, *left.parameters, *right.parameters), merged)
+        elif ".lora_" not in name:
+            yield Weight(name.replace(".base_layer.", "."), (parameter,), parameter.detach)
+
+
+def _matrices(layers: dict[str, LoraLayer]) -> Iterator[Weight]:
+    for name, layer in layers.items():
+        left, right = _product(layer)
+        yield right._replace(name=f"{name}.lora_A")
+        yield left._replace(name=f"{name}.lora_B")
+
+
+def adapter_parameters(model: nn.Module) -> list[nn.Parameter]:
+    """A and B of every adapted layer."""
+    return [layer.get_parameter("weight") for layer in adapter_layers(model)]
+
+
+def adapter_layers(model: nn.Module) -> list[nn.Linear]:
+    """The linear layers that multiply by A and by B, for every adapted layer."""
+    return [cast(nn.Linear, each[_NAME]) for _, layer in _layers(model) for each in (layer.lora_A, layer.lora_B)]
+
+
+def without_adapter(policy: nn.Module) -> Callable[..., Any]:
+    """The policy as it was before training: the same module, with its adapter switched off during each call."""
+
+    def call(*inputs: object) -> Any:
+        with _switched_off(policy):
+            return policy(*inputs)
+
+    return call
+
+
+def write_adapter(model: PreTrainedModel, directory: Path, spec: ModelSpec) -> None:
+    """Write only the adapter, in PEFT's format. Its parameters must be gathered."""
+    config = cast(LoraConfig, model.peft_config[_NAME])
+    config.base_model_name_or_path, config.revision = base_name(spec)
+    config.save_pretrained(str(directory))
+    state = get_peft_model_state_dict(model, adapter_name=_NAME, save_embedding_layers=False)
+    # PEFT expects the names that its own wrapper would give.
+    tensors = {f"base_model.model.{name}": tensor.cpu().contiguous() for name, tensor in state.items()}
+    save_file(tensors, directory / "adapter_model.safetensors", metadata={"format": "pt"})
+
+
+@torch.no_grad()
+def merged_weight(name: str, weight: Tensor, left: Tensor, right: Tensor) -> Tensor:
+    """A weight plus the product of two matrices, in the weight's type."""
+    return rounded(weight.float() + left.float() @ right.float(), weight.dtype, seed=crc32(name.encode()))
+
+
+def rounded(values: Tensor, dtype: torch.dtype, *, seed: int) -> Tensor:
+    """Convert float32 `values` to another type. For bfloat16 it rounds up or down at random, to be right on average.
+
+    The change from a few updates is often smaller than half the distance between two bfloat16 numbers, so rounding to
+    the nearest would remove most of it.
+    """
+    if dtype != torch.bfloat16:
+        return values.to(dtype)
+    generator = torch.Generator(values.device).manual_seed(seed)
+    chance = torch.randint(1 << 16, values.shape, generator=generator, dtype=torch.int32, device=values.device)
+    return (values.view(torch.int32) + chance).bitwise_and_(-1 << 16).view(torch.float32).to(dtype)
+
+
+def _layers(model: nn.Module) -> Iterator[tuple[str, LoraLayer]]:
+    return ((name, module) for name, module in model.named_modules() if isinstance(module, LoraLayer))
+
+
+def _factors(layer: LoraLayer) -> tuple[nn.Parameter, nn.Parameter, float]:
+    A, B = (matrices[_NAME].get_parameter("weight") for matrices in (layer.lora_A, layer.lora_B))
+    return A, B, float(layer.scaling[_NAME])
+
+
+def _product(layer: LoraLayer) -> tuple[Weight, Weight]:
+    """Two matrices, both without a name, whose product is added to the layer's weight."""
+    A, B, scale = _factors(layer)
+    left, right = Weight("", (B,), partial(_scaled, B, scale)), Weight("", (A,), A.detach)
+    if getattr(layer, "fan_in_fan_out", False):  # it stores Wᵀ
+        return _transposed(right), _transposed(left)
+    return left, right
+
+
+def _transposed(weight: Weight) -> Weight:
+    return weight._replace(read=lambda: weight.read().T.contiguous())
+
+
+def _merged(name: str, weight: Tensor, left: Callable[[], Tensor], right: Callable[[], Tensor]) -> Tensor:
+    return merged_weight(name, weight, left(), right())
+
+
+def _scaled(B: Tensor, scale: float) -> Tensor:
+    return B.detach().float() * scale
+
+
+@contextmanager
+def _switched_off(policy: nn.Module) -> Iterator[None]:
+    layers = [layer for _, layer in _layers(policy)]
+    modes = [(module, module.training) for module in policy.modules()]
+    policy.eval()
+    for layer in layers:
+        layer.enable_adapters(False)
+    try:
+        yield
+    finally:
+        for layer in layers:
+            layer.enable_adapters(True)
+        for module, mode in modes:  # in updates, only some modules are in training mode
+            module.training = mode

@@ -1,0 +1,137 @@
+"""Checks from its configuration whether a model exists and can be used, before anything is loaded."""
+
+import re
+
+from transformers import MODEL_FOR_CAUSAL_LM_MAPPING, AutoConfig, PretrainedConfig
+from transformers.models.auto.modeling_auto import MODEL_FOR_CAUSAL_LM_MAPPING_NAMES
+
+from gvm_api.spec import JobSpec, ModelSpec
+from gvm_host.model_folder import base_of, check_folder, check_positions
+from gvm_trainer.engine.model.language_part import WHOLE
+
+_NOT_AS_IN_VLLM = (
+    "deepseek_v2", "deepseek_v3", "exaone_moe", "glm4_moe", "glm4_moe_lite", "lfm2_moe", "minimax_m2", "mixtral",
+    "nemotron_h", "phimoe",
+)  # fmt: skip
+"""Mixtures of experts whose weights in transformers have other names or other parts than vLLM loads. Those of
+qwen3_moe are known to agree."""
+_WITHOUT_LORA_IN_VLLM = ("bloom", "falcon", "gemma3n_text", "gpt2", "gptj", "stablelm")
+_QUANTISED = re.compile(r"-(unsloth-)?(FP8|AWQ|GPTQ|NVFP4|MXFP4|bnb-\dbit|int[48]|quantized)[^/]*$", re.IGNORECASE)
+"""How the names of quantised models differ from those of their originals."""
+_NOT_CAUSAL = re.compile(
+    r"For(MaskedLM|PreTraining|SequenceClassification|TokenClassification|QuestionAnswering)$|(?<!Head)(?<!Heads)Model$"
+)
+"""Architectures without a head that predicts the next token. With one they end in ForCausalLM or LMHeadModel."""
+
+
+def check_model(spec: JobSpec, *, folder: str | None = None) -> None:
+    """Check that the model's configuration can be read and supports the job's settings.
+
+    `folder` contains it, if the model has been downloaded.
+
+    Raises:
+        ValueError: it cannot be read, or does not support them. The message names field, value and fix.
+    """
+    model = spec.model
+    check_folder(model.path)
+    path, revision = (folder, None) if folder else base_of(model.path) or (model.path, model.revision)
+    try:
+        config = AutoConfig.from_pretrained(path, revision=revision, trust_remote_code=model.trust_remote_code)
+    except (ValueError, OSError) as error:
+        raise ValueError(
+            f"spec.model.path: cannot read a model from {model.path!r}; give a directory that exists where the job "
+            f"runs, or a hub ID such as org/name ({error})"
+        ) from error
+    _check_kind(model, config)
+    _check_numbers(spec, config)
+    if not spec.syncs_adapter and config.model_type in _NOT_AS_IN_VLLM:
+        raise ValueError(
+            f"spec.model.path: the weights of {config.model_type} models are named differently in vLLM, so they cannot "
+            "be sent to the servers; set model.lora to train an adapter, with weightSync.backend http or filesystem"
+        )
+    if spec.serves_adapter:
+        _check_served(config)
+    _check_split(spec, config)
+    check_positions(spec, config.to_dict())
+
+
+def _check_kind(model: ModelSpec, config: PretrainedConfig) -> None:
+    """Check that it is a causal language model. vLLM serves others too, but draws no samples from them."""
+    architecture = next(iter(config.architectures or ()), "")
+    is_known = type(config) in MODEL_FOR_CAUSAL_LM_MAPPING and not getattr(config, "is_encoder_decoder", False)
+    is_custom = "AutoModelForCausalLM" in (getattr(config, "auto_map", None) or ())
+    learned = MODEL_FOR_CAUSAL_LM_MAPPING_NAMES.get(config.model_type, "")
+    is_part = architecture.endswith("ForConditionalGeneration") and learned.endswith("ForCausalLM")
+    if is_known and is_part and config.model_type not in WHOLE:
+        raise ValueError(
+            f"spec.model.path: {model.path!r} also reads images ({architecture}), but the learner only trains its "
+            f"language model; save that alone, with AutoModelForCausalLM.from_pretrained({model.path!r})"
+            ".save_pretrained(FOLDER) and the same for AutoTokenizer, and set model.path to this folder"
+        )
+    if is_custom or (is_known and not _NOT_CAUSAL.search(architecture)):
+        return
+    raise ValueError(
+        f"spec.model.path: {model.path!r} is not a causal language model but of the type "
+        f"{architecture or config.model_type}; give one that continues a text, such as Qwen/Qwen2.5-0.5B-Instruct"
+    )
+
+
+def _check_numbers(spec: JobSpec, config: PretrainedConfig) -> None:
+    """Check that learner and servers can compute in the number formats of the model and of the job."""
+    path, text = spec.model.path, config.get_text_config()
+    if quantised := getattr(config, "quantization_config", None) or getattr(text, "quantization_config", None):
+        original = _QUANTISED.sub("", path)
+        raise ValueError(
+            f"spec.model.path: {path!r} is quantised ({quantised.get('quant_method', 'quantization_config')}), and "
+            f"such weights cannot be trained; give the model in bfloat16{f', probably {original}' * (original != path)}"
+        )
+    is_gated_delta = config.model_type.startswith(("qwen3_5", "qwen3_next"))
+    if is_gated_delta and spec.model.dtype != "bfloat16" and not spec.rollout.resources.num_gpus:
+        raise ValueError(
+            f"spec.model.dtype: is {spec.model.dtype}, but on CPUs vLLM runs the linear attention of "
+            f"{config.model_type} models only in bfloat16; set dtype: bfloat16"
+        )
+
+
+def _check_served(config: PretrainedConfig) -> None:
+    """Check that vLLM's LoRA support suits the model, as far as that is known without vLLM."""
+    text = config.get_text_config()
+    if getattr(text, "kv_lora_rank", None):
+        reason = "it would ignore a part of the adapter in latent attention (MLA)"
+    elif getattr(text, "num_experts_per_tok", None):
+        reason = "it would also keep and compute an empty adapter for every expert"
+    elif text.model_type in _WITHOUT_LORA_IN_VLLM:
+        reason = "it does not have LoRA layers for them"
+    else:
+        return
+    raise ValueError(
+        f"spec.model.lora.serving: vLLM cannot use an adapter for {config.model_type} models, because {reason}; set "
+        "serving: merged"
+    )
+
+
+def _check_split(spec: JobSpec, config: PretrainedConfig) -> None:
+    """Check that a server's GPUs can share each layer. vLLM reports this only in its own log."""
+    text, size = config.get_text_config(), spec.rollout.tensor_parallel_size
+    num_heads = getattr(text, "num_attention_heads", None)
+    if not num_heads:
+        return
+    num_pairs = getattr(text, "num_key_value_heads", None) or num_heads
+    width = getattr(text, "intermediate_size", None)
+    width = width if isinstance(width, int) else 0  # some models have one per layer; 0 can be divided by any number
+    fitting = [
+        n
+        for n in range(1, size + 1)
+        if num_heads % n == 0 and (num_pairs % n == 0 or n % num_pairs == 0) and width % n == 0
+    ]
+    if size in fitting:
+        return
+    is_given = "tensor-parallel-size" in spec.rollout.engine_args
+    where, fix = "engineArgs.tensor-parallel-size", f"set rollout.engineArgs.tensor-parallel-size: {fitting[-1]}"
+    if not is_given:
+        where = "resources"
+        fix = f"set rollout.resources.limits {{nvidia.com/gpu: {fitting[-1]}}}, and more rollout.replicas for the rest"
+    raise ValueError(
+        f"spec.rollout.{where}: {size} GPUs cannot share the {num_heads} attention heads ({num_pairs} for keys and "
+        f"values) and an MLP width of {width} of {spec.model.path!r}; {fix}"
+    )

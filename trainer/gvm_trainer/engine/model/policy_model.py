@@ -1,0 +1,171 @@
+"""The model as a module: token IDs in, one log-probability per response token out.
+
+Sequences lie one after the other in a single row, so there is no padding. The head is applied in parts, so that the
+logits of all tokens never exist together. Every parameter is used only inside its own submodule's forward, and the head
+is called equally often for every batch, so that ZeRO-3's collective calls match on all ranks.
+"""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from functools import partial
+from typing import cast
+
+import torch
+from torch import Tensor, nn
+from torch.utils.checkpoint import checkpoint
+from transformers import PreTrainedModel
+
+from gvm_trainer.engine.model.head_scores import HeadScores, from_logits, with_gradient, with_likely
+from gvm_trainer.engine.model.logit_transform import LogitTransform
+from gvm_trainer.engine.model.packed_attention import use_packed_attention
+from gvm_trainer.engine.sketches import SketchSum
+from gvm_trainer.losses.batching import TokenBatch
+from gvm_trainer.losses.terms import TokenScores
+
+_FEWEST_CHUNKS = 8
+_CHUNK_ELEMENTS = 1 << 28
+"""Largest number of logits in a part: 1 GiB in float32. A few such parts exist at the same time."""
+
+
+class TokenLogprobs(nn.Module):
+    """A Hugging Face causal language model that scores responses.
+
+    Its attention is replaced by `packed_attention` if the architecture allows that. Otherwise sequences are padded, for
+    the decoder only.
+
+    The head sees response positions only, in `head_chunks` parts that are recomputed in the backward pass, so the peak
+    is (response tokens / head_chunks) x V floats. The number of parts is fixed, never derived from the batch: ranks
+    with unequal batches must gather the head equally often.
+    """
+
+    def __init__(self, model: PreTrainedModel, *, head_chunks: int = _FEWEST_CHUNKS, temperature: float = 1.0) -> None:
+        super().__init__()
+        if head_chunks < 1:
+            raise ValueError(f"head_chunks is {head_chunks}: give a number of parts, 1 or more")
+        self.model = model
+        self.head_chunks = head_chunks
+        self.transform = LogitTransform.of(model.config, temperature)
+        self.takes_rows = use_packed_attention(model)
+        if not isinstance(self.head, nn.Linear):
+            raise ValueError(f"{type(model).__name__} has no linear head: give a causal language model")
+
+    @property
+    def decoder(self) -> nn.Module:
+        """The model without its head."""
+        base = self.model.base_model
+        return cast(nn.Module, self.model.model) if base is self.model else base  # some do not name their decoder
+
+    @property
+    def head(self) -> nn.Linear:
+        """The output embeddings: [V, d]."""
+        return cast(nn.Linear, self.model.get_output_embeddings())  # type: ignore[no-untyped-call]  # transformers
+
+    @property
+    def embedding(self) -> nn.Module:
+        """The input embeddings: [V, d]."""
+        return self.model.get_input_embeddings()
+
+    @property
+    def is_tied(self) -> bool:
+        """Whether head and input embeddings are the same matrix."""
+        return self.embedding.weight is self.head.weight
+
+    def forward(
+        self, tokens: TokenBatch, sketch: SketchSum | None = None, *, num_likely: int = 0, without_head: bool = False
+    ) -> TokenScores | Tensor:
+        """Scores of the R response tokens, or the head's inputs at all N tokens, [N, d], if `without_head`.
+
+        One method does both, because sharding hooks are attached to the root module's forward.
+
+        Args:
+            tokens: prompts and responses.
+            sketch: is given the responses' gradients, one row per sample.
+            num_likely: also score this many of the most likely tokens at each position.
+            without_head: stop before the head.
+        """
+        hidden = self._hidden(tokens)
+        if without_head:
+            return hidden
+        columns = (hidden[tokens.contexts], tokens.targets, tokens.rows)
+        known: dict[int, HeadScores] = {}
+        score = partial(self._scores, sketch=sketch, num_likely=num_likely, known=known)
+        parts = [
+            checkpoint(score, part, *of_part, use_reentrant=False, preserve_rng_state=False)
+            for part, of_part in enumerate(zip(*(c.tensor_split(self.head_chunks) for c in columns), strict=True))
+        ]
+        logprobs, entropy = (torch.cat(column) for column in zip(*parts, strict=True))
+        if not num_likely:
+            return TokenScores(logprobs[:, 0], entropy)
+        ids = torch.cat([each.ids for each in known.values()])
+        return TokenScores(logprobs[:, 0], entropy, logprobs[:, 1:], (ids[:, 1:] == ids[:, :1]).any(dim=1))
+
+    @contextmanager
+    def at_temperature(self, temperature: float | None) -> Iterator[None]:
+        """Score at this temperature inside the block, or at the usual one if it is None."""
+        own = self.transform
+        self.transform = own if temperature is None else replace(own, temperature=temperature)
+        try:
+            yield
+        finally:
+            self.transform = own
+
+    def in_row(self, values: Tensor, tokens: TokenBatch) -> Tensor:
+        """The decoder's values for each token, [N, …], without padding."""
+        return values[0] if self.takes_rows else values[tokens.mask]
+
+    def _hidden(self, tokens: TokenBatch) -> Tensor:
+        if self.takes_rows:
+            output = self.decoder(
+                input_ids=tokens.input_ids[None],
+                position_ids=tokens.positions[None],
+                cu_seq_lens_q=tokens.boundaries,
+                max_length_q=int(tokens.part_lengths.max()),
+                use_cache=False,
+            )
+        else:
+            ids = tokens.input_ids.new_zeros(tokens.mask.shape).masked_scatter(tokens.mask, tokens.input_ids)
+            output = self.decoder(input_ids=ids, attention_mask=tokens.mask.long(), use_cache=False)
+        hidden = self.in_row(output.last_hidden_state, tokens)
+        return hidden if self.transform.scale == 1.0 else hidden * self.transform.scale
+
+    def _scores(
+        self,
+        part: int,
+        inputs: Tensor,
+        targets: Tensor,
+        rows: Tensor,
+        *,
+        sketch: SketchSum | None,
+        num_likely: int,
+        known: dict[int, HeadScores],
+    ) -> tuple[Tensor, Tensor]:
+        """Log-probabilities [n, 1 + K] of a part's targets and its likely tokens, and entropy [n], in float32 or wider.
+
+        `known` keeps them by part, so that the backward pass does not compute them again.
+        """
+        logits = self.head(inputs)
+        if logits.dtype == torch.bfloat16 and self.transform.keeps_logits:
+            if part not in known:
+                known[part], probs = from_logits(logits, targets, num_likely)
+                if sketch is not None:
+                    sketch.add(part, rows, probs, targets, inputs)
+            return with_gradient(logits, known[part]), known[part].entropy
+        logits = self.transform.capped(logits.to(torch.promote_types(logits.dtype, torch.float32)))
+        log_probs = logits.log_softmax(dim=-1)
+        if part not in known:
+            with torch.no_grad():
+                ids, probs = with_likely(targets, log_probs, num_likely), log_probs.exp()
+                known[part] = HeadScores(ids, log_probs.gather(-1, ids), -(probs * log_probs).sum(dim=-1))
+                if sketch is not None:
+                    sketch.add(part, rows, probs, targets, inputs, self.transform.slope(logits))
+        return log_probs.gather(-1, known[part].ids), known[part].entropy
+
+
+def head_chunks(*, num_tokens: int, num_vocab: int) -> int:
+    """Parts in which a micro-batch of at most `num_tokens` goes through the head.
+
+    Example:
+        head_chunks(num_tokens=16_384, num_vocab=151_936)  # 10
+    """
+    return max(_FEWEST_CHUNKS, -(-num_tokens * num_vocab // _CHUNK_ELEMENTS))

@@ -1,0 +1,76 @@
+"""Mends what transformers does to a model when it is loaded, trained and saved."""
+
+from pathlib import Path
+
+import torch
+from transformers import AutoConfig, GenerationConfig, PreTrainedModel
+from transformers.modeling_rope_utils import ROPE_INIT_FUNCTIONS
+from transformers.utils import GENERATION_CONFIG_NAME
+
+from gvm_api.spec import ModelSpec
+from gvm_trainer.engine.gang import Tensors
+from gvm_trainer.engine.model.language_part import auto_class, copy_processors, freeze_other_parts
+
+
+def load_pretrained(spec: ModelSpec, folder: str, *, dtype: torch.dtype) -> PreTrainedModel:
+    """The model in a folder, of which only the language part needs gradients."""
+    config = AutoConfig.from_pretrained(folder, trust_remote_code=spec.trust_remote_code)
+    model: PreTrainedModel = auto_class(config).from_pretrained(
+        folder, trust_remote_code=spec.trust_remote_code, dtype=dtype
+    )
+    freeze_other_parts(model)
+    return model
+
+
+@torch.no_grad()
+def derive_buffers(model: PreTrainedModel) -> None:
+    """Recompute buffers that are not stored in files, such as rotary frequencies, in float32.
+
+    Sharded loading rounds all tensors created on the way to the parameters' type. With frequencies in bfloat16, rotary
+    angles are off by radians within a thousand tokens.
+    """
+    for module in model.modules():
+        derived = [module.get_buffer(name) for name in module._non_persistent_buffers_set]
+        if derived and not any(True for _ in module.parameters(recurse=False)):
+            for buffer in derived:
+                buffer.data = buffer.data.float() if buffer.is_floating_point() else buffer.data
+            model._init_weights(module)  # type: ignore[no-untyped-call]  # transformers
+
+
+@torch.no_grad()
+def choose_frequencies(model: PreTrainedModel, *, longest: int) -> None:
+    """Choose the rotary frequencies of LongRoPE (Phi 3 and 4) for sequences of up to `longest` tokens, as vLLM does.
+
+    transformers chooses them for the longest sequence of each batch, so that the others would change with it.
+    """
+    for module in model.modules():
+        if getattr(module, "rope_type", None) == "longrope":
+            frequencies, _ = ROPE_INIT_FUNCTIONS["longrope"](module.config, seq_len=longest)
+            for name in ("inv_freq", "original_inv_freq"):
+                module.get_buffer(name).copy_(frequencies)
+
+
+def switch_off_dropout(model: PreTrainedModel) -> None:
+    """Servers compute probabilities without dropout, and updates must compare with these.
+
+    Layers that recompute their activations only do so in training mode, so their own probabilities are set to 0.
+    """
+    for module in model.modules():
+        module.training = bool(getattr(module, "gradient_checkpointing", False))
+        if module.training:
+            rates = [name for name, value in vars(module).items() if "dropout" in name and isinstance(value, float)]
+            for name in rates:
+                setattr(module, name, 0.0)
+
+
+def save_pretrained(model: PreTrainedModel, directory: Path, state: Tensors) -> None:
+    """Write a model. Its defaults for generation are written as they were read, because transformers refuses to save
+    some that it loads."""
+    generation = model.generation_config
+    model.generation_config = GenerationConfig()  # type: ignore[no-untyped-call]  # transformers
+    try:
+        model.save_pretrained(directory, state_dict=state)
+    finally:
+        model.generation_config = generation
+    generation.to_json_file(directory / GENERATION_CONFIG_NAME)
+    copy_processors(model, directory)

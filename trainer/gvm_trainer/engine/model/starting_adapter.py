@@ -1,0 +1,119 @@
+"""A PEFT adapter in `model.path`: it is trained further if the job has `model.lora`, and otherwise merged."""
+
+import math
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Self
+
+import torch
+from deepspeed import zero
+from safetensors.torch import load_file
+from torch import Tensor, nn
+from transformers import PreTrainedModel
+from transformers.pytorch_utils import Conv1D
+
+from gvm_api.spec import LoraSpec
+from gvm_host.model_folder import MERGE_BY_HAND, read_adapter_config
+from gvm_trainer.engine.model.adapter import adapter_layers, add_adapter, merged_weight
+from gvm_trainer.engine.model.language_part import is_other_part
+
+_OTHER_NAMES = {"model.": "model.language_model.", "language_model.model.": "model.language_model."}
+"""Of a model that also reads images: the names in its language part alone, and those in transformers 4."""
+
+
+@dataclass(frozen=True, slots=True)
+class StartingAdapter:
+    """An adapter that adds alpha / rank · B A to linear layers."""
+
+    rank: int
+    alpha: float
+    matrices: dict[str, tuple[Tensor, Tensor]]
+    """A [r, in] and B [out, r], by the layer's name in the model."""
+
+    @classmethod
+    def read(cls, folder: str, model: PreTrainedModel) -> Self:
+        """Read the adapter of a model.
+
+        Raises:
+            ValueError: it contains more than such matrices, or they do not fit the model.
+        """
+        config, tensors = read_adapter_config(folder), _tensors(Path(folder))
+        head = model.get_output_embeddings()  # type: ignore[no-untyped-call]  # transformers
+        layers = {n: m for n, m in model.named_modules() if isinstance(m, nn.Linear | Conv1D) and m is not head}
+        matrices = {}
+        for key in [key for key in tensors if key.endswith(".lora_A.weight")]:
+            name = _in_model(key.removeprefix("base_model.model.").removesuffix(".lora_A.weight"), layers)
+            other = key.replace(".lora_A.", ".lora_B.")
+            if name in layers and other in tensors and _fits(layers[name], tensors[key], tensors[other], config["r"]):
+                matrices[name] = tensors.pop(key), tensors.pop(other)
+        # An adapter for all linear layers also has matrices in the vision encoder. Text alone leaves their B at 0.
+        unused = [name for name, (_, B) in matrices.items() if is_other_part(model, name) and not B.any()]
+        matrices = {name: pair for name, pair in matrices.items() if name not in unused}
+        if tensors or not matrices:
+            raise ValueError(
+                f"spec.model.path: the adapter has {min(tensors, default='no matrix')}, which is not a low-rank matrix "
+                f"that fits a linear layer of {type(model).__name__}; {MERGE_BY_HAND}"
+            )
+        alpha = config["lora_alpha"] * (math.sqrt(config["r"]) if config.get("use_rslora") else 1)
+        return cls(config["r"], alpha, matrices)
+
+    @torch.no_grad()
+    def merge_into(self, model: PreTrainedModel) -> None:
+        """Add it to the model's weights."""
+        for name, (A, B) in self.matrices.items():
+            layer = model.get_submodule(name)
+            weight = layer.get_parameter("weight")
+            with zero.GatheredParameters([weight], modifier_rank=0):
+                left, right = B.to(weight.device).float() * (self.alpha / self.rank), A.to(weight.device)
+                left, right = (right.T, left.T) if isinstance(layer, Conv1D) else (left, right)
+                weight.copy_(merged_weight(f"{name}.weight", weight, left, right))
+
+    @torch.no_grad()
+    def add_to(self, model: PreTrainedModel, spec: LoraSpec) -> None:
+        """Make it the adapter that is trained. Its own rank, alpha and layers count.
+
+        Raises:
+            ValueError: the job asks for others, or the adapter changes a part that is not trained.
+        """
+        if other := [name for name in self.matrices if is_other_part(model, name)]:
+            raise ValueError(f"spec.model.path: the adapter changes {other[0]}, which is not trained; {MERGE_BY_HAND}")
+        self._check(spec)
+        own = {"rank": self.rank, "alpha": self.alpha, "target_modules": tuple(self.matrices)}
+        add_adapter(model, spec.model_copy(update=own))
+        for name, pair in self.matrices.items():
+            for layer, matrix in zip(adapter_layers(model.get_submodule(name)), pair, strict=True):
+                layer.weight.copy_(matrix)
+
+    def _check(self, spec: LoraSpec) -> None:
+        def is_named(layer: str) -> bool:
+            return any(f".{layer}".endswith(f".{name}") for name in spec.target_modules)
+
+        kinds = sorted({name.rpartition(".")[2] for name in self.matrices})
+        has_layers = all(map(is_named, self.matrices)) and {n.rpartition(".")[2] for n in spec.target_modules} == {
+            *kinds
+        }
+        for field, given, own, agrees in (
+            ("rank", spec.rank, self.rank, spec.rank in (self.rank, LoraSpec().rank)),
+            ("alpha", spec.alpha, self.alpha, spec.alpha in (self.alpha, LoraSpec().alpha)),
+            ("targetModules", list(spec.target_modules), kinds, has_layers or not spec.target_modules),
+        ):
+            if not agrees:
+                raise ValueError(
+                    f"spec.model.lora.{field}: is {given}, but the adapter in model.path has {own}; remove the field"
+                )
+
+
+def _tensors(folder: Path) -> dict[str, Tensor]:
+    if (file := folder / "adapter_model.safetensors").exists():
+        return load_file(file)
+    return dict(torch.load(folder / "adapter_model.bin", map_location="cpu", weights_only=True))
+
+
+def _in_model(name: str, layers: dict[str, nn.Linear | Conv1D]) -> str:
+    others = [new + name.removeprefix(old) for old, new in _OTHER_NAMES.items() if name.startswith(old)]
+    return next((each for each in (name, *others, f"model.{name}") if each in layers), name)
+
+
+def _fits(layer: nn.Linear | Conv1D, A: Tensor, B: Tensor, rank: int) -> bool:
+    num_in, num_out = (layer.nx, layer.nf) if isinstance(layer, Conv1D) else (layer.in_features, layer.out_features)
+    return (A.shape, B.shape) == ((rank, num_in), (num_out, rank))

@@ -1,0 +1,1 @@
+"""The engine's part of a checkpoint: weights, optimiser and random states."""

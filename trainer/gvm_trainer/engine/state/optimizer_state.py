@@ -1,0 +1,196 @@
+"""Saves master weights and Adam's moments by parameter name, for any number of ranks and any ZeRO stage.
+
+All ranks must call both functions. DeepSpeed's universal checkpoint has the same purpose, but needs a conversion step
+between saving and loading, and a second copy on the disk.
+"""
+
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any, cast
+
+import torch
+import torch.distributed as dist
+from deepspeed import utils, zero
+from safetensors import safe_open
+from torch import Tensor, nn
+
+from gvm_trainer.engine.model.language_part import is_other_part
+from gvm_trainer.engine.state.deepspeed_checkpoint import MASTER, MOMENTS, Saved, read_optimizer
+from gvm_trainer.process.termination import InvalidInputError
+
+_FILE_BYTES = 2 * 1024**3
+"""A rank writes a file when it has collected more than this."""
+
+
+def save_optimizer(engine: Any, directory: Path, write: Callable[[Path, dict[str, Tensor]], None]) -> None:
+    """Write master weights and moments. Each rank passes copies of a share of the parameters to `write`."""
+    _link_round_robin(engine)
+    _prepare(engine, num_steps=None)
+    rank, number = dist.get_rank(), 0
+    share: dict[str, Tensor] = {}
+    for place, (name, parameter) in enumerate(_trained(engine.module)):
+        # All ranks gather each parameter, and one of them keeps it.
+        found = {f"{name}/{kind}": _whole(engine, parameter, kind) for kind in (MASTER, *MOMENTS)}
+        if place % dist.get_world_size() != rank:
+            continue
+        share |= {key: tensor.to("cpu", copy=True) for key, tensor in found.items()}
+        if sum(tensor.nbytes for tensor in share.values()) > _FILE_BYTES:
+            write(directory / f"{rank:04}-{number:04}.safetensors", share)
+            share, number = {}, number + 1
+    if share:
+        write(directory / f"{rank:04}-{number:04}.safetensors", share)
+
+
+def load_optimizer(engine: Any, directory: Path, *, num_steps: int, is_linked: bool = True) -> None:
+    """Restore master weights, moments after `num_steps` steps, and the weights in the model's type.
+
+    `is_linked` is false for files of release 0.2.0, which were written without `_link_round_robin`.
+
+    Raises:
+        InvalidInputError: the files do not contain everything, or are those of another model.
+    """
+    if is_linked:
+        _link_round_robin(engine)
+    _restore(engine, _read(directory), directory, num_steps=num_steps)
+    if not is_linked and _link_round_robin(engine):
+        # The same wrong links put the partitions back as they were, but not the model's own weights.
+        _prepare(engine, num_steps=None)
+        for _, parameter in _trained(engine.module):
+            _set_weight(parameter, _whole(engine, parameter, MASTER), place=0)
+
+
+def load_deepspeed_optimizer(engine: Any, checkpoint: Path, *, num_steps: int) -> None:
+    """As `load_optimizer`, from a checkpoint of release 0.1.0."""
+    shapes = {name: _shape(parameter) for name, parameter in _trained(engine.module)}
+    _link_round_robin(engine)
+    _restore(engine, read_optimizer(checkpoint, shapes), checkpoint, num_steps=num_steps)
+
+
+def _read(directory: Path) -> Iterator[Saved]:
+    """The tensors are mapped into memory, so a rank only reads the parts that it uses."""
+    for file in sorted(directory.glob("*.safetensors")):
+        with safe_open(file, framework="pt") as tensors:
+            for key in tensors.keys():  # noqa: SIM118 (not a dictionary)
+                name, _, kind = key.rpartition("/")
+                yield name, kind, tensors.get_tensor(key)
+
+
+def _restore(engine: Any, saved: Iterator[Saved], directory: Path, *, num_steps: int) -> None:
+    _prepare(engine, num_steps=num_steps)
+    parameters = dict(_trained(engine.module))
+    missing = {f"{name}/{kind}" for name in parameters for kind in (MASTER, *MOMENTS)}
+    places = {name: place for place, name in enumerate(parameters)}
+    for name, kind, value in saved:
+        if name not in parameters and is_other_part(engine.module.model, name.removeprefix("model.")):
+            continue  # earlier releases saved these too
+        if name not in parameters or _shape(parameters[name]) != tuple(value.shape):
+            raise InvalidInputError(
+                f"spec.model.path: the model has no parameter {name} of shape {list(value.shape)}, which {directory} "
+                "contains; restore the model with which the run started, or start a new run"
+            )
+        _take(engine, parameters[name], kind, value)
+        if kind == MASTER:
+            _set_weight(parameters[name], value, place=places[name])
+        missing.remove(f"{name}/{kind}")
+    if missing:
+        raise InvalidInputError(
+            f"{directory}: {min(missing)} is missing, perhaps because it was only copied in part; copy the whole "
+            "checkpoint again, or remove it to resume from the one before"
+        )
+
+
+def _shape(parameter: Tensor) -> tuple[int, ...]:
+    """The whole shape, also of a parameter that ZeRO 3 has partitioned."""
+    return tuple(getattr(parameter, "ds_shape", parameter.shape))
+
+
+def _trained(module: nn.Module) -> Iterator[tuple[str, nn.Parameter]]:
+    return ((name, parameter) for name, parameter in module.named_parameters() if parameter.requires_grad)
+
+
+def _partitions(engine: Any) -> list[Tensor]:
+    """The tensors that the optimiser updates: this rank's parts of the master weights, or the parameters."""
+    sharding = engine.optimizer
+    for name in ("fp32_partitioned_groups_flat", "single_partition_of_fp32_groups"):  # ZeRO 3, and 1 and 2
+        if hasattr(sharding, name):
+            return list(getattr(sharding, name))
+    return [parameter for _, parameter in _trained(engine.module)]
+
+
+def _base(engine: Any) -> torch.optim.Optimizer:
+    return getattr(engine.optimizer, "optimizer", engine.optimizer)  # type: ignore[no-any-return]  # no type hints
+
+
+def _link_round_robin(engine: Any) -> bool:
+    """Link parameters to their own parts of the partitions. Returns whether DeepSpeed's links needed that.
+
+    With round_robin_gradients, DeepSpeed reorders the parameters in its partitions but links them in the first order.
+    """
+    sharding = engine.optimizer
+    if not getattr(sharding, "round_robin_gradients", False):
+        return False
+    groups, sharding.bit16_groups = sharding.bit16_groups, sharding.round_robin_bit16_groups
+    sharding._link_all_hp_params()
+    sharding.bit16_groups = groups
+    return True
+
+
+def _prepare(engine: Any, *, num_steps: int | None) -> None:
+    """Create the moments, which otherwise appear with the first step, and set the number of steps unless it is None."""
+    for partition in _partitions(engine):
+        state = _base(engine).state[partition]
+        if not state:
+            state |= {"step": torch.zeros((), device=partition.device)}
+            state |= {kind: torch.zeros_like(partition) for kind in MOMENTS}
+        if num_steps is not None:
+            state["step"].fill_(num_steps)
+    if hasattr(engine.optimizer, "_hp_optimizer_states_linked"):
+        # DeepSpeed links moments to parameters only once, after the first group's first step, when the others have
+        # none.
+        engine.optimizer._hp_optimizer_states_linked = False
+        engine.optimizer._lazy_init_hp_params_optimizer_state()
+
+
+def _is_sharded(parameter: Tensor) -> bool:
+    return hasattr(parameter, "ds_id") or hasattr(parameter, "_hp_mapping")
+
+
+def _whole(engine: Any, parameter: Any, kind: str) -> Tensor:
+    if not _is_sharded(parameter):
+        return cast(Tensor, parameter.detach() if kind == MASTER else _base(engine).state[parameter][kind])
+    if kind == MASTER:
+        return cast(Tensor, utils.safe_get_full_fp32_param(parameter))
+    return cast(Tensor, utils.safe_get_full_optimizer_state(parameter, kind))
+
+
+def _take(engine: Any, parameter: Any, kind: str, value: Tensor) -> None:
+    """Give the optimiser this rank's part of a tensor."""
+    if hasattr(parameter, "ds_id"):
+        size = parameter.ds_tensor.numel()
+        own = value.flatten()[size * dist.get_rank() :][:size]
+        own = nn.functional.pad(own, (0, size - len(own)))
+        if kind == MASTER:
+            utils.safe_set_local_fp32_param(parameter, own)
+        else:
+            utils.safe_set_local_optimizer_state(parameter, own, kind)
+    elif hasattr(parameter, "_hp_mapping"):
+        if kind == MASTER:
+            utils.safe_set_full_fp32_param(parameter, value)
+        else:
+            utils.safe_set_full_optimizer_state(parameter, value, kind)
+    elif kind != MASTER:
+        _base(engine).state[parameter][kind].copy_(value)
+
+
+@torch.no_grad()
+def _set_weight(parameter: Tensor, value: Tensor, *, place: int) -> None:
+    """Set a weight of the model itself. If the optimiser is sharded, ranks take turns to read one for all of them."""
+    if not _is_sharded(parameter):
+        parameter.copy_(value)
+        return
+    reader = place % dist.get_world_size()
+    with zero.GatheredParameters([parameter], modifier_rank=reader):
+        if dist.get_rank() == reader:
+            parameter.copy_(value)
+    if not hasattr(parameter, "ds_id"):
+        dist.broadcast(parameter.data, reader)

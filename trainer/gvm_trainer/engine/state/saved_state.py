@@ -1,0 +1,75 @@
+"""The learner's part of a checkpoint: weights, optimiser and random states. All ranks call both functions."""
+
+import pickle
+from concurrent.futures import Future
+from contextlib import nullcontext
+from pathlib import Path
+from typing import Any
+
+import torch
+
+from gvm_api.run_directory import FIRST_RELEASE_RANKS
+from gvm_trainer.disk.checksums import Sums
+from gvm_trainer.disk.storage import writing
+from gvm_trainer.engine.gang import Gang
+from gvm_trainer.engine.state.deepspeed_checkpoint import read_ranks
+from gvm_trainer.engine.state.file_writer import FileWriter, spare_bytes
+from gvm_trainer.engine.state.optimizer_state import load_deepspeed_optimizer, load_optimizer, save_optimizer
+from gvm_trainer.engine.state.random_states import random_states, set_random_states
+from gvm_trainer.process.termination import InvalidInputError
+
+_STATE = "state"
+
+
+def save_state(engine: Any, gang: Gang, directory: Path, *, num_updates: int) -> Future[Sums]:
+    """Copy the state of a DeepSpeed engine, which may then go on training, and write it in the background.
+
+    `load_state` accepts any number of ranks and any ZeRO stage. Returns the result of `FileWriter.finish`.
+    """
+    state, writer = directory / _STATE, FileWriter(gang, directory, room=spare_bytes())
+    # Every rank writes its share. The caller commits the checkpoint, and reports the leader's errors.
+    with nullcontext() if gang.is_leader else writing(directory):
+        state.mkdir(parents=True, exist_ok=True)
+        save_optimizer(engine, state, writer.write)
+        own = {"num_updates": num_updates, "random": random_states(gang.device), "is_linked": True}
+        torch.save(own, state / _rank_file(gang.rank))
+        writer.add(state / _rank_file(gang.rank))
+    return writer.finish()
+
+
+def load_state(engine: Any, gang: Gang, directory: Path) -> int:
+    """Restore what `save_state` wrote, and return the number of updates. Additional ranks keep their random states.
+
+    Raises:
+        InvalidInputError: the directory does not contain such a state.
+    """
+    if (directory / FIRST_RELEASE_RANKS).exists():
+        return _load_first_release(engine, gang, directory)
+    state = directory / _STATE
+    own = state / _rank_file(gang.rank)
+    try:
+        # weights_only: whoever wrote the file cannot make this process run code.
+        known = torch.load(own if own.exists() else state / _rank_file(0), weights_only=True)
+    except (FileNotFoundError, pickle.UnpicklingError) as error:
+        raise InvalidInputError(
+            f"{directory} has no state that this version can resume; start a new run with another name, and with "
+            f"model.path: {directory}/model if it should continue from these weights"
+        ) from error
+    num_updates: int = known["num_updates"]
+    load_optimizer(engine, state, num_steps=num_updates, is_linked=known.get("is_linked", False))
+    if own.exists():
+        set_random_states(known["random"], gang.device)
+    return num_updates
+
+
+def _load_first_release(engine: Any, gang: Gang, directory: Path) -> int:
+    ranks = read_ranks(directory)
+    num_updates: int = ranks[0]["num_updates"]
+    load_deepspeed_optimizer(engine, directory, num_steps=num_updates)
+    if gang.rank < len(ranks):
+        set_random_states(ranks[gang.rank]["random"], gang.device)
+    return num_updates
+
+
+def _rank_file(rank: int) -> str:
+    return f"{rank:04}.pt"
