@@ -16,7 +16,7 @@ from typing import Any
 from benchmarks.epochs.designs import RECOMMENDED, STUDY, TRIED_RATES
 from benchmarks.epochs.runs import Trial, run_all
 from benchmarks.epochs.task import prepare
-from scipy.stats import ttest_rel
+from scipy.stats import ttest_rel  # type: ignore[import-untyped]  # has no type hints
 
 RECORDS = Path(__file__).parents[1] / "results/epochs.jsonl"
 SEEDS, TUNING_SEED = range(10), 100
