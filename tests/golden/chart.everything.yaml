@@ -1,6 +1,6 @@
 ---
 # NOTES.txt
-The GVM operator 0.4.0 is installed and runs the GVMTrainingJobs of red, blue.
+The GVM operator 0.5.0 is installed and runs the GVMTrainingJobs of red, blue.
 
 1. Wait until it is ready:
 
@@ -28,8 +28,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: gvm-operator-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: gvm-operator-0.5.0
     team: research
 spec:
   # Two operators at a time would work on the same jobs.
@@ -48,9 +48,9 @@ spec:
         app.kubernetes.io/instance: gvm-operator
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: gvm-operator
-        app.kubernetes.io/version: 0.4.0
+        app.kubernetes.io/version: 0.5.0
         example/pod: two
-        helm.sh/chart: gvm-operator-0.4.0
+        helm.sh/chart: gvm-operator-0.5.0
         team: research
       annotations:
         checksum/token-key: e5a546c3ce0e740cff61b77c5554fd31da35db2b5e4c9c8e665e94769ce5125c
@@ -86,13 +86,13 @@ spec:
         - name: GVM_OPERATOR_ROLLOUT_IMAGE
           value: registry.example/team/vllm-gvm:1.2
         - name: GVM_OPERATOR_ALLOCATOR_IMAGE
-          value: registry.example/team/gvm-allocator:0.4.0
+          value: registry.example/team/gvm-allocator:0.5.0
         - name: GVM_OPERATOR_LEARNER_IMAGE
-          value: registry.example/team/gvm-trainer:0.4.0
+          value: registry.example/team/gvm-trainer:0.5.0
         - name: GVM_OPERATOR_ROLLOUT_CUDA_IMAGE
           value: registry.example/team/vllm-gvm:1.2
         - name: GVM_OPERATOR_LEARNER_CUDA_IMAGE
-          value: registry.example/team/gvm-cuda:0.4.0
+          value: registry.example/team/gvm-cuda:0.5.0
         - name: GVM_OPERATOR_IMAGE_PULL_SECRETS
           value: "registry,mirror"
         - name: GVM_OPERATOR_IMAGE_PULL_POLICY
@@ -109,6 +109,8 @@ spec:
           value: "json"
         - name: GVM_OPERATOR_LOG_LEVEL
           value: "DEBUG"
+        - name: GVM_OPERATOR_LOST_NODE_SECONDS
+          value: "600"
         - name: GVM_OPERATOR_METRICS_PORT
           value: "9091"
         - name: GVM_OPERATOR_MONITORING_NAMESPACE
@@ -188,6 +190,14 @@ spec:
       tolerations:
         - key: system
           operator: Exists
+        - effect: NoExecute
+          key: node.kubernetes.io/not-ready
+          operator: Exists
+          tolerationSeconds: 30
+        - effect: NoExecute
+          key: node.kubernetes.io/unreachable
+          operator: Exists
+          tolerationSeconds: 30
       affinity:
         nodeAffinity:
           preferredDuringSchedulingIgnoredDuringExecution: []
@@ -208,8 +218,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: gvm-operator-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: gvm-operator-0.5.0
     team: research
 spec:
   podSelector:
@@ -262,8 +272,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: gvm-operator-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: gvm-operator-0.5.0
     release: prom
     team: research
 spec:
@@ -290,8 +300,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: gvm-operator-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: gvm-operator-0.5.0
     release: prom
     team: research
 spec:
@@ -336,8 +346,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: gvm-operator-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: gvm-operator-0.5.0
     release: prom
     team: research
 spec:
@@ -420,6 +430,19 @@ spec:
         description: >-
           The learner of {{ $labels.namespace }}/{{ $labels.job }} restarted {{ $value }} times within an hour. The job fails after
           runPolicy.backoffLimit restarts. The condition LearnerRunning has the last lines of the log.
+    - alert: GVMLearnerSilent
+      # From the operator, because a frozen learner serves no metrics.
+      expr: max by (namespace, job) (gvm_job_learner_silent) == 1
+      for: 3m
+      labels:
+        severity: warning
+        team: research
+      annotations:
+        runbook_url: "https://wiki.example/operations#gvmlearnersilent"
+        summary: A learner has stopped reporting.
+        description: >-
+          The learner of {{ $labels.namespace }}/{{ $labels.job }} has not reported for five minutes, although its pods run and hold their GPUs.
+          Delete its Job to restart it, or set runPolicy.restartAfterSilenceSeconds.
     - alert: GVMJobStalled
       # A first iteration has nothing to be compared with.
       expr: |-
@@ -585,8 +608,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: gvm-operator-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: gvm-operator-0.5.0
     team: research
 rules:
 - apiGroups: [gvm.rlhflow.dev]
@@ -603,13 +626,13 @@ rules:
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [""]
   resources: [services]
-  verbs: [get, list, watch, create, delete]
+  verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [""]
   resources: [secrets]
   verbs: [create, delete]
 - apiGroups: [""]
   resources: [pods]
-  verbs: [get, list, watch]
+  verbs: [get, list, watch, delete]
 - apiGroups: [""]
   resources: [events]
   verbs: [create, get, list, patch]
@@ -621,10 +644,10 @@ rules:
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [networking.k8s.io]
   resources: [networkpolicies]
-  verbs: [get, list, watch, create, delete]
+  verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [policy]
   resources: [poddisruptionbudgets]
-  verbs: [get, list, watch, create, delete]
+  verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [kueue.x-k8s.io]
   resources: [workloads]
   verbs: [get, list, watch, create, patch, delete]
@@ -642,8 +665,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: gvm-operator-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: gvm-operator-0.5.0
     team: research
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -664,8 +687,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: gvm-operator-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: gvm-operator-0.5.0
     team: research
 rules:
 - apiGroups: [gvm.rlhflow.dev]
@@ -682,13 +705,13 @@ rules:
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [""]
   resources: [services]
-  verbs: [get, list, watch, create, delete]
+  verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [""]
   resources: [secrets]
   verbs: [create, delete]
 - apiGroups: [""]
   resources: [pods]
-  verbs: [get, list, watch]
+  verbs: [get, list, watch, delete]
 - apiGroups: [""]
   resources: [events]
   verbs: [create, get, list, patch]
@@ -700,10 +723,10 @@ rules:
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [networking.k8s.io]
   resources: [networkpolicies]
-  verbs: [get, list, watch, create, delete]
+  verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [policy]
   resources: [poddisruptionbudgets]
-  verbs: [get, list, watch, create, delete]
+  verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [kueue.x-k8s.io]
   resources: [workloads]
   verbs: [get, list, watch, create, patch, delete]
@@ -721,8 +744,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: gvm-operator-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: gvm-operator-0.5.0
     team: research
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -743,8 +766,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: gvm-operator-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: gvm-operator-0.5.0
     team: research
 rules:
 - apiGroups: [kueue.x-k8s.io]
@@ -760,8 +783,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: gvm-operator-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: gvm-operator-0.5.0
     team: research
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -782,8 +805,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: gvm-operator-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: gvm-operator-0.5.0
     team: research
 rules:
 - apiGroups: [gvm.rlhflow.dev]
@@ -799,8 +822,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: gvm-operator-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: gvm-operator-0.5.0
     team: research
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -822,8 +845,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: gvm-operator-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: gvm-operator-0.5.0
     team: research
   annotations:
     # Another key would give running jobs' pods tokens that no longer fit.
@@ -843,8 +866,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: gvm-operator-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: gvm-operator-0.5.0
     team: research
   annotations:
     example/service: three
@@ -870,8 +893,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: gvm-operator-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: gvm-operator-0.5.0
     team: research
   annotations:
     example/role: gvm

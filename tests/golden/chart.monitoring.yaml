@@ -1,6 +1,6 @@
 ---
 # NOTES.txt
-The GVM operator 0.4.0 is installed and runs the GVMTrainingJobs of research.
+The GVM operator 0.5.0 is installed and runs the GVMTrainingJobs of research.
 
 1. Wait until it is ready:
 
@@ -17,7 +17,7 @@ The GVM operator 0.4.0 is installed and runs the GVMTrainingJobs of research.
      kubectl describe gvmjob -n NAMESPACE NAME
      kubectl logs -n gvm-system deployment/gvm-operator
 
-images.registry is empty, so the nodes must be able to pull gvm-operator:0.4.0 and the other images by these names.
+images.registry is empty, so the nodes must be able to pull gvm-operator:0.5.0 and the other images by these names.
 ---
 # clusterroles.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -29,8 +29,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: gvm-operator-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: gvm-operator-0.5.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -48,8 +48,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: gvm-operator-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: gvm-operator-0.5.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -70,8 +70,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: gvm-operator-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: gvm-operator-0.5.0
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
 - apiGroups: [gvm.rlhflow.dev]
@@ -95,8 +95,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: gvm-operator-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: gvm-operator-0.5.0
 spec:
   # Two operators at a time would work on the same jobs.
   replicas: 1
@@ -114,8 +114,8 @@ spec:
         app.kubernetes.io/instance: gvm-operator
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: gvm-operator
-        app.kubernetes.io/version: 0.4.0
-        helm.sh/chart: gvm-operator-0.4.0
+        app.kubernetes.io/version: 0.5.0
+        helm.sh/chart: gvm-operator-0.5.0
       annotations:
         checksum/token-key: e5a546c3ce0e740cff61b77c5554fd31da35db2b5e4c9c8e665e94769ce5125c
         kubectl.kubernetes.io/default-container: operator
@@ -133,7 +133,7 @@ spec:
           type: RuntimeDefault
       containers:
       - name: operator
-        image: gvm-operator:0.4.0
+        image: gvm-operator:0.5.0
         env:
         - name: GVM_OPERATOR_NAMESPACE
           valueFrom:
@@ -142,15 +142,15 @@ spec:
         - name: GVM_OPERATOR_WATCH_NAMESPACES
           value: "research"
         - name: GVM_OPERATOR_ROLLOUT_IMAGE
-          value: gvm-rollout:0.4.0
+          value: gvm-rollout:0.5.0
         - name: GVM_OPERATOR_ALLOCATOR_IMAGE
-          value: gvm-allocator:0.4.0
+          value: gvm-allocator:0.5.0
         - name: GVM_OPERATOR_LEARNER_IMAGE
-          value: gvm-trainer:0.4.0
+          value: gvm-trainer:0.5.0
         - name: GVM_OPERATOR_ROLLOUT_CUDA_IMAGE
-          value: gvm-cuda:0.4.0
+          value: gvm-cuda:0.5.0
         - name: GVM_OPERATOR_LEARNER_CUDA_IMAGE
-          value: gvm-cuda:0.4.0
+          value: gvm-cuda:0.5.0
         - name: GVM_OPERATOR_IMAGE_PULL_SECRETS
           value: ""
         - name: GVM_OPERATOR_IMAGE_PULL_POLICY
@@ -167,6 +167,8 @@ spec:
           value: "plain"
         - name: GVM_OPERATOR_LOG_LEVEL
           value: "INFO"
+        - name: GVM_OPERATOR_LOST_NODE_SECONDS
+          value: "300"
         - name: GVM_OPERATOR_METRICS_PORT
           value: "9090"
         - name: GVM_OPERATOR_MONITORING_NAMESPACE
@@ -239,6 +241,15 @@ spec:
             path: token-key
       - name: tmp
         emptyDir: {}
+      tolerations:
+        - effect: NoExecute
+          key: node.kubernetes.io/not-ready
+          operator: Exists
+          tolerationSeconds: 30
+        - effect: NoExecute
+          key: node.kubernetes.io/unreachable
+          operator: Exists
+          tolerationSeconds: 30
 ---
 # podmonitor.yaml
 apiVersion: monitoring.coreos.com/v1
@@ -251,8 +262,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: gvm-operator-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: gvm-operator-0.5.0
 spec:
   selector:
     matchLabels:
@@ -276,8 +287,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: gvm-operator-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: gvm-operator-0.5.0
 spec:
   namespaceSelector:
     matchNames:
@@ -318,8 +329,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: gvm-operator-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: gvm-operator-0.5.0
 spec:
   groups:
   - name: gvm-operator
@@ -388,6 +399,17 @@ spec:
         description: >-
           The learner of {{ $labels.namespace }}/{{ $labels.job }} restarted {{ $value }} times within an hour. The job fails after
           runPolicy.backoffLimit restarts. The condition LearnerRunning has the last lines of the log.
+    - alert: GVMLearnerSilent
+      # From the operator, because a frozen learner serves no metrics.
+      expr: max by (namespace, job) (gvm_job_learner_silent) == 1
+      for: 3m
+      labels:
+        severity: warning
+      annotations:
+        summary: A learner has stopped reporting.
+        description: >-
+          The learner of {{ $labels.namespace }}/{{ $labels.job }} has not reported for five minutes, although its pods run and hold their GPUs.
+          Delete its Job to restart it, or set runPolicy.restartAfterSilenceSeconds.
     - alert: GVMJobStalled
       # A first iteration has nothing to be compared with.
       expr: |-
@@ -533,8 +555,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: gvm-operator-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: gvm-operator-0.5.0
 rules:
 - apiGroups: [gvm.rlhflow.dev]
   resources: [gvmtrainingjobs]
@@ -550,13 +572,13 @@ rules:
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [""]
   resources: [services]
-  verbs: [get, list, watch, create, delete]
+  verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [""]
   resources: [secrets]
   verbs: [create, delete]
 - apiGroups: [""]
   resources: [pods]
-  verbs: [get, list, watch]
+  verbs: [get, list, watch, delete]
 - apiGroups: [""]
   resources: [events]
   verbs: [create, get, list, patch]
@@ -568,10 +590,10 @@ rules:
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [networking.k8s.io]
   resources: [networkpolicies]
-  verbs: [get, list, watch, create, delete]
+  verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [policy]
   resources: [poddisruptionbudgets]
-  verbs: [get, list, watch, create, delete]
+  verbs: [get, list, watch, create, patch, delete]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -583,8 +605,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: gvm-operator-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: gvm-operator-0.5.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -605,8 +627,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: gvm-operator-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: gvm-operator-0.5.0
   annotations:
     # Another key would give running jobs' pods tokens that no longer fit.
     helm.sh/resource-policy: keep
@@ -625,8 +647,8 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: gvm-operator-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: gvm-operator-0.5.0
 spec:
   selector:
     app.kubernetes.io/name: gvm-operator
@@ -649,5 +671,5 @@ metadata:
     app.kubernetes.io/instance: gvm-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: gvm-operator
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: gvm-operator-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: gvm-operator-0.5.0

@@ -344,7 +344,7 @@ spec:
                 properties:
                   type:
                     type: string
-                    description: 'math: compare numbers and LaTeX expressions with math-verify. exact: compare the extracted
+                    description: 'math: compare the values of numbers and LaTeX expressions. exact: compare the extracted
                       answer as text. regex: search the response for a pattern. python: call your own function. http: ask
                       a service. environment: take what the environment or the agent gives.'
                     enum:
@@ -366,6 +366,16 @@ spec:
                     description: Function for the type python, as `package.module:function`, plain or async. It takes (completion,
                       answer) and returns a number or a bool, or has the signature of a reward for TRL or verl.
                     maxLength: 253
+                  signature:
+                    type: string
+                    description: 'How `function` is called. plain: with the response and the answer, by position. trl, verl:
+                      as by that trainer. trl_chat: with messages even if the rows are plain text. Unset: the names of its
+                      parameters decide.'
+                    enum:
+                    - plain
+                    - trl
+                    - trl_chat
+                    - verl
                   arguments:
                     type: object
                     description: 'python: further keyword arguments. A function or class that takes just these is called once,
@@ -386,8 +396,9 @@ spec:
                       maxLength: 253
                   retries:
                     type: integer
-                    description: 'For the type http: further attempts after a timeout, a lost connection, or the status 408,
-                      429 or 5xx. If all fail, the response is not judged.'
+                    description: 'For the type http: further attempts for a response that gets a timeout, a lost connection,
+                      or the status 408, 429 or 5xx, while the service judges others. If all fail, it is not judged. Attempts
+                      during an outage do not count.'
                     minimum: 0
                     maximum: 10
                     default: 3
@@ -396,6 +407,11 @@ spec:
                     description: 'Whether the reward sees a response''s thoughts (`<think>...</think>`). If not, it gets what
                       follows them, and nothing if they never end. Unset: only the types python and http see them, and a `pattern`
                       that contains one of the tags.'
+                  requireOrder:
+                    type: boolean
+                    description: 'For the type math: whether the items of a list, such as `1, 2, 3`, must be in the answer''s
+                      order. If so, an answer that is an array is one list, and not a choice of correct answers. Unset: no,
+                      with a warning about lists.'
                   parts:
                     type: array
                     description: Several rewards in place of `type`. A response gets their weighted sum, and is not judged
@@ -408,7 +424,7 @@ spec:
                       properties:
                         type:
                           type: string
-                          description: 'math: compare numbers and LaTeX expressions with math-verify. exact: compare the extracted
+                          description: 'math: compare the values of numbers and LaTeX expressions. exact: compare the extracted
                             answer as text. regex: search the response for a pattern. python: call your own function. http:
                             ask a service. environment: take what the environment or the agent gives.'
                           enum:
@@ -431,6 +447,16 @@ spec:
                             (completion, answer) and returns a number or a bool, or has the signature of a reward for TRL
                             or verl.
                           maxLength: 253
+                        signature:
+                          type: string
+                          description: 'How `function` is called. plain: with the response and the answer, by position. trl,
+                            verl: as by that trainer. trl_chat: with messages even if the rows are plain text. Unset: the
+                            names of its parameters decide.'
+                          enum:
+                          - plain
+                          - trl
+                          - trl_chat
+                          - verl
                         arguments:
                           type: object
                           description: 'python: further keyword arguments. A function or class that takes just these is called
@@ -451,8 +477,9 @@ spec:
                             maxLength: 253
                         retries:
                           type: integer
-                          description: 'For the type http: further attempts after a timeout, a lost connection, or the status
-                            408, 429 or 5xx. If all fail, the response is not judged.'
+                          description: 'For the type http: further attempts for a response that gets a timeout, a lost connection,
+                            or the status 408, 429 or 5xx, while the service judges others. If all fail, it is not judged.
+                            Attempts during an outage do not count.'
                           minimum: 0
                           maximum: 10
                         includeThinking:
@@ -460,6 +487,11 @@ spec:
                           description: 'Whether the reward sees a response''s thoughts (`<think>...</think>`). If not, it
                             gets what follows them, and nothing if they never end. Unset: only the types python and http see
                             them, and a `pattern` that contains one of the tags.'
+                        requireOrder:
+                          type: boolean
+                          description: 'For the type math: whether the items of a list, such as `1, 2, 3`, must be in the
+                            answer''s order. If so, an answer that is an array is one list, and not a choice of correct answers.
+                            Unset: no, with a warning about lists.'
                         name:
                           type: string
                           description: Name of the part in `acceptBy`, metrics and reports.
@@ -930,11 +962,12 @@ spec:
                 properties:
                   policy:
                     type: string
-                    description: "gvm: sample where one more response is expected to reduce the gradient's error most for\
-                      \ its cost. uniform: the same number for every prompt, the baseline. gvm_paper: the allocation of arXiv\
-                      \ 2505.02391, n \u221D G/\u221A(p + \u03B1/p^(\u03B2\u22121)); needs schedule two_stage. Also built\
-                      \ in, from other papers: first_accept, dapo_filter, greso, cures, bernoulli, knapsack and pilot_commit.\
-                      \ The name of a policy installed in the allocator's image works too (entry point group gvm.policies)."
+                    description: "gvm_select, which is recommended: choose the prompts that are worth most, and sample each\
+                      \ a few times, in one round. gvm: sample in rounds, for as long as one more response is worth its cost.\
+                      \ uniform: the same number for every prompt, the baseline. gvm_paper: the allocation of arXiv 2505.02391,\
+                      \ n \u221D G/\u221A(p + \u03B1/p^(\u03B2\u22121)); needs schedule two_stage. Also built in, from other\
+                      \ papers: first_accept, dapo_filter, greso, cures, bernoulli, knapsack and pilot_commit. The name of\
+                      \ a policy installed in the allocator's image works too (entry point group gvm.policies)."
                     pattern: ^[A-Za-z][A-Za-z0-9_.-]*$
                     maxLength: 63
                     default: gvm
@@ -948,25 +981,25 @@ spec:
                     default: sequential
                   samplesPerPrompt:
                     type: number
-                    description: 'Average number of samples per considered prompt. Unset: 0.5 with policy gvm, otherwise 8.
-                      gvm learns most from a sample if it can choose among at least twice as many prompts as it can sample.
-                      uniform and gvm_paper need a whole number, which includes the pilot.'
+                    description: 'Average number of samples per considered prompt. Unset: 0.25 with policy gvm_select, 0.5
+                      with gvm, otherwise 8. gvm_select does best if it can choose one prompt in eight: 0.125, or 0.5 with
+                      GRPO''s groups of 4. uniform and gvm_paper need a whole number, which includes the pilot.'
                     maximum: 4096
                     minimum: 0
                     exclusiveMinimum: true
                   tokensPerPrompt:
                     type: number
                     description: 'Budget as an average number of generated tokens per considered prompt, used instead of samplesPerPrompt.
-                      Prompts with long responses then get fewer samples. Unset: the budget counts samples. Not for uniform,
-                      gvm_paper, cures, bernoulli and knapsack.'
+                      Prompts with long responses then get fewer samples. Unset: the budget counts samples. Not for gvm_select,
+                      uniform, gvm_paper, cures, bernoulli and knapsack.'
                     minimum: 0
                     exclusiveMinimum: true
                   cost:
                     type: string
-                    description: 'What policy gvm economises. generated: only the tokens of responses. total: also prefill
-                      and training, at `prices`. The predictor then reads only as many prompts as pay for it, samples share
-                      a prefill if that pays, and unless algorithm.replay.responsesPerIteration is set, responses are only
-                      replayed while that pays. The budget still counts samples or generated tokens.'
+                    description: 'What policies gvm_select and gvm economise. generated: only the tokens of responses. total:
+                      also prefill and training, at `prices`. Samples then share a prefill if that pays, responses are only
+                      replayed while that pays (unless algorithm.replay.responsesPerIteration is set), and gvm''s predictor
+                      reads only as many prompts as pay for it. The budget still counts samples or generated tokens.'
                     enum:
                     - generated
                     - total
@@ -999,8 +1032,9 @@ spec:
                     default: 8
                   exploration:
                     type: number
-                    description: 'gvm: share of the budget for randomly chosen prompts that would otherwise be skipped, so
-                      that no prompt is ignored for good.'
+                    description: 'Keeps prompts from being ignored for good. gvm_select: every prompt is sampled at least
+                      this share as often as under a random choice. gvm: this share of the budget goes to random prompts that
+                      would otherwise be skipped.'
                     minimum: 0
                     maximum: 1
                     exclusiveMaximum: true
@@ -1030,7 +1064,8 @@ spec:
                     default: auto
                   minSamples:
                     type: integer
-                    description: 'two_stage: minimum number of samples per prompt after the pilot.'
+                    description: 'gvm_select: minimum number of samples of a chosen prompt, which otherwise gets 1, or 4 with
+                      groups. two_stage: minimum number of samples per prompt after the pilot.'
                     minimum: 0
                     default: 1
                   maxSamples:
@@ -1080,6 +1115,35 @@ spec:
                         minimum: 0
                         exclusiveMinimum: true
                         default: 1.0
+                  knownRates:
+                    type: object
+                    description: 'Acceptance rates that are known before the run. They may be those of another model: the
+                      run learns how far to trust them. Needs policy gvm_select. Unset: nothing is known about a prompt until
+                      it is sampled.'
+                    properties:
+                      column:
+                        type: string
+                        description: Column with a rate (0.25 or 25%), or with counts of accepted and all samples (2/8). Empty
+                          cells are unknown.
+                        minLength: 1
+                        maxLength: 253
+                      path:
+                        type: string
+                        description: A gvm run directory, verl's rollout_data_dir, TRL's completions folder, or a table with
+                          the columns prompt, samples and accepted. Prompts of verl and TRL are matched by their text, the
+                          others by their ID.
+                        minLength: 1
+                        maxLength: 4096
+                      samples:
+                        type: integer
+                        description: Number of results that a rate without counts is worth; the default is a usual group.
+                          From a log, each prompt's latest visits are used until they have this many.
+                        minimum: 1
+                        maximum: 4096
+                        default: 8
+                    x-kubernetes-validations:
+                    - rule: has(self.column) != has(self.path)
+                      message: 'needs exactly one of column and path; write e.g. column: pass_rate'
                   discount:
                     type: number
                     description: Each iteration multiplies the weight of earlier results by this factor. Lower it if the model
@@ -1152,9 +1216,10 @@ spec:
                     default: none
                 x-kubernetes-validations:
                 - rule: 'has(self.tokensPerPrompt) || self.parity == ''reference'' || double(self.maxSamples) >= (has(self.samplesPerPrompt)
-                    ? self.samplesPerPrompt : self.policy == ''gvm'' ? 0.5 : 8.0)'
+                    ? self.samplesPerPrompt : self.policy == ''gvm_select'' ? 0.25 : self.policy == ''gvm'' ? 0.5 : 8.0)'
                   message: samplesPerPrompt exceeds maxSamples; raise maxSamples
-                - rule: '!(self.policy in [''gvm_paper'', ''uniform'', ''cures'', ''bernoulli'', ''knapsack'']) || !has(self.tokensPerPrompt)'
+                - rule: '!(self.policy in [''gvm_select'', ''gvm_paper'', ''uniform'', ''cures'', ''bernoulli'', ''knapsack''])
+                    || !has(self.tokensPerPrompt)'
                   message: 'tokensPerPrompt does not work with this policy, which counts samples; remove it, or set policy:
                     gvm'
                 - rule: '!(self.policy in [''gvm_paper'', ''uniform'']) || !has(self.samplesPerPrompt) || self.samplesPerPrompt
@@ -1164,11 +1229,16 @@ spec:
                   message: 'policy does not support schedule two_stage; set schedule: sequential, or policy: gvm_paper'
                 - rule: self.policy != 'gvm_paper' || self.schedule == 'two_stage'
                   message: 'policy gvm_paper does not support schedule sequential; set schedule: two_stage'
+                - rule: '!has(self.knownRates) || self.policy == ''gvm_select'''
+                  message: 'knownRates does not work with this policy; set policy: gvm_select'
+                - rule: self.policy != 'gvm_select' || self.maxSamples >= self.minSamples
+                  message: maxSamples is less than minSamples; raise it
                 - rule: '!(self.policy in [''dapo_filter'', ''greso'', ''cures'', ''bernoulli'', ''knapsack'', ''pilot_commit''])
                     || self.groupSize <= self.maxSamples'
                   message: groupSize exceeds maxSamples; lower it, or raise maxSamples
                 - rule: '!(self.policy in [''dapo_filter'', ''greso'', ''pilot_commit'']) || has(self.tokensPerPrompt) ||
-                    (has(self.samplesPerPrompt) ? self.samplesPerPrompt : self.policy == ''gvm'' ? 0.5 : 8.0) <= double(self.groupSize)'
+                    (has(self.samplesPerPrompt) ? self.samplesPerPrompt : self.policy == ''gvm_select'' ? 0.25 : self.policy
+                    == ''gvm'' ? 0.5 : 8.0) <= double(self.groupSize)'
                   message: groupSize is the most that this policy samples from one prompt, but less than samplesPerPrompt;
                     raise groupSize, or lower samplesPerPrompt
                 - rule: self.policy != 'pilot_commit' || (self.pilotSamples >= 2 && self.pilotSamples < self.groupSize)
@@ -1179,11 +1249,12 @@ spec:
                 - rule: self.policy != 'gvm_paper' || self.parity == 'reference' || self.maxSamples >= self.minSamples
                   message: maxSamples is less than minSamples; raise it
                 - rule: 'self.policy != ''gvm_paper'' || self.parity == ''reference'' || double(self.pilotSamples + self.minSamples)
-                    <= (has(self.samplesPerPrompt) ? self.samplesPerPrompt : self.policy == ''gvm'' ? 0.5 : 8.0)'
+                    <= (has(self.samplesPerPrompt) ? self.samplesPerPrompt : self.policy == ''gvm_select'' ? 0.25 : self.policy
+                    == ''gvm'' ? 0.5 : 8.0)'
                   message: pilotSamples and minSamples exceed samplesPerPrompt, which includes both; lower them or raise samplesPerPrompt
                 - rule: 'self.policy != ''gvm_paper'' || self.parity == ''reference'' || double(self.revisitPilotSamples +
-                    self.minSamples) <= (has(self.samplesPerPrompt) ? self.samplesPerPrompt : self.policy == ''gvm'' ? 0.5
-                    : 8.0)'
+                    self.minSamples) <= (has(self.samplesPerPrompt) ? self.samplesPerPrompt : self.policy == ''gvm_select''
+                    ? 0.25 : self.policy == ''gvm'' ? 0.5 : 8.0)'
                   message: revisitPilotSamples and minSamples exceed samplesPerPrompt, which includes both; lower them or
                     raise samplesPerPrompt
                 - rule: self.policy != 'gvm_paper' || self.parity == 'reference' || self.pilotReuse != 'pooled' || self.gradNorm.source
@@ -2552,9 +2623,23 @@ spec:
                   startupDeadlineSeconds:
                     type: integer
                     description: Seconds the job may spend without training (waiting for a node, pulling images, loading the
-                      model) before it fails. Time in a Kueue queue does not count.
+                      model) before it fails. Progress, e.g. of a restore, renews it. Time in a Kueue queue or waiting for
+                      a lost node does not count.
                     minimum: 1
                     default: 1800
+                  outageDeadlineSeconds:
+                    type: integer
+                    description: 'Seconds for which the learner waits for a judge, a tool, the mirror or the hub that has
+                      stopped working, before it restarts. Unset: 1800, in which a judge that is itself a model can come back.'
+                    minimum: 1
+                    maximum: 1000000000
+                  restartAfterSilenceSeconds:
+                    type: integer
+                    description: 'Seconds without any report after which a frozen learner is restarted, which counts towards
+                      backoffLimit. A slow iteration or an outage is no silence, so 600 suits most jobs. Unset: it is only
+                      reported as Silent.'
+                    minimum: 120
+                    maximum: 1000000000
                   ttlSecondsAfterFinished:
                     type: integer
                     description: 'Seconds from the end of the job until it is deleted, along with its created claim unless
@@ -2634,8 +2719,8 @@ spec:
                 && self.algorithm.replay.maxAge == 32 && self.algorithm.importanceCap == 2.0 && self.algorithm.maxStaleness
                 == 0 && self.allocation.schedule == 'sequential' && !has(self.allocation.tokensPerPrompt) && self.allocation.cost
                 == 'generated' && !has(self.allocation.prices) && self.allocation.groupSize == 8 && self.allocation.exploration
-                == 0.1 && !has(self.allocation.discountPer) && self.allocation.memory == 2.0 && self.allocation.prior.source
-                == 'predicted')
+                == 0.1 && !has(self.allocation.knownRates) && !has(self.allocation.discountPer) && self.allocation.memory
+                == 2.0 && self.allocation.prior.source == 'predicted')
               message: 'allocation.parity reference needs policy gvm_paper; set policy: gvm_paper'
             - rule: self.algorithm.name in ['raft', 'raftpp'] || self.algorithm.baseline != 'group' || !(self.allocation.policy
                 in ['gvm_paper', 'uniform']) || !has(self.allocation.samplesPerPrompt) || self.allocation.samplesPerPrompt
@@ -2672,10 +2757,13 @@ spec:
                 && self.algorithm.replay.maxAge == 32 && self.algorithm.importanceCap == 2.0 && self.algorithm.maxStaleness
                 == 0 && self.allocation.schedule == 'sequential' && !has(self.allocation.tokensPerPrompt) && self.allocation.cost
                 == 'generated' && !has(self.allocation.prices) && self.allocation.groupSize == 8 && self.allocation.exploration
-                == 0.1 && !has(self.allocation.discountPer) && self.allocation.memory == 2.0 && self.allocation.prior.source
-                == 'predicted')
+                == 0.1 && !has(self.allocation.knownRates) && !has(self.allocation.discountPer) && self.allocation.memory
+                == 2.0 && self.allocation.prior.source == 'predicted')
               message: 'allocation.maxSamples is too low: this algorithm starts with 4 samples per prompt; raise it to 4 or
                 more'
+            - rule: self.allocation.policy != 'gvm_select' || self.algorithm.name in ['raft', 'raftpp'] || self.algorithm.baseline
+                != 'group' || self.allocation.maxSamples >= 2
+              message: allocation.maxSamples 1 leaves this algorithm nothing to compare a sample with; raise it to 4
             - rule: '!(self.allocation.policy in [''first_accept'']) || self.algorithm.name in [''raft'', ''raftpp'']'
               message: 'allocation.policy does not work with this algorithm: after a first round with equal results, all further
                 samples would have weight 0; set allocation.policy: gvm, or algorithm.name: raftpp'
@@ -2683,16 +2771,17 @@ spec:
                 ''raftpp''])'
               message: 'allocation.policy does not work with this algorithm: it is designed for algorithms that compare accepted
                 with rejected samples; set allocation.policy: gvm, or algorithm.name: grpo'
-            - rule: self.allocation.policy in ['uniform', 'dapo_filter', 'greso', 'cures', 'bernoulli', 'knapsack', 'gvm_paper']
-                || self.algorithm.weights != 'token_mean' || (self.allocation.policy == 'gvm' && self.algorithm.name in ['raft',
-                'raftpp', 'grpo'] && (!has(self.allocation.samplesPerPrompt) || self.allocation.samplesPerPrompt == double(int(self.allocation.samplesPerPrompt)))
-                && !has(self.model.responseTemplate) && !has(self.model.lora) && self.algorithm.baseline == 'group' && !has(self.algorithm.partialCredit)
-                && self.algorithm.maskTruncated == false && self.algorithm.loss == 'clip' && self.algorithm.cispoCap == 5.0
-                && !has(self.algorithm.maskMismatchAbove) && self.algorithm.replay.maxAge == 32 && self.algorithm.importanceCap
-                == 2.0 && self.algorithm.maxStaleness == 0 && self.allocation.schedule == 'sequential' && !has(self.allocation.tokensPerPrompt)
-                && self.allocation.cost == 'generated' && !has(self.allocation.prices) && self.allocation.groupSize == 8 &&
-                self.allocation.exploration == 0.1 && !has(self.allocation.discountPer) && self.allocation.memory == 2.0 &&
-                self.allocation.prior.source == 'predicted')
+            - rule: self.allocation.policy in ['gvm_select', 'uniform', 'dapo_filter', 'greso', 'cures', 'bernoulli', 'knapsack',
+                'gvm_paper'] || self.algorithm.weights != 'token_mean' || (self.allocation.policy == 'gvm' && self.algorithm.name
+                in ['raft', 'raftpp', 'grpo'] && (!has(self.allocation.samplesPerPrompt) || self.allocation.samplesPerPrompt
+                == double(int(self.allocation.samplesPerPrompt))) && !has(self.model.responseTemplate) && !has(self.model.lora)
+                && self.algorithm.baseline == 'group' && !has(self.algorithm.partialCredit) && self.algorithm.maskTruncated
+                == false && self.algorithm.loss == 'clip' && self.algorithm.cispoCap == 5.0 && !has(self.algorithm.maskMismatchAbove)
+                && self.algorithm.replay.maxAge == 32 && self.algorithm.importanceCap == 2.0 && self.algorithm.maxStaleness
+                == 0 && self.allocation.schedule == 'sequential' && !has(self.allocation.tokensPerPrompt) && self.allocation.cost
+                == 'generated' && !has(self.allocation.prices) && self.allocation.groupSize == 8 && self.allocation.exploration
+                == 0.1 && !has(self.allocation.knownRates) && !has(self.allocation.discountPer) && self.allocation.memory
+                == 2.0 && self.allocation.prior.source == 'predicted')
               message: 'algorithm.weights token_mean is biased under this policy, whose sample sizes depend on the results;
                 set weights: prompt_mean, or allocation.policy: uniform'
             - rule: self.algorithm.maxStaleness == 0 || self.allocation.schedule == 'sequential'
@@ -2815,6 +2904,13 @@ spec:
                   accuracy:
                     type: number
                     description: Latest accuracy on the first evaluation set.
+                  bestIteration:
+                    type: integer
+                    description: The iteration with the highest accuracy on the first evaluation set, if storage.keepBest
+                      has kept it.
+                  bestCheckpoint:
+                    type: string
+                    description: 'The model of that iteration in the run directory: checkpoints/best.'
                   acceptRate:
                     type: number
                     description: Share of the last iteration's samples that were accepted.
@@ -2878,8 +2974,52 @@ spec:
                 description: How often the learner has been restarted.
               disruptions:
                 type: integer
-                description: Restarts that do not count towards backoffLimit, because a pod was deleted or removed from its
-                  node.
+                description: Restarts that do not count towards backoffLimit, because a pod was deleted or lost its node.
+              lastFailure:
+                type: object
+                description: The learner's latest failure in a cluster.
+                properties:
+                  attempt:
+                    type: integer
+                    description: Its number, from 0.
+                  time:
+                    type: string
+                    description: When the operator first saw this.
+                  reason:
+                    type: string
+                    description: The cause in one word, e.g. OOMKilled.
+                  message:
+                    type: string
+                    description: The cause in a sentence.
+                  node:
+                    type: string
+                    description: The node, if it may be the cause.
+                  disruption:
+                    type: boolean
+                    description: Whether it is exempt from backoffLimit.
+                required:
+                - attempt
+                - time
+                - reason
+              failedNodes:
+                type: array
+                description: Nodes on which the learner has failed, the latest last. Restarts prefer other nodes.
+                items:
+                  type: string
+                x-kubernetes-list-type: atomic
+              startup:
+                type: object
+                description: In a cluster, the last progress of a learner that does not train yet.
+                properties:
+                  stage:
+                    type: string
+                    description: What it does or waits for.
+                  since:
+                    type: string
+                    description: When that last changed. The startup deadline counts from then.
+                required:
+                - stage
+                - since
               allocatorImage:
                 type: string
                 description: The allocator's image, with which `gvm report` reads the volume after the job has ended.
