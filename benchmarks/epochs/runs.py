@@ -66,7 +66,6 @@ def _run(task: tuple[Trial, Path]) -> dict[str, Any]:
     shutil.rmtree(directory)
     return trial._asdict() | {
         "accuracy": lines[-1]["eval"]["heldout"]["accuracy"],
-        "entropy": lines[-1].get("decisions", {}).get("focus", {}).get("measured", {}).get("entropy"),
         "seconds": round(time.process_time(), 1),
         "samples": sum(line["num_samples_main"] for line in lines),
         "replayed": sum(line["num_replayed"] for line in lines),
