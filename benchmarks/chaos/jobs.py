@@ -28,7 +28,7 @@ _SCHEDULES: dict[str, Spec] = {
         "allocation": {"policy": "gvm_paper", "schedule": "two_stage", "samplesPerPrompt": 4, "pilotSamples": 2},
         "learner": {"zeroStage": 0},
     },
-    # As `gvm init` writes it: the run decides how much it reads and replays.
+    # The run decides how much it reads and replays.
     "total_cost": {
         "algorithm": {"name": "raftpp", "promptsPerIteration": 64},
         "allocation": {"policy": "gvm", "cost": "total", "samplesPerPrompt": 0.5},
@@ -51,6 +51,12 @@ _SCHEDULES: dict[str, Spec] = {
         "allocation": {"policy": "gvm", "cost": "total", "samplesPerPrompt": 0.5},
         "learner": {"zeroStage": 0},
     },
+    # As `gvm init` writes it, with known rates.
+    "recommended": {
+        "algorithm": {"name": "raftpp", "promptsPerIteration": 96},
+        "allocation": {"policy": "gvm_select", "cost": "total", "samplesPerPrompt": 0.25},
+        "learner": {"zeroStage": 0},
+    },
 }
 SCHEDULES = tuple(_SCHEDULES)
 
@@ -66,6 +72,8 @@ def write_job(folder: Path, schedule: str, *, iterations: int, on_vllm: bool, se
     spec["algorithm"] = {"maxIterations": iterations, "promptsPerIteration": 16, "updatesPerIteration": 2}
     spec["algorithm"] |= own["algorithm"]
     spec["allocation"] = own["allocation"]
+    if schedule == "recommended" and not on_vllm:
+        spec["allocation"] = own["allocation"] | {"knownRates": {"column": "rate"}}
     rate = 1e-4 if on_vllm else 1e-3
     spec["learner"] = {"learningRate": rate, "microBatchTokens": 512, "env": _ONE_THREAD} | own["learner"]
     spec["storage"] = {"checkpointEveryIterations": 2}
@@ -99,7 +107,11 @@ def _on_fast_servers(folder: Path) -> Spec:
     policy, prompts = folder / "policy", folder / "prompts.jsonl"
     if not policy.exists():
         _write_policy(policy)
-    rows = [{"id": f"{a}+{b}", "prompt": f"{a}+{b}", "answer": str(b)} for a in range(10) for b in range(10)]
+    rows = [
+        {"id": f"{a}+{b}", "prompt": f"{a}+{b}", "answer": str(b), "rate": f"{a}/9"}
+        for a in range(10)
+        for b in range(10)
+    ]
     prompts.write_text("".join(json.dumps(row) + "\n" for row in rows))
     command = ["python", "-m", "benchmarks.chaos.server", str(policy)]
     return {

@@ -30,6 +30,7 @@ from gvm_api.figures.summary import (
     task_facts,
     variance_basis,
     variance_ratio,
+    variance_verdict,
 )
 from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_api.run_directory import RunDirectory
@@ -293,7 +294,7 @@ def _spending(last: IterationRecord) -> dict[str, str]:
     parts = [f"{percent(share):>6} {PARTS[part]}" for part, share in spent.shares.items() if share]
     unused = spent.work.no_gradient_fraction
     return {
-        "cost": "\n".join([*parts, f"of {spent.cost.total:,.0f} tokens, where {spent.basis}"]),
+        "cost": "\n".join([*parts, f"{spent.total_text}; {spent.basis}"]),
         "no gradient": "" if unused is None else f"{percent(unused)} of the generated tokens",
     }
 
@@ -303,6 +304,8 @@ def _variance(lines: Sequence[IterationRecord]) -> str:
     if not ratios:
         return "not measured"
     found = [f"{', '.join(ratios)} ({variance_basis(lines)}, relative to equal sample sizes)"]
+    if (realised := variance_ratio(lines, "realised")) is not None and realised > 1:
+        found.append(variance_verdict(realised))
     found += [VARIANCE_CAVEAT] if skips_prompts(lines) else []
     is_low = lines[-1].price is None and variance_ratio(lines, "realised") is not None  # two stages have no price
     return "\n".join([*found, *([READ_AGAINST] if is_low else [])])

@@ -342,7 +342,7 @@ def test_the_final_table_leads_with_where_the_cost_went() -> None:
         "  22 % generation",
         "  44 % training on new responses",
         "  22 % training on stored responses",
-        "of 9,000 tokens, where a generated token counts 1, a prefilled one 0.5 and a trained one 2",
+        "as much as generating 9,000 tokens; a generated token counts 1, a prefilled one 0.5 and a trained one 2",
     ]
     assert shown["no gradient"] == "40 % of the generated tokens"
     assert shown["pass@8 held-out"] == "0.750 before, 0.750 after"
