@@ -48,11 +48,11 @@ def selected_width(estimator: EstimatorKind, mean_size: float, allocation: Alloc
 def accepted_weight(accept_rate: Rates, focus: float = 1.0) -> Rates:
     """The advantage of an accepted response under gvm_select with RAFT, from its prompt's rate as estimated before.
 
-    The mean gradient of accepted responses is proportional to 1 − p, and their noise is not. The weight 1 − p itself
-    costs accuracy in training, so this is its fourth root at full `wire.RulesRequest.focus`. It is 1 at p = ½, like the
-    advantage of a stored response.
+    The mean gradient of accepted responses is proportional to 1 − p, and their noise is not. At full
+    `wire.RulesRequest.focus` this is the root of that, which gains nearly as much on a recorded run, and costs less
+    accuracy in training. It is 1 at p = ½, like the advantage of a stored response.
     """
-    return cast("Rates", (2.0 * (1.0 - accept_rate)) ** (focus / 4))
+    return cast("Rates", (2.0 * (1.0 - accept_rate)) ** (focus / 2))
 
 
 def first_size(estimator: EstimatorKind, mean_size: float, allocation: AllocationSpec) -> int:

@@ -44,9 +44,8 @@ def run(
     """Run a job on this machine.
 
     Starts vLLM servers, the allocator and the learner as processes, and prints the
-    address of a live page. Then it prints one line per iteration: accuracy, share
-    of accepted samples, loss, variance of the gradient relative to equal sample
-    sizes (below 1 is better), speed and time.
+    address of a live page. Then it prints one line per iteration: held-out
+    accuracy, reward, response length, entropy, KL, speed and time.
 
     If the run was interrupted or failed, the same command resumes it from its last
     checkpoint. If it succeeded, or with --new, a new run starts next to it

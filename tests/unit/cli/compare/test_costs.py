@@ -44,7 +44,7 @@ def test_each_cost_has_its_own_saving(tmp_path):
     by_cost = compare_by_each_cost(groups_of(tmp_path))
     savings = {name: comparison.results[1].ratio.estimate for name, comparison in by_cost.items()}
     assert savings == pytest.approx({"tokens": 2, "price": 2 / (1 + GPU_LIKE.trained), "seconds": 0.8})
-    assert savings_table(by_cost)[1:] == [("gvm", "2.00x", f"{savings['price']:.2f}x", "0.80x")]
+    assert savings_table(by_cost)[1:] == [("gvm", "2.00x", f"{savings['price']:.2f}x, a loss", "0.80x, a loss")]
     assert savings_table(by_cost)[0][1] == "generated tokens, to 60.0%"
     assert "with 1.25 times more seconds" in verdicts(by_cost["seconds"])[1]
     assert result_table(by_cost["price"])[0][3] == "accuracy at 1,600 priced tokens"
@@ -52,7 +52,7 @@ def test_each_cost_has_its_own_saving(tmp_path):
 
 def test_a_cost_that_a_run_did_not_record_is_unknown_and_not_zero(tmp_path):
     groups = groups_of(tmp_path, counts=False)
-    assert savings_table(compare_by_each_cost(groups))[1] == ("gvm", "2.00x", "unknown", "0.80x")
+    assert savings_table(compare_by_each_cost(groups))[1] == ("gvm", "2.00x", "unknown", "0.80x, a loss")
     with pytest.raises(ValueError, match=r"--cost price: is unknown for .*uniform, because an earlier release"):
         compare_groups(groups, cost="price")
 

@@ -25,7 +25,7 @@ SPEC = {"model": {"path": "m"}, "dataset": {"path": "d"}, "evaluation": {"datase
 @pytest.fixture
 def started(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, bool, int]]:
     """What `gvm run` starts next to `run`, which has succeeded after 4 iterations."""
-    monkeypatch.chdir(unpack(NEWEST, tmp_path))
+    monkeypatch.chdir(unpack(NEWEST.with_name("0.4.0.tar.gz"), tmp_path))
     run_directory.write_status(Path("run"), JobStatus(phase="Succeeded"))
     found = []
 

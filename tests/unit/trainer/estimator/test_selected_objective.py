@@ -51,7 +51,7 @@ def weighted_rate_gradients(weights):
 @pytest.mark.parametrize("focus", [0, 0.5, 1])
 @pytest.mark.parametrize("width", [1, 2, 3])
 def test_raft_follows_each_rate_weighted_by_its_chance_and_by_its_estimated_failures(width, focus):
-    weights = (2 * (1 - np.array(ESTIMATES))) ** (focus / 4) * (1 - (1 - RATES) ** width) / RATES
+    weights = (2 * (1 - np.array(ESTIMATES))) ** (focus / 2) * (1 - (1 - RATES) ** width) / RATES
     assert expected_gradient("raftpp", width, focus) == pytest.approx(weighted_rate_gradients(weights))
 
 
