@@ -34,7 +34,7 @@ spec:
     processesPerNode: 8
     zeroStage: 3
     gradientCheckpointing: true
-    microBatchTokens: 98304                 # large, because the nodes exchange the whole model for each
+    microBatchTokens: 106496                # large, because the nodes exchange the whole model for each
     resources:
       requests: {cpu: 32, memory: 256Gi}
       limits: {cpu: 64, memory: 512Gi, nvidia.com/gpu: 8}

@@ -37,9 +37,9 @@ def validate(
     """
     job, warnings = read_here(file, overrides)
     warn([*warnings, *check_job(job, runs_here=False, static=static, calls_services=call_services)])
+    typer.echo(f"{file}: OK ({job.metadata.name})")
     if advice := allocation_advice(job.spec):
         typer.echo(f"gvm: advice: {advice}", err=True)
-    typer.echo(f"{file}: OK ({job.metadata.name})")
 
 
 def render(

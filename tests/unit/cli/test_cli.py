@@ -155,7 +155,9 @@ def wait_until(is_so: Callable[[], bool]) -> None:
 
 def test_validate_says_ok_and_names_the_job() -> None:
     result = CliRunner().invoke(app, ["validate", str(EXAMPLE)])
-    assert (result.exit_code, result.stdout, result.stderr) == (0, f"{EXAMPLE}: OK (arithmetic)\n", "")
+    assert (result.exit_code, result.stdout) == (0, f"{EXAMPLE}: OK (arithmetic)\n")
+    (advice,) = result.stderr.splitlines()
+    assert advice.startswith("gvm: advice: the recommended settings are allocation: {policy: gvm_select, cost: total")
 
 
 def test_render_prints_the_children_with_the_images_asked_for_and_no_token() -> None:

@@ -115,6 +115,7 @@ def test_a_lora_run_gives_the_trained_model_in_either_format(run: None, written:
     for folder in ("policy", LAST / "model"):  # the run's own model has no layers to adapt
         shutil.copytree(ROOT / "examples/arithmetic/policy", folder, dirs_exist_ok=True)
     model = AutoModelForCausalLM.from_pretrained("policy")
+    torch.manual_seed(0)
     add_adapter(model, LoraSpec(**lora))
     for matrix in adapter_parameters(model):
         torch.nn.init.normal_(matrix, std=0.2)

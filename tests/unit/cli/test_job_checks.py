@@ -16,6 +16,7 @@ FITTING = {
     "spec/model/path": "./model",
     "spec/dataset": {"path": "org/data", "maxPromptTokens": 32},
     "spec/rollout/maxResponseTokens": 96,
+    "spec/allocation": {"policy": "gvm_select", "cost": "total"},
 }
 
 

@@ -3,11 +3,13 @@
 from dataclasses import dataclass, replace
 
 import numpy as np
+from numpy.typing import NDArray
 
 from gvm_api.cost import Prices
 from gvm_api.rounds import FEW
 from gvm_api.spec.policies import REJECTED_NOISE, EstimatorKind
-from gvm_trainer.allocation.saved_arrays import FloatArray
+
+FloatArray = NDArray[np.float64]
 
 STRENGTH = 2.0
 """Number of samples that a prediction counts for."""

@@ -9,8 +9,7 @@ from dataclasses import dataclass
 import numpy as np
 
 from gvm_trainer.allocation.predictor.correction import Evidence
-from gvm_trainer.allocation.saved_arrays import FloatArray
-from gvm_trainer.allocation.tuning.cost_model import CostModel, sampled_shares
+from gvm_trainer.allocation.tuning.cost_model import CostModel, FloatArray, sampled_shares
 
 STRIDES = (8, 4, 2, 1)
 """Every so many prompts may be read."""

@@ -14,8 +14,7 @@ from gvm_api.iteration import Decision
 from gvm_api.spec import JobSpec
 from gvm_api.spec.policies import EstimatorKind
 from gvm_api.spec.roles import RolloutSpec
-from gvm_trainer.allocation.saved_arrays import FloatArray
-from gvm_trainer.allocation.tuning.cost_model import STRENGTH, CostModel
+from gvm_trainer.allocation.tuning.cost_model import STRENGTH, CostModel, FloatArray
 from gvm_trainer.allocation.tuning.duplicates import common_share
 
 _WIDTHS = {2: "two", 4: "four", 8: "eight"}
