@@ -72,14 +72,13 @@ spec:
                 properties:
                   path:
                     type: string
-                    description: Hugging Face hub ID, or a directory that both the servers and the learner can read. If it
-                      contains a PEFT adapter, training starts from that adapter and the model that it names.
+                    description: Hugging Face hub ID, or a directory that both the servers and the learner can read. If it contains a PEFT adapter, training starts from that adapter and the model that it
+                      names.
                     minLength: 1
                     maxLength: 4096
                   revision:
                     type: string
-                    description: 'Branch, tag or commit of a hub model. Pin a commit to make runs repeatable. Unset: the default
-                      branch.'
+                    description: 'Branch, tag or commit of a hub model. Pin a commit to make runs repeatable. Unset: the default branch.'
                     maxLength: 253
                   dtype:
                     type: string
@@ -91,8 +90,7 @@ spec:
                     default: auto
                   trustRemoteCode:
                     type: boolean
-                    description: Run Python code from the model's repository, in the servers and the learner. Only some models
-                      need it. Read that code and pin `revision` before turning this on.
+                    description: Run Python code from the model's repository, in the servers and the learner. Only some models need it. Read that code and pin `revision` before turning this on.
                     default: false
                   chatTemplate:
                     type: string
@@ -100,8 +98,7 @@ spec:
                     maxLength: 65536
                   chatTemplateKwargs:
                     type: object
-                    description: 'Variables for the chat template, e.g. {enable_thinking: false} for Qwen3. A column chat_template_kwargs
-                      overrides them for its row.'
+                    description: 'Variables for the chat template, e.g. {enable_thinking: false} for Qwen3. A column chat_template_kwargs overrides them for its row.'
                     maxProperties: 32
                     default: {}
                     x-kubernetes-preserve-unknown-fields: true
@@ -113,14 +110,13 @@ spec:
                     x-kubernetes-preserve-unknown-fields: true
                   responseTemplate:
                     type: object
-                    description: 'How tool calls are read from a response, as a `response_template` of transformers. Unset:
-                      the tokenizer''s own, or the one that TRL has for its chat template. Only used with `environment`.'
+                    description: 'How tool calls are read from a response, as a `response_template` of transformers. Unset: the tokenizer''s own, or the one that TRL has for its chat template. Only used
+                      with `environment`.'
                     x-kubernetes-preserve-unknown-fields: true
                   lora:
                     type: object
-                    description: 'Train a low-rank adapter (LoRA) instead of all weights; `{}` uses the defaults below. It
-                      needs less memory, and servers download megabytes instead of gigabytes at each weight sync. Use about
-                      ten times the learning rate. Unset: all weights are trained.'
+                    description: 'Train a low-rank adapter (LoRA) instead of all weights; `{}` uses the defaults below. It needs less memory, and servers download megabytes instead of gigabytes at each
+                      weight sync. Use about ten times the learning rate. Unset: all weights are trained.'
                     properties:
                       rank:
                         type: integer
@@ -135,8 +131,7 @@ spec:
                         default: 32
                       targetModules:
                         type: array
-                        description: 'Names of the linear layers to adapt, e.g. [q_proj, v_proj]. Empty: all except the output
-                          layer.'
+                        description: 'Names of the linear layers to adapt, e.g. [q_proj, v_proj]. Empty: all except the output layer.'
                         maxItems: 64
                         default: []
                         items:
@@ -145,26 +140,23 @@ spec:
                         x-kubernetes-list-type: atomic
                       serving:
                         type: string
-                        description: 'How the servers use the adapter. merged: they add it to their weights, for which they
-                          read the model again at each weight sync; sampling is as fast as without an adapter. adapter: with
-                          vLLM''s LoRA support, so weight syncs take almost no time but sampling is slower. It is meant for
-                          large models on GPUs, and not for mixtures of experts.'
+                        description: 'How the servers use the adapter. merged: they add it to their weights, for which they read the model again at each weight sync; sampling is as fast as without an adapter.
+                          adapter: with vLLM''s LoRA support, so weight syncs take almost no time but sampling is slower. It is meant for large models on GPUs, and not for mixtures of experts.'
                         enum:
                         - merged
                         - adapter
                         default: merged
                       export:
                         type: string
-                        description: 'Format of checkpoints/final and of the `model` folder in checkpoints. merged: a complete
-                          Hugging Face model that includes the adapter. adapter: only the adapter, as PEFT writes it.'
+                        description: 'Format of checkpoints/final and of the `model` folder in checkpoints. merged: a complete Hugging Face model that includes the adapter. adapter: only the adapter, as
+                          PEFT writes it.'
                         enum:
                         - merged
                         - adapter
                         default: merged
                     x-kubernetes-validations:
                     - rule: self.serving != 'adapter' || self.rank <= 512
-                      message: 'rank is more than the 512 that vLLM supports with serving adapter; lower it, or set serving:
-                        merged'
+                      message: 'rank is more than the 512 that vLLM supports with serving adapter; lower it, or set serving: merged'
                 required:
                 - path
               dataset:
@@ -173,15 +165,13 @@ spec:
                 properties:
                   path:
                     type: string
-                    description: A .jsonl, .json, .parquet, .csv or .tsv file, also compressed (.gz), a directory of such
-                      files or one that `datasets` saved, or the hub ID of a Hugging Face data set. Required unless there
-                      are `sources`.
+                    description: A .jsonl, .json, .parquet, .csv or .tsv file, also compressed (.gz), a directory of such files or one that `datasets` saved, or the hub ID of a Hugging Face data set. Required
+                      unless there are `sources`.
                     maxLength: 4096
                     default: ''
                   config:
                     type: string
-                    description: 'Configuration of a hub data set, the `name` argument of `load_dataset`. Unset: the default
-                      configuration.'
+                    description: 'Configuration of a hub data set, the `name` argument of `load_dataset`. Unset: the default configuration.'
                     maxLength: 253
                   split:
                     type: string
@@ -190,21 +180,18 @@ spec:
                     default: train
                   promptField:
                     type: string
-                    description: 'Column with the question: either text or a list of chat messages, which CSV files contain
-                      as JSON.'
+                    description: 'Column with the question: either text or a list of chat messages, which CSV files contain as JSON.'
                     maxLength: 253
                     default: prompt
                   answerField:
                     type: string
-                    description: 'Column with the correct answer, which is passed to the reward. `a.b` is the entry b of the
-                      objects in column a, such as reward_model.ground_truth. Rows with an empty answer are left out. "":
-                      the rows have no answers, and the reward needs none.'
+                    description: 'Column with the correct answer, which is passed to the reward. `a.b` is the entry b of the objects in column a, such as reward_model.ground_truth. Rows with an empty answer
+                      are left out. "": the rows have no answers, and the reward needs none.'
                     maxLength: 253
                     default: answer
                   idField:
                     type: string
-                    description: 'Column with a unique ID for each row. Set it if rows may be added or reordered between runs.
-                      Unset: rows are numbered.'
+                    description: 'Column with a unique ID for each row. Set it if rows may be added or reordered between runs. Unset: rows are numbered.'
                     maxLength: 253
                   limit:
                     type: integer
@@ -217,8 +204,7 @@ spec:
                     default: []
                     items:
                       type: object
-                      description: One data set of a mixture. Fields that are unset have the value in `dataset`, which describes
-                        them.
+                      description: One data set of a mixture. Fields that are unset have the value in `dataset`, which describes them.
                       properties:
                         name:
                           type: string
@@ -233,14 +219,12 @@ spec:
                           maxLength: 4096
                         weight:
                           type: number
-                          description: The source's share of each iteration's prompts is its weight divided by all weights,
-                            whatever its size. Its share of the samples is up to the allocation.
+                          description: The source's share of each iteration's prompts is its weight divided by all weights, whatever its size. Its share of the samples is up to the allocation.
                           minimum: 0
                           exclusiveMinimum: true
                         rewards:
                           type: array
-                          description: 'Names of the `reward.parts` that judge this source. The first decides acceptance.
-                            Unset: all parts.'
+                          description: 'Names of the `reward.parts` that judge this source. The first decides acceptance. Unset: all parts.'
                           maxItems: 16
                           items:
                             type: string
@@ -289,26 +273,22 @@ spec:
                     x-kubernetes-list-type: atomic
                   systemPrompt:
                     type: string
-                    description: 'System message placed before the question, except in rows whose chat messages have one of
-                      their own. Without a chat template it becomes plain text, followed by an empty line. Unset: no system
-                      message.'
+                    description: 'System message placed before the question, except in rows whose chat messages have one of their own. Without a chat template it becomes plain text, followed by an empty
+                      line. Unset: no system message.'
                     maxLength: 65536
                   promptTemplate:
                     type: string
-                    description: Template of the user message, or of the last message if a row contains several. `{prompt}`
-                      is replaced by the question, `{column}` by the value of any other column. A list of texts gets one line
-                      each, which `{column:A}` labels with letters, and `{column:0}` and `{column:1}` with numbers.
+                    description: Template of the user message, or of the last message if a row contains several. `{prompt}` is replaced by the question, `{column}` by the value of any other column. A list
+                      of texts gets one line each, which `{column:A}` labels with letters, and `{column:0}` and `{column:1}` with numbers.
                     maxLength: 65536
                     default: '{prompt}'
                   useChatTemplate:
                     type: boolean
-                    description: Apply the chat template, if there is one. Set to false for base models that have one but
-                      expect plain text.
+                    description: Apply the chat template, if there is one. Set to false for base models that have one but expect plain text.
                     default: true
                   maxPromptTokens:
                     type: integer
-                    description: Longest prompt, in tokens. Longer prompts are dropped, and the number dropped is reported.
-                      The default is that of the paper's code.
+                    description: Longest prompt, in tokens. Longer prompts are dropped, and the number dropped is reported. The default is that of the paper's code.
                     minimum: 1
                     default: 1024
                   shuffle:
@@ -344,9 +324,8 @@ spec:
                 properties:
                   type:
                     type: string
-                    description: 'math: compare the values of numbers and LaTeX expressions. exact: compare the extracted
-                      answer as text. regex: search the response for a pattern. python: call your own function. http: ask
-                      a service. environment: take what the environment or the agent gives.'
+                    description: 'math: compare the values of numbers and LaTeX expressions. exact: compare the extracted answer as text. regex: search the response for a pattern. python: call your own
+                      function. http: ask a service. environment: take what the environment or the agent gives.'
                     enum:
                     - math
                     - exact
@@ -357,20 +336,18 @@ spec:
                     default: math
                   pattern:
                     type: string
-                    description: 'Regular expression. math and exact: its one group captures the final answer; the last match
-                      counts. Unset: math looks for an answer that the response declares, and exact compares the whole response.
-                      regex: a response that matches is accepted; `{answer}` is replaced by the row''s answer.'
+                    description: 'Regular expression. math and exact: its one group captures the final answer; the last match counts. Unset: math looks for an answer that the response declares, and exact
+                      compares the whole response. regex: a response that matches is accepted; `{answer}` is replaced by the row''s answer.'
                     maxLength: 65536
                   function:
                     type: string
-                    description: Function for the type python, as `package.module:function`, plain or async. It takes (completion,
-                      answer) and returns a number or a bool, or has the signature of a reward for TRL or verl.
+                    description: Function for the type python, as `package.module:function`, plain or async. It takes (completion, answer) and returns a number or a bool, or has the signature of a reward
+                      for TRL or verl.
                     maxLength: 253
                   signature:
                     type: string
-                    description: 'How `function` is called. plain: with the response and the answer, by position. trl, verl:
-                      as by that trainer. trl_chat: with messages even if the rows are plain text. Unset: the names of its
-                      parameters decide.'
+                    description: 'How `function` is called. plain: with the response and the answer, by position. trl, verl: as by that trainer. trl_chat: with messages even if the rows are plain text.
+                      Unset: the names of its parameters decide.'
                     enum:
                     - plain
                     - trl
@@ -378,44 +355,37 @@ spec:
                     - verl
                   arguments:
                     type: object
-                    description: 'python: further keyword arguments. A function or class that takes just these is called once,
-                      and has to return the reward function. http: further fields of each request.'
+                    description: 'python: further keyword arguments. A function or class that takes just these is called once, and has to return the reward function. http: further fields of each request.'
                     x-kubernetes-preserve-unknown-fields: true
                   url:
                     type: string
-                    description: Address for the type http. It gets a POST with the JSON fields prompt, response, label (the
-                      answer) and row, and replies with a number, or an object with `score` or `reward`.
+                    description: Address for the type http. It gets a POST with the JSON fields prompt, response, label (the answer) and row, and replies with a number, or an object with `score` or `reward`.
                     maxLength: 2048
                   headers:
                     type: object
-                    description: 'Headers for the type http, with variables of the learner in place of keys: {Authorization:
-                      "Bearer ${KEY}"}.'
+                    description: 'Headers for the type http, with variables of the learner in place of keys: {Authorization: "Bearer ${KEY}"}.'
                     maxProperties: 8
                     additionalProperties:
                       type: string
                       maxLength: 253
                   retries:
                     type: integer
-                    description: 'For the type http: further attempts for a response that gets a timeout, a lost connection,
-                      or the status 408, 429 or 5xx, while the service judges others. If all fail, it is not judged. Attempts
-                      during an outage do not count.'
+                    description: 'For the type http: further attempts for a response that gets a timeout, a lost connection, or the status 408, 429 or 5xx, while the service judges others. If all fail,
+                      it is not judged. Attempts during an outage do not count.'
                     minimum: 0
                     maximum: 10
                     default: 3
                   includeThinking:
                     type: boolean
-                    description: 'Whether the reward sees a response''s thoughts (`<think>...</think>`). If not, it gets what
-                      follows them, and nothing if they never end. Unset: only the types python and http see them, and a `pattern`
-                      that contains one of the tags.'
+                    description: 'Whether the reward sees a response''s thoughts (`<think>...</think>`). If not, it gets what follows them, and nothing if they never end. Unset: only the types python and
+                      http see them, and a `pattern` that contains one of the tags.'
                   requireOrder:
                     type: boolean
-                    description: 'For the type math: whether the items of a list, such as `1, 2, 3`, must be in the answer''s
-                      order. If so, an answer that is an array is one list, and not a choice of correct answers. Unset: no,
-                      with a warning about lists.'
+                    description: 'For the type math: whether the items of a list, such as `1, 2, 3`, must be in the answer''s order. If so, an answer that is an array is one list, and not a choice of correct
+                      answers. Unset: no, with a warning about lists.'
                   parts:
                     type: array
-                    description: Several rewards in place of `type`. A response gets their weighted sum, and is not judged
-                      if one of them fails. A function for TRL that returns None is left out of the sum.
+                    description: Several rewards in place of `type`. A response gets their weighted sum, and is not judged if one of them fails. A function for TRL that returns None is left out of the sum.
                     maxItems: 16
                     default: []
                     items:
@@ -424,9 +394,8 @@ spec:
                       properties:
                         type:
                           type: string
-                          description: 'math: compare the values of numbers and LaTeX expressions. exact: compare the extracted
-                            answer as text. regex: search the response for a pattern. python: call your own function. http:
-                            ask a service. environment: take what the environment or the agent gives.'
+                          description: 'math: compare the values of numbers and LaTeX expressions. exact: compare the extracted answer as text. regex: search the response for a pattern. python: call your
+                            own function. http: ask a service. environment: take what the environment or the agent gives.'
                           enum:
                           - math
                           - exact
@@ -436,22 +405,18 @@ spec:
                           - environment
                         pattern:
                           type: string
-                          description: 'Regular expression. math and exact: its one group captures the final answer; the last
-                            match counts. Unset: math looks for an answer that the response declares, and exact compares the
-                            whole response. regex: a response that matches is accepted; `{answer}` is replaced by the row''s
-                            answer.'
+                          description: 'Regular expression. math and exact: its one group captures the final answer; the last match counts. Unset: math looks for an answer that the response declares, and
+                            exact compares the whole response. regex: a response that matches is accepted; `{answer}` is replaced by the row''s answer.'
                           maxLength: 65536
                         function:
                           type: string
-                          description: Function for the type python, as `package.module:function`, plain or async. It takes
-                            (completion, answer) and returns a number or a bool, or has the signature of a reward for TRL
-                            or verl.
+                          description: Function for the type python, as `package.module:function`, plain or async. It takes (completion, answer) and returns a number or a bool, or has the signature of a
+                            reward for TRL or verl.
                           maxLength: 253
                         signature:
                           type: string
-                          description: 'How `function` is called. plain: with the response and the answer, by position. trl,
-                            verl: as by that trainer. trl_chat: with messages even if the rows are plain text. Unset: the
-                            names of its parameters decide.'
+                          description: 'How `function` is called. plain: with the response and the answer, by position. trl, verl: as by that trainer. trl_chat: with messages even if the rows are plain
+                            text. Unset: the names of its parameters decide.'
                           enum:
                           - plain
                           - trl
@@ -459,39 +424,34 @@ spec:
                           - verl
                         arguments:
                           type: object
-                          description: 'python: further keyword arguments. A function or class that takes just these is called
-                            once, and has to return the reward function. http: further fields of each request.'
+                          description: 'python: further keyword arguments. A function or class that takes just these is called once, and has to return the reward function. http: further fields of each request.'
                           x-kubernetes-preserve-unknown-fields: true
                         url:
                           type: string
-                          description: Address for the type http. It gets a POST with the JSON fields prompt, response, label
-                            (the answer) and row, and replies with a number, or an object with `score` or `reward`.
+                          description: Address for the type http. It gets a POST with the JSON fields prompt, response, label (the answer) and row, and replies with a number, or an object with `score` or
+                            `reward`.
                           maxLength: 2048
                         headers:
                           type: object
-                          description: 'Headers for the type http, with variables of the learner in place of keys: {Authorization:
-                            "Bearer ${KEY}"}.'
+                          description: 'Headers for the type http, with variables of the learner in place of keys: {Authorization: "Bearer ${KEY}"}.'
                           maxProperties: 8
                           additionalProperties:
                             type: string
                             maxLength: 253
                         retries:
                           type: integer
-                          description: 'For the type http: further attempts for a response that gets a timeout, a lost connection,
-                            or the status 408, 429 or 5xx, while the service judges others. If all fail, it is not judged.
-                            Attempts during an outage do not count.'
+                          description: 'For the type http: further attempts for a response that gets a timeout, a lost connection, or the status 408, 429 or 5xx, while the service judges others. If all
+                            fail, it is not judged. Attempts during an outage do not count.'
                           minimum: 0
                           maximum: 10
                         includeThinking:
                           type: boolean
-                          description: 'Whether the reward sees a response''s thoughts (`<think>...</think>`). If not, it
-                            gets what follows them, and nothing if they never end. Unset: only the types python and http see
-                            them, and a `pattern` that contains one of the tags.'
+                          description: 'Whether the reward sees a response''s thoughts (`<think>...</think>`). If not, it gets what follows them, and nothing if they never end. Unset: only the types python
+                            and http see them, and a `pattern` that contains one of the tags.'
                         requireOrder:
                           type: boolean
-                          description: 'For the type math: whether the items of a list, such as `1, 2, 3`, must be in the
-                            answer''s order. If so, an answer that is an array is one list, and not a choice of correct answers.
-                            Unset: no, with a warning about lists.'
+                          description: 'For the type math: whether the items of a list, such as `1, 2, 3`, must be in the answer''s order. If so, an answer that is an array is one list, and not a choice
+                            of correct answers. Unset: no, with a warning about lists.'
                         name:
                           type: string
                           description: Name of the part in `acceptBy`, metrics and reports.
@@ -531,64 +491,55 @@ spec:
                         message: function is not a function's name; write package.module:function
                       - rule: '(has(self.type) ? self.type : ''math'') != ''http'' || has(self.url)'
                         message: 'type http needs url; add url: http://judge:8000/score'
-                      - rule: '(has(self.type) ? self.type : ''math'') == ''http'' || (!has(self.url) && (!has(self.headers)
-                          || size(self.headers) == 0))'
+                      - rule: '(has(self.type) ? self.type : ''math'') == ''http'' || (!has(self.url) && (!has(self.headers) || size(self.headers) == 0))'
                         message: 'url and headers are only used by type http; remove them, or set type: http'
                       - rule: '!has(self.url) || self.url.matches(''^https?://[^ /@?#]+([/?][^ ]*)?$'')'
                         message: url is not an address without a password; write http://HOST:PORT/PATH, and use headers
                       - rule: '!has(self.headers) || self.headers.all(name, self.headers[name].matches(''[$][{][A-Za-z_][A-Za-z0-9_]*[}]''))'
-                        message: headers need a variable in each value, because a job is no place for keys; write 'Bearer
-                          ${JUDGE_KEY}'
+                        message: headers need a variable in each value, because a job is no place for keys; write 'Bearer ${JUDGE_KEY}'
                     x-kubernetes-list-type: atomic
                   acceptBy:
                     type: string
-                    description: The part that decides whether a response is accepted. Required with several parts, so that
-                      a reward for the format cannot make a wrong answer count as right.
+                    description: The part that decides whether a response is accepted. Required with several parts, so that a reward for the format cannot make a wrong answer count as right.
                     pattern: ^[a-z0-9]([a-z0-9_-]*[a-z0-9])?$
                     minLength: 1
                     maxLength: 40
                   skipSpecialTokens:
                     type: boolean
-                    description: Remove the tokenizer's special tokens from a response before it is judged. Set it to false
-                      if your answer tag is one of them. The tags around thoughts, such as `<think>`, always stay, and the
-                      token that ends a response never does.
+                    description: Remove the tokenizer's special tokens from a response before it is judged. Set it to false if your answer tag is one of them. The tags around thoughts, such as `<think>`,
+                      always stay, and the token that ends a response never does.
                     default: true
                   requireFinished:
                     type: boolean
-                    description: Reject a response that was cut off at the token limit, in training and in evaluations. It
-                      gets the reward 0, or its own if that is negative. Set it if the reward takes the last number, which
-                      may be right by luck.
+                    description: Reject a response that was cut off at the token limit, in training and in evaluations. It gets the reward 0, or its own if that is negative. Set it if the reward takes the
+                      last number, which may be right by luck.
                     default: false
                   acceptThreshold:
                     type: number
-                    description: Responses with at least this reward count as accepted; with `parts`, the reward of `acceptBy`
-                      counts, before its weight. The budget is divided by acceptance rates, and raft and raftpp train only
-                      on accepted responses.
+                    description: Responses with at least this reward count as accepted; with `parts`, the reward of `acceptBy` counts, before its weight. The budget is divided by acceptance rates, and raft
+                      and raftpp train only on accepted responses.
                     default: 1.0
                   timeoutSeconds:
                     type: number
-                    description: Seconds allowed for judging one response, or for one request to a service. After that the
-                      response counts as a timeout, not as a wrong answer.
+                    description: Seconds allowed for judging one response, or for one request to a service. After that the response counts as a timeout, not as a wrong answer.
                     minimum: 0
                     exclusiveMinimum: true
                     default: 5.0
                   workers:
                     type: integer
-                    description: Number of processes that judge responses, for each part. Raise it if the metric gvm_queue_depth
-                      shows a growing verifier queue.
+                    description: Number of processes that judge responses, for each part. Raise it if the metric gvm_queue_depth shows a growing verifier queue.
                     minimum: 1
                     default: 2
                   concurrency:
                     type: integer
-                    description: 'Responses that are judged at the same time, by each part. Unset: 512 for services and async
-                      functions, and one per worker for plain functions. Above `workers`, plain functions run in threads,
-                      which helps if they wait.'
+                    description: 'Responses that are judged at the same time, by each part. Unset: 512 for services and async functions, and one per worker for plain functions. Above `workers`, plain functions
+                      run in threads, which helps if they wait.'
                     minimum: 1
                     maximum: 4096
                   workerMemoryGib:
                     type: number
-                    description: Memory of one verifier process (GiB). One that takes more is killed, and the outcome is `error`.
-                      Raise it for a function that loads a model; all workers together have to fit into the learner's memory.
+                    description: Memory of one verifier process (GiB). One that takes more is killed, and the outcome is `error`. Raise it for a function that loads a model; all workers together have to
+                      fit into the learner's memory.
                     minimum: 0.25
                     default: 4.0
                 x-kubernetes-validations:
@@ -606,8 +557,7 @@ spec:
                   message: function is not a function's name; write package.module:function
                 - rule: '(has(self.type) ? self.type : ''math'') != ''http'' || has(self.url)'
                   message: 'type http needs url; add url: http://judge:8000/score'
-                - rule: '(has(self.type) ? self.type : ''math'') == ''http'' || (!has(self.url) && (!has(self.headers) ||
-                    size(self.headers) == 0))'
+                - rule: '(has(self.type) ? self.type : ''math'') == ''http'' || (!has(self.url) && (!has(self.headers) || size(self.headers) == 0))'
                   message: 'url and headers are only used by type http; remove them, or set type: http'
                 - rule: '!has(self.url) || self.url.matches(''^https?://[^ /@?#]+([/?][^ ]*)?$'')'
                   message: url is not an address without a password; write http://HOST:PORT/PATH, and use headers
@@ -623,26 +573,23 @@ spec:
                   message: acceptBy is not the name of a part; write one of their names
               code:
                 type: object
-                description: 'Your own rewards, tools and agents, without building an image. Unset: modules are imported from
-                  the learner''s working directory and its PYTHONPATH.'
+                description: 'Your own rewards, tools and agents, without building an image. Unset: modules are imported from the learner''s working directory and its PYTHONPATH.'
                 properties:
                   path:
                     type: string
-                    description: The folder on your machine, relative to where you call `gvm run`. Modules are imported from
-                      it. In a cluster, configMap or volume takes its place, also in the paths of data sets.
+                    description: The folder on your machine, relative to where you call `gvm run`. Modules are imported from it. In a cluster, configMap or volume takes its place, also in the paths of data
+                      sets.
                     minLength: 1
                     maxLength: 4096
                     default: .
                   configMap:
                     type: string
-                    description: A ConfigMap with the folder's files, from `kubectl create configmap NAME --from-file=PATH`.
-                      It holds up to 1 MiB, and no subfolders. `gvm run` ignores it.
+                    description: A ConfigMap with the folder's files, from `kubectl create configmap NAME --from-file=PATH`. It holds up to 1 MiB, and no subfolders. `gvm run` ignores it.
                     pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                     maxLength: 253
                   volume:
                     type: object
-                    description: 'A volume with the folder''s content, for more than a ConfigMap holds, e.g. {persistentVolumeClaim:
-                      {claimName: task}}. `gvm run` ignores it.'
+                    description: 'A volume with the folder''s content, for more than a ConfigMap holds, e.g. {persistentVolumeClaim: {claimName: task}}. `gvm run` ignores it.'
                     maxProperties: 1
                     default: {}
                     additionalProperties:
@@ -657,8 +604,7 @@ spec:
                 properties:
                   tools:
                     type: array
-                    description: Functions that the model may call, each as `package.module:function`. They need type hints
-                      and a docstring, like TRL's `tools`, and may be async.
+                    description: Functions that the model may call, each as `package.module:function`. They need type hints and a docstring, like TRL's `tools`, and may be async.
                     maxItems: 128
                     default: []
                     items:
@@ -668,27 +614,23 @@ spec:
                     x-kubernetes-list-type: atomic
                   class:
                     type: string
-                    description: A class like TRL's `environment_factory`, as `package.module:Class`. Its `reset(**row)` begins
-                      an episode, its other public methods are tools, and `get_reward()` is optional.
+                    description: A class like TRL's `environment_factory`, as `package.module:Class`. Its `reset(**row)` begins an episode, its other public methods are tools, and `get_reward()` is optional.
                     pattern: ^[A-Za-z0-9_.]+:[A-Za-z0-9_]+$
                     maxLength: 253
                   agent:
                     type: string
-                    description: A class with a method `run(data, **kwargs)`, or such a function, as `package.module:name`.
-                      It gets the row, and `base_url` and `api_key` of an OpenAI-compatible endpoint that serves the policy.
-                      It may return the reward.
+                    description: A class with a method `run(data, **kwargs)`, or such a function, as `package.module:name`. It gets the row, and `base_url` and `api_key` of an OpenAI-compatible endpoint
+                      that serves the policy. It may return the reward.
                     pattern: ^[A-Za-z0-9_.]+:[A-Za-z0-9_]+$
                     maxLength: 253
                   maxTurns:
                     type: integer
-                    description: Largest number of the model's turns in an episode. An episode that reaches it is judged as
-                      it is, and counts as cut off.
+                    description: Largest number of the model's turns in an episode. An episode that reaches it is judged as it is, and counts as cut off.
                     minimum: 1
                     default: 16
                   stepTimeoutSeconds:
                     type: number
-                    description: Seconds allowed for one call of a tool, or for an agent between two requests. After that
-                      its process is killed, and the episode counts as a timeout, not as a wrong answer.
+                    description: Seconds allowed for one call of a tool, or for an agent between two requests. After that its process is killed, and the episode counts as a timeout, not as a wrong answer.
                     minimum: 0
                     exclusiveMinimum: true
                     default: 30.0
@@ -699,13 +641,11 @@ spec:
                     default: 512
                   concurrency:
                     type: integer
-                    description: 'Number of episodes that run at the same time, each in a process of its own. Unset: as many
-                      samples as the servers draw at the same time, but at most 256.'
+                    description: 'Number of episodes that run at the same time, each in a process of its own. Unset: as many samples as the servers draw at the same time, but at most 256.'
                     minimum: 1
                   workerMemoryGib:
                     type: number
-                    description: Memory of one episode's process (GiB). One that takes more is killed, and the outcome is
-                      `error`.
+                    description: Memory of one episode's process (GiB). One that takes more is killed, and the outcome is `error`.
                     minimum: 0.25
                     default: 4.0
                 x-kubernetes-validations:
@@ -739,10 +679,8 @@ spec:
                 properties:
                   name:
                     type: string
-                    description: "raft: maximise the likelihood of accepted responses. raftpp: the same with importance weights\
-                      \ and clipping. The others also learn from rejected responses and differ in what they maximise for a\
-                      \ prompt with acceptance rate p: rloo and dr_grpo p, maxrl log p (its first n \u2212 1 terms), grpo\
-                      \ something between p and 2 arcsin \u221Ap."
+                    description: "raft: maximise the likelihood of accepted responses. raftpp: the same with importance weights and clipping. The others also learn from rejected responses and differ in\
+                      \ what they maximise for a prompt with acceptance rate p: rloo and dr_grpo p, maxrl log p (its first n \u2212 1 terms), grpo something between p and 2 arcsin \u221Ap."
                     enum:
                     - raft
                     - raftpp
@@ -753,11 +691,9 @@ spec:
                     default: raftpp
                   baseline:
                     type: string
-                    description: 'What grpo, dr_grpo and rloo subtract from a reward. group: the mean reward of the prompt''s
-                      samples, so a prompt needs several, and teaches nothing if they are all alike. weighted: the prompt''s
-                      predicted reward, with accepted and rejected responses weighted by their measured gradient norms. token:
-                      the reward as predicted at every token, from the policy''s probabilities. The last two are fitted on
-                      earlier iterations, and need only one sample per prompt.'
+                    description: 'What grpo, dr_grpo and rloo subtract from a reward. group: the mean reward of the prompt''s samples, so a prompt needs several, and teaches nothing if they are all alike.
+                      weighted: the prompt''s predicted reward, with accepted and rejected responses weighted by their measured gradient norms. token: the reward as predicted at every token, from the policy''s
+                      probabilities. The last two are fitted on earlier iterations, and need only one sample per prompt.'
                     enum:
                     - group
                     - weighted
@@ -765,19 +701,16 @@ spec:
                     default: group
                   partialCredit:
                     type: boolean
-                    description: 'Whether grpo, dr_grpo and rloo with baseline group learn from the values of rewards under
-                      policies that stop by results, such as gvm. false: they only learn from which responses were accepted.
-                      Unset: true with reward.parts, otherwise false. With other policies or baselines the values always count.'
+                    description: 'Whether grpo, dr_grpo and rloo with baseline group learn from the values of rewards under policies that stop by results, such as gvm. false: they only learn from which
+                      responses were accepted. Unset: true with reward.parts, otherwise false. With other policies or baselines the values always count.'
                   maxIterations:
                     type: integer
-                    description: Number of iterations. Each one samples responses, updates the model and sends the new weights
-                      to the servers.
+                    description: Number of iterations. Each one samples responses, updates the model and sends the new weights to the servers.
                     minimum: 1
                     default: 100
                   promptsPerIteration:
                     type: integer
-                    description: Prompts considered in each iteration. With policy gvm many of them may get no sample, so
-                      this can be several times the number of samples.
+                    description: Prompts considered in each iteration. With policy gvm many of them may get no sample, so this can be several times the number of samples.
                     minimum: 1
                     maximum: 131072
                     default: 1024
@@ -788,11 +721,9 @@ spec:
                     default: 4
                   weights:
                     type: string
-                    description: 'prompt_mean: every prompt has the same weight in the loss, and all tokens are divided by
-                      maxResponseTokens, as in Dr. GRPO; this is the objective whose variance the allocation minimises. sequence_mean:
-                      every response is divided by its own length instead, as in GRPO. token_mean: every token has the same
-                      weight, as in DAPO and the paper''s code. With loss gspo, prompt_mean is read as sequence_mean, because
-                      GSPO is defined with it.'
+                    description: 'prompt_mean: every prompt has the same weight in the loss, and all tokens are divided by maxResponseTokens, as in Dr. GRPO; this is the objective whose variance the allocation
+                      minimises. sequence_mean: every response is divided by its own length instead, as in GRPO. token_mean: every token has the same weight, as in DAPO and the paper''s code. With loss
+                      gspo, prompt_mean is read as sequence_mean, because GSPO is defined with it.'
                     enum:
                     - prompt_mean
                     - sequence_mean
@@ -800,15 +731,12 @@ spec:
                     default: prompt_mean
                   maskTruncated:
                     type: boolean
-                    description: Do not train on responses that were cut off at rollout.maxResponseTokens. The advantages
-                      and weights of the prompt's other responses are still calculated from all of them.
+                    description: Do not train on responses that were cut off at rollout.maxResponseTokens. The advantages and weights of the prompt's other responses are still calculated from all of them.
                     default: false
                   loss:
                     type: string
-                    description: 'How the importance ratio is limited. clip: for each token, as in PPO; raft has no ratio.
-                      gspo: for each response, whose ratio is the geometric mean over its tokens; it needs oldLogprobs learner
-                      and far narrower bounds, such as clipLow 0.0003 and clipHigh 0.0004. cispo: the ratio is a weight of
-                      at most cispoCap, so no token loses its gradient.'
+                    description: 'How the importance ratio is limited. clip: for each token, as in PPO; raft has no ratio. gspo: for each response, whose ratio is the geometric mean over its tokens; it
+                      needs oldLogprobs learner and far narrower bounds, such as clipLow 0.0003 and clipHigh 0.0004. cispo: the ratio is a weight of at most cispoCap, so no token loses its gradient.'
                     enum:
                     - clip
                     - gspo
@@ -829,8 +757,7 @@ spec:
                     default: 0.2
                   dualClip:
                     type: number
-                    description: Limit on the loss of responses with a negative advantage, as a multiple of that advantage
-                      (dual-clip PPO). Not used by raft and raftpp.
+                    description: Limit on the loss of responses with a negative advantage, as a multiple of that advantage (dual-clip PPO). Not used by raft and raftpp.
                     minimum: 1
                     exclusiveMinimum: true
                     default: 3.0
@@ -842,16 +769,14 @@ spec:
                     default: 5.0
                   maskMismatchAbove:
                     type: number
-                    description: 'Do not train on a new response whose log-probabilities on the learner and on the server
-                      differ by more than this, in nats, as a mean over its tokens with signs. With oldLogprobs rollout, the
-                      difference includes the iteration''s earlier updates. Unset: all responses are trained on.'
+                    description: 'Do not train on a new response whose log-probabilities on the learner and on the server differ by more than this, in nats, as a mean over its tokens with signs. With oldLogprobs
+                      rollout, the difference includes the iteration''s earlier updates. Unset: all responses are trained on.'
                     minimum: 0
                     exclusiveMinimum: true
                   klCoefficient:
                     type: number
-                    description: Weight of the KL divergence from the initial model in the loss. At 0 the initial model is
-                      not kept in memory. raft and raftpp only measure it on accepted responses, as the paper's code does,
-                      and do not hold back the others.
+                    description: Weight of the KL divergence from the initial model in the loss. At 0 the initial model is not kept in memory. raft and raftpp only measure it on accepted responses, as the
+                      paper's code does, and do not hold back the others.
                     minimum: 0
                     default: 0.0
                   replay:
@@ -862,11 +787,9 @@ spec:
                     properties:
                       responsesPerIteration:
                         type: integer
-                        description: 'Stored responses to train on in each iteration, at most one for each prompt without
-                          a new accepted response. 0 turns replay off. Unset: with policy gvm, or a policy of your own, twice
-                          the number of new samples, at most promptsPerIteration; otherwise 0. Stored responses cost no sampling,
-                          so with replay a small sampling budget teaches as much as a large one. Without it the model forgets
-                          prompts that gvm no longer samples because they are solved.'
+                        description: 'Stored responses to train on in each iteration, at most one for each prompt without a new accepted response. 0 turns replay off. Unset: with policy gvm, or a policy
+                          of your own, twice the number of new samples, at most promptsPerIteration; otherwise 0. Stored responses cost no sampling, so with replay a small sampling budget teaches as much
+                          as a large one. Without it the model forgets prompts that gvm no longer samples because they are solved.'
                         minimum: 0
                       maxAge:
                         type: integer
@@ -875,26 +798,23 @@ spec:
                         default: 32
                   oldLogprobs:
                     type: string
-                    description: 'Where the old log-probabilities of the importance ratio come from. rollout: the server that
-                      sampled the response. learner: an additional forward pass of the learner.'
+                    description: 'Where the old log-probabilities of the importance ratio come from. rollout: the server that sampled the response. learner: an additional forward pass of the learner.'
                     enum:
                     - learner
                     - rollout
                     default: rollout
                   importanceCap:
                     type: number
-                    description: Largest weight of a token when correcting for differences between the probabilities that
-                      learner and server compute (truncated importance sampling). 0 turns the correction off.
+                    description: Largest weight of a token when correcting for differences between the probabilities that learner and server compute (truncated importance sampling). 0 turns the correction
+                      off.
                     minimum: 0
                     default: 2.0
                   maxStaleness:
                     type: integer
-                    description: 'How many iterations the policy that drew the samples may be behind when training on them
-                      begins. 0: sampling and training take turns. 1: the servers draw the next iteration''s samples while
-                      the learner trains, and importance weights correct for the older policy. Use it if servers and learner
-                      have separate GPUs. With a larger value k, the servers get new weights only every k iterations and at
-                      evaluations and checkpoints, which saves time if weight syncs are slow; weightSync.backend nccl skips
-                      none. Values above 0 need allocation.schedule sequential.'
+                    description: 'How many iterations the policy that drew the samples may be behind when training on them begins. 0: sampling and training take turns. 1: the servers draw the next iteration''s
+                      samples while the learner trains, and importance weights correct for the older policy. Use it if servers and learner have separate GPUs. With a larger value k, the servers get new
+                      weights only every k iterations and at evaluations and checkpoints, which saves time if weight syncs are slow; weightSync.backend nccl skips none. Values above 0 need allocation.schedule
+                      sequential.'
                     minimum: 0
                     default: 0
                   seed:
@@ -905,32 +825,25 @@ spec:
                     default: 0
                 x-kubernetes-validations:
                 - rule: self.updatesPerIteration <= self.promptsPerIteration
-                  message: updatesPerIteration exceeds promptsPerIteration; lower it, so that every update gets at least one
-                    prompt
+                  message: updatesPerIteration exceeds promptsPerIteration; lower it, so that every update gets at least one prompt
                 - rule: self.importanceCap <= 0.0 || self.importanceCap >= 1.0
-                  message: importanceCap below 1 would reduce the weight of every token; set it to 1 or more, or to 0 to turn
-                    it off
-                - rule: self.maxStaleness == 0 || self.importanceCap > 0.0 || (self.name != 'raft' && self.oldLogprobs ==
-                    'rollout')
-                  message: 'maxStaleness above 0 trains on samples from an older policy, which nothing corrects for; set importanceCap:
-                    2'
+                  message: importanceCap below 1 would reduce the weight of every token; set it to 1 or more, or to 0 to turn it off
+                - rule: self.maxStaleness == 0 || self.importanceCap > 0.0 || (self.name != 'raft' && self.oldLogprobs == 'rollout')
+                  message: 'maxStaleness above 0 trains on samples from an older policy, which nothing corrects for; set importanceCap: 2'
                 - rule: self.loss == 'clip' || self.name != 'raft'
-                  message: 'loss gspo or cispo limits an importance ratio, but name raft has none; set name: raftpp, or remove
-                    loss'
+                  message: 'loss gspo or cispo limits an importance ratio, but name raft has none; set name: raftpp, or remove loss'
                 - rule: self.loss != 'gspo' || self.oldLogprobs == 'learner'
-                  message: 'loss gspo does not work with oldLogprobs rollout, because the difference between server and learner
-                    would fill its narrow bounds; set oldLogprobs: learner'
+                  message: 'loss gspo does not work with oldLogprobs rollout, because the difference between server and learner would fill its narrow bounds; set oldLogprobs: learner'
                 - rule: self.baseline == 'group' || self.name in ['grpo', 'dr_grpo', 'rloo']
                   message: 'baseline weighted or token is for grpo, dr_grpo, rloo; set name: grpo, or remove baseline'
                 - rule: self.baseline == 'group' || self.weights == 'prompt_mean'
-                  message: 'baseline weighted or token is biased with these weights, because a baseline does not cancel out
-                    if a response''s weight depends on its length; set weights: prompt_mean, or baseline: group'
+                  message: 'baseline weighted or token is biased with these weights, because a baseline does not cancel out if a response''s weight depends on its length; set weights: prompt_mean, or baseline:
+                    group'
                 - rule: self.baseline == 'group' || self.loss != 'gspo'
-                  message: 'baseline weighted or token is biased with loss gspo, because a baseline does not cancel out if
-                    a response''s weight depends on its length; set loss: clip, or baseline: group'
+                  message: 'baseline weighted or token is biased with loss gspo, because a baseline does not cancel out if a response''s weight depends on its length; set loss: clip, or baseline: group'
                 - rule: self.baseline == 'group' || !self.maskTruncated
-                  message: 'baseline weighted or token is biased with maskTruncated true, because a baseline does not cancel
-                    out if a response''s weight depends on its length; set maskTruncated: false, or baseline: group'
+                  message: 'baseline weighted or token is biased with maskTruncated true, because a baseline does not cancel out if a response''s weight depends on its length; set maskTruncated: false,
+                    or baseline: group'
               allocation:
                 type: object
                 description: How the sampling budget is divided among the prompts.
@@ -962,57 +875,51 @@ spec:
                 properties:
                   policy:
                     type: string
-                    description: "gvm_select, which is recommended: choose the prompts that are worth most, and sample each\
-                      \ a few times, in one round. gvm: sample in rounds, for as long as one more response is worth its cost.\
-                      \ uniform: the same number for every prompt, the baseline. gvm_paper: the allocation of arXiv 2505.02391,\
-                      \ n \u221D G/\u221A(p + \u03B1/p^(\u03B2\u22121)); needs schedule two_stage. Also built in, from other\
-                      \ papers: first_accept, dapo_filter, greso, cures, bernoulli, knapsack and pilot_commit. The name of\
-                      \ a policy installed in the allocator's image works too (entry point group gvm.policies)."
+                    description: "gvm_select, which is recommended: choose the prompts that are worth most, and sample each a few times, in one round. gvm: sample in rounds, for as long as one more response\
+                      \ is worth its cost. uniform: the same number for every prompt, the baseline. gvm_paper: the allocation of arXiv 2505.02391, n \u221D G/\u221A(p + \u03B1/p^(\u03B2\u22121)); needs\
+                      \ schedule two_stage. Also built in, from other papers: first_accept, dapo_filter, greso, cures, bernoulli, knapsack and pilot_commit. The name of a policy installed in the allocator's\
+                      \ image works too (entry point group gvm.policies)."
                     pattern: ^[A-Za-z][A-Za-z0-9_.-]*$
                     maxLength: 63
                     default: gvm
                   schedule:
                     type: string
-                    description: 'sequential: one stream of samples, in which each prompt stops as soon as its results so
-                      far say so. two_stage: a pilot, then a plan, then the remaining samples, as in the paper.'
+                    description: 'sequential: one stream of samples, in which each prompt stops as soon as its results so far say so. two_stage: a pilot, then a plan, then the remaining samples, as in the
+                      paper.'
                     enum:
                     - sequential
                     - two_stage
                     default: sequential
                   samplesPerPrompt:
                     type: number
-                    description: 'Average number of samples per considered prompt. Unset: 0.25 with policy gvm_select, 0.5
-                      with gvm, otherwise 8. gvm_select does best if it can choose one prompt in eight: 0.125, or 0.5 with
-                      GRPO''s groups of 4. uniform and gvm_paper need a whole number, which includes the pilot.'
+                    description: 'Average number of samples per considered prompt. Unset: 0.25 with policy gvm_select, 0.5 with gvm, otherwise 8. gvm_select does best if it can choose one prompt in eight:
+                      0.125, or 0.5 with GRPO''s groups of 4. uniform and gvm_paper need a whole number, which includes the pilot.'
                     maximum: 4096
                     minimum: 0
                     exclusiveMinimum: true
                   tokensPerPrompt:
                     type: number
-                    description: 'Budget as an average number of generated tokens per considered prompt, used instead of samplesPerPrompt.
-                      Prompts with long responses then get fewer samples. Unset: the budget counts samples. Not for gvm_select,
-                      uniform, gvm_paper, cures, bernoulli and knapsack.'
+                    description: 'Budget as an average number of generated tokens per considered prompt, used instead of samplesPerPrompt. Prompts with long responses then get fewer samples. Unset: the
+                      budget counts samples. Not for gvm_select, uniform, gvm_paper, cures, bernoulli and knapsack.'
                     minimum: 0
                     exclusiveMinimum: true
                   cost:
                     type: string
-                    description: 'What policies gvm_select and gvm economise. generated: only the tokens of responses. total:
-                      also prefill and training, at `prices`. Samples then share a prefill if that pays, responses are only
-                      replayed while that pays (unless algorithm.replay.responsesPerIteration is set), and gvm''s predictor
-                      reads only as many prompts as pay for it. The budget still counts samples or generated tokens.'
+                    description: 'What policies gvm_select and gvm economise. generated: only the tokens of responses. total: also prefill and training, at `prices`. Samples then share a prefill if that
+                      pays, responses are only replayed while that pays (unless algorithm.replay.responsesPerIteration is set), and gvm''s predictor reads only as many prompts as pay for it. The budget
+                      still counts samples or generated tokens.'
                     enum:
                     - generated
                     - total
                     default: generated
                   prices:
                     type: object
-                    description: 'What tokens cost, for `cost: total` and for the cost that every run reports. Unset: calculated
-                      from the model''s size and the job, for an A100 if it requests GPUs and otherwise for a CPU.'
+                    description: 'What tokens cost, for `cost: total` and for the cost that every run reports. Unset: calculated from the model''s size and the job, for an A100 if it requests GPUs and otherwise
+                      for a CPU.'
                     properties:
                       prefilled:
                         type: number
-                        description: 'A token that is only read: of a prompt on a server or for the predictor, or of a response
-                          that is scored.'
+                        description: 'A token that is only read: of a prompt on a server or for the predictor, or of a response that is scored.'
                         minimum: 0
                         maximum: 1000
                       trained:
@@ -1025,37 +932,33 @@ spec:
                     - trained
                   groupSize:
                     type: integer
-                    description: 'Samples for each prompt that is sampled at all: exactly as many under the policies dapo_filter
-                      and greso, on average under cures, bernoulli and knapsack, at most under pilot_commit. The budget decides
-                      how many prompts are sampled; they are chosen at random.'
+                    description: 'Samples for each prompt that is sampled at all: exactly as many under the policies dapo_filter and greso, on average under cures, bernoulli and knapsack, at most under
+                      pilot_commit. The budget decides how many prompts are sampled; they are chosen at random.'
                     minimum: 2
                     default: 8
                   exploration:
                     type: number
-                    description: 'Keeps prompts from being ignored for good. gvm_select: every prompt is sampled at least
-                      this share as often as under a random choice. gvm: this share of the budget goes to random prompts that
-                      would otherwise be skipped.'
+                    description: 'Keeps prompts from being ignored for good. gvm_select: every prompt is sampled at least this share as often as under a random choice. gvm: this share of the budget goes
+                      to random prompts that would otherwise be skipped.'
                     minimum: 0
                     maximum: 1
                     exclusiveMaximum: true
                     default: 0.1
                   pilotSamples:
                     type: integer
-                    description: 'two_stage: samples that estimate the acceptance rate and gradient norm when a prompt is
-                      first visited; 0 relies on the prior. pilot_commit: samples in the first round of every prompt.'
+                    description: 'two_stage: samples that estimate the acceptance rate and gradient norm when a prompt is first visited; 0 relies on the prior. pilot_commit: samples in the first round of
+                      every prompt.'
                     minimum: 0
                     default: 4
                   revisitPilotSamples:
                     type: integer
-                    description: 'two_stage: pilot samples when a prompt is visited again. 0, because earlier results usually
-                      suffice.'
+                    description: 'two_stage: pilot samples when a prompt is visited again. 0, because earlier results usually suffice.'
                     minimum: 0
                     default: 0
                   pilotReuse:
                     type: string
-                    description: 'two_stage: whether pilot samples are trained on. pooled: together with the others, which
-                      is unbiased only with gradNorm.source lagged. fixed: with a constant weight for each stage. discard:
-                      no, as in the paper''s code. auto: the first of these that is unbiased.'
+                    description: 'two_stage: whether pilot samples are trained on. pooled: together with the others, which is unbiased only with gradNorm.source lagged. fixed: with a constant weight for
+                      each stage. discard: no, as in the paper''s code. auto: the first of these that is unbiased.'
                     enum:
                     - auto
                     - pooled
@@ -1064,8 +967,7 @@ spec:
                     default: auto
                   minSamples:
                     type: integer
-                    description: 'gvm_select: minimum number of samples of a chosen prompt, which otherwise gets 1, or 4 with
-                      groups. two_stage: minimum number of samples per prompt after the pilot.'
+                    description: 'gvm_select: minimum number of samples of a chosen prompt, which otherwise gets 1, or 4 with groups. two_stage: minimum number of samples per prompt after the pilot.'
                     minimum: 0
                     default: 1
                   maxSamples:
@@ -1075,8 +977,7 @@ spec:
                     default: 64
                   alpha:
                     type: number
-                    description: "gvm_paper: regulariser \u03B1. A larger value spends fewer samples on prompts that are hardly\
-                      \ ever solved."
+                    description: "gvm_paper: regulariser \u03B1. A larger value spends fewer samples on prompts that are hardly ever solved."
                     minimum: 0
                     default: 0.001
                   beta:
@@ -1094,10 +995,8 @@ spec:
                     properties:
                       source:
                         type: string
-                        description: 'predicted: a regression on the model''s hidden states predicts each prompt''s rate,
-                          and one prior for all prompts is used for as long as that fits better. population: one prior for
-                          all prompts, fitted to the results so far (empirical Bayes). fixed: always the counts below. Only
-                          policies that allocate by acceptance rate predict it.'
+                        description: 'predicted: a regression on the model''s hidden states predicts each prompt''s rate, and one prior for all prompts is used for as long as that fits better. population:
+                          one prior for all prompts, fitted to the results so far (empirical Bayes). fixed: always the counts below. Only policies that allocate by acceptance rate predict it.'
                         enum:
                         - predicted
                         - population
@@ -1117,27 +1016,23 @@ spec:
                         default: 1.0
                   knownRates:
                     type: object
-                    description: 'Acceptance rates that are known before the run. They may be those of another model: the
-                      run learns how far to trust them. Needs policy gvm_select. Unset: nothing is known about a prompt until
-                      it is sampled.'
+                    description: 'Acceptance rates that are known before the run. They may be those of another model: the run learns how far to trust them. Needs policy gvm_select. Unset: nothing is known
+                      about a prompt until it is sampled.'
                     properties:
                       column:
                         type: string
-                        description: Column with a rate (0.25 or 25%), or with counts of accepted and all samples (2/8). Empty
-                          cells are unknown.
+                        description: Column with a rate (0.25 or 25%), or with counts of accepted and all samples (2/8). Empty cells are unknown.
                         minLength: 1
                         maxLength: 253
                       path:
                         type: string
-                        description: A gvm run directory, verl's rollout_data_dir, TRL's completions folder, or a table with
-                          the columns prompt, samples and accepted. Prompts of verl and TRL are matched by their text, the
-                          others by their ID.
+                        description: A gvm run directory, verl's rollout_data_dir, TRL's completions folder, or a table with the columns prompt, samples and accepted. Prompts of verl and TRL are matched
+                          by their text, the others by their ID.
                         minLength: 1
                         maxLength: 4096
                       samples:
                         type: integer
-                        description: Number of results that a rate without counts is worth; the default is a usual group.
-                          From a log, each prompt's latest visits are used until they have this many.
+                        description: Number of results that a rate without counts is worth; the default is a usual group. From a log, each prompt's latest visits are used until they have this many.
                         minimum: 1
                         maximum: 4096
                         default: 8
@@ -1146,23 +1041,21 @@ spec:
                       message: 'needs exactly one of column and path; write e.g. column: pass_rate'
                   discount:
                     type: number
-                    description: Each iteration multiplies the weight of earlier results by this factor. Lower it if the model
-                      changes quickly.
+                    description: Each iteration multiplies the weight of earlier results by this factor. Lower it if the model changes quickly.
                     maximum: 1
                     minimum: 0
                     exclusiveMinimum: true
                     default: 0.98
                   discountPer:
                     type: string
-                    description: 'What `discount` is applied for. iteration: every iteration since a prompt was last sampled.
-                      visit: once whenever it is sampled again, and `memory` does not apply. Unset: iteration.'
+                    description: 'What `discount` is applied for. iteration: every iteration since a prompt was last sampled. visit: once whenever it is sampled again, and `memory` does not apply. Unset:
+                      iteration.'
                     enum:
                     - iteration
                     - visit
                   memory:
                     type: number
-                    description: Upper limit on the total weight of a prompt's earlier results, in samples, so that a few
-                      new results can outweigh them.
+                    description: Upper limit on the total weight of a prompt's earlier results, in samples, so that a few new results can outweigh them.
                     minimum: 0
                     exclusiveMinimum: true
                     default: 2.0
@@ -1176,9 +1069,8 @@ spec:
                     properties:
                       parameters:
                         type: string
-                        description: 'embeddings: gradient of the embedding matrix, as in the paper''s code. head: gradient
-                          of the output head, which needs no backward pass. adapter: gradient of all matrices of model.lora,
-                          which is the gradient that such a job trains with.'
+                        description: 'embeddings: gradient of the embedding matrix, as in the paper''s code. head: gradient of the output head, which needs no backward pass. adapter: gradient of all matrices
+                          of model.lora, which is the gradient that such a job trains with.'
                         enum:
                         - head
                         - embeddings
@@ -1186,9 +1078,8 @@ spec:
                         default: embeddings
                       source:
                         type: string
-                        description: 'lagged: G comes from earlier visits and from similar prompts, so pilot samples can be
-                          used for training without bias. current: G comes from this iteration''s pilot as well, as in the
-                          paper; pilot and main samples then get fixed weights.'
+                        description: 'lagged: G comes from earlier visits and from similar prompts, so pilot samples can be used for training without bias. current: G comes from this iteration''s pilot
+                          as well, as in the paper; pilot and main samples then get fixed weights.'
                         enum:
                         - lagged
                         - current
@@ -1202,28 +1093,23 @@ spec:
                         default: 0.5
                   measureVariance:
                     type: boolean
-                    description: Measure the variance of the gradient, and what it would be if all prompts got the same number
-                      of samples. With schedule sequential the measurement also improves the allocation. With two_stage, turning
-                      it off saves GPU memory on the learner.
+                    description: Measure the variance of the gradient, and what it would be if all prompts got the same number of samples. With schedule sequential the measurement also improves the allocation.
+                      With two_stage, turning it off saves GPU memory on the learner.
                     default: true
                   parity:
                     type: string
-                    description: 'reference: reproduce the plans of the paper''s code exactly (no prior, no minimum, its rounding).
-                      For comparisons only.'
+                    description: 'reference: reproduce the plans of the paper''s code exactly (no prior, no minimum, its rounding). For comparisons only.'
                     enum:
                     - none
                     - reference
                     default: none
                 x-kubernetes-validations:
-                - rule: 'has(self.tokensPerPrompt) || self.parity == ''reference'' || double(self.maxSamples) >= (has(self.samplesPerPrompt)
-                    ? self.samplesPerPrompt : self.policy == ''gvm_select'' ? 0.25 : self.policy == ''gvm'' ? 0.5 : 8.0)'
+                - rule: 'has(self.tokensPerPrompt) || self.parity == ''reference'' || double(self.maxSamples) >= (has(self.samplesPerPrompt) ? self.samplesPerPrompt : self.policy == ''gvm_select'' ? 0.25
+                    : self.policy == ''gvm'' ? 0.5 : 8.0)'
                   message: samplesPerPrompt exceeds maxSamples; raise maxSamples
-                - rule: '!(self.policy in [''gvm_select'', ''gvm_paper'', ''uniform'', ''cures'', ''bernoulli'', ''knapsack''])
-                    || !has(self.tokensPerPrompt)'
-                  message: 'tokensPerPrompt does not work with this policy, which counts samples; remove it, or set policy:
-                    gvm'
-                - rule: '!(self.policy in [''gvm_paper'', ''uniform'']) || !has(self.samplesPerPrompt) || self.samplesPerPrompt
-                    == double(int(self.samplesPerPrompt))'
+                - rule: '!(self.policy in [''gvm_select'', ''gvm_paper'', ''uniform'', ''cures'', ''bernoulli'', ''knapsack'']) || !has(self.tokensPerPrompt)'
+                  message: 'tokensPerPrompt does not work with this policy, which counts samples; remove it, or set policy: gvm'
+                - rule: '!(self.policy in [''gvm_paper'', ''uniform'']) || !has(self.samplesPerPrompt) || self.samplesPerPrompt == double(int(self.samplesPerPrompt))'
                   message: 'samplesPerPrompt is not a whole number, which this policy needs; round it, or set policy: gvm'
                 - rule: self.policy in ['gvm_paper', 'uniform'] || self.schedule == 'sequential'
                   message: 'policy does not support schedule two_stage; set schedule: sequential, or policy: gvm_paper'
@@ -1233,36 +1119,27 @@ spec:
                   message: 'knownRates does not work with this policy; set policy: gvm_select'
                 - rule: self.policy != 'gvm_select' || self.maxSamples >= self.minSamples
                   message: maxSamples is less than minSamples; raise it
-                - rule: '!(self.policy in [''dapo_filter'', ''greso'', ''cures'', ''bernoulli'', ''knapsack'', ''pilot_commit''])
-                    || self.groupSize <= self.maxSamples'
+                - rule: '!(self.policy in [''dapo_filter'', ''greso'', ''cures'', ''bernoulli'', ''knapsack'', ''pilot_commit'']) || self.groupSize <= self.maxSamples'
                   message: groupSize exceeds maxSamples; lower it, or raise maxSamples
-                - rule: '!(self.policy in [''dapo_filter'', ''greso'', ''pilot_commit'']) || has(self.tokensPerPrompt) ||
-                    (has(self.samplesPerPrompt) ? self.samplesPerPrompt : self.policy == ''gvm_select'' ? 0.25 : self.policy
-                    == ''gvm'' ? 0.5 : 8.0) <= double(self.groupSize)'
-                  message: groupSize is the most that this policy samples from one prompt, but less than samplesPerPrompt;
-                    raise groupSize, or lower samplesPerPrompt
+                - rule: '!(self.policy in [''dapo_filter'', ''greso'', ''pilot_commit'']) || has(self.tokensPerPrompt) || (has(self.samplesPerPrompt) ? self.samplesPerPrompt : self.policy == ''gvm_select''
+                    ? 0.25 : self.policy == ''gvm'' ? 0.5 : 8.0) <= double(self.groupSize)'
+                  message: groupSize is the most that this policy samples from one prompt, but less than samplesPerPrompt; raise groupSize, or lower samplesPerPrompt
                 - rule: self.policy != 'pilot_commit' || (self.pilotSamples >= 2 && self.pilotSamples < self.groupSize)
-                  message: pilotSamples does not work with policy pilot_commit and this groupSize; set it to at least 2, and
-                    less than groupSize
+                  message: pilotSamples does not work with policy pilot_commit and this groupSize; set it to at least 2, and less than groupSize
                 - rule: self.parity != 'reference' || self.pilotSamples >= 1
                   message: 'parity reference needs a pilot; set pilotSamples: 8'
                 - rule: self.policy != 'gvm_paper' || self.parity == 'reference' || self.maxSamples >= self.minSamples
                   message: maxSamples is less than minSamples; raise it
-                - rule: 'self.policy != ''gvm_paper'' || self.parity == ''reference'' || double(self.pilotSamples + self.minSamples)
-                    <= (has(self.samplesPerPrompt) ? self.samplesPerPrompt : self.policy == ''gvm_select'' ? 0.25 : self.policy
-                    == ''gvm'' ? 0.5 : 8.0)'
+                - rule: 'self.policy != ''gvm_paper'' || self.parity == ''reference'' || double(self.pilotSamples + self.minSamples) <= (has(self.samplesPerPrompt) ? self.samplesPerPrompt : self.policy
+                    == ''gvm_select'' ? 0.25 : self.policy == ''gvm'' ? 0.5 : 8.0)'
                   message: pilotSamples and minSamples exceed samplesPerPrompt, which includes both; lower them or raise samplesPerPrompt
-                - rule: 'self.policy != ''gvm_paper'' || self.parity == ''reference'' || double(self.revisitPilotSamples +
-                    self.minSamples) <= (has(self.samplesPerPrompt) ? self.samplesPerPrompt : self.policy == ''gvm_select''
-                    ? 0.25 : self.policy == ''gvm'' ? 0.5 : 8.0)'
-                  message: revisitPilotSamples and minSamples exceed samplesPerPrompt, which includes both; lower them or
-                    raise samplesPerPrompt
-                - rule: self.policy != 'gvm_paper' || self.parity == 'reference' || self.pilotReuse != 'pooled' || self.gradNorm.source
-                    != 'current' || (self.pilotSamples == 0 && self.revisitPilotSamples == 0)
-                  message: 'pilotReuse pooled is biased with gradNorm.source current (n depends on the pooled gradients);
-                    set gradNorm.source: lagged or pilotReuse: fixed'
-                - rule: self.policy != 'gvm_paper' || self.parity == 'reference' || self.pilotReuse != 'fixed' || self.minSamples
-                    >= 1 || (self.pilotSamples == 0 && self.revisitPilotSamples == 0)
+                - rule: 'self.policy != ''gvm_paper'' || self.parity == ''reference'' || double(self.revisitPilotSamples + self.minSamples) <= (has(self.samplesPerPrompt) ? self.samplesPerPrompt : self.policy
+                    == ''gvm_select'' ? 0.25 : self.policy == ''gvm'' ? 0.5 : 8.0)'
+                  message: revisitPilotSamples and minSamples exceed samplesPerPrompt, which includes both; lower them or raise samplesPerPrompt
+                - rule: self.policy != 'gvm_paper' || self.parity == 'reference' || self.pilotReuse != 'pooled' || self.gradNorm.source != 'current' || (self.pilotSamples == 0 && self.revisitPilotSamples
+                    == 0)
+                  message: 'pilotReuse pooled is biased with gradNorm.source current (n depends on the pooled gradients); set gradNorm.source: lagged or pilotReuse: fixed'
+                - rule: self.policy != 'gvm_paper' || self.parity == 'reference' || self.pilotReuse != 'fixed' || self.minSamples >= 1 || (self.pilotSamples == 0 && self.revisitPilotSamples == 0)
                   message: 'pilotReuse fixed needs minSamples of at least 1; set minSamples: 1'
               rollout:
                 type: object
@@ -1343,8 +1220,7 @@ spec:
                           minimum: 0
                       limits:
                         type: object
-                        description: 'Most that the container may use, e.g. {nvidia.com/gpu: 1}. MIG slices such as nvidia.com/mig-3g.40gb
-                          count as GPUs.'
+                        description: 'Most that the container may use, e.g. {nvidia.com/gpu: 1}. MIG slices such as nvidia.com/mig-3g.40gb count as GPUs.'
                         maxProperties: 32
                         default: {}
                         additionalProperties:
@@ -1354,14 +1230,12 @@ spec:
                           minimum: 0
                       claims:
                         type: array
-                        description: Claims for GPUs under dynamic resource allocation; each counts as one GPU. Put claims
-                          for other devices into podTemplate.
+                        description: Claims for GPUs under dynamic resource allocation; each counts as one GPU. Put claims for other devices into podTemplate.
                         maxItems: 32
                         default: []
                         items:
                           type: object
-                          description: A resource claim from podTemplate.spec.resourceClaims that the main container uses,
-                            as in Kubernetes.
+                          description: A resource claim from podTemplate.spec.resourceClaims that the main container uses, as in Kubernetes.
                           properties:
                             name:
                               type: string
@@ -1375,12 +1249,11 @@ spec:
                           - name
                         x-kubernetes-list-type: atomic
                     x-kubernetes-validations:
-                    - rule: self.limits.all(k, !(k.endsWith('.com/gpu') || k.startsWith('nvidia.com/mig-') || k in ['nvidia.com/gpu.shared',
-                        'gpu.intel.com/i915', 'gpu.intel.com/xe', 'habana.ai/gaudi', 'volcano.sh/vgpu-number']) || string(self.limits[k]).matches('^[0-9]+$'))
+                    - rule: self.limits.all(k, !(k.endsWith('.com/gpu') || k.startsWith('nvidia.com/mig-') || k in ['nvidia.com/gpu.shared', 'gpu.intel.com/i915', 'gpu.intel.com/xe', 'habana.ai/gaudi',
+                        'volcano.sh/vgpu-number']) || string(self.limits[k]).matches('^[0-9]+$'))
                       message: 'limits must give a whole number of GPUs; write e.g. {nvidia.com/gpu: 1}'
-                    - rule: self.requests.all(k, !(k.endsWith('.com/gpu') || k.startsWith('nvidia.com/mig-') || k in ['nvidia.com/gpu.shared',
-                        'gpu.intel.com/i915', 'gpu.intel.com/xe', 'habana.ai/gaudi', 'volcano.sh/vgpu-number']) || (k in self.limits
-                        && string(self.requests[k]) == string(self.limits[k])))
+                    - rule: self.requests.all(k, !(k.endsWith('.com/gpu') || k.startsWith('nvidia.com/mig-') || k in ['nvidia.com/gpu.shared', 'gpu.intel.com/i915', 'gpu.intel.com/xe', 'habana.ai/gaudi',
+                        'volcano.sh/vgpu-number']) || (k in self.limits && string(self.requests[k]) == string(self.limits[k])))
                       message: requests and limits give different numbers of GPUs; set GPUs in limits only
                   env:
                     type: array
@@ -1483,8 +1356,7 @@ spec:
                     - mountPath
                   securityContext:
                     type: object
-                    description: Security context of the pod, merged over the default, which meets the restricted Pod Security
-                      Standard.
+                    description: Security context of the pod, merged over the default, which meets the restricted Pod Security Standard.
                     default: {}
                     x-kubernetes-preserve-unknown-fields: true
                   priorityClassName:
@@ -1497,13 +1369,11 @@ spec:
                     maxLength: 253
                   maxUnavailable:
                     type: integer
-                    description: 'Pods that a voluntary disruption, such as draining a node, may stop at the same time. Unset:
-                      no PodDisruptionBudget is created.'
+                    description: 'Pods that a voluntary disruption, such as draining a node, may stop at the same time. Unset: no PodDisruptionBudget is created.'
                     minimum: 0
                   podTemplate:
                     type: object
-                    description: Anything else, as a pod template that is merged over the generated one. Containers are matched
-                      by name.
+                    description: Anything else, as a pod template that is merged over the generated one. Containers are matched by name.
                     default: {}
                     x-kubernetes-preserve-unknown-fields: true
                     properties:
@@ -1540,33 +1410,28 @@ spec:
                     default: 1
                   colocate:
                     type: boolean
-                    description: 'Let servers and learner take turns on the same GPUs: the servers sleep while the learner
-                      trains, and the learner moves its memory to the host while they sample. The job needs half the GPUs,
-                      but each switch takes a few seconds, and the host needs memory for a copy of the model per server. Works
-                      only with `gvm run`, because Kubernetes gives a GPU to one container.'
+                    description: 'Let servers and learner take turns on the same GPUs: the servers sleep while the learner trains, and the learner moves its memory to the host while they sample. The job
+                      needs half the GPUs, but each switch takes a few seconds, and the host needs memory for a copy of the model per server. Works only with `gvm run`, because Kubernetes gives a GPU to
+                      one container.'
                     default: false
                   maxResponseTokens:
                     type: integer
-                    description: Longest response, in tokens. Longer ones are cut off there and judged as they are. The default
-                      is that of the paper's code.
+                    description: Longest response, in tokens. Longer ones are cut off there and judged as they are. The default is that of the paper's code.
                     minimum: 1
                     default: 3072
                   temperature:
                     type: number
-                    description: Sampling temperature of training samples. The learner computes its probabilities at the same
-                      temperature, so training improves the policy as it is sampled at this temperature.
+                    description: Sampling temperature of training samples. The learner computes its probabilities at the same temperature, so training improves the policy as it is sampled at this temperature.
                     minimum: 0.01
                     maximum: 2
                     default: 1.0
                   topP:
                     type: number
-                    description: Nucleus sampling of training samples. Must be 1, because any other value samples from a different
-                      distribution than the one being trained.
+                    description: Nucleus sampling of training samples. Must be 1, because any other value samples from a different distribution than the one being trained.
                     default: 1.0
                   stop:
                     type: array
-                    description: Texts that end a response in training and evaluation, e.g. ["</answer>"]. The response keeps
-                      the text, up to the end of the token that completes it.
+                    description: Texts that end a response in training and evaluation, e.g. ["</answer>"]. The response keeps the text, up to the end of the token that completes it.
                     maxItems: 16
                     default: []
                     items:
@@ -1576,8 +1441,7 @@ spec:
                     x-kubernetes-list-type: atomic
                   stopTokenIds:
                     type: array
-                    description: 'Tokens that end a response as the model''s EOS does: they are trained on, but the reward
-                      does not see them.'
+                    description: 'Tokens that end a response as the model''s EOS does: they are trained on, but the reward does not see them.'
                     maxItems: 16
                     default: []
                     items:
@@ -1586,17 +1450,14 @@ spec:
                     x-kubernetes-list-type: atomic
                   concurrency:
                     type: integer
-                    description: Most responses that one server generates at the same time (vLLM's max-num-seqs), for each
-                      copy of the model if engineArgs sets data-parallel-size. The learner sends fewer if no more of the usual
-                      length fit the server's KV cache. Raise it for small models on large GPUs, and lower it if a server
-                      runs out of GPU memory.
+                    description: Most responses that one server generates at the same time (vLLM's max-num-seqs), for each copy of the model if engineArgs sets data-parallel-size. The learner sends fewer
+                      if no more of the usual length fit the server's KV cache. Raise it for small models on large GPUs, and lower it if a server runs out of GPU memory.
                     minimum: 1
                     default: 256
                   requestTimeoutSeconds:
                     type: number
-                    description: Seconds in which a server generates nothing, after which its unfinished samples are requested
-                      from another server, but at least 0.1 s for each of maxResponseTokens. Also how long to wait while no
-                      server answers at all. Raise it for models that take longer to load.
+                    description: Seconds in which a server generates nothing, after which its unfinished samples are requested from another server, but at least 0.1 s for each of maxResponseTokens. Also
+                      how long to wait while no server answers at all. Raise it for models that take longer to load.
                     minimum: 0
                     exclusiveMinimum: true
                     default: 600.0
@@ -1613,15 +1474,13 @@ spec:
                     default: 8Gi
                   engineArgs:
                     type: object
-                    description: 'Additional options for vLLM by their command-line names, e.g. {gpu-memory-utilization: 0.85}.
-                      false is passed as --no-NAME.'
+                    description: 'Additional options for vLLM by their command-line names, e.g. {gpu-memory-utilization: 0.85}. false is passed as --no-NAME.'
                     maxProperties: 128
                     default: {}
                     x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
                 - rule: self.topP == 1.0
-                  message: 'topP other than 1 would sample from a different distribution than the one being trained; set topP:
-                    1'
+                  message: 'topP other than 1 would sample from a different distribution than the one being trained; set topP: 1'
               learner:
                 type: object
                 description: The torchrun processes that train the model.
@@ -1708,8 +1567,7 @@ spec:
                           minimum: 0
                       limits:
                         type: object
-                        description: 'Most that the container may use, e.g. {nvidia.com/gpu: 1}. MIG slices such as nvidia.com/mig-3g.40gb
-                          count as GPUs.'
+                        description: 'Most that the container may use, e.g. {nvidia.com/gpu: 1}. MIG slices such as nvidia.com/mig-3g.40gb count as GPUs.'
                         maxProperties: 32
                         default: {}
                         additionalProperties:
@@ -1719,14 +1577,12 @@ spec:
                           minimum: 0
                       claims:
                         type: array
-                        description: Claims for GPUs under dynamic resource allocation; each counts as one GPU. Put claims
-                          for other devices into podTemplate.
+                        description: Claims for GPUs under dynamic resource allocation; each counts as one GPU. Put claims for other devices into podTemplate.
                         maxItems: 32
                         default: []
                         items:
                           type: object
-                          description: A resource claim from podTemplate.spec.resourceClaims that the main container uses,
-                            as in Kubernetes.
+                          description: A resource claim from podTemplate.spec.resourceClaims that the main container uses, as in Kubernetes.
                           properties:
                             name:
                               type: string
@@ -1740,12 +1596,11 @@ spec:
                           - name
                         x-kubernetes-list-type: atomic
                     x-kubernetes-validations:
-                    - rule: self.limits.all(k, !(k.endsWith('.com/gpu') || k.startsWith('nvidia.com/mig-') || k in ['nvidia.com/gpu.shared',
-                        'gpu.intel.com/i915', 'gpu.intel.com/xe', 'habana.ai/gaudi', 'volcano.sh/vgpu-number']) || string(self.limits[k]).matches('^[0-9]+$'))
+                    - rule: self.limits.all(k, !(k.endsWith('.com/gpu') || k.startsWith('nvidia.com/mig-') || k in ['nvidia.com/gpu.shared', 'gpu.intel.com/i915', 'gpu.intel.com/xe', 'habana.ai/gaudi',
+                        'volcano.sh/vgpu-number']) || string(self.limits[k]).matches('^[0-9]+$'))
                       message: 'limits must give a whole number of GPUs; write e.g. {nvidia.com/gpu: 1}'
-                    - rule: self.requests.all(k, !(k.endsWith('.com/gpu') || k.startsWith('nvidia.com/mig-') || k in ['nvidia.com/gpu.shared',
-                        'gpu.intel.com/i915', 'gpu.intel.com/xe', 'habana.ai/gaudi', 'volcano.sh/vgpu-number']) || (k in self.limits
-                        && string(self.requests[k]) == string(self.limits[k])))
+                    - rule: self.requests.all(k, !(k.endsWith('.com/gpu') || k.startsWith('nvidia.com/mig-') || k in ['nvidia.com/gpu.shared', 'gpu.intel.com/i915', 'gpu.intel.com/xe', 'habana.ai/gaudi',
+                        'volcano.sh/vgpu-number']) || (k in self.limits && string(self.requests[k]) == string(self.limits[k])))
                       message: requests and limits give different numbers of GPUs; set GPUs in limits only
                   env:
                     type: array
@@ -1848,8 +1703,7 @@ spec:
                     - mountPath
                   securityContext:
                     type: object
-                    description: Security context of the pod, merged over the default, which meets the restricted Pod Security
-                      Standard.
+                    description: Security context of the pod, merged over the default, which meets the restricted Pod Security Standard.
                     default: {}
                     x-kubernetes-preserve-unknown-fields: true
                   priorityClassName:
@@ -1862,13 +1716,11 @@ spec:
                     maxLength: 253
                   maxUnavailable:
                     type: integer
-                    description: 'Pods that a voluntary disruption, such as draining a node, may stop at the same time. Unset:
-                      no PodDisruptionBudget is created.'
+                    description: 'Pods that a voluntary disruption, such as draining a node, may stop at the same time. Unset: no PodDisruptionBudget is created.'
                     minimum: 0
                   podTemplate:
                     type: object
-                    description: Anything else, as a pod template that is merged over the generated one. Containers are matched
-                      by name.
+                    description: Anything else, as a pod template that is merged over the generated one. Containers are matched by name.
                     default: {}
                     x-kubernetes-preserve-unknown-fields: true
                     properties:
@@ -1911,9 +1763,8 @@ spec:
                     default: 1
                   zeroStage:
                     type: integer
-                    description: 'DeepSpeed ZeRO stage. 0: every GPU holds everything. 1: the optimiser state is split across
-                      GPUs. 2: gradients too. 3: parameters too. Raise it if memory is short. With bfloat16, 0 and 1 are treated
-                      as 2, which accumulates gradients in float32.'
+                    description: 'DeepSpeed ZeRO stage. 0: every GPU holds everything. 1: the optimiser state is split across GPUs. 2: gradients too. 3: parameters too. Raise it if memory is short. With
+                      bfloat16, 0 and 1 are treated as 2, which accumulates gradients in float32.'
                     enum:
                     - 0
                     - 1
@@ -1933,8 +1784,7 @@ spec:
                     default: 0
                   learningRateSchedule:
                     type: string
-                    description: How the learning rate changes after the warm-up. With linear and cosine it falls to 0 at
-                      the end of the run, so it rises again if you resume with a higher algorithm.maxIterations.
+                    description: How the learning rate changes after the warm-up. With linear and cosine it falls to 0 at the end of the run, so it rises again if you resume with a higher algorithm.maxIterations.
                     enum:
                     - constant
                     - linear
@@ -1961,8 +1811,8 @@ spec:
                     x-kubernetes-list-type: atomic
                   adamEpsilon:
                     type: number
-                    description: "AdamW's \u03B5. A weight whose gradient is g makes g / (g + \u03B5) of its step, so with\
-                      \ large models, many prompts or long responses the default slows training down. Use 1e-15 there."
+                    description: "AdamW's \u03B5. A weight whose gradient is g makes g / (g + \u03B5) of its step, so with large models, many prompts or long responses the default slows training down. Use\
+                      \ 1e-15 there."
                     maximum: 0.001
                     minimum: 0
                     exclusiveMinimum: true
@@ -1984,8 +1834,7 @@ spec:
                     default: false
                   offload:
                     type: string
-                    description: 'What to keep in host memory instead of GPU memory. optimizer: the optimiser state. all:
-                      the parameters too; needs zeroStage 3.'
+                    description: 'What to keep in host memory instead of GPU memory. optimizer: the optimiser state. all: the parameters too; needs zeroStage 3.'
                     enum:
                     - none
                     - optimizer
@@ -1993,8 +1842,8 @@ spec:
                     default: none
                   deepspeed:
                     type: object
-                    description: Additional DeepSpeed configuration, merged over the generated one. An optimizer or a scheduler
-                      in it is ignored; use learningRate, learningRateSchedule, warmupSteps, weightDecay and adamBetas instead.
+                    description: Additional DeepSpeed configuration, merged over the generated one. An optimizer or a scheduler in it is ignored; use learningRate, learningRateSchedule, warmupSteps, weightDecay
+                      and adamBetas instead.
                     default: {}
                     x-kubernetes-preserve-unknown-fields: true
                   sharedMemory:
@@ -2005,15 +1854,14 @@ spec:
                     default: 8Gi
                   collectiveTimeoutSeconds:
                     type: number
-                    description: Seconds after which a hanging collective operation fails the learner, which then restarts
-                      from the last checkpoint.
+                    description: Seconds after which a hanging collective operation fails the learner, which then restarts from the last checkpoint.
                     minimum: 0
                     exclusiveMinimum: true
                     default: 1800.0
                   reportTo:
                     type: array
-                    description: 'Where else to send each iteration''s metrics. tensorboard: event files in the run directory.
-                      wandb: Weights & Biases; pass WANDB_API_KEY through envFrom. mlflow: set MLFLOW_TRACKING_URI in env.'
+                    description: 'Where else to send each iteration''s metrics. tensorboard: event files in the run directory. wandb: Weights & Biases; pass WANDB_API_KEY through envFrom. mlflow: set MLFLOW_TRACKING_URI
+                      in env.'
                     maxItems: 3
                     default: []
                     items:
@@ -2026,12 +1874,9 @@ spec:
                 x-kubernetes-validations:
                 - rule: self.offload != 'all' || self.zeroStage == 3
                   message: 'offload all needs zeroStage 3; set zeroStage: 3 or offload: optimizer'
-                - rule: self.resources.limits.filter(k, (k.endsWith('.com/gpu') || k.startsWith('nvidia.com/mig-') || k in
-                    ['nvidia.com/gpu.shared', 'gpu.intel.com/i915', 'gpu.intel.com/xe', 'habana.ai/gaudi', 'volcano.sh/vgpu-number'])
-                    && string(self.resources.limits[k]).matches('^[0-9]+$')).map(k, int(self.resources.limits[k])).sum() +
-                    size(self.resources.claims) in [0, self.processesPerNode]
-                  message: 'processesPerNode does not match the GPUs in resources.limits; run one process per GPU: set processesPerNode
-                    to their number'
+                - rule: self.resources.limits.filter(k, (k.endsWith('.com/gpu') || k.startsWith('nvidia.com/mig-') || k in ['nvidia.com/gpu.shared', 'gpu.intel.com/i915', 'gpu.intel.com/xe', 'habana.ai/gaudi',
+                    'volcano.sh/vgpu-number']) && string(self.resources.limits[k]).matches('^[0-9]+$')).map(k, int(self.resources.limits[k])).sum() + size(self.resources.claims) in [0, self.processesPerNode]
+                  message: 'processesPerNode does not match the GPUs in resources.limits; run one process per GPU: set processesPerNode to their number'
               allocator:
                 type: object
                 description: The service that decides how many samples each prompt gets.
@@ -2100,8 +1945,7 @@ spec:
                           minimum: 0
                       limits:
                         type: object
-                        description: 'Most that the container may use, e.g. {nvidia.com/gpu: 1}. MIG slices such as nvidia.com/mig-3g.40gb
-                          count as GPUs.'
+                        description: 'Most that the container may use, e.g. {nvidia.com/gpu: 1}. MIG slices such as nvidia.com/mig-3g.40gb count as GPUs.'
                         maxProperties: 32
                         default: {}
                         additionalProperties:
@@ -2111,14 +1955,12 @@ spec:
                           minimum: 0
                       claims:
                         type: array
-                        description: Claims for GPUs under dynamic resource allocation; each counts as one GPU. Put claims
-                          for other devices into podTemplate.
+                        description: Claims for GPUs under dynamic resource allocation; each counts as one GPU. Put claims for other devices into podTemplate.
                         maxItems: 32
                         default: []
                         items:
                           type: object
-                          description: A resource claim from podTemplate.spec.resourceClaims that the main container uses,
-                            as in Kubernetes.
+                          description: A resource claim from podTemplate.spec.resourceClaims that the main container uses, as in Kubernetes.
                           properties:
                             name:
                               type: string
@@ -2132,12 +1974,11 @@ spec:
                           - name
                         x-kubernetes-list-type: atomic
                     x-kubernetes-validations:
-                    - rule: self.limits.all(k, !(k.endsWith('.com/gpu') || k.startsWith('nvidia.com/mig-') || k in ['nvidia.com/gpu.shared',
-                        'gpu.intel.com/i915', 'gpu.intel.com/xe', 'habana.ai/gaudi', 'volcano.sh/vgpu-number']) || string(self.limits[k]).matches('^[0-9]+$'))
+                    - rule: self.limits.all(k, !(k.endsWith('.com/gpu') || k.startsWith('nvidia.com/mig-') || k in ['nvidia.com/gpu.shared', 'gpu.intel.com/i915', 'gpu.intel.com/xe', 'habana.ai/gaudi',
+                        'volcano.sh/vgpu-number']) || string(self.limits[k]).matches('^[0-9]+$'))
                       message: 'limits must give a whole number of GPUs; write e.g. {nvidia.com/gpu: 1}'
-                    - rule: self.requests.all(k, !(k.endsWith('.com/gpu') || k.startsWith('nvidia.com/mig-') || k in ['nvidia.com/gpu.shared',
-                        'gpu.intel.com/i915', 'gpu.intel.com/xe', 'habana.ai/gaudi', 'volcano.sh/vgpu-number']) || (k in self.limits
-                        && string(self.requests[k]) == string(self.limits[k])))
+                    - rule: self.requests.all(k, !(k.endsWith('.com/gpu') || k.startsWith('nvidia.com/mig-') || k in ['nvidia.com/gpu.shared', 'gpu.intel.com/i915', 'gpu.intel.com/xe', 'habana.ai/gaudi',
+                        'volcano.sh/vgpu-number']) || (k in self.limits && string(self.requests[k]) == string(self.limits[k])))
                       message: requests and limits give different numbers of GPUs; set GPUs in limits only
                   env:
                     type: array
@@ -2240,8 +2081,7 @@ spec:
                     - mountPath
                   securityContext:
                     type: object
-                    description: Security context of the pod, merged over the default, which meets the restricted Pod Security
-                      Standard.
+                    description: Security context of the pod, merged over the default, which meets the restricted Pod Security Standard.
                     default: {}
                     x-kubernetes-preserve-unknown-fields: true
                   priorityClassName:
@@ -2254,13 +2094,11 @@ spec:
                     maxLength: 253
                   maxUnavailable:
                     type: integer
-                    description: 'Pods that a voluntary disruption, such as draining a node, may stop at the same time. Unset:
-                      no PodDisruptionBudget is created.'
+                    description: 'Pods that a voluntary disruption, such as draining a node, may stop at the same time. Unset: no PodDisruptionBudget is created.'
                     minimum: 0
                   podTemplate:
                     type: object
-                    description: Anything else, as a pod template that is merged over the generated one. Containers are matched
-                      by name.
+                    description: Anything else, as a pod template that is merged over the generated one. Containers are matched by name.
                     default: {}
                     x-kubernetes-preserve-unknown-fields: true
                     properties:
@@ -2306,8 +2144,7 @@ spec:
                 properties:
                   backend:
                     type: string
-                    description: 'http: two servers download them from the learner, and pass them on. filesystem: through
-                      the shared volume. nccl: from GPU to GPU; both images need the same version of NCCL.'
+                    description: 'http: two servers download them from the learner, and pass them on. filesystem: through the shared volume. nccl: from GPU to GPU; both images need the same version of NCCL.'
                     enum:
                     - http
                     - filesystem
@@ -2315,8 +2152,8 @@ spec:
                     default: http
                   medium:
                     type: string
-                    description: 'http: where pods keep the weights during a sync. Memory spares the nodes'' disks, but counts
-                      towards memory limits: once the model''s size for each server, and twice for the learner.'
+                    description: 'http: where pods keep the weights during a sync. Memory spares the nodes'' disks, but counts towards memory limits: once the model''s size for each server, and twice for
+                      the learner.'
                     enum:
                     - Disk
                     - Memory
@@ -2334,8 +2171,7 @@ spec:
                     default: 4
                   parityTolerance:
                     type: number
-                    description: 'Largest mean difference of log-probabilities per token on any server, in nats; above it
-                      the run fails. Unset: 0.1 in bfloat16; in float32 0.01 on GPUs and 0.001 on CPUs.'
+                    description: 'Largest mean difference of log-probabilities per token on any server, in nats; above it the run fails. Unset: 0.1 in bfloat16; in float32 0.01 on GPUs and 0.001 on CPUs.'
                     minimum: 0
                     exclusiveMinimum: true
               evaluation:
@@ -2357,8 +2193,7 @@ spec:
                     default: true
                   datasets:
                     type: array
-                    description: Held-out sets. The accuracy on the first one is shown as the job's accuracy and decides which
-                      checkpoint is best. Split and columns have the same defaults as in spec.dataset.
+                    description: Held-out sets. The accuracy on the first one is shown as the job's accuracy and decides which checkpoint is best. Split and columns have the same defaults as in spec.dataset.
                     maxItems: 32
                     default: []
                     items:
@@ -2367,14 +2202,12 @@ spec:
                       properties:
                         path:
                           type: string
-                          description: A .jsonl, .json, .parquet, .csv or .tsv file, also compressed (.gz), a directory of
-                            such files or one that `datasets` saved, or the hub ID of a Hugging Face data set.
+                          description: A .jsonl, .json, .parquet, .csv or .tsv file, also compressed (.gz), a directory of such files or one that `datasets` saved, or the hub ID of a Hugging Face data set.
                           minLength: 1
                           maxLength: 4096
                         config:
                           type: string
-                          description: 'Configuration of a hub data set, the `name` argument of `load_dataset`. Unset: the
-                            default configuration.'
+                          description: 'Configuration of a hub data set, the `name` argument of `load_dataset`. Unset: the default configuration.'
                           maxLength: 253
                         split:
                           type: string
@@ -2382,19 +2215,16 @@ spec:
                           maxLength: 253
                         promptField:
                           type: string
-                          description: 'Column with the question: either text or a list of chat messages, which CSV files
-                            contain as JSON.'
+                          description: 'Column with the question: either text or a list of chat messages, which CSV files contain as JSON.'
                           maxLength: 253
                         answerField:
                           type: string
-                          description: 'Column with the correct answer, which is passed to the reward. `a.b` is the entry
-                            b of the objects in column a, such as reward_model.ground_truth. Rows with an empty answer are
-                            left out. "": the rows have no answers, and the reward needs none.'
+                          description: 'Column with the correct answer, which is passed to the reward. `a.b` is the entry b of the objects in column a, such as reward_model.ground_truth. Rows with an empty
+                            answer are left out. "": the rows have no answers, and the reward needs none.'
                           maxLength: 253
                         idField:
                           type: string
-                          description: 'Column with a unique ID for each row. Set it if rows may be added or reordered between
-                            runs. Unset: rows are numbered.'
+                          description: 'Column with a unique ID for each row. Set it if rows may be added or reordered between runs. Unset: rows are numbered.'
                           maxLength: 253
                         limit:
                           type: integer
@@ -2408,15 +2238,13 @@ spec:
                           maxLength: 40
                         source:
                           type: string
-                          description: 'The entry of `dataset.sources` whose templates and rewards this set has. Unset: the
-                            one with the same name, or else with the same path, or else those of `dataset`.'
+                          description: 'The entry of `dataset.sources` whose templates and rewards this set has. Unset: the one with the same name, or else with the same path, or else those of `dataset`.'
                           pattern: ^[a-z0-9]([a-z0-9_-]*[a-z0-9])?$
                           minLength: 1
                           maxLength: 40
                         rewards:
                           type: array
-                          description: 'Names of the `reward.parts` for this set, as in a source. Only the first is asked,
-                            because it decides acceptance. Unset: that of its source, or reward.acceptBy.'
+                          description: 'Names of the `reward.parts` for this set, as in a source. Only the first is asked, because it decides acceptance. Unset: that of its source, or reward.acceptBy.'
                           maxItems: 16
                           items:
                             type: string
@@ -2426,19 +2254,16 @@ spec:
                           x-kubernetes-list-type: atomic
                         holdOut:
                           type: integer
-                          description: 'Number of rows to evaluate on, spread over the data set and the same in every run.
-                            No row with one of their questions is trained on, so `path` may be that of the training set. Unset:
-                            all rows, and training uses all of its own.'
+                          description: 'Number of rows to evaluate on, spread over the data set and the same in every run. No row with one of their questions is trained on, so `path` may be that of the
+                            training set. Unset: all rows, and training uses all of its own.'
                           minimum: 1
                         samples:
                           type: integer
-                          description: Responses per prompt, by default 1; accuracy is the mean over them (avg@k). Needs a
-                            temperature above 0 if more than 1.
+                          description: Responses per prompt, by default 1; accuracy is the mean over them (avg@k). Needs a temperature above 0 if more than 1.
                           minimum: 1
                         passAt:
                           type: array
-                          description: 'Values of k, at most `samples`, for which pass@k is reported: the chance that one
-                            of k responses is accepted.'
+                          description: 'Values of k, at most `samples`, for which pass@k is reported: the chance that one of k responses is accepted.'
                           maxItems: 8
                           items:
                             type: integer
@@ -2450,8 +2275,7 @@ spec:
                           minimum: 0
                         topP:
                           type: number
-                          description: 'Nucleus sampling: the smallest set of tokens with this probability. 1 samples from
-                            all of them.'
+                          description: 'Nucleus sampling: the smallest set of tokens with this probability. 1 samples from all of them.'
                           maximum: 1
                           minimum: 0
                           exclusiveMinimum: true
@@ -2510,8 +2334,8 @@ spec:
                     maxLength: 253
                   size:
                     type: string
-                    description: Size of the created claim. A checkpoint takes about 14 bytes per parameter, 106 GB for a
-                      7B model, and with the defaults up to four exist at the same time. `gvm plan` calculates this.
+                    description: Size of the created claim. A checkpoint takes about 14 bytes per parameter, 106 GB for a 7B model, and with the defaults up to four exist at the same time. `gvm plan` calculates
+                      this.
                     pattern: ^\+?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][-+]?[0-9]+|[KMGTPE]i|[numkMGTPE])?$
                     maxLength: 32
                     default: 100Gi
@@ -2521,8 +2345,7 @@ spec:
                     maxLength: 253
                   accessModes:
                     type: array
-                    description: Access modes of the claim. With ReadWriteOnce alone, allocator and learner run on the same
-                      node. Set it for an existing claim too. ReadWriteOncePod is read as ReadWriteOnce.
+                    description: Access modes of the claim. With ReadWriteOnce alone, allocator and learner run on the same node. Set it for an existing claim too. ReadWriteOncePod is read as ReadWriteOnce.
                     minItems: 1
                     maxItems: 3
                     default:
@@ -2536,17 +2359,15 @@ spec:
                     x-kubernetes-list-type: atomic
                   claimRetentionPolicy:
                     type: string
-                    description: 'What happens to the created claim when the job is deleted. Delete: it is deleted, with all
-                      checkpoints. Retain: it stays until you delete it. Can be set to Retain at any time, also after the
-                      job has ended.'
+                    description: 'What happens to the created claim when the job is deleted. Delete: it is deleted, with all checkpoints. Retain: it stays until you delete it. Can be set to Retain at any
+                      time, also after the job has ended.'
                     enum:
                     - Delete
                     - Retain
                     default: Delete
                   volume:
                     type: object
-                    description: 'A volume to use instead of a claim, e.g. {hostPath: {path: /data}}. The pods must be able
-                      to share it.'
+                    description: 'A volume to use instead of a claim, e.g. {hostPath: {path: /data}}. The pods must be able to share it.'
                     maxProperties: 1
                     default: {}
                     additionalProperties:
@@ -2572,19 +2393,16 @@ spec:
                     default: true
                   mirror:
                     type: object
-                    description: 'Upload checkpoints and records to an object store in the background, and restore an empty
-                      run directory from there. Unset: the volume has the only copy.'
+                    description: 'Upload checkpoints and records to an object store in the background, and restore an empty run directory from there. Unset: the volume has the only copy.'
                     properties:
                       url:
                         type: string
-                        description: 'The folder of this one run: s3://BUCKET/PATH, gs://BUCKET/PATH, az://CONTAINER/PATH,
-                          or file:///PATH for a second volume.'
+                        description: 'The folder of this one run: s3://BUCKET/PATH, gs://BUCKET/PATH, az://CONTAINER/PATH, or file:///PATH for a second volume.'
                         pattern: ^((s3|gs|az)://[^\s/?#@:]+(/[^\s?#]*)?|file:///[^?#]+)$
                         maxLength: 1024
                       endpoint:
                         type: string
-                        description: 'Address of a store other than the cloud''s own, e.g. http://minio.storage:9000. Unset:
-                          the cloud''s.'
+                        description: 'Address of a store other than the cloud''s own, e.g. http://minio.storage:9000. Unset: the cloud''s.'
                         pattern: ^https?://[^\s/?#@]+(/[^\s?#]*)?$
                         maxLength: 1024
                       timeoutSeconds:
@@ -2611,8 +2429,7 @@ spec:
                 properties:
                   backoffLimit:
                     type: integer
-                    description: How many times the learner may be restarted after failures of its own. Pods that are deleted,
-                      or that Kubernetes removes, e.g. from a drained node, do not count.
+                    description: How many times the learner may be restarted after failures of its own. Pods that are deleted, or that Kubernetes removes, e.g. from a drained node, do not count.
                     minimum: 0
                     maximum: 1000
                     default: 3
@@ -2622,33 +2439,29 @@ spec:
                     minimum: 1
                   startupDeadlineSeconds:
                     type: integer
-                    description: Seconds the job may spend without training (waiting for a node, pulling images, loading the
-                      model) before it fails. Progress, e.g. of a restore, renews it. Time in a Kueue queue or waiting for
-                      a lost node does not count.
+                    description: Seconds the job may spend without training (waiting for a node, pulling images, loading the model) before it fails. Progress, e.g. of a restore, renews it. Time in a Kueue
+                      queue or waiting for a lost node does not count.
                     minimum: 1
                     default: 1800
                   outageDeadlineSeconds:
                     type: integer
-                    description: 'Seconds for which the learner waits for a judge, a tool, the mirror or the hub that has
-                      stopped working, before it restarts. Unset: 1800, in which a judge that is itself a model can come back.'
+                    description: 'Seconds for which the learner waits for a judge, a tool, the mirror or the hub that has stopped working, before it restarts. Unset: 1800, in which a judge that is itself
+                      a model can come back.'
                     minimum: 1
                     maximum: 1000000000
                   restartAfterSilenceSeconds:
                     type: integer
-                    description: 'Seconds without any report after which a frozen learner is restarted, which counts towards
-                      backoffLimit. A slow iteration or an outage is no silence, so 600 suits most jobs. Unset: it is only
-                      reported as Silent.'
+                    description: 'Seconds without any report after which a frozen learner is restarted, which counts towards backoffLimit. A slow iteration or an outage is no silence, so 600 suits most
+                      jobs. Unset: it is only reported as Silent.'
                     minimum: 120
                     maximum: 1000000000
                   ttlSecondsAfterFinished:
                     type: integer
-                    description: 'Seconds from the end of the job until it is deleted, along with its created claim unless
-                      claimRetentionPolicy is Retain. Unset: it is kept.'
+                    description: 'Seconds from the end of the job until it is deleted, along with its created claim unless claimRetentionPolicy is Retain. Unset: it is kept.'
                     minimum: 0
                   cleanupPolicy:
                     type: string
-                    description: 'What to delete when the job ends. Running: everything still running. All: everything except
-                      the claim. None: only a running learner; servers keep their GPUs.'
+                    description: 'What to delete when the job ends. Running: everything still running. All: everything except the claim. None: only a running learner; servers keep their GPUs.'
                     enum:
                     - Running
                     - All
@@ -2659,13 +2472,11 @@ spec:
                     description: 'Deprecated: write spec.suspend. The job is suspended while either is true.'
               commonMetadata:
                 type: object
-                description: 'Labels and annotations of everything that is created for the job. Unset: only the operator''s
-                  own.'
+                description: 'Labels and annotations of everything that is created for the job. Unset: only the operator''s own.'
                 properties:
                   labels:
                     type: object
-                    description: 'Labels, e.g. {team: research}. The operator''s own labels, and those of a podTemplate, take
-                      precedence.'
+                    description: 'Labels, e.g. {team: research}. The operator''s own labels, and those of a podTemplate, take precedence.'
                     maxProperties: 64
                     default: {}
                     additionalProperties:
@@ -2681,159 +2492,110 @@ spec:
                       type: string
               suspend:
                 type: boolean
-                description: Set to true to stop the job and free all its pods. Set back to false to start it, or to resume
-                  it from the last checkpoint.
+                description: Set to true to stop the job and free all its pods. Set back to false to start it, or to resume it from the last checkpoint.
                 default: false
               managedBy:
                 type: string
-                description: 'The controller that runs this job. Unset: gvm.rlhflow.dev/gvm-operator, the GVM operator, which
-                  ignores jobs with any other value, such as kueue.x-k8s.io/multikueue. Cannot be changed later.'
+                description: 'The controller that runs this job. Unset: gvm.rlhflow.dev/gvm-operator, the GVM operator, which ignores jobs with any other value, such as kueue.x-k8s.io/multikueue. Cannot
+                  be changed later.'
                 pattern: ^[a-z0-9.-]+/[A-Za-z0-9/._-]+$
                 maxLength: 63
             required:
             - model
             - dataset
             x-kubernetes-validations:
-            - rule: self.dataset.sources.all(s, !has(s.rewards) || s.rewards.all(name, self.reward.parts.exists(part, part.name
-                == name)))
+            - rule: self.dataset.sources.all(s, !has(s.rewards) || s.rewards.all(name, self.reward.parts.exists(part, part.name == name)))
               message: dataset.sources have rewards that are not in reward.parts; write names of parts
-            - rule: self.evaluation.datasets.all(s, !has(s.rewards) || s.rewards.all(name, self.reward.parts.exists(part,
-                part.name == name)))
+            - rule: self.evaluation.datasets.all(s, !has(s.rewards) || s.rewards.all(name, self.reward.parts.exists(part, part.name == name)))
               message: evaluation.datasets have rewards that are not in reward.parts; write names of parts
             - rule: self.evaluation.datasets.all(d, !has(d.source) || self.dataset.sources.exists(s, s.name == d.source))
               message: evaluation.datasets have a source that is not in dataset.sources; write the name of one
             - rule: '!has(self.evaluation.stop) || self.storage.keepBest'
               message: 'evaluation.stop names the best checkpoint, which is not kept; set storage.keepBest: true'
-            - rule: '!has(self.storage.mirror) || !self.learner.env.exists(e, e.name in [''AWS_SECRET_ACCESS_KEY'', ''AWS_SESSION_TOKEN'',
-                ''AWS_TOKEN'', ''AWS_CONTAINER_AUTHORIZATION_TOKEN'', ''GOOGLE_SERVICE_ACCOUNT_KEY'', ''GOOGLE_BEARER_TOKEN'',
-                ''AZURE_STORAGE_ACCOUNT_KEY'', ''AZURE_STORAGE_ACCESS_KEY'', ''AZURE_STORAGE_MASTER_KEY'', ''AZURE_STORAGE_SAS_KEY'',
-                ''AZURE_STORAGE_SAS_TOKEN'', ''AZURE_STORAGE_TOKEN'', ''AZURE_CLIENT_SECRET'', ''AZURE_STORAGE_CLIENT_SECRET'',
-                ''AZURE_STORAGE_CONNECTION_STRING''] && has(e.value) && e.value != '''')'
-              message: learner.env gives the value of a store's key, which would be recorded and uploaded with the job; use
-                valueFrom or envFrom with a Secret
-            - rule: self.allocation.parity != 'reference' || self.allocation.policy == 'gvm_paper' || (self.allocation.policy
-                == 'gvm' && self.algorithm.name in ['raft', 'raftpp', 'grpo'] && (!has(self.allocation.samplesPerPrompt) ||
-                self.allocation.samplesPerPrompt == double(int(self.allocation.samplesPerPrompt))) && !has(self.model.responseTemplate)
-                && !has(self.model.lora) && self.algorithm.baseline == 'group' && !has(self.algorithm.partialCredit) && self.algorithm.maskTruncated
-                == false && self.algorithm.loss == 'clip' && self.algorithm.cispoCap == 5.0 && !has(self.algorithm.maskMismatchAbove)
-                && self.algorithm.replay.maxAge == 32 && self.algorithm.importanceCap == 2.0 && self.algorithm.maxStaleness
-                == 0 && self.allocation.schedule == 'sequential' && !has(self.allocation.tokensPerPrompt) && self.allocation.cost
-                == 'generated' && !has(self.allocation.prices) && self.allocation.groupSize == 8 && self.allocation.exploration
-                == 0.1 && !has(self.allocation.knownRates) && !has(self.allocation.discountPer) && self.allocation.memory
-                == 2.0 && self.allocation.prior.source == 'predicted')
+            - rule: '!has(self.storage.mirror) || !self.learner.env.exists(e, e.name in [''AWS_SECRET_ACCESS_KEY'', ''AWS_SESSION_TOKEN'', ''AWS_TOKEN'', ''AWS_CONTAINER_AUTHORIZATION_TOKEN'', ''GOOGLE_SERVICE_ACCOUNT_KEY'',
+                ''GOOGLE_BEARER_TOKEN'', ''AZURE_STORAGE_ACCOUNT_KEY'', ''AZURE_STORAGE_ACCESS_KEY'', ''AZURE_STORAGE_MASTER_KEY'', ''AZURE_STORAGE_SAS_KEY'', ''AZURE_STORAGE_SAS_TOKEN'', ''AZURE_STORAGE_TOKEN'',
+                ''AZURE_CLIENT_SECRET'', ''AZURE_STORAGE_CLIENT_SECRET'', ''AZURE_STORAGE_CONNECTION_STRING''] && has(e.value) && e.value != '''')'
+              message: learner.env gives the value of a store's key, which would be recorded and uploaded with the job; use valueFrom or envFrom with a Secret
+            - rule: self.allocation.parity != 'reference' || self.allocation.policy == 'gvm_paper' || (self.allocation.policy == 'gvm' && self.algorithm.name in ['raft', 'raftpp', 'grpo'] && (!has(self.allocation.samplesPerPrompt)
+                || self.allocation.samplesPerPrompt == double(int(self.allocation.samplesPerPrompt))) && !has(self.model.responseTemplate) && !has(self.model.lora) && self.algorithm.baseline == 'group'
+                && !has(self.algorithm.partialCredit) && self.algorithm.maskTruncated == false && self.algorithm.loss == 'clip' && self.algorithm.cispoCap == 5.0 && !has(self.algorithm.maskMismatchAbove)
+                && self.algorithm.replay.maxAge == 32 && self.algorithm.importanceCap == 2.0 && self.algorithm.maxStaleness == 0 && self.allocation.schedule == 'sequential' && !has(self.allocation.tokensPerPrompt)
+                && self.allocation.cost == 'generated' && !has(self.allocation.prices) && self.allocation.groupSize == 8 && self.allocation.exploration == 0.1 && !has(self.allocation.knownRates) && !has(self.allocation.discountPer)
+                && self.allocation.memory == 2.0 && self.allocation.prior.source == 'predicted')
               message: 'allocation.parity reference needs policy gvm_paper; set policy: gvm_paper'
-            - rule: self.algorithm.name in ['raft', 'raftpp'] || self.algorithm.baseline != 'group' || !(self.allocation.policy
-                in ['gvm_paper', 'uniform']) || !has(self.allocation.samplesPerPrompt) || self.allocation.samplesPerPrompt
-                != 1.0
-              message: 'allocation.samplesPerPrompt 1 leaves this algorithm nothing to compare a sample with; set samplesPerPrompt:
-                2 or more, algorithm.baseline: weighted, or algorithm.name: raftpp'
+            - rule: self.algorithm.name in ['raft', 'raftpp'] || self.algorithm.baseline != 'group' || !(self.allocation.policy in ['gvm_paper', 'uniform']) || !has(self.allocation.samplesPerPrompt) ||
+                self.allocation.samplesPerPrompt != 1.0
+              message: 'allocation.samplesPerPrompt 1 leaves this algorithm nothing to compare a sample with; set samplesPerPrompt: 2 or more, algorithm.baseline: weighted, or algorithm.name: raftpp'
             - rule: '!(self.algorithm.baseline != ''group'') || self.allocation.schedule == ''sequential'''
-              message: 'algorithm.baseline weighted or token is biased with allocation.schedule two_stage, where the pilot''s
-                own results decide its estimates and sizes; set schedule: sequential with policy gvm or uniform, or baseline:
-                group'
+              message: 'algorithm.baseline weighted or token is biased with allocation.schedule two_stage, where the pilot''s own results decide its estimates and sizes; set schedule: sequential with policy
+                gvm or uniform, or baseline: group'
             - rule: '!(self.algorithm.baseline != ''group'') || self.allocation.policy != ''dapo_filter'''
-              message: 'algorithm.baseline weighted or token is biased with allocation.policy dapo_filter, which drops samples
-                because of their results; set policy: gvm or uniform, or baseline: group'
+              message: 'algorithm.baseline weighted or token is biased with allocation.policy dapo_filter, which drops samples because of their results; set policy: gvm or uniform, or baseline: group'
             - rule: self.learner.microBatchTokens >= self.dataset.maxPromptTokens + self.rollout.maxResponseTokens
               message: learner.microBatchTokens is less than the longest sequence; raise it to dataset.maxPromptTokens + rollout.maxResponseTokens
-            - rule: self.weightSync.backend != 'nccl' || self.rollout.resources.limits.exists(k, (k.endsWith('.com/gpu') ||
-                k.startsWith('nvidia.com/mig-') || k in ['nvidia.com/gpu.shared', 'gpu.intel.com/i915', 'gpu.intel.com/xe',
-                'habana.ai/gaudi', 'volcano.sh/vgpu-number']) && string(self.rollout.resources.limits[k]) != '0') || size(self.rollout.resources.claims)
-                > 0
-              message: 'weightSync.backend nccl needs GPUs for both servers and learner; set rollout.resources.limits {nvidia.com/gpu:
-                1} or weightSync.backend: http'
-            - rule: self.weightSync.backend != 'nccl' || self.learner.resources.limits.exists(k, (k.endsWith('.com/gpu') ||
-                k.startsWith('nvidia.com/mig-') || k in ['nvidia.com/gpu.shared', 'gpu.intel.com/i915', 'gpu.intel.com/xe',
-                'habana.ai/gaudi', 'volcano.sh/vgpu-number']) && string(self.learner.resources.limits[k]) != '0') || size(self.learner.resources.claims)
-                > 0
-              message: 'weightSync.backend nccl needs GPUs for both servers and learner; set learner.resources.limits {nvidia.com/gpu:
-                1} or weightSync.backend: http'
-            - rule: self.allocation.policy != 'gvm' || self.algorithm.name in ['raft', 'raftpp'] || self.algorithm.baseline
-                != 'group' || self.allocation.maxSamples >= 4 || (self.allocation.policy == 'gvm' && self.algorithm.name in
-                ['raft', 'raftpp', 'grpo'] && (!has(self.allocation.samplesPerPrompt) || self.allocation.samplesPerPrompt
-                == double(int(self.allocation.samplesPerPrompt))) && !has(self.model.responseTemplate) && !has(self.model.lora)
-                && self.algorithm.baseline == 'group' && !has(self.algorithm.partialCredit) && self.algorithm.maskTruncated
-                == false && self.algorithm.loss == 'clip' && self.algorithm.cispoCap == 5.0 && !has(self.algorithm.maskMismatchAbove)
-                && self.algorithm.replay.maxAge == 32 && self.algorithm.importanceCap == 2.0 && self.algorithm.maxStaleness
-                == 0 && self.allocation.schedule == 'sequential' && !has(self.allocation.tokensPerPrompt) && self.allocation.cost
-                == 'generated' && !has(self.allocation.prices) && self.allocation.groupSize == 8 && self.allocation.exploration
-                == 0.1 && !has(self.allocation.knownRates) && !has(self.allocation.discountPer) && self.allocation.memory
-                == 2.0 && self.allocation.prior.source == 'predicted')
-              message: 'allocation.maxSamples is too low: this algorithm starts with 4 samples per prompt; raise it to 4 or
-                more'
-            - rule: self.allocation.policy != 'gvm_select' || self.algorithm.name in ['raft', 'raftpp'] || self.algorithm.baseline
-                != 'group' || self.allocation.maxSamples >= 2
+            - rule: self.weightSync.backend != 'nccl' || self.rollout.resources.limits.exists(k, (k.endsWith('.com/gpu') || k.startsWith('nvidia.com/mig-') || k in ['nvidia.com/gpu.shared', 'gpu.intel.com/i915',
+                'gpu.intel.com/xe', 'habana.ai/gaudi', 'volcano.sh/vgpu-number']) && string(self.rollout.resources.limits[k]) != '0') || size(self.rollout.resources.claims) > 0
+              message: 'weightSync.backend nccl needs GPUs for both servers and learner; set rollout.resources.limits {nvidia.com/gpu: 1} or weightSync.backend: http'
+            - rule: self.weightSync.backend != 'nccl' || self.learner.resources.limits.exists(k, (k.endsWith('.com/gpu') || k.startsWith('nvidia.com/mig-') || k in ['nvidia.com/gpu.shared', 'gpu.intel.com/i915',
+                'gpu.intel.com/xe', 'habana.ai/gaudi', 'volcano.sh/vgpu-number']) && string(self.learner.resources.limits[k]) != '0') || size(self.learner.resources.claims) > 0
+              message: 'weightSync.backend nccl needs GPUs for both servers and learner; set learner.resources.limits {nvidia.com/gpu: 1} or weightSync.backend: http'
+            - rule: self.allocation.policy != 'gvm' || self.algorithm.name in ['raft', 'raftpp'] || self.algorithm.baseline != 'group' || self.allocation.maxSamples >= 4 || (self.allocation.policy == 'gvm'
+                && self.algorithm.name in ['raft', 'raftpp', 'grpo'] && (!has(self.allocation.samplesPerPrompt) || self.allocation.samplesPerPrompt == double(int(self.allocation.samplesPerPrompt))) && !has(self.model.responseTemplate)
+                && !has(self.model.lora) && self.algorithm.baseline == 'group' && !has(self.algorithm.partialCredit) && self.algorithm.maskTruncated == false && self.algorithm.loss == 'clip' && self.algorithm.cispoCap
+                == 5.0 && !has(self.algorithm.maskMismatchAbove) && self.algorithm.replay.maxAge == 32 && self.algorithm.importanceCap == 2.0 && self.algorithm.maxStaleness == 0 && self.allocation.schedule
+                == 'sequential' && !has(self.allocation.tokensPerPrompt) && self.allocation.cost == 'generated' && !has(self.allocation.prices) && self.allocation.groupSize == 8 && self.allocation.exploration
+                == 0.1 && !has(self.allocation.knownRates) && !has(self.allocation.discountPer) && self.allocation.memory == 2.0 && self.allocation.prior.source == 'predicted')
+              message: 'allocation.maxSamples is too low: this algorithm starts with 4 samples per prompt; raise it to 4 or more'
+            - rule: self.allocation.policy != 'gvm_select' || self.algorithm.name in ['raft', 'raftpp'] || self.algorithm.baseline != 'group' || self.allocation.maxSamples >= 2
               message: allocation.maxSamples 1 leaves this algorithm nothing to compare a sample with; raise it to 4
             - rule: '!(self.allocation.policy in [''first_accept'']) || self.algorithm.name in [''raft'', ''raftpp'']'
-              message: 'allocation.policy does not work with this algorithm: after a first round with equal results, all further
-                samples would have weight 0; set allocation.policy: gvm, or algorithm.name: raftpp'
-            - rule: '!(self.allocation.policy in [''cures'', ''bernoulli'', ''knapsack'']) || !(self.algorithm.name in [''raft'',
-                ''raftpp''])'
-              message: 'allocation.policy does not work with this algorithm: it is designed for algorithms that compare accepted
-                with rejected samples; set allocation.policy: gvm, or algorithm.name: grpo'
-            - rule: self.allocation.policy in ['gvm_select', 'uniform', 'dapo_filter', 'greso', 'cures', 'bernoulli', 'knapsack',
-                'gvm_paper'] || self.algorithm.weights != 'token_mean' || (self.allocation.policy == 'gvm' && self.algorithm.name
-                in ['raft', 'raftpp', 'grpo'] && (!has(self.allocation.samplesPerPrompt) || self.allocation.samplesPerPrompt
-                == double(int(self.allocation.samplesPerPrompt))) && !has(self.model.responseTemplate) && !has(self.model.lora)
-                && self.algorithm.baseline == 'group' && !has(self.algorithm.partialCredit) && self.algorithm.maskTruncated
-                == false && self.algorithm.loss == 'clip' && self.algorithm.cispoCap == 5.0 && !has(self.algorithm.maskMismatchAbove)
-                && self.algorithm.replay.maxAge == 32 && self.algorithm.importanceCap == 2.0 && self.algorithm.maxStaleness
-                == 0 && self.allocation.schedule == 'sequential' && !has(self.allocation.tokensPerPrompt) && self.allocation.cost
-                == 'generated' && !has(self.allocation.prices) && self.allocation.groupSize == 8 && self.allocation.exploration
-                == 0.1 && !has(self.allocation.knownRates) && !has(self.allocation.discountPer) && self.allocation.memory
-                == 2.0 && self.allocation.prior.source == 'predicted')
-              message: 'algorithm.weights token_mean is biased under this policy, whose sample sizes depend on the results;
-                set weights: prompt_mean, or allocation.policy: uniform'
+              message: 'allocation.policy does not work with this algorithm: after a first round with equal results, all further samples would have weight 0; set allocation.policy: gvm, or algorithm.name:
+                raftpp'
+            - rule: '!(self.allocation.policy in [''cures'', ''bernoulli'', ''knapsack'']) || !(self.algorithm.name in [''raft'', ''raftpp''])'
+              message: 'allocation.policy does not work with this algorithm: it is designed for algorithms that compare accepted with rejected samples; set allocation.policy: gvm, or algorithm.name: grpo'
+            - rule: self.allocation.policy in ['gvm_select', 'uniform', 'dapo_filter', 'greso', 'cures', 'bernoulli', 'knapsack', 'gvm_paper'] || self.algorithm.weights != 'token_mean' || (self.allocation.policy
+                == 'gvm' && self.algorithm.name in ['raft', 'raftpp', 'grpo'] && (!has(self.allocation.samplesPerPrompt) || self.allocation.samplesPerPrompt == double(int(self.allocation.samplesPerPrompt)))
+                && !has(self.model.responseTemplate) && !has(self.model.lora) && self.algorithm.baseline == 'group' && !has(self.algorithm.partialCredit) && self.algorithm.maskTruncated == false && self.algorithm.loss
+                == 'clip' && self.algorithm.cispoCap == 5.0 && !has(self.algorithm.maskMismatchAbove) && self.algorithm.replay.maxAge == 32 && self.algorithm.importanceCap == 2.0 && self.algorithm.maxStaleness
+                == 0 && self.allocation.schedule == 'sequential' && !has(self.allocation.tokensPerPrompt) && self.allocation.cost == 'generated' && !has(self.allocation.prices) && self.allocation.groupSize
+                == 8 && self.allocation.exploration == 0.1 && !has(self.allocation.knownRates) && !has(self.allocation.discountPer) && self.allocation.memory == 2.0 && self.allocation.prior.source == 'predicted')
+              message: 'algorithm.weights token_mean is biased under this policy, whose sample sizes depend on the results; set weights: prompt_mean, or allocation.policy: uniform'
             - rule: self.algorithm.maxStaleness == 0 || self.allocation.schedule == 'sequential'
-              message: 'algorithm.maxStaleness above 0 draws samples while the learner trains, but schedule two_stage needs
-                the learner''s gradient norms between its stages; set maxStaleness: 0, or schedule: sequential with a policy
-                that supports it'
-            - rule: '!self.rollout.colocate || (self.learner.replicas == 1 && self.learner.resources.limits.filter(k, (k.endsWith(''.com/gpu'')
-                || k.startsWith(''nvidia.com/mig-'') || k in [''nvidia.com/gpu.shared'', ''gpu.intel.com/i915'', ''gpu.intel.com/xe'',
-                ''habana.ai/gaudi'', ''volcano.sh/vgpu-number'']) && string(self.learner.resources.limits[k]).matches(''^[0-9]+$'')).map(k,
-                int(self.learner.resources.limits[k])).sum() + size(self.learner.resources.claims) > 0 && self.rollout.replicas
-                * (self.rollout.resources.limits.filter(k, (k.endsWith(''.com/gpu'') || k.startsWith(''nvidia.com/mig-'')
-                || k in [''nvidia.com/gpu.shared'', ''gpu.intel.com/i915'', ''gpu.intel.com/xe'', ''habana.ai/gaudi'', ''volcano.sh/vgpu-number''])
-                && string(self.rollout.resources.limits[k]).matches(''^[0-9]+$'')).map(k, int(self.rollout.resources.limits[k])).sum()
-                + size(self.rollout.resources.claims)) == self.learner.resources.limits.filter(k, (k.endsWith(''.com/gpu'')
-                || k.startsWith(''nvidia.com/mig-'') || k in [''nvidia.com/gpu.shared'', ''gpu.intel.com/i915'', ''gpu.intel.com/xe'',
-                ''habana.ai/gaudi'', ''volcano.sh/vgpu-number'']) && string(self.learner.resources.limits[k]).matches(''^[0-9]+$'')).map(k,
-                int(self.learner.resources.limits[k])).sum() + size(self.learner.resources.claims))'
-              message: 'rollout.colocate needs the same number of GPUs for all servers together and for the learner, on one
-                node; set replicas and resources.limits to match, or colocate: false'
+              message: 'algorithm.maxStaleness above 0 draws samples while the learner trains, but schedule two_stage needs the learner''s gradient norms between its stages; set maxStaleness: 0, or schedule:
+                sequential with a policy that supports it'
+            - rule: '!self.rollout.colocate || (self.learner.replicas == 1 && self.learner.resources.limits.filter(k, (k.endsWith(''.com/gpu'') || k.startsWith(''nvidia.com/mig-'') || k in [''nvidia.com/gpu.shared'',
+                ''gpu.intel.com/i915'', ''gpu.intel.com/xe'', ''habana.ai/gaudi'', ''volcano.sh/vgpu-number'']) && string(self.learner.resources.limits[k]).matches(''^[0-9]+$'')).map(k, int(self.learner.resources.limits[k])).sum()
+                + size(self.learner.resources.claims) > 0 && self.rollout.replicas * (self.rollout.resources.limits.filter(k, (k.endsWith(''.com/gpu'') || k.startsWith(''nvidia.com/mig-'') || k in [''nvidia.com/gpu.shared'',
+                ''gpu.intel.com/i915'', ''gpu.intel.com/xe'', ''habana.ai/gaudi'', ''volcano.sh/vgpu-number'']) && string(self.rollout.resources.limits[k]).matches(''^[0-9]+$'')).map(k, int(self.rollout.resources.limits[k])).sum()
+                + size(self.rollout.resources.claims)) == self.learner.resources.limits.filter(k, (k.endsWith(''.com/gpu'') || k.startsWith(''nvidia.com/mig-'') || k in [''nvidia.com/gpu.shared'', ''gpu.intel.com/i915'',
+                ''gpu.intel.com/xe'', ''habana.ai/gaudi'', ''volcano.sh/vgpu-number'']) && string(self.learner.resources.limits[k]).matches(''^[0-9]+$'')).map(k, int(self.learner.resources.limits[k])).sum()
+                + size(self.learner.resources.claims))'
+              message: 'rollout.colocate needs the same number of GPUs for all servers together and for the learner, on one node; set replicas and resources.limits to match, or colocate: false'
             - rule: '!self.rollout.colocate || (self.learner.zeroStage in [1, 2] && self.learner.offload == ''none'')'
-              message: 'rollout.colocate works only with learner.zeroStage 1 or 2 and learner.offload none, because DeepSpeed
-                must move the learner''s memory; set these, or colocate: false'
+              message: 'rollout.colocate works only with learner.zeroStage 1 or 2 and learner.offload none, because DeepSpeed must move the learner''s memory; set these, or colocate: false'
             - rule: '!self.rollout.colocate || (self.weightSync.backend != ''nccl'' && self.algorithm.maxStaleness == 0)'
-              message: 'rollout.colocate lets only servers or learner use the GPUs at a time, but weightSync.backend nccl
-                and algorithm.maxStaleness need both; set backend: http and maxStaleness: 0, or colocate: false'
+              message: 'rollout.colocate lets only servers or learner use the GPUs at a time, but weightSync.backend nccl and algorithm.maxStaleness need both; set backend: http and maxStaleness: 0, or
+                colocate: false'
             - rule: self.allocation.pilotReuse != 'fixed' || self.algorithm.weights != 'token_mean'
-              message: 'allocation.pilotReuse fixed does not work with algorithm.weights token_mean; set weights: prompt_mean
-                or pilotReuse: discard'
-            - rule: self.allocation.pilotReuse != 'fixed' || self.algorithm.name in ['raft', 'raftpp'] || self.allocation.minSamples
-                >= 2 || self.allocation.policy != 'gvm_paper' || self.allocation.parity == 'reference'
-              message: 'allocation.minSamples is too low for pilotReuse fixed, because this algorithm compares the samples
-                of each stage; set minSamples: 2'
+              message: 'allocation.pilotReuse fixed does not work with algorithm.weights token_mean; set weights: prompt_mean or pilotReuse: discard'
+            - rule: self.allocation.pilotReuse != 'fixed' || self.algorithm.name in ['raft', 'raftpp'] || self.allocation.minSamples >= 2 || self.allocation.policy != 'gvm_paper' || self.allocation.parity
+                == 'reference'
+              message: 'allocation.minSamples is too low for pilotReuse fixed, because this algorithm compares the samples of each stage; set minSamples: 2'
             - rule: has(self.model.lora) || self.allocation.gradNorm.parameters != 'adapter'
               message: 'allocation.gradNorm.parameters adapter needs model.lora; add lora: {}, or set parameters: embeddings'
             - rule: '!(has(self.model.lora) && self.model.lora.serving == ''adapter'') || self.weightSync.backend != ''nccl'''
-              message: 'model.lora.serving adapter does not work with weightSync.backend nccl, which sends merged weights;
-                set backend: http, or serving: merged'
-            - rule: '!(has(self.model.lora) && self.model.lora.serving == ''adapter'') || self.model.dtype != ''float32''
-                || self.rollout.resources.limits.filter(k, (k.endsWith(''.com/gpu'') || k.startsWith(''nvidia.com/mig-'')
-                || k in [''nvidia.com/gpu.shared'', ''gpu.intel.com/i915'', ''gpu.intel.com/xe'', ''habana.ai/gaudi'', ''volcano.sh/vgpu-number''])
-                && string(self.rollout.resources.limits[k]).matches(''^[0-9]+$'')).map(k, int(self.rollout.resources.limits[k])).sum()
-                + size(self.rollout.resources.claims) == 0'
-              message: 'model.lora.serving adapter does not work with model.dtype float32 on GPUs, because vLLM has no kernels
-                for it; set dtype: bfloat16, or serving: merged'
+              message: 'model.lora.serving adapter does not work with weightSync.backend nccl, which sends merged weights; set backend: http, or serving: merged'
+            - rule: '!(has(self.model.lora) && self.model.lora.serving == ''adapter'') || self.model.dtype != ''float32'' || self.rollout.resources.limits.filter(k, (k.endsWith(''.com/gpu'') || k.startsWith(''nvidia.com/mig-'')
+                || k in [''nvidia.com/gpu.shared'', ''gpu.intel.com/i915'', ''gpu.intel.com/xe'', ''habana.ai/gaudi'', ''volcano.sh/vgpu-number'']) && string(self.rollout.resources.limits[k]).matches(''^[0-9]+$'')).map(k,
+                int(self.rollout.resources.limits[k])).sum() + size(self.rollout.resources.claims) == 0'
+              message: 'model.lora.serving adapter does not work with model.dtype float32 on GPUs, because vLLM has no kernels for it; set dtype: bfloat16, or serving: merged'
           status:
             type: object
             description: The state of the job, and the reason for it.
             properties:
               phase:
                 type: string
-                description: 'Pending: waiting for a node. Starting: loading the model, or restarting. Running: training.
-                  Suspended: stopped by spec.suspend, with no pods left. Succeeded or Failed: finished.'
+                description: 'Pending: waiting for a node. Starting: loading the model, or restarting. Running: training. Suspended: stopped by spec.suspend, with no pods left. Succeeded or Failed: finished.'
                 enum:
                 - Pending
                 - Starting
@@ -2850,9 +2612,8 @@ spec:
                   properties:
                     type:
                       type: string
-                      description: Accepted, Created, RolloutReady, AllocatorReady, LearnerRunning, LearnerWarning, RewardJudging,
-                        EnvironmentWorking, Mirrored, Suspended, Complete or Failed. Ready, Reconciling and Stalled summarise
-                        them.
+                      description: Accepted, Created, RolloutReady, AllocatorReady, LearnerRunning, LearnerWarning, RewardJudging, EnvironmentWorking, Mirrored, Suspended, Complete or Failed. Ready, Reconciling
+                        and Stalled summarise them.
                     status:
                       type: string
                       description: Whether the condition holds.
@@ -2883,8 +2644,7 @@ spec:
                 - type
               observedGeneration:
                 type: integer
-                description: metadata.generation of the job that this status describes. -1 until an operator has seen the
-                  job.
+                description: metadata.generation of the job that this status describes. -1 until an operator has seen the job.
               progress:
                 type: object
                 description: Training progress.
@@ -2906,8 +2666,7 @@ spec:
                     description: Latest accuracy on the first evaluation set.
                   bestIteration:
                     type: integer
-                    description: The iteration with the highest accuracy on the first evaluation set, if storage.keepBest
-                      has kept it.
+                    description: The iteration with the highest accuracy on the first evaluation set, if storage.keepBest has kept it.
                   bestCheckpoint:
                     type: string
                     description: 'The model of that iteration in the run directory: checkpoints/best.'
@@ -2919,16 +2678,14 @@ spec:
                     description: Sampling speed in the last iteration.
                   varianceRatio:
                     type: number
-                    description: Measured variance of the gradient divided by that of equal sample sizes, each summed over
-                      the last 10 iterations. Skipping prompts can lower it even if they are chosen at random, so judge a
-                      job by its accuracy.
+                    description: Measured variance of the gradient divided by that of equal sample sizes, each summed over the last 10 iterations. Skipping prompts can lower it even if they are chosen at
+                      random, so judge a job by its accuracy.
                   realisedVarianceReduction:
                     type: number
                     description: "1 \u2212 varianceRatio."
                   varianceReduction:
                     type: number
-                    description: "With schedule two_stage: 1 \u2212 the variance that the last plan predicted, divided by\
-                      \ that of equal sample sizes."
+                    description: "With schedule two_stage: 1 \u2212 the variance that the last plan predicted, divided by that of equal sample sizes."
               roles:
                 type: array
                 description: 'Pods by role: rollout, allocator and learner.'
@@ -2941,8 +2698,7 @@ spec:
                       description: rollout, allocator or learner.
                     desired:
                       type: integer
-                      description: Number of pods that should be running. 0 if the job is suspended or finished, unless cleanupPolicy
-                        keeps its servers.
+                      description: Number of pods that should be running. 0 if the job is suspended or finished, unless cleanupPolicy keeps its servers.
                     ready:
                       type: integer
                       description: Number of pods that are running and pass their readiness probes.
@@ -3065,8 +2821,7 @@ spec:
                     description: rollout, allocator or learner.
                   desired:
                     type: integer
-                    description: Number of pods that should be running. 0 if the job is suspended or finished, unless cleanupPolicy
-                      keeps its servers.
+                    description: Number of pods that should be running. 0 if the job is suspended or finished, unless cleanupPolicy keeps its servers.
                   ready:
                     type: integer
                     description: Number of pods that are running and pass their readiness probes.
@@ -3085,8 +2840,7 @@ spec:
                     description: rollout, allocator or learner.
                   desired:
                     type: integer
-                    description: Number of pods that should be running. 0 if the job is suspended or finished, unless cleanupPolicy
-                      keeps its servers.
+                    description: Number of pods that should be running. 0 if the job is suspended or finished, unless cleanupPolicy keeps its servers.
                   ready:
                     type: integer
                     description: Number of pods that are running and pass their readiness probes.
@@ -3105,8 +2859,7 @@ spec:
                     description: rollout, allocator or learner.
                   desired:
                     type: integer
-                    description: Number of pods that should be running. 0 if the job is suspended or finished, unless cleanupPolicy
-                      keeps its servers.
+                    description: Number of pods that should be running. 0 if the job is suspended or finished, unless cleanupPolicy keeps its servers.
                   ready:
                     type: integer
                     description: Number of pods that are running and pass their readiness probes.
@@ -3122,318 +2875,220 @@ spec:
         - rule: size(self.metadata.name) <= 36 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
           message: metadata.name is not valid; use at most 36 lower-case letters, digits and '-', starting with a letter
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.model == oldSelf.spec.model)'
-          message: 'spec.model cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy:
-            Retain and create the job again'
+          message: 'spec.model cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.dataset == oldSelf.spec.dataset)'
-          message: 'spec.dataset cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy:
-            Retain and create the job again'
+          message: 'spec.dataset cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.reward == oldSelf.spec.reward)'
-          message: 'spec.reward cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy:
-            Retain and create the job again'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.code)
-            == has(oldSelf.spec.code) && (!has(self.spec.code) || self.spec.code == oldSelf.spec.code))'
+          message: 'spec.reward cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.code) == has(oldSelf.spec.code) && (!has(self.spec.code) || self.spec.code
+            == oldSelf.spec.code))'
           message: 'spec.code cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.environment) == has(oldSelf.spec.environment)
-            && (!has(self.spec.environment) || self.spec.environment == oldSelf.spec.environment))'
-          message: 'spec.environment cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy:
-            Retain and create the job again'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.environment) == has(oldSelf.spec.environment) && (!has(self.spec.environment) || self.spec.environment == oldSelf.spec.environment))'
+          message: 'spec.environment cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.algorithm == oldSelf.spec.algorithm)'
-          message: 'spec.algorithm cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy:
-            Retain and create the job again'
+          message: 'spec.algorithm cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.allocation == oldSelf.spec.allocation)'
-          message: 'spec.allocation cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy:
-            Retain and create the job again'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.rollout.image)
-            == has(oldSelf.spec.rollout.image) && (!has(self.spec.rollout.image) || self.spec.rollout.image == oldSelf.spec.rollout.image))'
+          message: 'spec.allocation cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.rollout.image) == has(oldSelf.spec.rollout.image) && (!has(self.spec.rollout.image)
+            || self.spec.rollout.image == oldSelf.spec.rollout.image))'
           message: 'spec.rollout.image cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.rollout.imagePullPolicy)
-            == has(oldSelf.spec.rollout.imagePullPolicy) && (!has(self.spec.rollout.imagePullPolicy) || self.spec.rollout.imagePullPolicy
-            == oldSelf.spec.rollout.imagePullPolicy))'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.rollout.imagePullPolicy) == has(oldSelf.spec.rollout.imagePullPolicy)
+            && (!has(self.spec.rollout.imagePullPolicy) || self.spec.rollout.imagePullPolicy == oldSelf.spec.rollout.imagePullPolicy))'
           message: 'spec.rollout.imagePullPolicy cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.imagePullSecrets
-            == oldSelf.spec.rollout.imagePullSecrets)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.imagePullSecrets == oldSelf.spec.rollout.imagePullSecrets)'
           message: 'spec.rollout.imagePullSecrets cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.resources
-            == oldSelf.spec.rollout.resources)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.resources == oldSelf.spec.rollout.resources)'
           message: 'spec.rollout.resources cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.env
-            == oldSelf.spec.rollout.env)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.env == oldSelf.spec.rollout.env)'
           message: 'spec.rollout.env cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.envFrom
-            == oldSelf.spec.rollout.envFrom)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.envFrom == oldSelf.spec.rollout.envFrom)'
           message: 'spec.rollout.envFrom cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.nodeSelector
-            == oldSelf.spec.rollout.nodeSelector)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.nodeSelector == oldSelf.spec.rollout.nodeSelector)'
           message: 'spec.rollout.nodeSelector cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.tolerations
-            == oldSelf.spec.rollout.tolerations)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.tolerations == oldSelf.spec.rollout.tolerations)'
           message: 'spec.rollout.tolerations cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.affinity
-            == oldSelf.spec.rollout.affinity)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.affinity == oldSelf.spec.rollout.affinity)'
           message: 'spec.rollout.affinity cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.volumes
-            == oldSelf.spec.rollout.volumes)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.volumes == oldSelf.spec.rollout.volumes)'
           message: 'spec.rollout.volumes cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.volumeMounts
-            == oldSelf.spec.rollout.volumeMounts)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.volumeMounts == oldSelf.spec.rollout.volumeMounts)'
           message: 'spec.rollout.volumeMounts cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.securityContext
-            == oldSelf.spec.rollout.securityContext)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.securityContext == oldSelf.spec.rollout.securityContext)'
           message: 'spec.rollout.securityContext cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.rollout.priorityClassName)
-            == has(oldSelf.spec.rollout.priorityClassName) && (!has(self.spec.rollout.priorityClassName) || self.spec.rollout.priorityClassName
-            == oldSelf.spec.rollout.priorityClassName))'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.rollout.priorityClassName) == has(oldSelf.spec.rollout.priorityClassName)
+            && (!has(self.spec.rollout.priorityClassName) || self.spec.rollout.priorityClassName == oldSelf.spec.rollout.priorityClassName))'
           message: 'spec.rollout.priorityClassName cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.rollout.schedulerName)
-            == has(oldSelf.spec.rollout.schedulerName) && (!has(self.spec.rollout.schedulerName) || self.spec.rollout.schedulerName
-            == oldSelf.spec.rollout.schedulerName))'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.rollout.schedulerName) == has(oldSelf.spec.rollout.schedulerName) &&
+            (!has(self.spec.rollout.schedulerName) || self.spec.rollout.schedulerName == oldSelf.spec.rollout.schedulerName))'
           message: 'spec.rollout.schedulerName cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.rollout.maxUnavailable)
-            == has(oldSelf.spec.rollout.maxUnavailable) && (!has(self.spec.rollout.maxUnavailable) || self.spec.rollout.maxUnavailable
-            == oldSelf.spec.rollout.maxUnavailable))'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.rollout.maxUnavailable) == has(oldSelf.spec.rollout.maxUnavailable)
+            && (!has(self.spec.rollout.maxUnavailable) || self.spec.rollout.maxUnavailable == oldSelf.spec.rollout.maxUnavailable))'
           message: 'spec.rollout.maxUnavailable cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.podTemplate
-            == oldSelf.spec.rollout.podTemplate)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.podTemplate == oldSelf.spec.rollout.podTemplate)'
           message: 'spec.rollout.podTemplate cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.rollout.colocate == oldSelf.spec.rollout.colocate)'
-          message: 'spec.rollout.colocate cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy:
-            Retain and create the job again'
+          message: 'spec.rollout.colocate cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.rollout.maxResponseTokens == oldSelf.spec.rollout.maxResponseTokens)'
-          message: 'spec.rollout.maxResponseTokens cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy:
-            Retain and create the job again'
+          message: 'spec.rollout.maxResponseTokens cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.rollout.temperature == oldSelf.spec.rollout.temperature)'
-          message: 'spec.rollout.temperature cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy:
-            Retain and create the job again'
+          message: 'spec.rollout.temperature cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.rollout.topP == oldSelf.spec.rollout.topP)'
-          message: 'spec.rollout.topP cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy:
-            Retain and create the job again'
+          message: 'spec.rollout.topP cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.rollout.stop == oldSelf.spec.rollout.stop)'
-          message: 'spec.rollout.stop cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy:
-            Retain and create the job again'
+          message: 'spec.rollout.stop cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.rollout.stopTokenIds == oldSelf.spec.rollout.stopTokenIds)'
-          message: 'spec.rollout.stopTokenIds cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy:
-            Retain and create the job again'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.concurrency
-            == oldSelf.spec.rollout.concurrency)'
+          message: 'spec.rollout.stopTokenIds cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.concurrency == oldSelf.spec.rollout.concurrency)'
           message: 'spec.rollout.concurrency cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.rollout.requestTimeoutSeconds == oldSelf.spec.rollout.requestTimeoutSeconds)'
-          message: 'spec.rollout.requestTimeoutSeconds cannot be changed after the job has started; change it back, or set
-            storage.claimRetentionPolicy: Retain and create the job again'
+          message: 'spec.rollout.requestTimeoutSeconds cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.rollout.requestRetries == oldSelf.spec.rollout.requestRetries)'
-          message: 'spec.rollout.requestRetries cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy:
-            Retain and create the job again'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.sharedMemory
-            == oldSelf.spec.rollout.sharedMemory)'
+          message: 'spec.rollout.requestRetries cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.sharedMemory == oldSelf.spec.rollout.sharedMemory)'
           message: 'spec.rollout.sharedMemory cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.engineArgs
-            == oldSelf.spec.rollout.engineArgs)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.rollout.engineArgs == oldSelf.spec.rollout.engineArgs)'
           message: 'spec.rollout.engineArgs cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.learner.image)
-            == has(oldSelf.spec.learner.image) && (!has(self.spec.learner.image) || self.spec.learner.image == oldSelf.spec.learner.image))'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.learner.image) == has(oldSelf.spec.learner.image) && (!has(self.spec.learner.image)
+            || self.spec.learner.image == oldSelf.spec.learner.image))'
           message: 'spec.learner.image cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.learner.imagePullPolicy)
-            == has(oldSelf.spec.learner.imagePullPolicy) && (!has(self.spec.learner.imagePullPolicy) || self.spec.learner.imagePullPolicy
-            == oldSelf.spec.learner.imagePullPolicy))'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.learner.imagePullPolicy) == has(oldSelf.spec.learner.imagePullPolicy)
+            && (!has(self.spec.learner.imagePullPolicy) || self.spec.learner.imagePullPolicy == oldSelf.spec.learner.imagePullPolicy))'
           message: 'spec.learner.imagePullPolicy cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.imagePullSecrets
-            == oldSelf.spec.learner.imagePullSecrets)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.imagePullSecrets == oldSelf.spec.learner.imagePullSecrets)'
           message: 'spec.learner.imagePullSecrets cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.resources
-            == oldSelf.spec.learner.resources)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.resources == oldSelf.spec.learner.resources)'
           message: 'spec.learner.resources cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.env
-            == oldSelf.spec.learner.env)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.env == oldSelf.spec.learner.env)'
           message: 'spec.learner.env cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.envFrom
-            == oldSelf.spec.learner.envFrom)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.envFrom == oldSelf.spec.learner.envFrom)'
           message: 'spec.learner.envFrom cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.nodeSelector
-            == oldSelf.spec.learner.nodeSelector)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.nodeSelector == oldSelf.spec.learner.nodeSelector)'
           message: 'spec.learner.nodeSelector cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.tolerations
-            == oldSelf.spec.learner.tolerations)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.tolerations == oldSelf.spec.learner.tolerations)'
           message: 'spec.learner.tolerations cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.affinity
-            == oldSelf.spec.learner.affinity)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.affinity == oldSelf.spec.learner.affinity)'
           message: 'spec.learner.affinity cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.volumes
-            == oldSelf.spec.learner.volumes)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.volumes == oldSelf.spec.learner.volumes)'
           message: 'spec.learner.volumes cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.volumeMounts
-            == oldSelf.spec.learner.volumeMounts)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.volumeMounts == oldSelf.spec.learner.volumeMounts)'
           message: 'spec.learner.volumeMounts cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.securityContext
-            == oldSelf.spec.learner.securityContext)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.securityContext == oldSelf.spec.learner.securityContext)'
           message: 'spec.learner.securityContext cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.learner.priorityClassName)
-            == has(oldSelf.spec.learner.priorityClassName) && (!has(self.spec.learner.priorityClassName) || self.spec.learner.priorityClassName
-            == oldSelf.spec.learner.priorityClassName))'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.learner.priorityClassName) == has(oldSelf.spec.learner.priorityClassName)
+            && (!has(self.spec.learner.priorityClassName) || self.spec.learner.priorityClassName == oldSelf.spec.learner.priorityClassName))'
           message: 'spec.learner.priorityClassName cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.learner.schedulerName)
-            == has(oldSelf.spec.learner.schedulerName) && (!has(self.spec.learner.schedulerName) || self.spec.learner.schedulerName
-            == oldSelf.spec.learner.schedulerName))'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.learner.schedulerName) == has(oldSelf.spec.learner.schedulerName) &&
+            (!has(self.spec.learner.schedulerName) || self.spec.learner.schedulerName == oldSelf.spec.learner.schedulerName))'
           message: 'spec.learner.schedulerName cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.learner.maxUnavailable)
-            == has(oldSelf.spec.learner.maxUnavailable) && (!has(self.spec.learner.maxUnavailable) || self.spec.learner.maxUnavailable
-            == oldSelf.spec.learner.maxUnavailable))'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.learner.maxUnavailable) == has(oldSelf.spec.learner.maxUnavailable)
+            && (!has(self.spec.learner.maxUnavailable) || self.spec.learner.maxUnavailable == oldSelf.spec.learner.maxUnavailable))'
           message: 'spec.learner.maxUnavailable cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.podTemplate
-            == oldSelf.spec.learner.podTemplate)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.podTemplate == oldSelf.spec.learner.podTemplate)'
           message: 'spec.learner.podTemplate cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.replicas
-            == oldSelf.spec.learner.replicas)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.replicas == oldSelf.spec.learner.replicas)'
           message: 'spec.learner.replicas cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.processesPerNode
-            == oldSelf.spec.learner.processesPerNode)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.processesPerNode == oldSelf.spec.learner.processesPerNode)'
           message: 'spec.learner.processesPerNode cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.zeroStage
-            == oldSelf.spec.learner.zeroStage)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.zeroStage == oldSelf.spec.learner.zeroStage)'
           message: 'spec.learner.zeroStage cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.learner.learningRate == oldSelf.spec.learner.learningRate)'
-          message: 'spec.learner.learningRate cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy:
-            Retain and create the job again'
+          message: 'spec.learner.learningRate cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.learner.warmupSteps == oldSelf.spec.learner.warmupSteps)'
-          message: 'spec.learner.warmupSteps cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy:
-            Retain and create the job again'
+          message: 'spec.learner.warmupSteps cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.learner.learningRateSchedule == oldSelf.spec.learner.learningRateSchedule)'
-          message: 'spec.learner.learningRateSchedule cannot be changed after the job has started; change it back, or set
-            storage.claimRetentionPolicy: Retain and create the job again'
+          message: 'spec.learner.learningRateSchedule cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.learner.weightDecay == oldSelf.spec.learner.weightDecay)'
-          message: 'spec.learner.weightDecay cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy:
-            Retain and create the job again'
+          message: 'spec.learner.weightDecay cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.learner.adamBetas == oldSelf.spec.learner.adamBetas)'
-          message: 'spec.learner.adamBetas cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy:
-            Retain and create the job again'
+          message: 'spec.learner.adamBetas cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.learner.adamEpsilon == oldSelf.spec.learner.adamEpsilon)'
-          message: 'spec.learner.adamEpsilon cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy:
-            Retain and create the job again'
+          message: 'spec.learner.adamEpsilon cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.learner.maxGradNorm == oldSelf.spec.learner.maxGradNorm)'
-          message: 'spec.learner.maxGradNorm cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy:
-            Retain and create the job again'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.microBatchTokens
-            == oldSelf.spec.learner.microBatchTokens)'
+          message: 'spec.learner.maxGradNorm cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.microBatchTokens == oldSelf.spec.learner.microBatchTokens)'
           message: 'spec.learner.microBatchTokens cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.gradientCheckpointing
-            == oldSelf.spec.learner.gradientCheckpointing)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.gradientCheckpointing == oldSelf.spec.learner.gradientCheckpointing)'
           message: 'spec.learner.gradientCheckpointing cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.offload
-            == oldSelf.spec.learner.offload)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.offload == oldSelf.spec.learner.offload)'
           message: 'spec.learner.offload cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.learner.deepspeed == oldSelf.spec.learner.deepspeed)'
-          message: 'spec.learner.deepspeed cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy:
-            Retain and create the job again'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.sharedMemory
-            == oldSelf.spec.learner.sharedMemory)'
+          message: 'spec.learner.deepspeed cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.sharedMemory == oldSelf.spec.learner.sharedMemory)'
           message: 'spec.learner.sharedMemory cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.learner.collectiveTimeoutSeconds ==
-            oldSelf.spec.learner.collectiveTimeoutSeconds)'
-          message: 'spec.learner.collectiveTimeoutSeconds cannot be changed after the job has started; change it back, or
-            set storage.claimRetentionPolicy: Retain and create the job again'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.learner.collectiveTimeoutSeconds == oldSelf.spec.learner.collectiveTimeoutSeconds)'
+          message: 'spec.learner.collectiveTimeoutSeconds cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.learner.reportTo == oldSelf.spec.learner.reportTo)'
-          message: 'spec.learner.reportTo cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy:
-            Retain and create the job again'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.allocator.image)
-            == has(oldSelf.spec.allocator.image) && (!has(self.spec.allocator.image) || self.spec.allocator.image == oldSelf.spec.allocator.image))'
+          message: 'spec.learner.reportTo cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.allocator.image) == has(oldSelf.spec.allocator.image) && (!has(self.spec.allocator.image)
+            || self.spec.allocator.image == oldSelf.spec.allocator.image))'
           message: 'spec.allocator.image cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.allocator.imagePullPolicy)
-            == has(oldSelf.spec.allocator.imagePullPolicy) && (!has(self.spec.allocator.imagePullPolicy) || self.spec.allocator.imagePullPolicy
-            == oldSelf.spec.allocator.imagePullPolicy))'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.allocator.imagePullPolicy) == has(oldSelf.spec.allocator.imagePullPolicy)
+            && (!has(self.spec.allocator.imagePullPolicy) || self.spec.allocator.imagePullPolicy == oldSelf.spec.allocator.imagePullPolicy))'
           message: 'spec.allocator.imagePullPolicy cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.allocator.imagePullSecrets
-            == oldSelf.spec.allocator.imagePullSecrets)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.allocator.imagePullSecrets == oldSelf.spec.allocator.imagePullSecrets)'
           message: 'spec.allocator.imagePullSecrets cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.allocator.resources
-            == oldSelf.spec.allocator.resources)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.allocator.resources == oldSelf.spec.allocator.resources)'
           message: 'spec.allocator.resources cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.allocator.env
-            == oldSelf.spec.allocator.env)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.allocator.env == oldSelf.spec.allocator.env)'
           message: 'spec.allocator.env cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.allocator.envFrom
-            == oldSelf.spec.allocator.envFrom)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.allocator.envFrom == oldSelf.spec.allocator.envFrom)'
           message: 'spec.allocator.envFrom cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.allocator.nodeSelector
-            == oldSelf.spec.allocator.nodeSelector)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.allocator.nodeSelector == oldSelf.spec.allocator.nodeSelector)'
           message: 'spec.allocator.nodeSelector cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.allocator.tolerations
-            == oldSelf.spec.allocator.tolerations)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.allocator.tolerations == oldSelf.spec.allocator.tolerations)'
           message: 'spec.allocator.tolerations cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.allocator.affinity
-            == oldSelf.spec.allocator.affinity)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.allocator.affinity == oldSelf.spec.allocator.affinity)'
           message: 'spec.allocator.affinity cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.allocator.volumes
-            == oldSelf.spec.allocator.volumes)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.allocator.volumes == oldSelf.spec.allocator.volumes)'
           message: 'spec.allocator.volumes cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.allocator.volumeMounts
-            == oldSelf.spec.allocator.volumeMounts)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.allocator.volumeMounts == oldSelf.spec.allocator.volumeMounts)'
           message: 'spec.allocator.volumeMounts cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.allocator.securityContext
-            == oldSelf.spec.allocator.securityContext)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.allocator.securityContext == oldSelf.spec.allocator.securityContext)'
           message: 'spec.allocator.securityContext cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.allocator.priorityClassName)
-            == has(oldSelf.spec.allocator.priorityClassName) && (!has(self.spec.allocator.priorityClassName) || self.spec.allocator.priorityClassName
-            == oldSelf.spec.allocator.priorityClassName))'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.allocator.priorityClassName) == has(oldSelf.spec.allocator.priorityClassName)
+            && (!has(self.spec.allocator.priorityClassName) || self.spec.allocator.priorityClassName == oldSelf.spec.allocator.priorityClassName))'
           message: 'spec.allocator.priorityClassName cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.allocator.schedulerName)
-            == has(oldSelf.spec.allocator.schedulerName) && (!has(self.spec.allocator.schedulerName) || self.spec.allocator.schedulerName
-            == oldSelf.spec.allocator.schedulerName))'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.allocator.schedulerName) == has(oldSelf.spec.allocator.schedulerName)
+            && (!has(self.spec.allocator.schedulerName) || self.spec.allocator.schedulerName == oldSelf.spec.allocator.schedulerName))'
           message: 'spec.allocator.schedulerName cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.allocator.maxUnavailable)
-            == has(oldSelf.spec.allocator.maxUnavailable) && (!has(self.spec.allocator.maxUnavailable) || self.spec.allocator.maxUnavailable
-            == oldSelf.spec.allocator.maxUnavailable))'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.allocator.maxUnavailable) == has(oldSelf.spec.allocator.maxUnavailable)
+            && (!has(self.spec.allocator.maxUnavailable) || self.spec.allocator.maxUnavailable == oldSelf.spec.allocator.maxUnavailable))'
           message: 'spec.allocator.maxUnavailable cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.allocator.podTemplate
-            == oldSelf.spec.allocator.podTemplate)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.allocator.podTemplate == oldSelf.spec.allocator.podTemplate)'
           message: 'spec.allocator.podTemplate cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.allocator.requestTimeoutSeconds == oldSelf.spec.allocator.requestTimeoutSeconds)'
-          message: 'spec.allocator.requestTimeoutSeconds cannot be changed after the job has started; change it back, or set
-            storage.claimRetentionPolicy: Retain and create the job again'
+          message: 'spec.allocator.requestTimeoutSeconds cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.weightSync == oldSelf.spec.weightSync)'
-          message: 'spec.weightSync cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy:
-            Retain and create the job again'
+          message: 'spec.weightSync cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.evaluation == oldSelf.spec.evaluation)'
-          message: 'spec.evaluation cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy:
-            Retain and create the job again'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.storage.existingClaim) == has(oldSelf.spec.storage.existingClaim)
-            && (!has(self.spec.storage.existingClaim) || self.spec.storage.existingClaim == oldSelf.spec.storage.existingClaim))'
-          message: 'spec.storage.existingClaim cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy:
-            Retain and create the job again'
+          message: 'spec.evaluation cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.storage.existingClaim) == has(oldSelf.spec.storage.existingClaim) && (!has(self.spec.storage.existingClaim) || self.spec.storage.existingClaim
+            == oldSelf.spec.storage.existingClaim))'
+          message: 'spec.storage.existingClaim cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.storage.size == oldSelf.spec.storage.size)'
-          message: 'spec.storage.size cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy:
-            Retain and create the job again'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.storage.storageClassName) == has(oldSelf.spec.storage.storageClassName)
-            && (!has(self.spec.storage.storageClassName) || self.spec.storage.storageClassName == oldSelf.spec.storage.storageClassName))'
-          message: 'spec.storage.storageClassName cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy:
-            Retain and create the job again'
+          message: 'spec.storage.size cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.storage.storageClassName) == has(oldSelf.spec.storage.storageClassName) && (!has(self.spec.storage.storageClassName)
+            || self.spec.storage.storageClassName == oldSelf.spec.storage.storageClassName))'
+          message: 'spec.storage.storageClassName cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.storage.accessModes == oldSelf.spec.storage.accessModes)'
-          message: 'spec.storage.accessModes cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy:
-            Retain and create the job again'
+          message: 'spec.storage.accessModes cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.storage.volume == oldSelf.spec.storage.volume)'
-          message: 'spec.storage.volume cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy:
-            Retain and create the job again'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.storage.checkpointEveryIterations ==
-            oldSelf.spec.storage.checkpointEveryIterations)'
-          message: 'spec.storage.checkpointEveryIterations cannot be changed after the job has started; change it back, or
-            set storage.claimRetentionPolicy: Retain and create the job again'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.storage.keepLast
-            == oldSelf.spec.storage.keepLast)'
+          message: 'spec.storage.volume cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.storage.checkpointEveryIterations == oldSelf.spec.storage.checkpointEveryIterations)'
+          message: 'spec.storage.checkpointEveryIterations cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.storage.keepLast == oldSelf.spec.storage.keepLast)'
           message: 'spec.storage.keepLast cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.storage.keepBest == oldSelf.spec.storage.keepBest)'
-          message: 'spec.storage.keepBest cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy:
-            Retain and create the job again'
+          message: 'spec.storage.keepBest cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.storage.saveSamples == oldSelf.spec.storage.saveSamples)'
-          message: 'spec.storage.saveSamples cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy:
-            Retain and create the job again'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.storage.mirror)
-            == has(oldSelf.spec.storage.mirror) && (!has(self.spec.storage.mirror) || self.spec.storage.mirror == oldSelf.spec.storage.mirror))'
+          message: 'spec.storage.saveSamples cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.storage.mirror) == has(oldSelf.spec.storage.mirror) && (!has(self.spec.storage.mirror)
+            || self.spec.storage.mirror == oldSelf.spec.storage.mirror))'
           message: 'spec.storage.mirror cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.commonMetadata)
-            == has(oldSelf.spec.commonMetadata) && (!has(self.spec.commonMetadata) || self.spec.commonMetadata == oldSelf.spec.commonMetadata))'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.commonMetadata) == has(oldSelf.spec.commonMetadata) && (!has(self.spec.commonMetadata)
+            || self.spec.commonMetadata == oldSelf.spec.commonMetadata))'
           message: 'spec.commonMetadata cannot be changed while the job runs; set suspend: true first'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.managedBy) == has(oldSelf.spec.managedBy)
-            && (!has(self.spec.managedBy) || self.spec.managedBy == oldSelf.spec.managedBy))'
-          message: 'spec.managedBy cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy:
-            Retain and create the job again'
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.evaluation.datasets.map(d, d.name) ==
-            oldSelf.spec.evaluation.datasets.map(d, d.name))'
-          message: 'spec.evaluation.datasets cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy:
-            Retain and create the job again'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.managedBy) == has(oldSelf.spec.managedBy) && (!has(self.spec.managedBy) || self.spec.managedBy == oldSelf.spec.managedBy))'
+          message: 'spec.managedBy cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.evaluation.datasets.map(d, d.name) == oldSelf.spec.evaluation.datasets.map(d, d.name))'
+          message: 'spec.evaluation.datasets cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again'

@@ -3,4 +3,4 @@
 from gvm_api import yaml_format
 from tools.crd.definition import definition
 
-print(yaml_format.dump(definition(), width=120), end="")
+print(yaml_format.dump(definition(), width=200), end="")

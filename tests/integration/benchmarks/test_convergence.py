@@ -109,7 +109,7 @@ def test_no_interval_starts_at_0_and_a_clear_loss_stays_one(estimate: float, hig
 def test_the_baselines_of_a_job_file_have_its_budget(job: str) -> None:
     (study,) = chosen_studies(new_parser(None).parse_args(["--job", job])).values()
     specs = [validate_job(study.manifest(trial)).spec for trial in study.trials({})]
-    assert {"gvm", "uniform-4", "uniform-4-replay"} <= set(study.designs)
+    assert {specs[0].allocation.policy, "uniform-4", "uniform-4-replay"} <= set(study.designs)
     assert len({spec.algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt for spec in specs}) == 1
 
 
