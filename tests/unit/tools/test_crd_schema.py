@@ -30,7 +30,7 @@ def nodes(node: dict[str, Any], path: str) -> Iterator[tuple[str, dict[str, Any]
 
 
 def test_the_committed_file_is_what_make_generate_writes() -> None:
-    assert FILE.read_text() == yaml_format.dump(definition(), width=120), "run `make generate`"
+    assert FILE.read_text() == yaml_format.dump(definition(), width=200), "run `make generate`"
 
 
 def test_every_node_has_one_type_and_no_reference() -> None:
