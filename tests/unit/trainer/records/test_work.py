@@ -15,7 +15,9 @@ from gvm_trainer.records.iteration_metrics import sample_metrics, update_metrics
 from gvm_trainer.records.work import sampling_work, training_work
 from gvm_trainer.samples import EpisodeRecord, Group, Prompt, SequenceScore, TokenBaseline
 
-MEANS = dict.fromkeys(("clipped", "approx_kl", "entropy", "importance_weight", "importance_truncated"), 0.0)
+MEANS = dict.fromkeys(
+    ("clipped", "reference_kl", "approx_kl", "entropy", "importance_weight", "importance_truncated"), 0.0
+)
 STEP = UpdateStats(loss=1.0, grad_norm=1.0, learning_rate=1.0, num_samples=1, means=MEANS)
 
 
