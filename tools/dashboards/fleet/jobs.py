@@ -153,7 +153,7 @@ def restarts() -> panels.Lines:
             none=NO_OPERATOR,
         ),
         Query(JOBS.newest("gvm_job_restarts", *EACH_JOB), JOB_NAME),
-        Query(f"{JOBS.newest('gvm_job_learner_silent', *EACH_JOB)} == 1", f"{JOB_NAME} is silent"),
+        Query(JOBS.newest("gvm_job_learner_silent", *EACH_JOB), f"{JOB_NAME}, silent"),
         low=0,
     )
 
