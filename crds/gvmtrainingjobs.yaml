@@ -1038,7 +1038,7 @@ spec:
                         default: 8
                     x-kubernetes-validations:
                     - rule: has(self.column) != has(self.path)
-                      message: 'needs exactly one of column and path; write e.g. column: pass_rate'
+                      message: 'knownRates needs exactly one of column and path; write e.g. column: pass_rate'
                   discount:
                     type: number
                     description: Each iteration multiplies the weight of earlier results by this factor. Lower it if the model changes quickly.

@@ -17,7 +17,7 @@ spec:
   algorithm:
     name: raftpp
     maxIterations: 90
-    promptsPerIteration: 16384
+    promptsPerIteration: 20480
     updatesPerIteration: 4
   allocation:
     policy: gvm_select
@@ -34,7 +34,7 @@ spec:
     processesPerNode: 8
     zeroStage: 3
     gradientCheckpointing: true
-    microBatchTokens: 106496                # large, because the nodes exchange the whole model for each
+    microBatchTokens: 122880                # large, because the nodes exchange the whole model for each
     resources:
       requests: {cpu: 32, memory: 256Gi}
       limits: {cpu: 64, memory: 512Gi, nvidia.com/gpu: 8}

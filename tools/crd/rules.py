@@ -492,7 +492,10 @@ _ENVIRONMENT = (
 )
 
 _KNOWN_RATES = (
-    Rule("has(self.column) != has(self.path)", "needs exactly one of column and path; write e.g. column: pass_rate"),
+    Rule(
+        "has(self.column) != has(self.path)",
+        "knownRates needs exactly one of column and path; write e.g. column: pass_rate",
+    ),
 )
 
 _CODE = (
