@@ -70,7 +70,7 @@ def test_the_pods_of_a_dead_node_are_replaced_only_after_they_were_removed(bench
     assert start_on_nodes(bench, wait, backoffLimit=0) == [nodes[0]] * 2
     old = [*bench.pods("a", "learner"), *bench.pods("a", "allocator")]
     before = uids("learner") | uids("allocator")
-    bench.kubectl("cordon", nodes[0])
+    bench.kubectl("label", "node", nodes[0], "gvm-test-")  # these pods would tolerate its taints
     stop_responding(0)
     wait(
         lambda: "deletionTimestamp" in bench.pods("a", "allocator")[0]["metadata"], what="the allocator is scaled to 0"

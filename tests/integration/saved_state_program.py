@@ -73,8 +73,8 @@ def save_while_training(engine, gang, directory):
     def finish():
         assert not list(directory.rglob(f"{gang.rank:04}-*"))
         may_write.set()
-        assert written.result() == {path: sha256(path) for path in directory.rglob("*.safetensors")}
-        assert len(written.result()) == gang.size
+        assert written.result() == {path: sha256(path) for path in (directory / "state").iterdir()}
+        assert len(written.result()) == 2 * gang.size  # of each rank, its tensors and its random states
 
     return finish
 
