@@ -48,19 +48,19 @@ class FileWriter:
 
     def add(self, path: Path) -> None:
         """List a small file that this rank has written itself, so that the checkpoint is not committed without it."""
-        flush(path)
-        self._sums[path] = sha256(path)
+        self._gang.background.submit(self._write, path, None)
 
     def finish(self) -> Future[Sums]:
         """The checksums of all ranks' files, once they are on disk. Otherwise the first rank's `StorageError`."""
         return self._gang.background.submit(self._gather)
 
-    def _write(self, path: Path, tensors: Tensors) -> None:
+    def _write(self, path: Path, tensors: Tensors | None) -> None:
         if self._error is not None:
             return
         try:
             with writing(self._checkpoint):
-                save_file(tensors, path)
+                if tensors is not None:
+                    save_file(tensors, path)
                 self._sums[path] = sha256(path)
                 flush(path)
         except Exception as error:  # noqa: BLE001  # the other ranks wait for this one's result
