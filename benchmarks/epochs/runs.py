@@ -35,7 +35,7 @@ class Trial(NamedTuple):
     design: str
     learning_rate: float
     replay: int | None
-    """Stored responses per iteration; None leaves it to the run."""
+    """Stored responses per iteration. If it is None, the run decides."""
     split: str
     seed: int
 
