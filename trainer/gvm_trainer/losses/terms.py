@@ -18,17 +18,13 @@ class Clip:
     """Bounds of the importance ratio."""
 
     low: float = 0.2
-    """ε in the lower bound 1 − ε."""
+    """ε in the lower bound 1 − ε. With 1 there is no lower bound."""
     high: float = 0.2
     """ε in the upper bound 1 + ε."""
     dual: float = 3.0
     """c > 1: if A < 0, the ratio counts at most c times."""
     cap: float = 5.0
     """CISPO's only bound."""
-
-    def __post_init__(self) -> None:
-        if self.low >= 1.0:
-            raise ValueError(f"clip.low is {self.low}: give less than 1, or no ratio is too small")
 
 
 class TokenScores(NamedTuple):

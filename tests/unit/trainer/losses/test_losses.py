@@ -179,9 +179,10 @@ def test_k3_averages_to_the_divergence() -> None:
     assert (policy * torch.tensor(estimates).double()).sum().item() == pytest.approx(exact)
 
 
-def test_a_lower_clip_bound_of_zero_is_refused() -> None:
-    with pytest.raises(ValueError, match=r"clip\.low is 1\.0"):
-        Clip(low=1.0)
+def test_with_a_lower_bound_of_zero_no_falling_ratio_is_clipped() -> None:
+    loss = PolicyLoss(formula=ALGORITHMS["grpo"].loss, clip=Clip(low=1.0))
+    value, gradient, stats = value_and_gradient(loss, 0.01, -1.0)
+    assert (value, gradient, stats.means()["clipped"]) == pytest.approx((0.01, 0.01, 0))
 
 
 def test_a_penalty_needs_its_reference() -> None:
