@@ -184,6 +184,7 @@ spec:
     maxGradNorm: 1.0
     microBatchTokens: 16384
     gradientCheckpointing: true
+    offloadActivations: true
     offload: none
     deepspeed: {}
     sharedMemory: 64Gi

@@ -19,6 +19,8 @@ import numpy as np
 import torch
 import torch.distributed as dist
 from listed_weights import ListedWeights
+from torch.multiprocessing.reductions import StorageWeakRef
+from transformers.modeling_layers import GradientCheckpointingLayer
 
 from gvm_api.spec import JobSpec
 from gvm_trainer.engine.engine import Engine
@@ -31,10 +33,13 @@ from gvm_trainer.weight_sync.shards import Staging, write_shards
 ZERO_3 = {"stage3_param_persistence_threshold": 100, "stage3_max_reuse_distance": 0, "stage3_prefetch_bucket_size": 300}
 """Limits with which so small a model is fetched and released like a large one."""
 STAGE_3, LORA = {"zeroStage": 3}, {"lora": {"rank": 4}}
+INPUTS = {"offloadActivations": True}
 GSPO = {"loss": "gspo", "oldLogprobs": "learner", "maskMismatchAbove": 1.0}
 CASES = {
     "zero2": ("qwen2", {"algorithm": {"baseline": "token"}, "rollout": {"temperature": 0.7}}),
     "zero3": ("qwen3", {"learner": STAGE_3, "algorithm": {"loss": "cispo", "baseline": "weighted"}}),
+    "zero3-inputs": ("qwen3", {"learner": STAGE_3 | INPUTS, "algorithm": {"loss": "cispo", "baseline": "weighted"}}),
+    "lora2-inputs": ("qwen3", {"model": LORA, "learner": INPUTS}),
     "zero3-tied": ("qwen2", {"learner": STAGE_3, "algorithm": {"baseline": "token"}}),
     "lora2": ("qwen3", {"model": LORA}),
     "lora3": ("qwen3", {"model": LORA, "learner": STAGE_3, "algorithm": GSPO}),
@@ -94,6 +99,7 @@ def case(folder: Path, name: str, gang: Gang) -> dict:
     found = {"device": gang.device.type, "logprobs": [each.logprobs for each in engine.score(batch, None, False)[0]]}
     found["features"] = engine.prompt_features([each.prompt_token_ids for each in batch])
     found["norms"] = engine.score(batch, np.ones((len(batch), 2)), True)[1]
+    found["layer_inputs"] = watch_layer_inputs(engine)
     updates = [engine.update(batch), engine.update(batch[:1])]  # in the second, a rank has no sample
     found["weights"] = sync(engine, out / "shards")
     if job.learner.zero_stage == 2 and job.learner.offload == "none":  # as with rollout.colocate
@@ -114,6 +120,15 @@ def case(folder: Path, name: str, gang: Gang) -> dict:
     pretend_cuda.COLLECTIVES.clear()
     pretend_cuda.COUNTS.clear()
     return found
+
+
+def watch_layer_inputs(engine: Engine) -> list[bool]:
+    """A list that says after each forward pass whether the last layer's input is still on the device."""
+    decoder, inputs, are_kept = engine.policy.decoder, [], []
+    last = [module for module in decoder.modules() if isinstance(module, GradientCheckpointingLayer)][-1]
+    last.register_forward_pre_hook(lambda _, given: inputs.append(StorageWeakRef(given[0].untyped_storage())))
+    decoder.register_forward_hook(lambda *_: are_kept.append(not inputs[-1].expired()))
+    return are_kept
 
 
 def sync(engine: Engine, folder: Path) -> list[str]:

@@ -32,11 +32,12 @@ MODELS = {
     "qwen3": {},
     "qwen3_moe": {"num_experts": 4, "num_experts_per_tok": 2, "moe_intermediate_size": 16},
 }
-QUICK = ["zero2", "lora3", "zero3", "offload3"]
+QUICK = ["zero2", "lora3", "zero3", "offload3", "zero3-inputs"]
 ALL = [
     *QUICK,
     "zero3-tied",
     "lora2",
+    "lora2-inputs",
     "offload2",
     "experts3",
     "qwen3_5",
@@ -88,6 +89,13 @@ def quick(tmp_path_factory: pytest.TempPathFactory) -> dict:
 @pytest.mark.parametrize("name", QUICK)
 def test_the_engine_runs_on_a_gpu(quick: dict, name: str) -> None:
     check(name, quick[name])
+
+
+def test_offloaded_activations_leave_the_gpu_and_give_the_same_gradients(quick: dict) -> None:
+    kept, offloaded = quick["zero3"], quick["zero3-inputs"]
+    assert (set(kept["layer_inputs"]), set(offloaded["layer_inputs"])) == ({True}, {False})
+    assert offloaded["grad_norms"] == kept["grad_norms"], "also of the later updates, which follow from the first"
+    assert np.array_equal(offloaded["norms"], kept["norms"])
 
 
 def test_a_module_that_is_left_on_the_cpu_is_caught(quick: dict) -> None:

@@ -285,6 +285,7 @@ BAD: list[tuple[Changes, str, str]] = [
         "pilotReuse fixed needs",
     ),
     ({"spec/rollout/topP": 0.95}, "spec.rollout", "topP other than 1"),
+    ({"spec/learner/offloadActivations": True}, "spec.learner", "offloadActivations needs gradientCheckpointing"),
     ({"spec/learner/offload": "all"}, "spec.learner", "offload all needs zeroStage 3"),
     ({"spec/learner/resources/limits": {"nvidia.com/gpu": "8"}}, "spec.learner", "processesPerNode does not match"),
     (
@@ -438,6 +439,7 @@ GOOD_CHANGES: list[Changes] = [
     {"spec/allocation": {"pilotReuse": "fixed", "minSamples": 0, "pilotSamples": 0}},
     {"spec/rollout": {"temperature": 0.7, "topP": 1.0, "stop": ["</answer>"], "stopTokenIds": [2]}},
     {"spec/learner": {"offload": "all", "zeroStage": 3}},
+    {"spec/learner": {"offloadActivations": True, "gradientCheckpointing": True}},
     {"spec/learner": {"processesPerNode": 4, "resources": {"limits": {"nvidia.com/gpu": "4"}, "requests": {"cpu": 1}}}},
     {"spec/learner": {"processesPerNode": 4, "resources": {"limits": {"nvidia.com/gpu": 0, "memory": "1.5Gi"}}}},
     {"spec/rollout/resources": {"requests": {"nvidia.com/gpu": 1}, "limits": {"nvidia.com/gpu": "1"}}},
@@ -508,6 +510,7 @@ FROZEN_FIELDS: dict[str, Changes] = {
         "adamBetas": [0.5, 0.5],
         "adamEpsilon": 1e-15,
         "gradientCheckpointing": True,
+        "offloadActivations": False,
         "offload": "optimizer",
         "deepspeed": {"a": 1},
         "sharedMemory": "1Gi",

@@ -453,6 +453,10 @@ _ROLLOUT = (
 
 _LEARNER = (
     Rule(
+        "!has(self.offloadActivations) || !self.offloadActivations || self.gradientCheckpointing",
+        "offloadActivations needs gradientCheckpointing; set gradientCheckpointing: true",
+    ),
+    Rule(
         "self.offload != 'all' || self.zeroStage == 3",
         "offload all needs zeroStage 3; set zeroStage: 3 or offload: optimizer",
     ),

@@ -18,6 +18,7 @@ WHILE_SUSPENDED = (
     "learner.processes_per_node",
     "learner.zero_stage",
     "learner.offload",
+    "learner.offload_activations",
     "learner.micro_batch_tokens",
     "learner.gradient_checkpointing",
     "storage.mirror",

@@ -111,6 +111,11 @@ class JobSpec(SpecPart):
                 f"{gpus['learner']} GPU{'s' * (gpus['learner'] != 1)} "
                 f"in learner.resources; run one process per GPU: set processesPerNode: {gpus['learner']}"
             )
+        if self.learner.offload_activations and not self.learner.gradient_checkpointing:
+            raise ValueError(
+                "learner.offloadActivations true needs learner.gradientCheckpointing, whose saved inputs it moves; "
+                "set gradientCheckpointing: true"
+            )
         if self.learner.offload == "all" and self.learner.zero_stage != 3:
             raise ValueError(
                 f"learner.offload all needs learner.zeroStage 3, not {self.learner.zero_stage}; "

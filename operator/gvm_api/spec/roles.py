@@ -382,6 +382,10 @@ class LearnerSpec(PodSpec):
     gradient_checkpointing: bool = False
     """Recompute activations in the backward pass. Saves GPU memory, costs time."""
 
+    offload_activations: bool | None = Field(default=None, exclude_if=lambda value: value is None)
+    """Keep each layer's input in host memory until the backward pass. Allows longer sequences, costs time. Needs
+    gradientCheckpointing. Default: false."""
+
     offload: Literal["none", "optimizer", "all"] = "none"
     """What to keep in host memory instead of GPU memory. optimizer: the optimiser state. all: the parameters too; needs
     zeroStage 3."""

@@ -44,7 +44,7 @@ def estimate_on_cpus(spec: JobSpec, shape: ModelShape) -> CpuEstimate:
     value_bytes = 4 if spec.model.dtype in ("auto", "float32") else 2
     num_servers, num_learners = spec.rollout.replicas, spec.learner.replicas * spec.learner.processes_per_node
     # What is offloaded stays in the same memory.
-    one = learner_memory(_with_learner(spec, offload="none"), shape, value_bytes=value_bytes)
+    one = learner_memory(_with_learner(spec, offload="none", offload_activations=None), shape, value_bytes=value_bytes)
     filled = min(1.0, _most_tokens_per_update(spec) / spec.learner.micro_batch_tokens)
     one = replace(one, activations=round(filled * one.activations))
     cache = {entry.get("name"): entry.get("value") for entry in spec.rollout.env}.get(_CACHE)

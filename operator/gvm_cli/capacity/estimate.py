@@ -15,7 +15,7 @@ from gvm_cli.capacity.duration import (
     workload,
 )
 from gvm_cli.capacity.gpus import GB, GPUS
-from gvm_cli.capacity.learner import LearnerMemory, learner_memory
+from gvm_cli.capacity.learner import LearnerMemory, learner_memory, offloaded_bytes
 from gvm_cli.capacity.model_shape import ModelShape
 from gvm_cli.capacity.servers import ServerMemory, server_memory
 
@@ -41,6 +41,8 @@ class Estimate:
     num_server_gpus: int
     num_learner_gpus: int
     learner: LearnerMemory
+    offloaded: int
+    """Bytes in the host memory of each of the learner's pods."""
     server: ServerMemory
     work: Workload
     stages: tuple[Stage, ...]
@@ -94,6 +96,7 @@ def estimate(job: GVMTrainingJob, shape: ModelShape, gpu: str, assumed: Assumpti
         num_server_gpus=spec.rollout.replicas * spec.rollout.resources.num_gpus,
         num_learner_gpus=spec.learner.replicas * spec.learner.resources.num_gpus,
         learner=learner_memory(spec, shape, value_bytes=value_bytes),
+        offloaded=offloaded_bytes(spec, shape, value_bytes=value_bytes),
         server=server,
         work=work,
         stages=(

@@ -79,6 +79,20 @@ def learner_memory(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> Lea
     )
 
 
+def offloaded_bytes(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> int:
+    """Most bytes that the processes of one pod keep in host memory for `offload` and `offloadActivations`."""
+    learner, size = spec.learner, 0
+    if learner.offload != "none":  # float32 weights, their gradients and two moments
+        size += 16 * num_trained(spec, shape) // learner.replicas
+    if learner.offload == "all":
+        size += value_bytes * shape.num_parameters // learner.replicas
+    if learner.offload_activations:
+        # torch rounds pinned blocks up to a power of two, and keeps those of smaller micro-batches: as much again.
+        block = 1 << (learner.micro_batch_tokens * value_bytes * shape.width - 1).bit_length()
+        size += 2 * block * shape.num_layers * learner.processes_per_node
+    return size
+
+
 def checkpoint_bytes(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> int:
     """Bytes of a checkpoint: the model or its adapter, and the optimiser's moments and float32 weights."""
     return model_bytes(spec, shape, value_bytes=value_bytes) + 12 * num_trained(spec, shape)
@@ -101,7 +115,9 @@ def _activations(spec: JobSpec, shape: ModelShape, tokens: int, longest: int, e:
     layer = kept_per_token(shape, value_bytes=e, length=longest)
     if not spec.learner.gradient_checkpointing:
         return tokens * shape.num_layers * layer
-    return tokens * (layer + shape.num_layers * e * shape.width)
+    # If the inputs are offloaded, the embeddings and the current layer's input remain.
+    num_inputs = min(2, shape.num_layers) if spec.learner.offload_activations else shape.num_layers
+    return tokens * (layer + num_inputs * e * shape.width)
 
 
 def _head_parts(shape: ModelShape, tokens: int) -> int:

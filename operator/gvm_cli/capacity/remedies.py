@@ -1,7 +1,10 @@
 """Finds the field that makes a job fit, by trying changes on copies of the job. Pure."""
 
+import math
 from collections.abc import Iterator, Mapping
 from typing import Any
+
+from kubernetes.utils.quantity import parse_quantity
 
 from gvm_api.load import InvalidJobError, validate_job
 from gvm_api.spec import GVMTrainingJob, LoraSpec
@@ -28,6 +31,11 @@ def faults(job: GVMTrainingJob, shape: ModelShape, found: Estimate, assumed: Ass
         lines.append(
             f"spec.learner: needs {sum(found.learner_parts.values()) / GB:.1f} GB on each GPU, including {most}, but "
             f"the {found.gpu} has {memory:g} GB; {fix}"
+        )
+    if more := _for_host(job, found):
+        lines.append(
+            f"spec.learner.resources.limits.memory: {job.spec.learner.resources.limits['memory']} is less than the "
+            f"{found.offloaded / GB:.1f} GB that each pod may offload; {_to_set(more)}"
         )
     split = job.spec.rollout.tensor_parallel_size
     if not shape.can_be_split(split):
@@ -75,13 +83,26 @@ def _for_learner(job: GVMTrainingJob) -> Iterator[Changes]:
                 "learner.processesPerNode": num_gpus,
                 "learner.resources.limits": {"nvidia.com/gpu": num_gpus},
             }
-    yield from (sharded | {"learner.offload": offload} for offload in ("optimizer", "all"))
+    inputs = {} if learner.offload_activations else {"learner.offloadActivations": True}
+    yield cheap | inputs
+    for offload in ("optimizer", "all"):
+        state = sharded | ({} if learner.offload == offload else {"learner.offload": offload})
+        yield from (state, state | inputs)
     adapter = {"model.lora": {"rank": LoraSpec().rank}}
     yield adapter
     yield cheap | adapter
+    yield cheap | inputs | adapter
     if learner.processes_per_node < _MOST_GPUS:
         limits = {"nvidia.com/gpu": _MOST_GPUS}
         yield sharded | adapter | {"learner.processesPerNode": _MOST_GPUS, "learner.resources.limits": limits}
+
+
+def _for_host(job: GVMTrainingJob, found: Estimate) -> Changes:
+    """A limit with a quarter more than what is offloaded, for the processes themselves. Empty if there is room."""
+    limit = job.spec.learner.resources.limits.get("memory")
+    if limit is None or parse_quantity(limit) >= found.offloaded:
+        return {}
+    return {"learner.resources.limits.memory": f"{math.ceil(1.25 * found.offloaded / 2**30)}Gi"}
 
 
 def _for_servers(job: GVMTrainingJob, shape: ModelShape) -> Iterator[Changes]:
@@ -93,6 +114,7 @@ def _for_servers(job: GVMTrainingJob, shape: ModelShape) -> Iterator[Changes]:
     for num_gpus in (2, 4, _MOST_GPUS):
         if num_gpus > own and shape.can_be_split(num_gpus):
             yield {"rollout.resources.limits": {"nvidia.com/gpu": num_gpus}}
+    yield {"rollout.engineArgs.kv-cache-dtype": "fp8"}  # last, because it changes the samples
 
 
 def _first_that_helps(
@@ -100,8 +122,8 @@ def _first_that_helps(
 ) -> str:
     for changes in tries:
         changed = _with(job, changes)
-        if changed is not None and getattr(estimate(changed, shape, gpu, assumed), wanted):
-            return "set " + " and ".join(f"{field}: {_written(value)}" for field, value in changes.items())
+        if changed is not None and getattr(found := estimate(changed, shape, gpu, assumed), wanted):
+            return _to_set({**changes, **(_for_host(job, found) if wanted == "learner_fits" else {})})
     return "use a GPU with more memory, or a smaller model"
 
 
@@ -118,6 +140,10 @@ def _with(job: GVMTrainingJob, changes: Changes) -> GVMTrainingJob | None:
         return validate_job(manifest)
     except InvalidJobError:
         return None
+
+
+def _to_set(changes: Changes) -> str:
+    return "set " + " and ".join(f"{field}: {_written(value)}" for field, value in changes.items())
 
 
 def _written(value: Any) -> str:

@@ -56,6 +56,7 @@ def facts(shape: ModelShape, found: Estimate, spec: JobSpec, assumed: Assumption
     work, at_once, concurrency = found.work, found.server.num_sequences, spec.rollout.concurrency
     waiting = f", fewer than rollout.concurrency {concurrency}: the others wait if all are long"
     room = "" if at_once >= concurrency else waiting
+    offloaded = _gigabytes(found.offloaded)
     apart = f"{found.num_learner_gpus} for the learner, {found.num_server_gpus} for servers"
     return [
         f"{counted(found.num_gpus, 'GPU')}: {'learner and servers take turns' if found.is_shared else apart}. "
@@ -65,6 +66,7 @@ def facts(shape: ModelShape, found: Estimate, spec: JobSpec, assumed: Assumption
         f"A server holds {at_once:,} sequences of full length at once{room}.",
         *([f"A prompt is sampled in up to {work.num_rounds} rounds, one after the other."] * (work.num_rounds > 1)),
         *([_traffic(found, assumed)] if work.bytes_between_nodes else []),
+        *([f"Each pod of the learner offloads up to {offloaded} GB to host memory."] * bool(found.offloaded)),
         _storage(shape, spec),
     ]
 
@@ -100,7 +102,7 @@ def assumptions(assumed: Assumptions) -> str:
         f"and {assumed.bandwidth_share:.0%} of the memory's bandwidth (--bandwidth-share); "
         f"{assumed.network * 8 / 1e9:g} Gbit/s from the learner (--network), and "
         f"{assumed.interconnect * 8 / 1e9:g} Gbit/s between its nodes (--interconnect). Not counted: communication "
-        "within a node, evaluation, checkpoints."
+        "within a node, offloading, evaluation, checkpoints."
     )
 
 
@@ -111,6 +113,7 @@ def as_object(shape: ModelShape, found: Estimate, assumed: Assumptions, problems
         "num_gpus": {"learner": found.num_learner_gpus, "servers": found.num_server_gpus, "all": found.num_gpus},
         "model": asdict(shape),
         "learner_memory": {**found.learner.parts(), "peak": found.learner.peak},
+        "offloaded_per_pod": found.offloaded,
         "server_memory": {**found.server.parts(), "num_sequences": found.server.num_sequences},
         "iteration": {**asdict(found.work), "seconds": found.seconds},
         "stages": [asdict(stage) for stage in found.stages],

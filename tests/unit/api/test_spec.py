@@ -304,6 +304,7 @@ BAD_VALUES: list[tuple[str, Any, str, tuple[str, ...]]] = [
     ("spec/learner/adamBetas", [0.9, 1.0], "spec.learner.adamBetas[1]", ("1.0", "less than 1")),
     ("spec/learner/adamBetas", [0.9], "spec.learner.adamBetas[1]", ("is missing",)),
     ("spec/learner/zeroStage", 4, "spec.learner.zeroStage", ("4", "0, 1, 2 or 3")),
+    ("spec/learner/offloadActivations", True, "spec.learner.offloadActivations", ("set gradientCheckpointing: true",)),
     ("spec/learner/offload", "all", "spec.learner.offload", ("all needs learner.zeroStage 3, not 2", "offload: opt")),
     ("spec/learner/microBatchTokens", 4095, "spec.learner.microBatchTokens", ("4095", "raise it to 4096")),
     ("spec/learner/sharedMemory", "8 Gi", "spec.learner.sharedMemory", ("'8 Gi' is not a quantity", "16Gi")),

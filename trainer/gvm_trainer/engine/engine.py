@@ -107,7 +107,8 @@ class Engine:
         elif spec.model.lora is not None:
             add_adapter(policy.model, spec.model.lora)
         if spec.learner.gradient_checkpointing:
-            policy.model.gradient_checkpointing_enable({"use_reentrant": False})
+            offload = bool(spec.learner.offload_activations)
+            policy.model.gradient_checkpointing_enable({"use_reentrant": False}, offload=offload)
         self.engine, *_ = deepspeed.initialize(
             model=policy,
             optimizer=torch.optim.AdamW(

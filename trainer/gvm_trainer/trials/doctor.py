@@ -31,7 +31,10 @@ from gvm_trainer.weight_sync.control import open_http
 _NUM_PROMPTS, _NUM_SAMPLES = 8, 2
 _WRITTEN_BYTES = 2**26
 _MOST_MEMORY = 0.95
-_SMALLER = "lower learner.microBatchTokens, or set learner.gradientCheckpointing: true; gvm plan says what fits"
+_SMALLER = (
+    "lower learner.microBatchTokens, or set learner.gradientCheckpointing: true and then offloadActivations: true; "
+    "gvm plan says what fits"
+)
 _SYNC = "servers and learner need the same model and dtype, and a route between them; see docs/troubleshooting.md"
 
 

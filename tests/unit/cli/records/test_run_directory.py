@@ -245,7 +245,15 @@ def test_a_job_file_that_cannot_be_written_is_named(tmp_path: Path) -> None:
     "changed",
     [
         {"algorithm": {"maxIterations": 500}, "runPolicy": {"backoffLimit": 9}, "suspend": True},
-        {"learner": {"microBatchTokens": 4096, "gradientCheckpointing": True, "zeroStage": 3, "offload": "optimizer"}},
+        {
+            "learner": {
+                "microBatchTokens": 4096,
+                "gradientCheckpointing": True,
+                "zeroStage": 3,
+                "offload": "optimizer",
+                "offloadActivations": True,
+            }
+        },
         {"reward": {"timeoutSeconds": 60, "workers": 8, "workerMemoryGib": 8}},
         {"rollout": {"replicas": 3, "concurrency": 4, "engineArgs": {"gpu-memory-utilization": 0.85}}},
         {"storage": {"keepLast": 1}},
