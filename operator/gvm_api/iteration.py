@@ -99,6 +99,12 @@ class Work(Figures):
     replayed: int = 0
     """Prompt and response tokens of the stored responses in updates."""
 
+    teacher: int = 0
+    """Prompt and response tokens that a teacher scored."""
+
+    teacher_scaled: int = 0
+    """`teacher` times the teacher's size relative to the policy: as many tokens would cost the policy the same."""
+
     without_gradient: int = 0
     """The part of `generated` in responses that moved no weight: not judged, not trained on, with an advantage of 0,
     masked, or in a skipped update."""
@@ -141,10 +147,13 @@ class Cost(Figures):
     replay: float = 0.0
     """Training on stored responses."""
 
+    teacher: float = 0.0
+    """The teacher's pass over new responses."""
+
     @property
     def total(self) -> float:
         """All parts together."""
-        return self.prefill + self.generation + self.training + self.replay
+        return self.prefill + self.generation + self.training + self.replay + self.teacher
 
 
 class Decision(Figures):
@@ -423,6 +432,9 @@ class Updated(Figures):
     reference_kl: float | None = None
     """KL(π, π_ref), in nats per token. Only measured if algorithm.klCoefficient is above 0; otherwise 0, or null in
     runs of releases 0.3 and 0.4."""
+
+    teacher_kl: float | None = None
+    """KL(π, π_teacher), in nats per token, estimated from the sampled tokens. Null without algorithm.teacher."""
 
     entropy: float | None = None
     """Entropy of the policy, in nats per token."""

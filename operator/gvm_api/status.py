@@ -11,8 +11,8 @@ from gvm_api.base import Contract
 Phase = Literal["Pending", "Starting", "Running", "Suspended", "Succeeded", "Failed"]
 TERMINAL: frozenset[str] = frozenset({"Succeeded", "Failed"})
 
-LearnerCondition = Literal["RewardJudging", "EnvironmentWorking", "Mirrored"]
-"""Conditions that the learner reports: of the reward, of tools and agents, and of `storage.mirror`."""
+LearnerCondition = Literal["RewardJudging", "EnvironmentWorking", "TeacherScoring", "Mirrored"]
+"""Conditions that the learner reports: of the reward, of tools and agents, of a teacher's server and of the mirror."""
 
 
 class Condition(Contract):
@@ -20,7 +20,8 @@ class Condition(Contract):
 
     type: str
     """Accepted, Created, RolloutReady, AllocatorReady, LearnerRunning, LearnerWarning, RewardJudging,
-    EnvironmentWorking, Mirrored, Suspended, Complete or Failed. Ready, Reconciling and Stalled summarise them."""
+    EnvironmentWorking, TeacherScoring, Mirrored, Suspended, Complete or Failed. Ready, Reconciling and Stalled
+    summarise them."""
 
     status: Literal["True", "False", "Unknown"]
     """Whether the condition holds."""

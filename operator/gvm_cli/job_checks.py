@@ -13,10 +13,11 @@ from gvm_api.cost import ModelSize
 from gvm_api.job_file.training_warnings import training_warnings
 from gvm_api.load import InvalidJobError, one_line
 from gvm_api.spec import GVMTrainingJob, JobSpec
+from gvm_api.spec.teacher import TEACHER, blaming_the_teacher
 from gvm_cli.dry_run import dry_run
 from gvm_cli.model_configuration import configuration_here
 from gvm_cli.terminal import printable, progress
-from gvm_host.model_folder import check_folder, check_model_files, check_positions, is_hub_id
+from gvm_host.model_folder import check_folder, check_model_files, check_positions, check_teacher_config, is_hub_id
 from gvm_host.user_code import code_folder
 from gvm_operator.children.pods import is_for_one_node
 from gvm_trainer.dry_run.findings import Request, not_here, not_installed
@@ -55,7 +56,7 @@ def check_job(job: GVMTrainingJob, *, runs_here: bool, static: bool = False, cal
             except ValueError as error:
                 problems.extend(getattr(error, "problems", [str(error)]))
 
-    make(_model, _server_length, _chat_template, _data, _code, _acceptance, _training, _one_node)
+    make(_model, _teacher, _server_length, _chat_template, _data, _code, _acceptance, _training, _one_node)
     if not (static or problems or os.environ.get(STATIC_CHECKS, "") not in ("", "0", "false")):
         make(partial(_dry_run, calls_services=calls_services))
     elif not any(problem.startswith(("spec.dataset", "spec.evaluation")) for problem in problems):
@@ -104,6 +105,20 @@ def _model(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
         yield not_installed("the model's architecture was", error.name)
     else:
         check_model(job.spec)
+
+
+def _teacher(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
+    if (model := job.spec.teacher_model) is None:
+        return
+    if not runs_here and not is_hub_id(model.path) and not Path(model.path).exists():
+        yield not_here(f"{TEACHER}.path", model.path)
+        return
+    with blaming_the_teacher():
+        check_folder(model.path)
+        if (configuration := configuration_here(model)) is not None:
+            check_teacher_config(job.spec, configuration)
+        if not is_hub_id(model.path):
+            check_model_files(model.path)
 
 
 def _is_plain(spec: JobSpec, configuration: Mapping[str, Any]) -> bool:

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from gvm_api.spec import JobSpec
+from gvm_api.spec import EvaluationSpec, JobSpec
 
 ADAPTER_CONFIG = "adapter_config.json"
 MERGE_BY_HAND = (
@@ -129,6 +129,18 @@ def check_model_files(folder: str) -> None:
 
 def _is_pointer(file: Path) -> bool:
     return file.stat().st_size < 1024 and file.read_bytes().startswith(b"version https://git-lfs")
+
+
+def check_teacher_config(spec: JobSpec, configuration: Mapping[str, Any]) -> None:
+    """Raise ValueError unless the learner can score the job's sequences with the teacher that has this config.json."""
+    assert spec.teacher_model is not None
+    if configuration.get("quantization_config"):
+        raise ValueError(
+            f"spec.model.path: {spec.teacher_model.path!r} is quantised; serve it with vLLM, and give its url instead"
+        )
+    rollout = spec.rollout.model_copy(update={"engine_args": {}})
+    own = {"model": spec.teacher_model, "rollout": rollout, "evaluation": EvaluationSpec()}
+    check_positions(spec.model_copy(update=own), configuration)
 
 
 def check_positions(spec: JobSpec, configuration: Mapping[str, Any]) -> None:

@@ -22,6 +22,7 @@ class ModelSource:
 
     path: str
     """The job's `model.path`."""
+    revision: str | None
     base: str
     """Directory or hub ID of the model itself: `path`, or what the adapter there names."""
     base_revision: str | None
@@ -71,6 +72,7 @@ def locate(
     name, revision = base or (model.path, model.revision)
     return ModelSource(
         path=model.path,
+        revision=model.revision,
         base=name,
         base_revision=revision,
         weights=weights,
@@ -102,10 +104,10 @@ def base_name(model: ModelSpec) -> tuple[str, str | None]:
 
 
 def _handed_on(model: ModelSpec) -> ModelSource | None:
-    located = json.loads(os.environ.get(_LOCATED, "{}"))
-    return ModelSource(**located) if located.get("path") == model.path else None
+    located = [ModelSource(**each) for each in json.loads(os.environ.get(_LOCATED, "[]"))]
+    return next((each for each in located if (each.path, each.revision) == (model.path, model.revision)), None)
 
 
-def hand_on(source: ModelSource) -> None:
-    """Make `locate` return this in child processes, without asking the hub."""
-    os.environ[_LOCATED] = json.dumps(asdict(source))
+def hand_on(*sources: ModelSource) -> None:
+    """Make `locate` return these in child processes, without asking the hub."""
+    os.environ[_LOCATED] = json.dumps(list(map(asdict, sources)))

@@ -77,6 +77,7 @@ LEARNER = (
     _job("gvm_loss", "gauge", "1", "Training loss, averaged over the updates."),
     _job("gvm_policy_kl_nats", "gauge", "nats", "KL(π_old, π) per token, averaged over the updates."),
     _job("gvm_reference_kl_nats", "gauge", "nats", "KL(π, π_ref) per token; 0 if klCoefficient is 0."),
+    _job("gvm_teacher_kl_nats", "gauge", "nats", "KL(π, π_teacher) per token, if the job has a teacher."),
     _job("gvm_entropy_nats", "gauge", "nats", "Entropy of the policy per token."),
     _job("gvm_clip_fraction", "gauge", "1", "Share of tokens whose importance ratio was clipped."),
     _job(

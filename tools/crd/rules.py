@@ -14,7 +14,7 @@ from gvm_api.spec.mirror import SECRETS
 from gvm_api.spec.model import SERVED_RANKS
 from gvm_api.spec.policies import BUILT_IN, only_for, those_that, usual_size
 from gvm_api.spec.roles import GPUS, OUR_VARIABLES, OUR_VOLUMES
-from gvm_api.spec.training import WITH_BASELINES
+from gvm_api.spec.training import LOSSES, WITH_BASELINES
 from tools.crd import immutability
 from tools.crd.immutability import Rule
 
@@ -43,6 +43,7 @@ def rules() -> dict[str, tuple[Rule, ...]]:
         "spec.reward": (*_JUDGE, *_REWARD),
         "spec.reward.parts[]": _JUDGE,
         "spec.algorithm": _ALGORITHM,
+        "spec.algorithm.teacher": _TEACHER,
         "spec.allocation": _ALLOCATION,
         "spec.allocation.knownRates": _KNOWN_RATES,
         "spec.rollout": _ROLLOUT,
@@ -117,7 +118,24 @@ _SPEC = (
         "allocation.parity reference needs policy gvm_paper; set policy: gvm_paper",
     ),
     Rule(
-        f"{_IS_RAFT} || {_FITS_BASELINE} || !(self.allocation.policy {_EVEN}) "
+        "!has(self.algorithm.teacher) "
+        "|| (self.allocation.policy == 'uniform' && self.allocation.schedule == 'sequential')",
+        "algorithm.teacher does not work with this allocation, which chooses prompts for the reward; set allocation: "
+        "{policy: uniform, samplesPerPrompt: 1}, or more samples with a reward",
+    ),
+    Rule(
+        "!has(self.algorithm.teacher) || !has(self.algorithm.teacher.url) || self.rollout.temperature == 1.0",
+        "algorithm.teacher.url scores at temperature 1; set rollout.temperature: 1, or use teacher.path",
+    ),
+    Rule(
+        "!has(self.algorithm.advantage) "
+        f"|| (self.allocation.policy {_in(those_that('is_settled'))} && self.allocation.schedule == 'sequential')",
+        "algorithm.advantage is biased if a prompt's results decide its number of samples; set allocation.policy: "
+        "gvm_select or uniform, with schedule: sequential",
+    ),
+    Rule(
+        f"{_IS_RAFT} || {_FITS_BASELINE} || !(self.allocation.policy {_EVEN}) || has(self.algorithm.advantage) "
+        "|| (has(self.algorithm.rewardWeight) && self.algorithm.rewardWeight == 0.0) "
         "|| !has(self.allocation.samplesPerPrompt) || self.allocation.samplesPerPrompt != 1.0",
         "allocation.samplesPerPrompt 1 leaves this algorithm nothing to compare a sample with; "
         "set samplesPerPrompt: 2 or more, algorithm.baseline: weighted, or algorithm.name: raftpp",
@@ -264,6 +282,9 @@ _STOP = (
     Rule("has(self.atAccuracy) || has(self.patience)", "atAccuracy and patience are both missing; add one of them"),
 )
 
+_FUNCTION = "^[\\\\p{L}\\\\p{N}_.]+:[\\\\p{L}\\\\p{N}_]+$"
+_ADDRESS = "^https?://[^ /@?#]+([/?][^ ]*)?$"
+
 # `function` is a reserved word in CEL, so Kubernetes surrounds it with underscores.
 _TYPE = "(has(self.type) ? self.type : 'math')"
 """Entries of lists get no defaults."""
@@ -286,7 +307,7 @@ _JUDGE = (
         "function is only used by type python; remove it, or set type: python",
     ),
     Rule(
-        "!has(self.__function__) || self.__function__.matches('^[\\\\p{L}\\\\p{N}_.]+:[\\\\p{L}\\\\p{N}_]+$')",
+        f"!has(self.__function__) || self.__function__.matches('{_FUNCTION}')",
         "function is not a function's name; write package.module:function",
     ),
     Rule(f"{_TYPE} != 'http' || has(self.url)", "type http needs url; add url: http://judge:8000/score"),
@@ -295,7 +316,7 @@ _JUDGE = (
         "url and headers are only used by type http; remove them, or set type: http",
     ),
     Rule(
-        "!has(self.url) || self.url.matches('^https?://[^ /@?#]+([/?][^ ]*)?$')",
+        f"!has(self.url) || self.url.matches('{_ADDRESS}')",
         "url is not an address without a password; write http://HOST:PORT/PATH, and use headers",
     ),
     Rule(
@@ -323,7 +344,42 @@ _REWARD = (
     ),
 )
 
+_TEACHER = (
+    Rule("has(self.path) != has(self.url)", "path or url is needed, and not both; write one of them"),
+    Rule(
+        f"!has(self.url) || self.url.matches('{_ADDRESS}')",
+        "url is not an address without a password; write http://HOST:PORT",
+    ),
+)
+
 _ALGORITHM = (
+    Rule(
+        f"self.loss {_in(LOSSES)} || self.loss.matches('{_FUNCTION}')",
+        f"loss is not a function's name; write {', '.join(LOSSES)} or package.module:function",
+    ),
+    Rule(
+        f"!has(self.advantage) || self.advantage.matches('{_FUNCTION}')",
+        "advantage is not a function's name; write package.module:function",
+    ),
+    Rule(
+        "!has(self.advantage) || !(self.name in ['raft', 'raftpp']) && self.baseline == 'group'",
+        "advantage compares all samples of a prompt; set name: grpo, and remove baseline",
+    ),
+    Rule(
+        "has(self.teacher) || !has(self.rewardWeight) || self.rewardWeight == 1.0",
+        "rewardWeight needs a teacher; add teacher, or remove it",
+    ),
+    Rule(
+        "!has(self.teacher) || !(self.name in ['raft', 'raftpp']) "
+        "|| (has(self.rewardWeight) && self.rewardWeight == 0.0)",
+        "teacher scores all responses, but raft and raftpp only train on accepted ones; set name: grpo, or "
+        "rewardWeight: 0",
+    ),
+    Rule(
+        "!has(self.teacher) || self.baseline == 'group' "
+        "&& (!has(self.replay.responsesPerIteration) || self.replay.responsesPerIteration == 0)",
+        "teacher works neither with a fitted baseline nor with replay; remove baseline and replay",
+    ),
     Rule(
         "self.updatesPerIteration <= self.promptsPerIteration",
         "updatesPerIteration exceeds promptsPerIteration; lower it, so that every update gets at least one prompt",
@@ -337,7 +393,7 @@ _ALGORITHM = (
         "maxStaleness above 0 trains on samples from an older policy, which nothing corrects for; set importanceCap: 2",
     ),
     Rule(
-        "self.loss == 'clip' || self.name != 'raft'",
+        "!(self.loss in ['gspo', 'cispo']) || self.name != 'raft'",
         "loss gspo or cispo limits an importance ratio, but name raft has none; set name: raftpp, or remove loss",
     ),
     Rule(

@@ -1,22 +1,25 @@
 """Starts this node's torchrun processes: `python -m gvm_trainer.launch`.
 
-Before that it checks the GPUs and downloads the model. The node's rank is JOB_COMPLETION_INDEX, as set by an Indexed
+Before that it checks the GPUs and downloads the models. The node's rank is JOB_COMPLETION_INDEX, as set by an Indexed
 Job, or 0.
 """
 
 import os
 import signal
 import sys
+from functools import partial
 from pathlib import Path
 
 from gvm_api import env
 from gvm_api.load import load_job
-from gvm_api.spec import LearnerSpec
+from gvm_api.outages import Outage
+from gvm_api.spec import JobSpec, LearnerSpec
+from gvm_api.spec.teacher import blaming_the_teacher
 from gvm_host import gpus
-from gvm_host.model_source import hand_on, locate
+from gvm_host.model_source import ModelSource, hand_on, locate
 from gvm_host.parent_end import signal_at_parent_end
 from gvm_trainer.checkpoints import fence
-from gvm_trainer.checkpoints.model_record import recorded_commits
+from gvm_trainer.checkpoints.model_record import OF_TEACHER, recorded_commits
 from gvm_trainer.process.pod_files import keep_output
 from gvm_trainer.process.termination import as_invalid_input, termination_message
 from gvm_trainer.records.startup import with_hub
@@ -63,8 +66,7 @@ def main() -> None:
     with termination_message():
         check_gpus()
         with as_invalid_input():  # once for all ranks of this node
-            commits = recorded_commits(settings.run_dir)
-            hand_on(with_hub(job, settings, lambda outage: locate(job.spec.model, commits=commits, outage=outage)))
+            hand_on(*with_hub(job, settings, partial(_download, job.spec, settings.run_dir)))
     os.environ.setdefault("OMP_NUM_THREADS", str(_threads(job.spec.learner)))
     os.environ.setdefault("OMP_WAIT_POLICY", "PASSIVE")  # idle threads would spin, and take cores from the servers
     command = torchrun_command(
@@ -76,6 +78,15 @@ def main() -> None:
     )
     os.environ[_TORCHRUN_PID] = str(os.getpid())
     os.execv(command[0], command)
+
+
+def _download(spec: JobSpec, run_dir: Path, outage: Outage) -> list[ModelSource]:
+    """The policy and its teacher, at the commits with which the run started."""
+    sources = [locate(spec.model, commits=recorded_commits(run_dir), outage=outage)]
+    if spec.teacher_model is not None:
+        with blaming_the_teacher():
+            sources.append(locate(spec.teacher_model, commits=recorded_commits(run_dir, OF_TEACHER), outage=outage))
+    return sources
 
 
 def check_gpus() -> None:

@@ -19,7 +19,7 @@ from gvm_trainer.allocation.known_rates import KnownRates, load_known_rates
 from gvm_trainer.allocation.tuning.tuner import Tuner
 from gvm_trainer.checkpointing import Checkpointer, ReplayPart, prepare, uploader_of
 from gvm_trainer.checkpoints import Checkpoints
-from gvm_trainer.checkpoints.model_record import ModelRecord
+from gvm_trainer.checkpoints.model_record import OF_TEACHER, ModelRecord
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.environments.choice import open_environment
 from gvm_trainer.estimator.choice import estimator_of
@@ -38,6 +38,7 @@ from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rewards.watch import RewardWatch
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.schedules.choice import schedule_type
+from gvm_trainer.teacher.server import TeacherServer
 from gvm_trainer.trials.choice import train_or_try
 from gvm_trainer.update import Updater
 from gvm_trainer.weight_sync import WeightSync
@@ -158,7 +159,8 @@ async def lead(
                 stack, spec, tokenizer, text, reward, services, warn=reporter.warn
             )
         known_rates = await _known_rates(spec, reporter)
-        estimator = estimator_of(spec, prices=prices)
+        with as_invalid_input():
+            estimator = estimator_of(spec, prices=prices)
         tuner = Tuner(spec, prices, estimator.baseline)
         schedule = schedule_type(spec)(
             spec=spec,
@@ -171,7 +173,16 @@ async def lead(
             known_rates=known_rates,
         )
         estimator = replace(estimator, strata=schedule.strata)
-        updater = Updater(spec, estimator, tuner=tuner, collective=collective, allocator=allocator, reporter=reporter)
+        teacher_server = await _teacher_server(stack, spec, tokenizer, services)
+        updater = Updater(
+            spec,
+            estimator,
+            tuner=tuner,
+            collective=collective,
+            allocator=allocator,
+            reporter=reporter,
+            teacher_server=teacher_server,
+        )
         loop = TrainingLoop(
             spec=spec,
             training=training,
@@ -196,6 +207,7 @@ async def lead(
                 allocator=allocator,
                 parts=[
                     ModelRecord.of(spec.model),
+                    *([ModelRecord.of(spec.teacher_model, OF_TEACHER)] if spec.teacher_model else []),
                     ReplayPart(spec, updater.replay, reward.checksum + own_code),
                     schedule,
                     tuner,
@@ -209,6 +221,8 @@ async def lead(
         async with reporter.reporting():
             for peer in (client, allocator):
                 await peer.wait_until_ready(spec.run_policy.startup_deadline_seconds)
+            if teacher_server is not None:
+                await teacher_server.check()
             await train_or_try(loop)
         await reporter.succeeded()
 
@@ -218,6 +232,14 @@ def _services(spec: JobSpec, settings: env.LearnerEnv, troubles: dict[LearnerCon
     if os.environ.get(TRIAL) == "doctor":
         return None
     return Services(settings.run_dir, deadline_seconds=spec.run_policy.outage_seconds, troubles=troubles)
+
+
+async def _teacher_server(
+    stack: AsyncExitStack, spec: JobSpec, tokenizer: PreTrainedTokenizerBase, services: Services | None
+) -> TeacherServer | None:
+    if spec.algorithm.teacher is None or spec.algorithm.teacher.url is None:
+        return None
+    return await stack.enter_async_context(TeacherServer(spec, tokenizer, services))
 
 
 async def _known_rates(spec: JobSpec, reporter: Reporter) -> KnownRates | None:

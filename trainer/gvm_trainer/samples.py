@@ -315,6 +315,8 @@ class TrainingSample(TokenSequence):
     weight: float
     token_baseline: TokenBaseline | None = None
     """What the loss subtracts from the advantages, with `algorithm.baseline: token`."""
+    teacher_logprobs: Logprobs | None = None
+    """[T], if the teacher is on a server. One that the learner has loaded scores each micro-batch instead."""
 
     @property
     def is_replayed(self) -> bool:

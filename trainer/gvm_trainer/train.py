@@ -3,6 +3,7 @@
 import asyncio
 import gc
 import logging
+import os
 from functools import partial
 
 import torch.distributed as dist
@@ -11,6 +12,7 @@ from transformers import PreTrainedTokenizerBase
 from gvm_api import env
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob, JobSpec
+from gvm_api.trial import TRIAL
 from gvm_host import hub
 from gvm_host.model_source import locate
 from gvm_host.user_code import with_code
@@ -29,6 +31,7 @@ from gvm_trainer.records import prometheus
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.records.run_directory import job_to_run
 from gvm_trainer.records.startup import with_hub
+from gvm_trainer.teacher.loaded import check_own_teacher
 from gvm_trainer.weight_sync.colocation import put_to_sleep
 
 logger = logging.getLogger(__name__)
@@ -63,7 +66,10 @@ def _run() -> None:
     with as_invalid_input():
         tokenizer = load_tokenizer(job.spec.model)
         training, held_out = _load_prompts(job, tokenizer, settings) if gang.is_leader else (None, {})
-        engine = Engine(job.spec, gang)
+        trained = _without_teacher(job.spec) if os.environ.get(TRIAL) == "eval" else job.spec
+        for warning in check_own_teacher(trained, tokenizer) if gang.is_leader else ():
+            logger.warning("%s", warning)
+        engine = Engine(trained, gang)
         if training is not None:
             num_vocab = engine.policy.model.config.get_text_config().vocab_size
             check_tokens([training, *held_out.values()], tokenizer, num_vocab=num_vocab)
@@ -79,6 +85,10 @@ def _run() -> None:
     gang.close()
     if stop_serving is not None:
         stop_serving()
+
+
+def _without_teacher(spec: JobSpec) -> JobSpec:
+    return spec.model_copy(update={"algorithm": spec.algorithm.model_copy(update={"teacher": None})})
 
 
 def _load_prompts(

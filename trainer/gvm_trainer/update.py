@@ -5,12 +5,13 @@ from dataclasses import replace
 
 import numpy as np
 
+from gvm_api.cost import ModelSize
 from gvm_api.spec import JobSpec
 from gvm_trainer.allocation.client import AllocatorClient
 from gvm_trainer.allocation.gradient_reports import GradientReporter, Sketches, keyed
 from gvm_trainer.allocation.tuning.tuner import Tuner
 from gvm_trainer.engine.collective import Collective
-from gvm_trainer.engine.engine import UpdateStats
+from gvm_trainer.engine.engine import Engine, UpdateStats
 from gvm_trainer.engine.scoring import scored
 from gvm_trainer.engine.update_watch import UpdateWatch, skipped_message
 from gvm_trainer.estimator.gradient_signal import Agreement, agreement
@@ -21,6 +22,7 @@ from gvm_trainer.records.iteration_metrics import Trained, replay_metrics, updat
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.work import training_work
 from gvm_trainer.samples import Group, PlanFigures, SampledBatch, TrainingSample
+from gvm_trainer.teacher.server import TeacherServer
 
 
 class Updater:
@@ -35,9 +37,11 @@ class Updater:
         collective: Collective,
         allocator: AllocatorClient,
         reporter: Reporter,
+        teacher_server: TeacherServer | None = None,
     ) -> None:
         self._spec, self._estimator, self._collective, self._reporter = spec, estimator, collective, reporter
-        self._tuner = tuner
+        self._tuner, self._teacher_server = tuner, teacher_server
+        self._teacher_size = _teacher_size(spec, collective.engine)
         self._gradients = GradientReporter(spec=spec, allocator=allocator)
         self._watch = UpdateWatch()
         self.replay = ReplayBuffer(max_age=spec.algorithm.replay.max_age, masks_truncated=spec.algorithm.mask_truncated)
@@ -65,13 +69,26 @@ class Updater:
             self._reporter.warn(warning)
         return Trained(
             step=self._collective.engine.num_updates,
-            updated=update_metrics([stats for _, stats in done], signal=agreed.signal),
+            updated=update_metrics(
+                [stats for _, stats in done], signal=agreed.signal, has_teacher=self._teacher_size > 0
+            ),
             replayed=replay_metrics(replayed, iteration=batch.iteration, replay_size=len(self.replay)),
             realised=batch.realised or realised,
             num_with_gradient=len({s.key[0] for samples, _ in done for s in samples if not s.is_replayed}),
-            work=training_work(groups, done, measures_grad_norms=self._spec.allocation.measures_grad_norms),
+            work=training_work(
+                groups,
+                done,
+                measures_grad_norms=self._spec.allocation.measures_grad_norms,
+                teacher_size=self._teacher_size,
+            ),
             decisions=of_baseline | of_replay,
         )
+
+    async def update(self, samples: Sequence[TrainingSample], position: int) -> UpdateStats:
+        """One optimiser step, see `Engine.update`. A teacher on a server scores the samples first."""
+        if self._teacher_server is not None:
+            samples = await self._teacher_server.scored(samples)
+        return await self._collective.call(self._collective.engine.update, samples, position)
 
     async def _with_old_logprobs(self, groups: list[Group]) -> list[Group]:
         """Compute the learner's log-probabilities before the first update, if they are needed and not known yet."""
@@ -106,7 +123,7 @@ class Updater:
         for number, (new, stored) in enumerate(zip(*shares, strict=True)):
             if samples := self._mini_batch([groups[i] for i in new], [replayed[i] for i in stored], plan):
                 position = (iteration - 1) * num + number
-                done.append((samples, await self._collective.call(self._collective.engine.update, samples, position)))
+                done.append((samples, await self.update(samples, position)))
             self._reporter.fraction("train", (number + 1) / num)
         updates = [stats for _, stats in done]
         if message := skipped_message(iteration, updates):
@@ -132,3 +149,13 @@ class Updater:
             response_length=estimator.response_length,
             weighting=estimator.weighting,
         )
+
+
+def _teacher_size(spec: JobSpec, engine: Engine) -> float:
+    """See `TeacherSpec.size_ratio`. 0 without a teacher."""
+    if (teacher := spec.algorithm.teacher) is None:
+        return 0.0
+    if teacher.size_ratio is not None or engine.teacher is None:
+        return teacher.size_ratio or 1.0
+    theirs, own = (ModelSize.of(each.model.config.to_dict()).num_multiplied for each in (engine.teacher, engine.policy))
+    return theirs / own

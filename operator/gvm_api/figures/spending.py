@@ -14,6 +14,7 @@ PARTS: Mapping[str, str] = {
     "generation": "generation",
     "training": "training on new responses",
     "replay": "training on stored responses",
+    "teacher": "the teacher",
 }
 """The fields of `Cost`, and what readers are told for them."""
 UNKNOWN = "an earlier release started this run"
@@ -30,6 +31,7 @@ def cost_of(work: Work, prices: Prices) -> Cost:
         generation=prices.of(generated=work.generated),
         training=prices.of(prefilled=work.scored + _MEASURING_PASSES * work.measured, trained=work.trained),
         replay=prices.of(trained=work.replayed),
+        teacher=prices.of(prefilled=work.teacher_scaled),
     )
 
 

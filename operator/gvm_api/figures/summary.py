@@ -107,6 +107,7 @@ def summary_line(line: IterationRecord, max_iterations: int, *, width: int | Non
         f"entropy {_fitted(line.entropy, 5)}",
         f"KL {_fitted(line.kl, 5)}",
         seconds,
+        *([f"KL to teacher {_fitted(line.teacher_kl, 5)}"] if line.teacher_kl is not None else []),
         *([f"KL to start {_fitted(line.reference_kl, 5)}"] if line.reference_kl is not None else []),
         f"accepted {_padded(_finite(line.accept_rate), '.3f', 5)}",
         f"loss {_fitted(line.loss, 6, sign='+')}",

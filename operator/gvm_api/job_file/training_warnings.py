@@ -19,7 +19,8 @@ _WIDE_FOR_GSPO = 0.1
 
 def training_warnings(spec: JobSpec, num_parameters: int | None) -> list[str]:
     """The warnings for a job whose model has `num_parameters`, or None if that is unknown."""
-    return [*_ignored_parts(spec), *_wide_bounds(spec), *_unthinned(spec), *_large_epsilon(spec, num_parameters)]
+    checks = (_ignored_parts, _wide_bounds, _unthinned, _unpriced_teacher)
+    return [*(warning for check in checks for warning in check(spec)), *_large_epsilon(spec, num_parameters)]
 
 
 def allocation_advice(spec: JobSpec) -> str:
@@ -43,7 +44,7 @@ def allocation_advice(spec: JobSpec) -> str:
 def _ignored_parts(spec: JobSpec) -> Iterator[str]:
     algorithm, reward = spec.algorithm, spec.reward
     has_others = len(reward.parts) > 1 and any(part.weight for part in reward.parts if part.name != reward.accept_by)
-    if spec.counts_rewards or not has_others:
+    if spec.counts_rewards or not has_others or not algorithm.trains_on_reward:
         return
     if algorithm.family == "raft":
         why, fix = f"{algorithm.name} trains on accepted responses, whatever their rewards", "name: grpo"
@@ -71,6 +72,15 @@ def _unthinned(spec: JobSpec) -> Iterator[str]:
         yield (
             f"spec.algorithm.baseline: {spec.algorithm.baseline} trains on every rejected response, which can cost "
             "more than groups do; set allocation.cost: total to train on only as many as pay"
+        )
+
+
+def _unpriced_teacher(spec: JobSpec) -> Iterator[str]:
+    teacher = spec.algorithm.teacher
+    if teacher is not None and teacher.url is not None and teacher.size_ratio is None:
+        yield (
+            "spec.algorithm.teacher.sizeRatio: is unset, so the reported cost counts the teacher as if it were as "
+            "small as the policy; set it to the teacher's active parameters divided by the policy's"
         )
 
 

@@ -141,6 +141,16 @@ def _paper(spec: JobSpec) -> Iterator[tuple[str, str]]:
 
 def _algorithm(spec: JobSpec) -> Iterator[_Unused]:
     algorithm = spec.algorithm
+    name = "grpo" if algorithm.teacher or "loss" in algorithm.own_functions else algorithm.name  # as far as it clips
+    if not algorithm.trains_on_reward:
+        yield _Unused("algorithm", "name advantage partialCredit", "with rewardWeight 0")
+    if algorithm.teacher is not None:
+        yield _Unused(
+            "algorithm.teacher", "revision" if algorithm.teacher.url else "", "next to url, only next to path"
+        )
+        yield _Unused("algorithm.teacher", "model" if algorithm.teacher.path else "", "next to path, only next to url")
+    if "loss" in algorithm.own_functions:
+        yield _Unused("algorithm", "dualClip", "with a loss of your own")
     if algorithm.loss == "cispo":
         yield _Unused("algorithm", "clipLow clipHigh dualClip", "with loss cispo", "its only bound is cispoCap")
     else:
@@ -153,13 +163,13 @@ def _algorithm(spec: JobSpec) -> Iterator[_Unused]:
         yield _Unused("algorithm", "partialCredit", f"with {algorithm.name}, only with {', '.join(WITH_BASELINES)}")
     elif algorithm.fits_baseline or not spec.stops_by_verdicts:
         yield _Unused("algorithm", "partialCredit", "with this policy and baseline, where rewards always count in full")
-    if algorithm.name == "raft":
+    if name == "raft":
         yield _Unused("algorithm", "clipLow clipHigh dualClip", "with raft, which does not clip", "use name: raftpp")
-    if algorithm.name == "raftpp":
+    if name == "raftpp":
         yield _Unused("algorithm", "clipLow dualClip", "with raftpp, which has no negative advantages")
-    if algorithm.name == "raft" and not algorithm.importance_cap:
+    if name == "raft" and not algorithm.importance_cap:
         yield _Unused("algorithm", "oldLogprobs", "with raft and importanceCap 0, which use no importance ratio")
-    if algorithm.name != "raft" and algorithm.old_logprobs == "rollout" and algorithm.importance_cap:
+    if name != "raft" and algorithm.old_logprobs == "rollout" and algorithm.importance_cap:
         why = (
             f"with oldLogprobs rollout, because the clipped ratio of {algorithm.name} already corrects for the servers"
         )

@@ -89,6 +89,26 @@ class JobSpec(SpecPart):
             raise ValueError("evaluation.stop names the best checkpoint, which is not kept; set storage.keepBest: true")
 
     @rule
+    def _fits_the_objective(self) -> None:
+        algorithm, allocation = self.algorithm, self.allocation
+        sampling = f"allocation.policy {allocation.policy} and schedule {allocation.schedule}"
+        if algorithm.teacher is not None and (allocation.policy, allocation.schedule) != ("uniform", "sequential"):
+            raise ValueError(
+                f"algorithm.teacher does not work with {sampling}, which choose prompts for the reward; set "
+                f"allocation: {{policy: uniform, samplesPerPrompt: {8 if algorithm.trains_on_reward else 1}}}"
+            )
+        if algorithm.teacher is not None and algorithm.teacher.url is not None and self.rollout.temperature != 1:
+            raise ValueError(
+                f"algorithm.teacher.url scores at temperature 1, but rollout.temperature is "
+                f"{self.rollout.temperature:g}; set it to 1, or use teacher.path"
+            )
+        if algorithm.advantage is not None and (self.stops_by_verdicts or allocation.schedule == "two_stage"):
+            raise ValueError(
+                f"algorithm.advantage is biased with {sampling}, under which a prompt's results decide its number of "
+                "samples; set policy: gvm_select or uniform, with schedule: sequential"
+            )
+
+    @rule
     def _fits_together(self) -> None:
         is_contrast = self.algorithm.family == "rloo"
         policy = BUILT_IN.get(self.allocation.policy, PolicyFacts())
@@ -143,7 +163,8 @@ class JobSpec(SpecPart):
                 "can depend on the results; set weights: prompt_mean, or allocation.policy: uniform"
             )
         is_even = self.allocation.policy in those_that("gives_all_alike")
-        if self.algorithm.needs_groups and is_even and self.allocation.samples_per_prompt == 1:
+        compares = self.algorithm.needs_groups and self.algorithm.advantage is None
+        if compares and is_even and self.allocation.samples_per_prompt == 1:
             raise ValueError(
                 f"allocation.samplesPerPrompt 1 leaves {self.algorithm.name} nothing to compare a sample with, so "
                 "nothing would be learned; set samplesPerPrompt: 2 or more, algorithm.baseline: weighted, or "
@@ -246,6 +267,17 @@ class JobSpec(SpecPart):
         return iteration % self.storage.checkpoint_every_iterations == 0 or iteration == self.algorithm.max_iterations
 
     @property
+    def teacher_model(self) -> ModelSpec | None:
+        """The teacher, if the learner loads it."""
+        teacher = self.algorithm.teacher
+        return None if teacher is None or teacher.path is None else teacher.as_model(self.model)
+
+    @property
+    def sketches_gradients(self) -> bool:
+        """Whether updates sketch each sample's gradient. A sketch cannot show advantages that differ between tokens."""
+        return self.allocation.sketches_gradients and self.algorithm.teacher is None
+
+    @property
     def syncs_adapter(self) -> bool:
         """Whether servers get only an adapter. NCCL sends the merged weights instead."""
         return self.model.lora is not None and self.weight_sync.backend != "nccl"
@@ -302,6 +334,8 @@ class JobSpec(SpecPart):
         if self.allocation.policy in BUILT_IN.keys() - {"gvm", "gvm_select"}:
             return 0
         if self.algorithm.loss == "gspo":  # its narrow bounds would clip nearly every stored response
+            return 0
+        if self.algorithm.advantage is not None:  # stored responses would bypass it
             return 0
         return min(2 * num_samples, self.algorithm.prompts_per_iteration)
 

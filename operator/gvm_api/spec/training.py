@@ -1,12 +1,14 @@
 """By which rule to train, and for how long: `algorithm`."""
 
+import re
 from typing import Annotated, Literal
 
 from pydantic import Field
 
 from gvm_api.base import SpecPart, rule
 from gvm_api.spec.policies import Family
-from gvm_api.spec.values import Fraction, Positive
+from gvm_api.spec.teacher import TeacherSpec
+from gvm_api.spec.values import Fraction, Name, Positive
 
 MAX_PROMPTS = 2**17
 """Largest promptsPerIteration: the allocator takes an iteration's prompts in one request, and answers nothing else
@@ -34,6 +36,9 @@ WITH_BASELINES = ("grpo", "dr_grpo", "rloo")
 """The algorithms that maximise the reward minus a baseline, and therefore have a choice of baselines."""
 
 Weighting = Literal["prompt_mean", "sequence_mean", "token_mean"]
+
+LOSSES = ("clip", "gspo", "cispo")
+_FUNCTION = r"[\w.]+:\w+"
 
 
 class AlgorithmSpec(SpecPart):
@@ -75,11 +80,21 @@ class AlgorithmSpec(SpecPart):
     """Do not train on responses that were cut off at rollout.maxResponseTokens. The advantages and weights of the
     prompt's other responses are still calculated from all of them."""
 
-    loss: Literal["clip", "gspo", "cispo"] = "clip"
+    loss: Name = "clip"
     """How the importance ratio is limited. clip: for each token, as in PPO; raft has no ratio. gspo: for each response,
     whose ratio is the geometric mean over its tokens; it needs oldLogprobs learner and far narrower bounds, such as
     clipLow 0.0003 and clipHigh 0.0004. cispo: the ratio is a weight of at most cispoCap, so no token loses its
-    gradient."""
+    gradient. Or your own loss, as `package.module:function`."""
+
+    advantage: Name | None = Field(default=None, exclude_if=lambda value: value is None)
+    """Your own advantage, as `package.module:function`, in place of the one that `name` has."""
+
+    teacher: TeacherSpec | None = Field(default=None, exclude_if=lambda value: value is None)
+    """On-policy distillation from a stronger model. Needs allocation.policy uniform."""
+
+    reward_weight: Annotated[float, Field(ge=0)] | None = Field(default=None, exclude_if=lambda value: value is None)
+    """Factor of the reward's advantage next to a teacher. 0: only the teacher counts, one sample per prompt is enough,
+    and the training data needs no answers. Unset: 1."""
 
     clip_low: Fraction = 0.2
     """Importance ratios below 1 − clipLow are clipped."""
@@ -137,7 +152,18 @@ class AlgorithmSpec(SpecPart):
     @property
     def needs_groups(self) -> bool:
         """Whether samples of the same prompt are compared with each other, so that a single one teaches nothing."""
-        return self.family == "rloo" and not self.fits_baseline
+        return self.family == "rloo" and not self.fits_baseline and self.trains_on_reward
+
+    @property
+    def trains_on_reward(self) -> bool:
+        """Whether rewards change the model. Otherwise only the teacher does, and they are just reported."""
+        return self.reward_weight != 0
+
+    @property
+    def own_functions(self) -> dict[str, str]:
+        """The user's loss and advantage as "package.module:function", by field."""
+        named = {"loss": None if self.loss in LOSSES else self.loss, "advantage": self.advantage}
+        return {field: name for field, name in named.items() if name is not None}
 
     @property
     def weighting(self) -> Weighting:
@@ -164,7 +190,11 @@ class AlgorithmSpec(SpecPart):
 
     @rule
     def _fits_the_loss(self) -> None:
-        if self.loss != "clip" and self.name == "raft":
+        for field, name in self.own_functions.items():
+            if not re.fullmatch(_FUNCTION, name):
+                known = f"{', '.join(LOSSES)} or " if field == "loss" else ""
+                raise ValueError(f"{field} {name!r} is not a function's name; write {known}package.module:function")
+        if self.loss in ("gspo", "cispo") and self.name == "raft":
             raise ValueError(
                 f"loss {self.loss} limits an importance ratio, but name raft has none; set name: raftpp, or remove loss"
             )
@@ -194,6 +224,33 @@ class AlgorithmSpec(SpecPart):
                     f"baseline {self.baseline} is biased with {setting}, because a baseline does not cancel out if a "
                     f"response's weight depends on its length; set {fix}, or baseline: group"
                 )
+
+    @rule
+    def _fits_the_teacher(self) -> None:
+        if self.teacher is None:
+            if self.reward_weight not in (None, 1):
+                raise ValueError(f"rewardWeight {self.reward_weight:g} needs a teacher; add teacher, or remove it")
+            return
+        if self.trains_on_reward and self.family == "raft":
+            raise ValueError(
+                f"teacher scores all responses, but name {self.name} only trains on accepted ones; set name: grpo, or "
+                "rewardWeight: 0"
+            )
+        if self.fits_baseline:
+            raise ValueError(f"teacher does not work with baseline {self.baseline}; remove baseline")
+        if self.replay.responses_per_iteration:
+            raise ValueError(
+                f"teacher scores the policy's new responses, but replay.responsesPerIteration is "
+                f"{self.replay.responses_per_iteration}; remove that"
+            )
+
+    @rule
+    def _fits_the_advantage(self) -> None:
+        if self.advantage is not None and (self.family == "raft" or self.fits_baseline):
+            raise ValueError(
+                f"advantage compares all samples of a prompt, which name {self.name} with baseline {self.baseline} "
+                "does not; set name: grpo, and remove baseline"
+            )
 
     @property
     def _corrects_for_the_servers(self) -> bool:

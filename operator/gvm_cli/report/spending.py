@@ -43,9 +43,12 @@ def cost_table(run: Run) -> Table:
         "generation": work.generated,
         "training": work.scored + work.measured + work.trained,
         "replay": work.replayed,
+        "teacher": work.teacher,
     }
     rows: Table = [("", "tokens", "cost", "share", "at GPU-like prices", "share")]
     for part, name in PARTS.items():
+        if part == "teacher" and not work.teacher:
+            continue
         cells = [cell for each in both for cell in (f"{getattr(each.cost, part):,.0f}", f"{each.shares[part]:.1%}")]
         rows.append((name, f"{tokens[part]:,}", *cells))
     return [*rows, ("total", "", *(cell for each in both for cell in (f"{each.cost.total:,.0f}", "")))]

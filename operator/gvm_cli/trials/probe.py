@@ -12,6 +12,8 @@ from rich.console import Console
 
 from gvm_api import yaml_format
 from gvm_api.figures.summary import percent
+from gvm_api.load import InvalidJobError
+from gvm_api.spec.teacher import TEACHER
 from gvm_api.trial import PROBE_PROMPTS, Forecast, Interval, Probe, Quantiles
 from gvm_cli.job_argument import JobFile, read_here
 from gvm_cli.job_checks import check_job, warn
@@ -55,6 +57,9 @@ def probe(
     Example: gvm probe arithmetic.yaml
     """
     job, warnings = read_here(file)
+    if job.spec.algorithm.teacher is not None:
+        problem = "a job with a teacher samples uniformly, so there is no allocation to forecast"
+        raise InvalidJobError([f"{TEACHER}: {problem}; to see the teacher's accuracy, use gvm eval with --model"])
     copy = trial_job(job, "probe", timeout=timeout, variables={PROBE_PROMPTS: str(prompts)})
     if cluster or namespace is not None:
         from gvm_cli.trials.in_cluster import run_in_cluster  # its client is slow to load

@@ -27,6 +27,7 @@ _FIGURES = (
 _PARTS = {
     conditions.REWARD_JUDGING: ("RewardFailing", "Judging", "all samples were judged"),
     conditions.ENVIRONMENT_WORKING: ("EnvironmentFailing", "Working", "tools and agents work"),
+    conditions.TEACHER_SCORING: ("TeacherFailing", "Scoring", "the teacher's server works"),
     conditions.MIRRORED: ("UploadFailed", "Uploaded", "the last upload succeeded"),
 }
 """The reason if a part has trouble, and the reason and message if it has none."""

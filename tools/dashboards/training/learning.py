@@ -146,6 +146,7 @@ def _updates() -> tuple[panels.Lines, ...]:
             Query(_KL, "from the sampling policy"),
             # Learners before 0.3.0 expose 0 if they do not measure it.
             Query(f"{JOB.newest('gvm_reference_kl_nats')} != 0", "from the reference"),
+            Query(JOB.newest("gvm_teacher_kl_nats"), "from the teacher"),
         ),
         lines(
             quarter(

@@ -10,7 +10,7 @@ from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import ModelSpec
 from gvm_host.model_source import locate
 
-_FILE = "hub.json"
+OF_POLICY, OF_TEACHER = "hub.json", "hub-teacher.json"
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,16 +19,17 @@ class ModelRecord:
 
     commits: Mapping[str, str]
     """By hub ID. Empty for a model in a directory."""
+    file: str = OF_POLICY
 
     @classmethod
-    def of(cls, model: ModelSpec) -> Self:
-        """The record of this process's model."""
-        return cls(locate(model, with_weights=False).commits)
+    def of(cls, model: ModelSpec, file: str = OF_POLICY) -> Self:
+        """The record of one of this process's models."""
+        return cls(locate(model, with_weights=False).commits, file)
 
     def save(self, directory: Path) -> None:
         """Write the record, if the model is from the hub."""
         if self.commits:
-            (directory / _FILE).write_text(json.dumps({"commits": self.commits}))
+            (directory / self.file).write_text(json.dumps({"commits": self.commits}))
 
     def load(self, directory: Path) -> None:
         """Check that the run continues with the commits that it had.
@@ -37,7 +38,7 @@ class ModelRecord:
             RuntimeError: it would not, because the checkpoint was restored from a mirror after the model was
                 downloaded. The next attempt finds the record in time.
         """
-        saved = json.loads((directory / _FILE).read_text())["commits"] if (directory / _FILE).exists() else {}
+        saved = json.loads(file.read_text())["commits"] if (file := directory / self.file).exists() else {}
         for repository, commit in saved.items():
             if self.commits.get(repository, commit) != commit:
                 raise RuntimeError(
@@ -45,11 +46,11 @@ class ModelRecord:
                 )
 
 
-def recorded_commits(run_dir: Path) -> dict[str, str]:
+def recorded_commits(run_dir: Path, file: str = OF_POLICY) -> dict[str, str]:
     """The commits in the newest checkpoint that has readable ones, by hub ID."""
     for checkpoint in reversed(RunDirectory(run_dir).find_checkpoints().values()):
         try:
-            return dict(json.loads((checkpoint / _FILE).read_text())["commits"])
+            return dict(json.loads((checkpoint / file).read_text())["commits"])
         except (OSError, ValueError, KeyError, TypeError):  # a damaged checkpoint is reported when it is loaded
             continue
     return {}

@@ -8,6 +8,7 @@ from collections.abc import Callable
 
 from gvm_trainer.dry_run.episodes import try_episodes
 from gvm_trainer.dry_run.findings import Finding, Request
+from gvm_trainer.dry_run.objective import try_functions, try_teacher
 from gvm_trainer.dry_run.prompts import try_prompts
 from gvm_trainer.dry_run.rewards import try_rewards
 from gvm_trainer.dry_run.tokenizer import find_tokenizer
@@ -19,6 +20,8 @@ async def dry_run(request: Request, say: Callable[[Finding], None]) -> None:
     examples = try_prompts(request, tokenizer, say)
     attempts = await try_episodes(request, tokenizer, examples, say)
     await try_rewards(request, attempts, say)
+    await try_teacher(request, tokenizer, say)
+    try_functions(request, say)
 
 
 def main() -> None:

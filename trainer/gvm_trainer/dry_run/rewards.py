@@ -95,7 +95,7 @@ async def _judged(reward: Verifier, part: RewardPart, attempts: Sequence[Attempt
 
 def _failures(field: str, judged: Sequence[tuple[Attempt, Verdict]]) -> Iterator[Finding]:
     """Only a missing column is proof, because it does not depend on the response."""
-    failed = [(each, verdict) for each, verdict in judged if verdict.reward is None]
+    failed = [(each, verdict) for each, verdict in judged if verdict.outcome in ("timeout", "error")]
     for each, verdict in failed:
         if each.example.is_for_training and re.search(r"^\S+( \(\S+\))? needs the column ", verdict.message):
             fix = "rename the parameter or the column, or give the parameter a default"
@@ -112,7 +112,7 @@ def _failures(field: str, judged: Sequence[tuple[Attempt, Verdict]]) -> Iterator
 
 def _value(part: RewardPart, text: str, verdict: Verdict) -> str:
     if verdict.reward is None:
-        return verdict.outcome
+        return verdict.outcome or "not asked"
     value = verdict.parts.get(part.name, verdict.reward)
     is_unmatched = not value and part.pattern and (part.type == "regex" or not re.search(part.pattern, text))
     return f"{value:g}{' (the pattern does not match)' if is_unmatched else ''}"

@@ -17,26 +17,26 @@ if TYPE_CHECKING:
 
 _FILES = ("*config.json", "*token*.json", "tekken.json", "vocab.*", "merges.txt", "*.model", "*.tiktoken")
 _TEMPLATES = ("*.jinja", "chat_template.json")
-_DOWNLOAD_SECONDS = 20.0
+DOWNLOAD_SECONDS = 20.0
 
 
 def find_tokenizer(request: Request, say: Callable[[Finding], None]) -> "PreTrainedTokenizerBase | None":
     """The tokenizer that the learner will load. None if there is nothing to render, or after saying why."""
     spec, model = request.spec, request.spec.model
-    if not all(map(is_here, spec.dataset.sets)) and spec.environment is None:
+    if not all(map(is_here, spec.dataset.sets)) and spec.environment is None and spec.algorithm.teacher is None:
         return None
-    say(Finding("step", "loading the tokenizer", _DOWNLOAD_SECONDS + STEP_SECONDS))
+    say(Finding("step", "loading the tokenizer", DOWNLOAD_SECONDS + STEP_SECONDS))
     if model.trust_remote_code:
         say(Finding("untried", "the chat template, because the tokenizer may run the model's code"))
         return None
     if not is_hub_id(model.path) and not Path(model.path).is_dir():
         say(Finding("untried", "the chat template, because the model is not on this machine"))
         return None
-    if spec.environment is None:
+    if spec.environment is None and not spec.algorithm.own_functions:
         # Otherwise transformers imports it, which takes longer than all the rest. Workers are processes of their own.
         sys.modules.setdefault("torch", None)  # type: ignore[arg-type]  # None makes an import fail
     try:
-        folder = _folder(model.path, model.revision)
+        folder = tokenizer_folder(model.path, model.revision)
         from gvm_trainer.prompts.tokenizer import load_tokenizer
 
         return load_tokenizer(model.model_copy(update={"path": folder}))
@@ -52,14 +52,14 @@ def find_tokenizer(request: Request, say: Callable[[Finding], None]) -> "PreTrai
     return None
 
 
-def _folder(path: str, revision: str | None) -> str:
+def tokenizer_folder(path: str, revision: str | None) -> str:
     """The folder with the tokenizer of a model, or of an adapter's model."""
     folder = _from_hub(path, revision) if is_hub_id(path) else path
     if has_tokenizer(folder):
         return folder
     if (base := base_of(folder)) is None:
         raise FileNotFoundError("it has none")
-    return _folder(*base)
+    return tokenizer_folder(*base)
 
 
 def _from_hub(repository: str, revision: str | None) -> str:
@@ -80,6 +80,6 @@ def _from_hub(repository: str, revision: str | None) -> str:
 
     threading.Thread(target=download, daemon=True).start()
     try:
-        return folder.result(_DOWNLOAD_SECONDS)
+        return folder.result(DOWNLOAD_SECONDS)
     except TimeoutError as error:
-        raise TimeoutError(f"the hub took longer than {_DOWNLOAD_SECONDS:g} s") from error
+        raise TimeoutError(f"the hub took longer than {DOWNLOAD_SECONDS:g} s") from error

@@ -8,7 +8,7 @@ import math
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import AbstractContextManager, nullcontext
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -19,10 +19,10 @@ import torch
 import torch.distributed as dist
 from deepspeed.runtime.zero.partition_parameters import ZeroParamStatus
 from torch import Tensor, nn
-from transformers import PreTrainedModel
 from transformers.integrations.deepspeed import HfDeepSpeedConfig
 
-from gvm_api.spec import JobSpec
+from gvm_api.spec import JobSpec, ModelSpec
+from gvm_api.spec.teacher import blaming_the_teacher
 from gvm_host.model_source import locate
 from gvm_trainer.disk.checksums import Sums
 from gvm_trainer.engine.deepspeed_config import deepspeed_config
@@ -85,7 +85,7 @@ class UpdateStats:
 
 
 class Engine:
-    """The policy, its optimiser, and the frozen reference policy if the loss needs one."""
+    """The policy, its optimiser, and the frozen reference policy and teacher if the loss needs them."""
 
     def __init__(self, spec: JobSpec, gang: Gang) -> None:
         self.spec, self.gang = spec, gang
@@ -99,7 +99,8 @@ class Engine:
         # it.
         self._sharded_loading = _sharded_loading(self.config) if spec.learner.zero_stage == 3 else None
         self.source = locate(spec.model)
-        policy = self._token_logprobs(merges_adapter=spec.model.lora is None)
+        self.loss = loss_of(spec.algorithm)
+        policy = self._token_logprobs(spec.model, merges_adapter=spec.model.lora is None)
         if spec.allocation.measures_grad_norms:
             require_closed_form(policy, spec.allocation.grad_norm.parameters)
         if spec.model.lora is not None and self.source.adapter is not None:
@@ -121,9 +122,10 @@ class Engine:
             config=self.config,
         )
         self.reference = self._load_reference() if spec.algorithm.kl_coefficient > 0 else None
-        self.loss = loss_of(spec.algorithm)
+        with blaming_the_teacher():
+            self.teacher = None if spec.teacher_model is None else self._load_frozen(spec.teacher_model)
         self.num_updates = 0
-        needs_sketches = spec.allocation.sketches_gradients or spec.algorithm.baseline == "weighted"
+        needs_sketches = spec.sketches_gradients or spec.algorithm.baseline == "weighted"
         self.head_sketch = self._head_sketch() if needs_sketches else None
 
     @property
@@ -150,6 +152,7 @@ class Engine:
             batch = batch.to(self.gang.device)
             sketch = SketchSum(self.head_sketch, num_samples=len(batch.lengths)) if self.head_sketch else None
             reference_logprobs = self._reference_logprobs(batch)  # first, while there are no activations in memory
+            batch = self._with_teacher(batch)
             scores = self.engine(batch, sketch, num_likely=num_likely)
             rows.append(self._per_sample(scores, batch, sketch))
             loss, stats = self.loss(scores, batch, reference_logprobs)
@@ -178,7 +181,7 @@ class Engine:
     def _per_sample(self, scores: TokenScores, batch: TrainingBatch, sketch: SketchSum | None) -> Tensors:
         """The rows of a micro-batch in the arrays of `UpdateStats` that the job needs."""
         rows = {}
-        if sketch is not None and self.spec.allocation.sketches_gradients:
+        if sketch is not None and self.spec.sketches_gradients:
             rows["sketches"] = sketch.sketches()
         if sketch is not None and self.spec.algorithm.baseline == "weighted":
             rows["for_baseline"] = sketch.sketches().square().sum(dim=1)
@@ -369,23 +372,19 @@ class Engine:
         self.engine.reload_states()
 
     def _move_frozen(self, device: torch.device) -> None:
-        """Move what DeepSpeed does not move: frozen weights, and the reference policy."""
-        modules = [module for module in (self.policy, self.reference) if isinstance(module, nn.Module)]
+        """Move what DeepSpeed does not move: frozen weights, the reference policy and the teacher."""
+        modules = [module for module in (self.policy, self.reference, self.teacher) if isinstance(module, nn.Module)]
         for parameter in (p for module in modules for p in module.parameters() if not p.requires_grad):
             parameter.data = parameter.data.to(device)
 
-    def _load(self) -> PreTrainedModel:
-        dtype = torch.bfloat16 if self.is_bfloat16 else torch.float32
-        model = load_pretrained(self.spec.model, self.source.weights, dtype=dtype)
+    def _token_logprobs(self, spec: ModelSpec, *, merges_adapter: bool) -> TokenLogprobs:
+        source = self.source if spec is self.spec.model else locate(spec)
+        model = load_pretrained(spec, source.weights, dtype=torch.bfloat16 if self.is_bfloat16 else torch.float32)
         if self._sharded_loading is not None:
             derive_buffers(model)
         choose_frequencies(model, longest=self.spec.longest_sequence)
-        return model
-
-    def _token_logprobs(self, *, merges_adapter: bool) -> TokenLogprobs:
-        model = self._load()
-        if merges_adapter and self.source.adapter is not None:
-            StartingAdapter.read(self.source.adapter, model).merge_into(model)
+        if merges_adapter and source.adapter is not None:
+            StartingAdapter.read(source.adapter, model).merge_into(model)
         num_vocab = model.config.get_text_config().vocab_size
         chunks = head_chunks(num_tokens=self.spec.learner.micro_batch_tokens, num_vocab=num_vocab)
         return TokenLogprobs(model, head_chunks=chunks, temperature=self.spec.rollout.temperature)
@@ -393,7 +392,10 @@ class Engine:
     def _load_reference(self) -> Callable[..., TokenScores]:
         if self.spec.model.lora is not None and self.source.adapter is None:
             return without_adapter(self.policy)
-        model = self._token_logprobs(merges_adapter=True).eval().requires_grad_(False)
+        return self._load_frozen(self.spec.model)
+
+    def _load_frozen(self, spec: ModelSpec) -> TokenLogprobs:
+        model = self._token_logprobs(spec, merges_adapter=True).eval().requires_grad_(False)
         if self.spec.learner.zero_stage < 3:
             return model.to(self.gang.device)
         config = {key: value for key, value in self.config.items() if key != "gradient_clipping"}
@@ -407,6 +409,15 @@ class Engine:
         with torch.no_grad():
             scores = self.reference(tokens)
         return scores.logprobs
+
+    @torch.no_grad()
+    def _with_teacher(self, batch: TrainingBatch) -> TrainingBatch:
+        if self.teacher is None:
+            return batch
+        # A policy can sample one of the unused rows at the end of its output layer, which the teacher may not have.
+        last = self.teacher.model.config.get_text_config().vocab_size - 1
+        scores = self.teacher(replace(batch, input_ids=batch.input_ids.clamp(max=last)))
+        return replace(batch, teacher_logprobs=scores.logprobs)
 
     @property
     def is_bfloat16(self) -> bool:

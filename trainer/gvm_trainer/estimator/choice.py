@@ -6,13 +6,16 @@ from gvm_api.cost import Prices
 from gvm_api.spec import AlgorithmSpec, JobSpec
 from gvm_trainer.estimator.advantages.alone import Alone
 from gvm_trainer.estimator.advantages.base import Advantage
+from gvm_trainer.estimator.advantages.custom import Custom
 from gvm_trainer.estimator.advantages.partial_credit import PartialCredit
+from gvm_trainer.estimator.advantages.with_teacher import WithTeacher
 from gvm_trainer.estimator.algorithms import ALGORITHMS
 from gvm_trainer.estimator.baselines.base import Baseline
 from gvm_trainer.estimator.baselines.token import Token
 from gvm_trainer.estimator.baselines.weighted import Weighted
 from gvm_trainer.estimator.weighting import Estimator
 from gvm_trainer.losses.cispo import CISPO
+from gvm_trainer.losses.custom import custom_loss
 from gvm_trainer.losses.gspo import GSPO
 from gvm_trainer.losses.policy_loss import PolicyLoss
 from gvm_trainer.losses.terms import Clip
@@ -25,6 +28,9 @@ def estimator_of(spec: JobSpec, prices: Prices | None = None) -> Estimator:
     """The gradient estimator of a job. Only its baseline changes, and only between iterations.
 
     `prices` are those of the job's tokens. They are only used with `allocation.cost: total`.
+
+    Raises:
+        ValueError: the user's own advantage cannot be used.
     """
     algorithm = spec.algorithm
     standardises = algorithm.name == "grpo"
@@ -36,12 +42,17 @@ def estimator_of(spec: JobSpec, prices: Prices | None = None) -> Estimator:
         baseline = _BASELINES[algorithm.baseline](standardises=standardises, prices=paid, seed=algorithm.seed)
     elif spec.stops_by_verdicts and spec.counts_rewards:
         advantage = PartialCredit(advantage, standardises=standardises)
+    if algorithm.advantage is not None and algorithm.trains_on_reward:
+        advantage = Custom(algorithm.advantage)
+    if algorithm.teacher is not None:
+        weight = algorithm.reward_weight
+        advantage = WithTeacher(advantage, reward_weight=1.0 if weight is None else weight)
     return Estimator(
         advantage=advantage,
         baseline=baseline,
         weighting=algorithm.weighting,
         response_length=spec.rollout.max_response_tokens,
-        keeps_zero_advantage=algorithm.kl_coefficient > 0,
+        keeps_zero_advantage=algorithm.kl_coefficient > 0 or algorithm.teacher is not None,
         masks_truncated=algorithm.mask_truncated,
         replays_by_reward=isinstance(advantage, Alone | PartialCredit),
         old_logprobs=algorithm.old_logprobs,
@@ -49,12 +60,18 @@ def estimator_of(spec: JobSpec, prices: Prices | None = None) -> Estimator:
 
 
 def loss_of(algorithm: AlgorithmSpec) -> PolicyLoss:
-    """The loss of a job. With `loss: clip`, the formula is the algorithm's own."""
+    """The loss of a job. With `loss: clip`, the formula is the algorithm's own, or GRPO's next to a teacher.
+
+    Raises:
+        ValueError: the user's own loss cannot be used.
+    """
+    formula = _LOSSES.get(algorithm.loss, ALGORITHMS["grpo" if algorithm.teacher else algorithm.name].loss)
     return PolicyLoss(
-        formula=_LOSSES.get(algorithm.loss, ALGORITHMS[algorithm.name].loss),
+        formula=custom_loss(algorithm.loss) if "loss" in algorithm.own_functions else formula,
         clip=Clip(low=algorithm.clip_low, high=algorithm.clip_high, dual=algorithm.dual_clip, cap=algorithm.cispo_cap),
         kl_coefficient=algorithm.kl_coefficient,
         importance_cap=algorithm.importance_cap,
         old_logprobs=algorithm.old_logprobs,
         mask_mismatch_above=algorithm.mask_mismatch_above,
+        teacher=algorithm.teacher,
     )

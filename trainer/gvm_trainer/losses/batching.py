@@ -95,6 +95,8 @@ class TrainingBatch(TokenBatch):
     """[B] bool, or [1] for all."""
     token_baselines: Tensor = field(default_factory=lambda: torch.zeros(0))
     """[B, 3 + F] float64: each sample's `TokenBaseline` as a row, with 0 if it has none."""
+    teacher_logprobs: Tensor = field(default_factory=lambda: torch.zeros(0))
+    """[R] float32, or empty without a teacher."""
 
 
 def collate_sequences(sequences: Sequence[TokenSequence]) -> TokenBatch:
@@ -115,6 +117,8 @@ def collate(samples: Sequence[TrainingSample]) -> TrainingBatch:
         "advantages": (s.advantages for s in samples),
         "weights": (np.broadcast_to(s.weight, len(s.response_token_ids)) for s in samples),
     }
+    if scored := [s.teacher_logprobs for s in samples if s.teacher_logprobs is not None]:
+        columns["teacher_logprobs"] = scored
     floats = {name: torch.from_numpy(_joined(column, np.float32)[is_scored]) for name, column in columns.items()}
     baselines = np.zeros((max(len(samples), 1), 3 + NUM_TOKEN_FEATURES))
     for row, sample in zip(baselines, samples, strict=False):

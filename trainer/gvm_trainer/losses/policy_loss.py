@@ -9,8 +9,10 @@ from typing import Literal
 
 from torch import Tensor
 
+from gvm_api.spec.teacher import TeacherSpec
 from gvm_trainer.losses.batching import TrainingBatch
 from gvm_trainer.losses.control_variate import control_variate
+from gvm_trainer.losses.distillation import teacher_advantages
 from gvm_trainer.losses.importance import ImportanceWeights, importance_weights
 from gvm_trainer.losses.reference_kl import reference_kl_loss
 from gvm_trainer.losses.stats import LossStats, token_stats
@@ -31,6 +33,8 @@ class PolicyLoss:
     """Whether the old log-probabilities in batches are the server's or the learner's."""
     mask_mismatch_above: float | None = None
     """See `masked`."""
+    teacher: TeacherSpec | None = None
+    """If it is set, batches have the teacher's log-probabilities."""
 
     def __call__(
         self, scores: TokenScores, batch: TrainingBatch, reference_logprobs: Tensor | None = None
@@ -49,12 +53,17 @@ class PolicyLoss:
         control = None if scores.likely is None else control_variate(scores, batch)
         if control is not None:
             batch = replace(batch, advantages=batch.advantages - control.values)
+        if self.teacher is not None:
+            taught = teacher_advantages(scores.logprobs, batch.teacher_logprobs, self.teacher)
+            batch = replace(batch, advantages=batch.advantages + taught)
         terms = self.formula.terms(scores, batch, self.clip)
         importance = self._importance(scores, batch)
         values = terms.values if control is None else terms.values - control.sampled
         values = values if importance is None else values * importance.values
         values = values if control is None else values + control.exact  # it is not sampled, so it needs no correction
         loss, stats = -weighted_sum(values, batch), token_stats(scores, terms, importance)
+        if self.teacher is not None:
+            stats = replace(stats, teacher_kl=(scores.logprobs.detach() - batch.teacher_logprobs).sum())
         if reference_logprobs is None:
             return loss, stats
         penalty, stats = reference_kl_loss(scores, batch, reference_logprobs, stats)

@@ -27,6 +27,8 @@ class LossStats:
     """nats"""
     reference_kl: Tensor
     """KL(π, π_ref), nats, by the same estimator"""
+    teacher_kl: Tensor
+    """KL(π, π_teacher), nats, by log π − log π_teacher"""
     importance_weight: Tensor
     """Truncated weights of learner over server; 1 per token if they are turned off."""
     importance_truncated: Tensor
@@ -60,6 +62,7 @@ def token_stats(scores: TokenScores, terms: TokenTerms, importance: ImportanceWe
         approx_kl=(log_ratio.exp() - 1.0 - log_ratio).sum(),
         entropy=scores.entropy.sum(),
         reference_kl=zero,
+        teacher_kl=zero,
         importance_weight=num_tokens if importance is None else importance.values.sum(),
         importance_truncated=zero if importance is None else importance.truncated.sum(),
     )

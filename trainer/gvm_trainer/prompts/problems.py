@@ -55,6 +55,8 @@ class Problems:
     source: str = ""
     """Name of the entry of `dataset.sources` that these problems are. Otherwise empty."""
     rewards: Sequence[str] = ()
+    keeps_unanswered: bool = False
+    """Whether rows with an empty answer are used, because only a teacher trains on them."""
     chosen: Sequence[int] | None = None
     """Numbers of the rows to use. None: all."""
     held_out: frozenset[tuple[str, ...]] = frozenset()
@@ -121,8 +123,9 @@ class Problems:
         """The problem in a row. None if its answer is empty. Raises ValueError if the row is faulty."""
         rows, data = self.rows, self.data
         answer = rows.cell(number, data.answer_field, as_answer) if data.answer_field else ""
-        if answer is None:
+        if answer is None and not self.keeps_unanswered:
             return None
+        answer = "" if answer is None else answer
         question = rows.question(number, data.prompt_field)
         if isinstance(question, str):
             texts = (question,) * self._uses_of_question
@@ -266,7 +269,8 @@ def read_problems(spec: JobSpec, *, is_wanted: Callable[[DataSpec], bool] = lamb
     Raises:
         ValueError: a data set cannot be read, or lacks a column. The message names the spec's field and the fix.
     """
-    training = [_read(data, data, field_name) for field_name, data in training_by_field(spec).items()]
+    is_optional = not spec.algorithm.trains_on_reward
+    training = [_read(data, data, name, keeps_unanswered=is_optional) for name, data in training_by_field(spec).items()]
     for problems, source in zip(training, spec.dataset.sources, strict=False):
         problems.source, problems.rewards = source.name, source.rewards
     evaluation = {}
@@ -287,20 +291,32 @@ def read_problems(spec: JobSpec, *, is_wanted: Callable[[DataSpec], bool] = lamb
                 each.held_out |= frozenset(chosen)
         evaluation[data.name] = problems
     for each in (*training, *evaluation.values()):
-        if not each.data.answer_field and any(part.needs_answer for part in _parts_for(each, spec)):
+        needs_answers = not each.keeps_unanswered and any(part.needs_answer for part in _parts_for(each, spec))
+        if needs_answers and not each.data.answer_field:
             raise ValueError(
                 f"{each.field_name}.answerField: is empty, but the reward needs answers; name their column"
             )
     return JobProblems(spec=spec, training=training, evaluation=evaluation)
 
 
-def _read(data: DataSpec, dataset: DatasetSpec, field_name: str) -> Problems:
+def _read(data: DataSpec, dataset: DatasetSpec, field_name: str, *, keeps_unanswered: bool = False) -> Problems:
     """The problems in `data`, for the template of `dataset`."""
     rows = open_rows(data, field=field_name)
+    if (
+        keeps_unanswered
+        and data.answer_field == DataSpec.model_fields["answer_field"].default
+        and not rows.has("answer")
+    ):
+        data = data.model_copy(update={"answer_field": ""})
     rows.require_columns(data, field=field_name)
     placeholders = find_placeholders(dataset.model_copy(update={"answer_field": data.answer_field}), rows)
     return Problems(
-        rows=rows, data=data, field_name=field_name, template=dataset.prompt_template, placeholders=placeholders
+        rows=rows,
+        data=data,
+        field_name=field_name,
+        template=dataset.prompt_template,
+        placeholders=placeholders,
+        keeps_unanswered=keeps_unanswered,
     )
 
 
@@ -312,7 +328,9 @@ def evaluation_problems(training: Problems, data: EvaluationDataset, *, field_na
     for each in training.placeholders:
         hint = ". {prompt} stands for the column that promptField names"
         rows.require(each.column, field="spec.dataset.promptTemplate", hint=hint)
-    return replace(training, rows=rows, data=data, field_name=field_name, source="", held_out=frozenset())
+    return replace(
+        training, rows=rows, data=data, field_name=field_name, source="", held_out=frozenset(), keeps_unanswered=False
+    )
 
 
 def check_number(spec: JobSpec, training: Problems, num_prompts: int, *, num_dropped: int = 0) -> None:

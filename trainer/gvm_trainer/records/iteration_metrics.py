@@ -173,7 +173,9 @@ def replay_metrics(replayed: Sequence[StoredResponse], *, iteration: int, replay
     return Replayed(num_replayed=len(ages), replay_size=replay_size, replay_age_mean=_mean(ages))
 
 
-def update_metrics(updates: Sequence[UpdateStats], *, signal: float | None = None) -> Updated:
+def update_metrics(
+    updates: Sequence[UpdateStats], *, signal: float | None = None, has_teacher: bool = False
+) -> Updated:
     """Means over an iteration's updates, and the share of `signal` in its gradient. None if there were no updates."""
     num_skipped = sum(u.is_skipped for u in updates)
     updates = [u for u in updates if not u.is_skipped]
@@ -188,6 +190,7 @@ def update_metrics(updates: Sequence[UpdateStats], *, signal: float | None = Non
         learning_rate=updates[-1].learning_rate,
         kl=means["approx_kl"],
         reference_kl=means["reference_kl"],
+        teacher_kl=means["teacher_kl"] if has_teacher else None,
         entropy=means["entropy"],
         clip_fraction=means["clipped"],
         importance_weight=means["importance_weight"],

@@ -29,6 +29,7 @@ _GAUGES: dict[str, _Read] = {
     "gvm_loss": lambda line: line.loss,
     "gvm_policy_kl_nats": lambda line: line.kl,
     "gvm_reference_kl_nats": lambda line: line.reference_kl,
+    "gvm_teacher_kl_nats": lambda line: line.teacher_kl,
     "gvm_entropy_nats": lambda line: line.entropy,
     "gvm_clip_fraction": lambda line: line.clip_fraction,
     "gvm_importance_weight": lambda line: line.importance_weight,

@@ -20,7 +20,9 @@ def sampling_work(groups: Sequence[Group], *, tokens_predicted: int) -> Work:
     return Work(predicted=tokens_predicted, prefilled=prompts + context, generated=generated)
 
 
-def training_work(groups: Sequence[Group], updates: Updates, *, measures_grad_norms: bool) -> Work:
+def training_work(
+    groups: Sequence[Group], updates: Updates, *, measures_grad_norms: bool, teacher_size: float = 0.0
+) -> Work:
     """What it took to train on an iteration's rollouts, and how many of their tokens were of no use.
 
     Args:
@@ -28,25 +30,29 @@ def training_work(groups: Sequence[Group], updates: Updates, *, measures_grad_no
         updates: all steps, including skipped ones.
         measures_grad_norms: whether gradient norms were measured after the last stage. The accepted rollouts of a pilot
             have then been through that pass twice.
+        teacher_size: the teacher's active parameters divided by the policy's; 0 without a teacher.
     """
     samples = [sample for own, _ in updates for sample in own]
-    useful = {key for own, stats in updates for key in _with_gradient(own, stats)}
+    useful = {key for own, stats in updates for key in _with_gradient(own, stats, has_teacher=teacher_size > 0)}
     again = _tokens(groups, lambda r: measures_grad_norms and r.stage == "pilot" and r.is_accepted)
+    trained = sum(sum(sample.part_lengths) for sample in samples if not sample.is_replayed)
     return Work(
         scored=_tokens(groups, lambda r: r.score is not None and r.score.grad_norm is None),
         measured=_tokens(groups, lambda r: r.score is not None and r.score.grad_norm is not None) + again,
-        trained=sum(sum(sample.part_lengths) for sample in samples if not sample.is_replayed),
+        trained=trained,
+        teacher=trained if teacher_size else 0,
+        teacher_scaled=round(teacher_size * trained),
         replayed=sum(sum(sample.part_lengths) for sample in samples if sample.is_replayed),
         without_gradient=sum(r.num_generated for group in groups for r in group.rollouts if r.key not in useful),
     )
 
 
-def _with_gradient(samples: Sequence[TrainingSample], stats: UpdateStats) -> list[object]:
+def _with_gradient(samples: Sequence[TrainingSample], stats: UpdateStats, *, has_teacher: bool) -> list[object]:
     """A sample that is only kept for the KL penalty does not count, because its reward taught nothing."""
     if stats.is_skipped:
         return []
     kept = samples if stats.masked is None else compress(samples, ~stats.masked)
-    return [sample.key for sample in kept if sample.weight and _has_advantage(sample)]
+    return [sample.key for sample in kept if sample.weight and (has_teacher or _has_advantage(sample))]
 
 
 def _has_advantage(sample: TrainingSample) -> bool:

@@ -29,7 +29,7 @@ Outcome = Literal["accepted", "rejected", "timeout", "error"]
 class Verdict:
     """The result for one response.
 
-    `reward` is None exactly if `outcome` is "timeout" or "error", which is not the same as 0. `message` explains these
+    `reward` is None if `outcome` is "timeout" or "error", which is not the same as 0. `message` explains these
     outcomes.
 
     Example:
@@ -37,7 +37,8 @@ class Verdict:
     """
 
     reward: float | None
-    outcome: Outcome
+    outcome: Outcome | None
+    """None if the reward was not asked, because the row has no answer and the job only learns from a teacher."""
     message: str = ""
     parts: Mapping[str, float] = field(default_factory=dict)
     """The rewards of `reward.parts` before their weights, without those that failed or do not apply."""
@@ -45,7 +46,7 @@ class Verdict:
     """Further numbers that functions and services reported."""
 
     def __post_init__(self) -> None:
-        assert (self.reward is None) == (self.outcome in ("timeout", "error")), "a judged sample has a reward"
+        assert (self.reward is None) == (self.outcome in ("timeout", "error", None)), "a judged sample has a reward"
 
 
 class Verifier:
@@ -69,6 +70,7 @@ class Verifier:
         """Checksum of the user's files as they were imported. "" for built-in rewards."""
         self.needs_answer = True
         self._max_iterations = job.algorithm.max_iterations if job else 1
+        self._only_reports = job is not None and not job.algorithm.trains_on_reward
         self._parts: dict[str, Part] = {}
         self._waiting: set[Future[Verdict]] = set()
         # A loop of its own keeps the time limits while the caller's is busy.
@@ -122,6 +124,8 @@ class Verifier:
 
     async def score(self, prompt: Prompt, rollout: "Rollout", ending: Ending | None = None) -> Verdict:
         """See `Reward.score`."""
+        if self._only_reports and self.needs_answer and prompt.answer == "":
+            return Verdict(reward=None, outcome=None)
         # An episode begins with the context of its first turn, which is no part of the response.
         start = int(rollout.loss_mask.argmax()) if len(rollout.loss_mask) else 0
         context = Context(

@@ -18,7 +18,7 @@ _IN_A_ROW = 3
 
 def unjudged_message(rollouts: Sequence[Rollout]) -> str | None:
     """The most frequent message of samples that could not be judged. None if there are none."""
-    said = Counter(rollout.message for rollout in rollouts if not rollout.is_judged)
+    said = Counter(rollout.message for rollout in rollouts if rollout.outcome in ("timeout", "error"))
     return said.most_common(1)[0][0] if said else None
 
 
@@ -54,6 +54,8 @@ class RewardWatch:
 
     def fault(self, batch: SampledBatch) -> str | None:
         """What is wrong with the reward after an iteration, and how to fix it. None if it works."""
+        if not self._spec.algorithm.trains_on_reward:
+            return None
         fault = self._unjudged_fault(batch.iteration, batch.rollouts)
         if fault is None and self._needs_positive_rewards and not _is_ruled(batch):
             return negative_fault(batch.rollouts)
@@ -61,6 +63,8 @@ class RewardWatch:
 
     def remarks(self, batch: SampledBatch) -> list[str]:
         """What the user should know about the rewards, although the run can go on. Nothing is said twice."""
+        if not self._spec.algorithm.trains_on_reward:
+            return []
         found = [
             f"reward part {part.name}: {remark}" if self._reward.parts else remark
             for index, part in enumerate(self._reward.resolved_parts)

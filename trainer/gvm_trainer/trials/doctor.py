@@ -134,7 +134,9 @@ def _sample(batch: SampledBatch) -> Check:
 
 
 def _reward(loop: TrainingLoop, batch: SampledBatch) -> Check:
-    unjudged = [r for r in batch.rollouts if not r.is_judged]
+    if all(r.outcome is None for r in batch.rollouts):
+        return Check(name="reward", found="not asked, because the rows have no answers and only the teacher counts")
+    unjudged = [r for r in batch.rollouts if r.outcome in ("timeout", "error")]
     found = f"{sum(r.is_accepted for r in batch.rollouts)} of {len(batch.rollouts)} accepted"
     check = Check(name="reward", found=f"{found}, {len(unjudged)} not judged" if unjudged else found)
     if fault := loop.reward_watch.fault(batch):
@@ -155,13 +157,15 @@ async def _update(loop: TrainingLoop, batch: SampledBatch) -> Check:
     length = spec.dataset.max_prompt_tokens + spec.rollout.max_response_tokens
     num_each = spec.learner.micro_batch_tokens // length if collective.gang.device.type == "cuda" else 1
     samples += [longest] * num_each * collective.gang.size
-    stats = await collective.call(collective.engine.update, samples, 0)
+    stats = await loop.updater.update(samples, 0)
     begun = time.perf_counter()
-    second = await collective.call(collective.engine.update, samples, 1)  # clipping may zero its gradient
+    second = await loop.updater.update(samples, 1)  # clipping may zero its gradient
     found = f"2 updates on {counted(len(samples), 'sequence')} of up to {length:,} tokens"
     found += f", the second in {time.perf_counter() - begun:.1f} s"
     memory = max(rank.peak_memory_share for rank in await collective.call(collective.engine.survey))
     found += f", gradient norm {stats.grad_norm:.2g}" + (f", {100 * memory:.0f} % of a GPU's memory" if memory else "")
+    if spec.algorithm.teacher is not None:
+        found += ", scored by the teacher"
     check = Check(name="update", found=found)
     if stats.is_skipped or second.is_skipped or not stats.grad_norm:
         return check.failed("the gradient is 0 or not finite; check the model's weights, and try model.dtype: float32")

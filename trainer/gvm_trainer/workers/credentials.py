@@ -10,9 +10,10 @@ import psutil
 from gvm_api import env
 from gvm_api.spec import JobSpec
 from gvm_api.spec.mirror import SECRETS, is_credential
+from gvm_api.spec.teacher import TEACHER_API_KEY
 
 _ALWAYS = (
-    *(env.ALLOCATOR_TOKEN, env.ALLOCATOR_URL, env.ROLLOUT_URLS),
+    *(env.ALLOCATOR_TOKEN, env.ALLOCATOR_URL, env.ROLLOUT_URLS, TEACHER_API_KEY),
     *(env.WEIGHTS_HOST, env.WEIGHTS_PORT, env.RENDEZVOUS_HOST, env.RENDEZVOUS_PORT),
     *(f"WANDB_{name}" for name in ("API_KEY", "IDENTITY_TOKEN_FILE")),
     *(f"MLFLOW_TRACKING_{name}" for name in ("TOKEN", "USERNAME", "PASSWORD", "URI")),

@@ -20,10 +20,14 @@ def resolve(path: str, *, field: str) -> Callable[..., Any]:
     Raises:
         ValueError: it cannot be imported, or is not callable. The message starts with `field`.
     """
+    _add_code_folder()
+    return _imported(path, field=field)
+
+
+def _imported(path: str, *, field: str) -> Callable[..., Any]:
     module_name, _, name = path.partition(":")
     if not module_name or not name:
         raise ValueError(f"{field}: {path!r} is not a function's name; {_FIX}")
-    _add_code_folder()
     try:
         found = getattr(importlib.import_module(module_name), name, None)  # a lazy module imports only now
     except (Exception, SystemExit) as error:  # importing a user's module may raise anything
@@ -32,6 +36,19 @@ def resolve(path: str, *, field: str) -> Callable[..., Any]:
     if not callable(found):
         raise ValueError(f"{field}: {module_name!r} has no function {name!r}; {_FIX}")
     return found  # type: ignore[no-any-return]  # results are checked at each call
+
+
+def resolve_in_learner(path: str, *, field: str) -> Callable[..., Any]:
+    """The same outside a worker. Afterwards the user's folder comes last, so that it hides no library's modules."""
+    folder, before = os.environ.get(env.WORKER_PATH), list(sys.path)
+    if not folder:
+        return _imported(path, field=field)
+    sys.path.insert(0, folder)
+    try:
+        return _imported(path, field=field)
+    finally:
+        sys.path.remove(folder)
+        sys.path += [] if folder in before else [folder]
 
 
 def checksum(path: str) -> str:

@@ -58,6 +58,16 @@ class Services:
             on_first_success=partial(self._remember, name),
         )
 
+    def teacher(self, *, concurrency: int) -> Service:
+        """The server of `algorithm.teacher.url`."""
+        name = "the teacher"
+        return Service(
+            self._outage(name, "TeacherScoring", has_worked=name in self._worked),
+            concurrency=concurrency,
+            is_remote=True,
+            on_first_success=partial(self._remember, name),
+        )
+
     def _outage(self, name: str, condition: LearnerCondition, *, has_worked: bool) -> Outage:
         on_trouble = partial(self._troubles.__setitem__, condition)
         return Outage(name, deadline_seconds=self._deadline_seconds, has_worked=has_worked, on_trouble=on_trouble)

@@ -7,7 +7,7 @@ const VERDICTS = {
   error: ["?", "not judged (error)"],
 };
 
-const verdictOf = (sample) => VERDICTS[sample.outcome] ?? ["?", String(sample.outcome)];
+const verdictOf = (sample) => VERDICTS[sample.outcome] ?? ["?", String(sample.outcome ?? "not judged")];
 
 class Samples {
   /** `load` gets the samples of an iteration, or null if the run has none. */

@@ -6,7 +6,7 @@ from transformers import MODEL_FOR_CAUSAL_LM_MAPPING, AutoConfig, PretrainedConf
 from transformers.models.auto.modeling_auto import MODEL_FOR_CAUSAL_LM_MAPPING_NAMES
 
 from gvm_api.spec import JobSpec, ModelSpec
-from gvm_host.model_folder import base_of, check_folder, check_positions
+from gvm_host.model_folder import base_of, check_folder, check_positions, check_teacher_config
 from gvm_trainer.engine.model.language_part import WHOLE
 
 _NOT_AS_IN_VLLM = (
@@ -53,6 +53,15 @@ def check_model(spec: JobSpec, *, folder: str | None = None) -> None:
         _check_served(config)
     _check_split(spec, config)
     check_positions(spec, config.to_dict())
+
+
+def check_teacher(spec: JobSpec, *, folder: str) -> None:
+    """The same for a teacher that the learner loads from this folder. The messages name `spec.model`."""
+    model = spec.teacher_model
+    assert model is not None
+    config = AutoConfig.from_pretrained(folder, trust_remote_code=model.trust_remote_code)
+    _check_kind(model, config)
+    check_teacher_config(spec, config.to_dict())
 
 
 def _check_kind(model: ModelSpec, config: PretrainedConfig) -> None:

@@ -30,7 +30,7 @@ class Advantage(ABC):
 
     trains_on_rejected: ClassVar[bool]
     """Whether rejected rollouts are used as well. Rollouts that could not be judged never are."""
-    needs_positive_rewards: ClassVar[bool] = False
+    needs_positive_rewards: bool = False
     """Whether a reward below 0 makes the advantage meaningless."""
 
     @abstractmethod

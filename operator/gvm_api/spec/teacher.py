@@ -1,0 +1,68 @@
+"""A model to learn from: `algorithm.teacher`."""
+
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Annotated, Final
+
+from pydantic import Field
+
+from gvm_api.base import SpecPart, rule
+from gvm_api.spec.model import ModelSpec
+from gvm_api.spec.reward import URL
+from gvm_api.spec.values import Location, Name
+
+TEACHER: Final = "spec.algorithm.teacher"
+TEACHER_API_KEY: Final = "TEACHER_API_KEY"
+"""The learner's variable with the key of a teacher's server."""
+
+
+class TeacherSpec(SpecPart):
+    """A frozen model with the policy's vocabulary and end token, which scores every token of the policy's responses."""
+
+    path: Location | None = None
+    """Hub ID or directory. The learner loads it, with model.dtype and model.trustRemoteCode."""
+
+    revision: Name | None = None
+    """Branch, tag or commit of a hub model."""
+
+    url: Annotated[str, Field(max_length=2048)] | None = None
+    """Address of a vLLM server, instead of `path`. Its key, if it has one, is TEACHER_API_KEY in learner.env."""
+
+    model: Name | None = None
+    """The teacher's name on that server. Unset: its only model."""
+
+    weight: Annotated[float, Field(gt=0)] = 1.0
+    """Each token's advantage gains weight × (log π_teacher − log π)."""
+
+    clip: Annotated[float, Field(gt=0)] = 10.0
+    """Limit on that difference, in nats and in both directions."""
+
+    size_ratio: Annotated[float, Field(gt=0)] | None = None
+    """The teacher's active parameters divided by the policy's, for the reported cost. Unset: read from `path`; with
+    `url`, 1 and a warning."""
+
+    def as_model(self, student: ModelSpec) -> ModelSpec:
+        """The teacher in `path`, for the functions that find and load models."""
+        assert self.path is not None, "a server's teacher is not loaded"
+        own = {"path": self.path, "revision": self.revision}
+        return ModelSpec(**own, dtype=student.dtype, trust_remote_code=student.trust_remote_code)
+
+    @rule
+    def _is_in_one_place(self) -> None:
+        if (self.path is None) == (self.url is None):
+            raise ValueError("path or url is needed, and not both; write path: org/name, or url: http://HOST:PORT")
+        if self.url is not None and not re.fullmatch(URL, self.url):  # the value may be a key
+            raise ValueError(
+                f"url is not an address, or has a password; write http://HOST:PORT, with a key in {TEACHER_API_KEY}"
+            )
+
+
+@contextmanager
+def blaming_the_teacher() -> Iterator[None]:
+    """Errors about the job's model in this block are about its teacher, and name that field instead."""
+    try:
+        yield
+    except ValueError as error:
+        message = re.sub(r"\b(?:spec\.)?model\.(path|revision)\b", rf"{TEACHER}.\1", str(error))
+        raise ValueError(message if message.startswith("spec.") else f"{TEACHER}.path: {message}") from error

@@ -1,0 +1,28 @@
+"""The reward's advantage in a job with a teacher, whose own term the loss adds (`losses.distillation`).
+
+The teacher's term is a mean over all of a prompt's rollouts, including those that the reward did not judge. That is
+unbiased because their number is fixed before sampling.
+"""
+
+from collections.abc import Sequence
+
+from gvm_api.stopping import StoppingRule
+from gvm_trainer.estimator.advantages.base import Advantage, Graded
+from gvm_trainer.samples import Rollout
+
+
+class WithTeacher(Advantage):
+    """Gives all rollouts the same weight, and scales another advantage so that its gradient stays what it was."""
+
+    trains_on_rejected = True
+
+    def __init__(self, of_reward: Advantage, *, reward_weight: float) -> None:
+        self._of_reward, self._reward_weight = of_reward, reward_weight
+        self.needs_positive_rewards = of_reward.needs_positive_rewards and reward_weight > 0
+
+    def grade(self, rollouts: Sequence[Rollout], rule: StoppingRule | None) -> list[Graded]:
+        """All rollouts, with the advantage 0 where the reward gives none."""
+        assert rule is None, "the spec allows no policy that stops by results"
+        graded = self._of_reward.grade(rollouts, rule) if self._reward_weight else []
+        shares = {each.rollout.key: self._reward_weight * each.advantage / each.divisor for each in graded}
+        return [Graded(rollout, shares.get(rollout.key, 0.0) * len(rollouts), len(rollouts)) for rollout in rollouts]

@@ -1,0 +1,73 @@
+"""The user's own loss: a function from padded tensors [responses, tokens], as in TRL and verl, to each token's loss."""
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from gvm_trainer.losses.batching import TrainingBatch, collate
+from gvm_trainer.losses.terms import Clip, TokenLoss, TokenScores, TokenTerms, bounded_log_ratio
+from gvm_trainer.losses.user_function import UserFunction
+from gvm_trainer.samples import TrainingSample
+
+_OFFERED = ("logprobs", "old_logprobs", "rollout_logprobs", "advantages", "mask", "clip_low", "clip_high")
+
+
+def custom_loss(name: str) -> TokenLoss:
+    """Import the function, and try it on two made-up responses.
+
+    Raises:
+        ValueError: it cannot be imported, fails, or does not return a loss for each token.
+    """
+    function = UserFunction(name, field="spec.algorithm.loss", offered=_OFFERED)
+
+    def terms(scores: TokenScores, batch: TrainingBatch, clip: Clip) -> TokenTerms:
+        log_ratio = bounded_log_ratio(scores.logprobs, batch.old_logprobs)
+        if not len(log_ratio):  # a rank without samples
+            return TokenTerms(scores.logprobs, log_ratio, None)
+        return TokenTerms(-_losses(function, scores.logprobs, batch, clip), log_ratio, None)
+
+    batch = collate([_made_up(length=3, advantage=1.0), _made_up(length=4, advantage=-1.0)])
+    logprobs = (batch.old_logprobs + 0.01).requires_grad_()
+    losses = _losses(function, logprobs, batch, Clip())
+    if not losses.requires_grad or torch.autograd.grad(losses.sum(), logprobs, allow_unused=True)[0] is None:
+        function.refuse("has no gradient; compute the loss from `logprobs` with torch, and do not detach all of it")
+    return TokenLoss(terms, has_ratio=True)
+
+
+def _losses(function: UserFunction, logprobs: Tensor, batch: TrainingBatch, clip: Clip) -> Tensor:
+    """[R]. Rows hold only the tokens that the policy sampled, followed by zeros."""
+    lengths = batch.scored_lengths
+    mask = (torch.arange(int(lengths.max())) < lengths[:, None]).to(logprobs.device)
+
+    def padded(values: Tensor) -> Tensor:
+        return values.new_zeros(mask.shape).masked_scatter(mask, values)
+
+    losses = function(
+        logprobs=padded(logprobs),
+        old_logprobs=padded(batch.old_logprobs),
+        rollout_logprobs=padded(batch.rollout_logprobs),
+        advantages=padded(batch.advantages),
+        mask=mask.clone(),
+        clip_low=clip.low,
+        clip_high=clip.high,
+    )
+    if not isinstance(losses, Tensor) or losses.shape != mask.shape:
+        what = f"the shape {list(losses.shape)}" if isinstance(losses, Tensor) else f"a {type(losses).__name__}"
+        function.refuse(
+            f"returned {what}; return a tensor with the loss of each token, shaped like logprobs "
+            f"({list(mask.shape)}), which algorithm.weights then averages"
+        )
+    return losses[mask]
+
+
+def _made_up(*, length: int, advantage: float) -> TrainingSample:
+    logprobs = np.linspace(-0.5, -1.5, length, dtype=np.float32)
+    return TrainingSample(
+        key=("", "main", length),
+        prompt_token_ids=(0,),
+        response_token_ids=np.zeros(length, np.int32),
+        old_logprobs=logprobs,
+        rollout_logprobs=logprobs,
+        advantages=np.full(length, advantage),
+        weight=1.0,
+    )

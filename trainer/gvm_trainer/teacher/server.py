@@ -1,0 +1,181 @@
+"""A teacher on a vLLM server. It needs no plugin, and no other option than `vllm serve MODEL` has."""
+
+import asyncio
+import os
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
+from typing import Any, Self
+
+import httpx
+import numpy as np
+from transformers import PreTrainedTokenizerBase
+
+from gvm_api.outages import Transient, of_response
+from gvm_api.spec import JobSpec
+from gvm_api.spec.teacher import TEACHER, TEACHER_API_KEY
+from gvm_trainer.process.termination import InvalidInputError
+from gvm_trainer.prompts.tokenizer import end_of_turn
+from gvm_trainer.samples import Logprobs, TrainingSample
+from gvm_trainer.teacher.tokens import OTHER_END, OTHER_VOCABULARY
+from gvm_trainer.workers.outages import Service
+from gvm_trainer.workers.services import Services
+from gvm_trainer.workers.text import CallError, line, took_longer
+
+_FIELD = f"{TEACHER}.url"
+_CONCURRENCY = 32
+_TOKENS_PER_COMPARISON = 16_384
+_CONVERSATION = [{"role": "user", "content": "What is 2 + 3?"}, {"role": "assistant", "content": "5"}]
+
+
+class TeacherServer:
+    """Scores samples. With `services`, requests wait during an outage.
+
+    Its methods raise InvalidInputError if the server refuses a request or does not suit the job, and ConnectionError if
+    it keeps failing.
+    """
+
+    def __init__(self, spec: JobSpec, tokenizer: PreTrainedTokenizerBase, services: Services | None = None) -> None:
+        teacher = spec.algorithm.teacher
+        assert teacher is not None
+        assert teacher.url is not None
+        self._spec, self._tokenizer, self._model = spec, tokenizer, teacher.model
+        self._last_token = len(tokenizer) - 1
+        key = os.environ.get(TEACHER_API_KEY, "").strip()
+        if not (key.isascii() and key.isprintable()):
+            raise InvalidInputError(f"spec.learner.env: {TEACHER_API_KEY} is not one line of ASCII text; correct it")
+        self._http = httpx.AsyncClient(
+            base_url=teacher.url.rstrip("/").removesuffix("/v1"),
+            headers={"Authorization": f"Bearer {key}"} if key else {},
+            timeout=None,
+            limits=httpx.Limits(keepalive_expiry=2.0),  # vLLM closes an idle connection after 5 s
+        )
+        self._service = services.teacher(concurrency=_CONCURRENCY) if services else Service(concurrency=_CONCURRENCY)
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self._service.close()
+        await self._http.aclose()
+
+    async def check(self) -> None:
+        """Find the teacher's name, and compare its length, vocabulary and end token with the job's."""
+        served = {each["id"]: each for each in await self._ask("/v1/models", None, "data")}
+        if self._model is None and len(served) == 1:
+            self._model = next(iter(served))
+        if self._model not in served:
+            raise InvalidInputError(
+                f"{TEACHER}.model: is {self._model or 'unset'}, but the server has {line(', '.join(served))}; name one"
+            )
+        # vLLM must generate one more token.
+        needed = self._spec.dataset.max_prompt_tokens + self._spec.rollout.max_response_tokens + 1
+        if (longest := served[self._model].get("max_model_len") or needed) < needed:
+            raise InvalidInputError(
+                f"{_FIELD}: the server takes {longest} tokens, but scoring the longest sequence needs {needed}; raise "
+                "its --max-model-len, or lower rollout.maxResponseTokens"
+            )
+        await self._check_vocabulary()
+        await self._check_end()
+
+    async def scored(self, samples: Sequence[TrainingSample]) -> list[TrainingSample]:
+        """The samples with their `teacher_logprobs`."""
+        tasks = [asyncio.create_task(self._scored(sample)) for sample in samples]
+        try:
+            return await asyncio.gather(*tasks)
+        finally:
+            for task in tasks:
+                task.cancel()
+
+    async def _scored(self, sample: TrainingSample) -> TrainingSample:
+        prompt = () if 0 in sample.starts else sample.prompt_token_ids
+        # A policy can sample one of the unused rows at the end of its output layer, which the teacher may not have.
+        tokens = np.minimum([*prompt, *sample.response_token_ids], self._last_token)
+        parts = np.split(tokens, np.cumsum(sample.part_lengths)[:-1])
+        logprobs = np.concatenate([await self._logprobs(part.tolist()) for part in parts])
+        return replace(sample, teacher_logprobs=logprobs[len(prompt) :])
+
+    async def _logprobs(self, tokens: list[int]) -> Logprobs:
+        """Of each token, with 0 for the first."""
+        body = {"prompt": tokens, "max_tokens": 1, "temperature": 0.0, "prompt_logprobs": 0}
+        (choice,) = await self._ask("/v1/completions", body, "choices")
+        try:
+            pairs = zip(tokens[1:], choice["prompt_logprobs"][1:], strict=True)
+            return np.array([0.0, *(scores[str(token)]["logprob"] for token, scores in pairs)], np.float32)
+        except (KeyError, TypeError, ValueError):
+            raise InvalidInputError(f"{_FIELD}: the server gave no prompt_logprobs; use a vLLM server") from None
+
+    async def _check_vocabulary(self) -> None:
+        """Spaces do not count, because versions of transformers put them between tokens differently."""
+
+        async def read(tokens: Sequence[int]) -> tuple[str, str]:
+            theirs = await self._ask("/detokenize", {"tokens": list(tokens)}, "prompt")
+            own = self._tokenizer.decode(list(tokens), skip_special_tokens=False)
+            return "".join(str(own).split()), "".join(str(theirs).split())
+
+        for start in range(0, self._last_token + 1, _TOKENS_PER_COMPARISON):
+            tokens = range(start, min(start + _TOKENS_PER_COMPARISON, self._last_token + 1))
+            if len(set(await read(tokens))) == 1:
+                continue
+            while len(tokens) > 1:
+                half = tokens[: len(tokens) // 2]
+                tokens = half if len(set(await read(half))) > 1 else tokens[len(half) :]
+            own, theirs = await read(tokens)
+            raise InvalidInputError(
+                f"{_FIELD}: {self._model} has another vocabulary than the policy: token {tokens[0]} is "
+                f"{line(theirs)!r} for the teacher and {own!r} for the policy; {OTHER_VOCABULARY}"
+            )
+
+    async def _check_end(self) -> None:
+        """A server does not name its end tokens, but it stops at them, and its chat template shows the usual one."""
+        tokenizer, end = self._tokenizer, self._tokenizer.eos_token_id
+        if end is None:
+            return
+        forced = {"prompt": [0], "max_tokens": 2, "temperature": 0.0, "allowed_token_ids": [end]}
+        (choice,) = await self._ask("/v1/completions", forced, "choices")
+        if choice.get("finish_reason") != "stop":
+            raise InvalidInputError(
+                f"{_FIELD}: {self._model} does not end a response with {tokenizer.eos_token!r}, as the policy does; "
+                f"{OTHER_END}"
+            )
+        chat = {"messages": _CONVERSATION, "add_generation_prompt": False}
+        tokens = await self._ask("/tokenize", chat, "tokens", otherwise=[])  # a base model may have no template
+        last = next((token for token in tokens[:-3:-1] if token in tokenizer.added_tokens_decoder), end)
+        stops = (end, end_of_turn(tokenizer, self._spec.dataset), *self._spec.rollout.stop_token_ids)
+        if self._spec.dataset.use_chat_template and last not in stops and tokenizer.added_tokens_decoder[last].special:
+            raise InvalidInputError(
+                f"{_FIELD}: {self._model} ends a response with {tokenizer.convert_ids_to_tokens(last)!r}, but the "
+                f"policy with {tokenizer.eos_token!r}; {OTHER_END}"
+            )
+
+    async def _ask(self, route: str, body: dict[str, Any] | None, key: str, *, otherwise: Any = None) -> Any:
+        """An entry of the reply. `otherwise` stands in for it if the server refuses the request."""
+        try:
+            call = partial(self._request, route, body, key)
+            return await self._service.call(call, retries=self._spec.rollout.request_retries)
+        except CallError as error:
+            if error.transient is not None:
+                raise ConnectionError(f"{_FIELD}: the server {error}; check its address and its log") from None
+            if otherwise is not None:
+                return otherwise
+            raise InvalidInputError(
+                f"{_FIELD}: the server {error}; give the address of a vLLM server, and its key in {TEACHER_API_KEY}"
+            ) from None
+
+    async def _request(self, route: str, body: dict[str, Any] | None, key: str) -> Any:
+        seconds = self._spec.rollout.request_timeout_seconds
+        try:
+            async with asyncio.timeout(seconds):
+                method, sent = ("GET", None) if body is None else ("POST", {"model": self._model, **body})
+                response = await self._http.request(method, route, json=sent)
+        except TimeoutError:
+            raise CallError(took_longer(seconds), is_timeout=True, transient=Transient()) from None
+        except httpx.HTTPError as error:
+            raise CallError(line(f"gave no reply ({type(error).__name__}: {error})"), transient=Transient()) from None
+        if not response.is_success:
+            said = f"replied to {route} with status {response.status_code}: {line(response.text)}"
+            raise CallError(said, transient=of_response(response.status_code, response.headers))
+        try:
+            return response.json()[key]
+        except (ValueError, KeyError, TypeError):
+            raise CallError(f"replied to {route} without `{key}`: {line(response.text)}") from None
