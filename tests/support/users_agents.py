@@ -84,5 +84,12 @@ class Agent:
         await self.ask(messages)
         return eval(self.data["code"], {"os": os, "time": time})
 
+    async def consult(self, messages: list[Any]) -> float:
+        """Asks a service of its own between two turns, with the same client library."""
+        first = await self.ask(messages)
+        (model,) = (await self.client.with_options(base_url=self.data["service"]).models.list()).data
+        await self.ask([*messages, first.message, {"role": "user", "content": model.id}])
+        return 1.0
+
     async def nothing(self, _: list[Any]) -> float:
         return 1.0

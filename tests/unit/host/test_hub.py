@@ -3,22 +3,31 @@
 import json
 import os
 import shutil
+import sys
+import threading
 import time
 from collections.abc import Iterator
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
+from queue import Queue
+from types import SimpleNamespace
 
 import pytest
+from cluster_in_memory import new_job
 from flaky_hub import CUT, FlakyHub
 from huggingface_hub import constants, hf_api
 
+from gvm_api import env
 from gvm_api.outages import Outage, OutageError
 from gvm_api.spec import DatasetSpec, ModelSpec
 from gvm_host.hub import patiently
 from gvm_host.model_source import hand_on, locate
+from gvm_trainer import launch
 from gvm_trainer.checkpoints.model_record import ModelRecord, recorded_commits
 from gvm_trainer.process.termination import InvalidInputError, as_invalid_input
 from gvm_trainer.prompts.rows import _hub_rows
 from gvm_trainer.prompts.tokenizer import load_tokenizer
+from gvm_trainer.records import startup
 
 POLICY = Path(__file__).parents[3] / "examples/arithmetic/policy"
 MODEL = ModelSpec(path="org/model")
@@ -92,6 +101,59 @@ def test_a_rate_limit_is_waited_out_for_as_long_as_the_hub_says(hub: FlakyHub, m
             locate(MODEL, outage=outage)
         patiently(lambda: list(_hub_rows(DatasetSpec(path="org/model"))), outage)
     assert slept.count(255) == 2
+
+
+class Allocator(BaseHTTPRequestHandler):
+    def do_PUT(self) -> None:
+        self.server.reports.put(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
+        self.send_response(204)
+        self.end_headers()
+
+
+@pytest.fixture
+def reports(hub: FlakyHub, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Queue]:
+    """The environment of a launcher whose hub is down, and what it tells its allocator. torchrun is not started."""
+    hub.faults["model.safetensors"] = 503
+    spec = {"model": {"path": "org/model"}, "dataset": {"path": "d"}, "runPolicy": {"outageDeadlineSeconds": 100}}
+    (tmp_path / "job.yaml").write_text(json.dumps(new_job("sums", **spec)))
+    monkeypatch.setattr(startup, "_EVERY_SECONDS", 0.02)
+    monkeypatch.setattr(os, "execv", lambda _, command: sys.exit(command[2]))
+    with HTTPServer(("127.0.0.1", 0), Allocator) as server:
+        server.reports = Queue()
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        url = f"http://127.0.0.1:{server.server_port}"
+        os.environ |= dict.fromkeys((env.WEIGHTS_HOST, env.HOST, env.RENDEZVOUS_HOST), "127.0.0.1")
+        os.environ |= dict.fromkeys((env.WEIGHTS_PORT, env.PORT, env.RENDEZVOUS_PORT), str(server.server_port))
+        os.environ |= {env.JOB_FILE: str(tmp_path / "job.yaml"), env.RUN_DIR: str(tmp_path), env.LEARNER_ID: "pod"}
+        os.environ |= {env.ALLOCATOR_URL: url, env.ROLLOUT_URLS: url, env.ALLOCATOR_TOKEN: "token"}
+        os.environ[env.TERMINATION_LOG] = str(tmp_path / "message")
+        yield server.reports
+        server.shutdown()
+
+
+def test_the_launcher_says_that_it_waits_for_the_hub_and_then_goes_on(hub: FlakyHub, reports: Queue, monkeypatch):
+    def sleep(_: float) -> None:
+        heard.append(reports.get(timeout=60))
+        hub.faults.clear()
+
+    heard = []
+    monkeypatch.setattr("gvm_host.hub.time", SimpleNamespace(sleep=sleep))  # not the pauses of the hub's own client
+    with pytest.raises(SystemExit, match=r"torch\.distributed\.run"):
+        launch.main()
+    assert heard[0]["stage"] == "waiting for the Hugging Face hub, attempt 2"
+    assert "the run waits up to" in heard[0]["message"]
+    assert (reports.queue[-1]["stage"], reports.queue[-1]["message"]) == ("", "")
+    hub.faults["api"] = 503
+    assert (Path(locate(MODEL).weights) / "model.safetensors").is_file()
+
+
+@pytest.mark.usefixtures("reports")
+def test_after_the_deadline_the_launcher_ends_so_that_it_is_restarted(tmp_path: Path) -> None:
+    (tmp_path / "metrics.jsonl").touch()
+    with pytest.raises(OutageError):
+        launch.main()
+    message = (tmp_path / "message").read_text()
+    assert message.startswith("OutageError: the Hugging Face hub has been unavailable for 100 s (runPolicy.outage")
 
 
 def test_a_checkpoint_cannot_override_a_pinned_revision(hub: FlakyHub, tmp_path: Path) -> None:

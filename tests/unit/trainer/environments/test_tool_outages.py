@@ -55,3 +55,45 @@ def test_an_outage_never_reaches_the_policy_but_its_own_mistake_does(tmp_path, m
             assert await waiting == [undisturbed] * 3
 
     asyncio.run(run())
+
+
+def test_an_agent_waits_for_its_service_and_its_turns_are_drawn_once(tmp_path, monkeypatch):
+    monkeypatch.setattr(policy, "_FIRST_PAUSE_SECONDS", 0.01)
+    answers, troubles, tokenizer = ["200 OK"], {}, tokenizer_with()
+    spec = spec_with({"agent": "users_agents:Agent", "concurrency": 2}, reward={"type": "environment"})
+
+    async def serve(reader, writer):
+        await reader.readuntil(b"\r\n\r\n")
+        if answers[-1]:
+            head = f"HTTP/1.1 {answers[-1]}\r\nContent-Type: application/json\r\nConnection: close\r\n\r\n"
+            writer.write(head.encode() + b'{"data": [{"id": "a hint"}]}')
+        writer.close()
+
+    async def run():
+        async with AsyncExitStack() as stack:
+            server = await stack.enter_async_context(await asyncio.start_server(serve, "127.0.0.1", 0))
+            prompt = prompt_of(
+                tokenizer, does="consult", service=f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
+            )
+            services = Services(tmp_path, deadline_seconds=120, troubles=troubles)
+            text = ResponseText(tokenizer, spec.reward)
+            environment = (await open_environment(stack, spec, tokenizer, text, Accepting(), services)).environment
+
+            async def play():
+                scripted = Scripted(tokenizer, ["Help.", "Done."])
+                rollout = await environment.rollout(prompt, scripted, seed=0)
+                return rollout.outcome, len(scripted.drawn), rollout.token_ids.tolist()
+
+            undisturbed = await play()
+            assert undisturbed[:2] == ("accepted", 2)
+            for answer, cause in (("503 Away", "503"), ("429 Later", "429"), ("", "Connection error")):
+                answers.append(answer)
+                waiting = asyncio.gather(play(), play(), play())
+                while not troubles.get("EnvironmentWorking") and not waiting.done():
+                    await asyncio.sleep(0.01)
+                assert cause in troubles["EnvironmentWorking"]
+                answers.append("200 OK")
+                assert await waiting == [undisturbed] * 3
+                assert not troubles.get("EnvironmentWorking")
+
+    asyncio.run(run())
