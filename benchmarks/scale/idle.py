@@ -6,6 +6,7 @@ sampling follows the last. The pause between them, prefill, and the time to judg
 
     idle_percent    time in which a server has no sample
     unused_percent  time beyond that which the same samples take on servers that are always full
+    shown_percent   the client's estimate of that, which a run records as unused_rollout
 """
 
 import asyncio
@@ -71,10 +72,12 @@ class _Sample:
 
 @dataclass
 class _Server:
+    cache_blocks: int
+    concurrency: int
     samples: list[_Sample] = field(default_factory=list)
     busy_seconds: float = 0.0
     full_seconds: float = 0.0
-    """What its work would have taken with a full cache."""
+    """What its work would have taken with a full cache, or with `concurrency` samples if that comes first."""
     stepping: asyncio.Task[None] | None = None
 
     def add(self, sample: _Sample) -> None:
@@ -87,11 +90,12 @@ class _Server:
         while self.samples:
             self.samples.sort(key=lambda each: not each.is_urgent)
             held = np.cumsum([each.num_drawn + 1 for each in self.samples])
-            running = self.samples[: np.searchsorted(held, _CACHE_BLOCKS, side="right")]
+            running = self.samples[: np.searchsorted(held, self.cache_blocks, side="right")]
             num_blocks = int(held[len(running) - 1])
             seconds = _WEIGHTS_SECONDS + num_blocks * _CACHE_SECONDS
             self.busy_seconds += seconds
-            self.full_seconds += num_blocks * (_WEIGHTS_SECONDS / _CACHE_BLOCKS + _CACHE_SECONDS)
+            filled = max(num_blocks / self.cache_blocks, len(running) / self.concurrency)
+            self.full_seconds += filled * _WEIGHTS_SECONDS + num_blocks * _CACHE_SECONDS
             await asyncio.sleep(seconds)
             for each in running:
                 each.num_drawn += 1
@@ -103,14 +107,14 @@ class _Server:
 class Servers(httpx.AsyncBaseTransport):
     """A prompt's only token is its index in `typical`, the median length of its responses."""
 
-    def __init__(self, num_servers: int, typical: np.ndarray) -> None:
-        self.each = {f"server-{number}": _Server() for number in range(num_servers)}
+    def __init__(self, num_servers: int, typical: np.ndarray, *, cache_blocks: int, concurrency: int) -> None:
+        self.each = {f"server-{number}": _Server(cache_blocks, concurrency) for number in range(num_servers)}
         self._typical = typical
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
         """Answer like a rollout server."""
         if request.url.path != samples_api.PATH:
-            return httpx.Response(200, json={"cache_tokens": _CACHE_BLOCKS})
+            return httpx.Response(200, json={"cache_tokens": self.each[request.url.host].cache_blocks})
         call, num_urgent = json.loads(request.content), int(request.url.params["urgent"])
         lines: asyncio.Queue[bytes] = asyncio.Queue()
         for row, (prompt, seed) in enumerate(call["rows"]):
@@ -153,7 +157,15 @@ class Chance:
         )
 
 
-def measure(design: str, num_prompts: int, num_servers: int, seed: int) -> dict[str, float]:
+def measure(
+    design: str,
+    num_prompts: int,
+    num_servers: int,
+    seed: int,
+    *,
+    cache_blocks: int = _CACHE_BLOCKS,
+    concurrency: int = 256,
+) -> dict[str, float]:
     """The second iteration of GRPO, on new prompts.
 
     Rates are Beta(0.5, 0.8). Lengths are log-normal with σ = 0.8. Half of that variance belongs to the prompt, and is
@@ -166,17 +178,20 @@ def measure(design: str, num_prompts: int, num_servers: int, seed: int) -> dict[
             "dataset": {"path": "org/data"},
             "algorithm": {"name": "grpo", "promptsPerIteration": num_prompts, "baseline": baseline},
             "allocation": DESIGNS[design] | {"samplesPerPrompt": 8, "prior": {"source": "population"}},
+            "rollout": {"concurrency": concurrency},
         }
     )
     with asyncio.Runner(loop_factory=SimulatedClock) as runner:
-        return runner.run(_measure(spec, num_servers, seed))
+        return runner.run(_measure(spec, num_servers, seed, cache_blocks))
 
 
-async def _measure(spec: JobSpec, num_servers: int, seed: int) -> dict[str, float]:
+async def _measure(spec: JobSpec, num_servers: int, seed: int, cache_blocks: int) -> dict[str, float]:
     generator, num_prompts = np.random.default_rng(seed), spec.algorithm.prompts_per_iteration
     length, ease = generator.multivariate_normal([0, 0], [[1, -0.5], [-0.5, 1]], 2 * num_prompts).T
     environment = Chance(np.sort(generator.beta(0.5, 0.8, ease.size))[ease.argsort().argsort()])
-    servers = Servers(num_servers, 6150 * np.exp(0.58 * length))
+    servers = Servers(
+        num_servers, 6150 * np.exp(0.58 * length), cache_blocks=cache_blocks, concurrency=spec.rollout.concurrency
+    )
     allocator, clock = InMemoryAllocator(spec.allocation), asyncio.get_running_loop().time
     async with RolloutClient(
         [f"http://{name}" for name in servers.each],
@@ -193,6 +208,7 @@ async def _measure(spec: JobSpec, num_servers: int, seed: int) -> dict[str, floa
             requests, ids = Requests(spec, iteration, 0), [group.prompt.id for group in groups]
             rules = allocator.rules(requests.rules(ids, seed=seed, response_tokens=MEAN_TOKENS / BLOCK))
             began = clock()
+            client.usage.restart()
             for server in servers.each.values():
                 server.busy_seconds = server.full_seconds = 0.0
             groups = await sample_by_rules(
@@ -212,4 +228,5 @@ async def _measure(spec: JobSpec, num_servers: int, seed: int) -> dict[str, floa
         "samples": sum(len(group.rollouts) for group in groups),
         "idle_percent": 100 - 100 * sum(each.busy_seconds for each in servers.each.values()) / num_servers / seconds,
         "unused_percent": 100 - 100 * sum(each.full_seconds for each in servers.each.values()) / num_servers / seconds,
+        "shown_percent": 100 * client.usage.unused_share(seconds=seconds, num_servers=num_servers),
     }

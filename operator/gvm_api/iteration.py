@@ -537,6 +537,10 @@ class IterationRecord(Synced, Resent, Updated, Replayed, Planned, Sampled, Place
     idle_learner: float | None = None
     """Share of the iteration's time in which the learner was idle."""
 
+    unused_rollout: float | None = None
+    """Estimated share of the servers' time beyond what the iteration's samples take on full servers: idle time, weight
+    syncs, and decoding only a few stragglers."""
+
     seconds: dict[str, float | None] | None = None
     """Seconds by stage of the loop; `total` is the whole iteration.
 

@@ -111,7 +111,11 @@ def problem_table(run: Run) -> Table:
 
 def idle_share(lines: Sequence[IterationRecord], role: str) -> float:
     """Share of the iterations' time in which a role was idle. NaN if not recorded."""
-    known = [(or_nan(_IDLE[role](line)), or_nan(line.stage_seconds("total"))) for line in lines]
+    return _time_share(lines, _IDLE[role])
+
+
+def _time_share(lines: Sequence[IterationRecord], read: Read) -> float:
+    known = [(or_nan(read(line)), or_nan(line.stage_seconds("total"))) for line in lines]
     known = [(idle, seconds) for idle, seconds in known if not math.isnan(idle + seconds)]
     seconds = sum(seconds for _, seconds in known)
     return sum(idle * seconds for idle, seconds in known) / seconds if seconds else math.nan
@@ -155,6 +159,8 @@ def _machines(run: Run, role: str) -> Table:
         rows.append((f"GPU-hours, {role}", shown, f"{counted(gpus, 'GPU')} during the whole run"))
     if not math.isnan(idle):
         rows.append((f"idle, {role}", f"{idle:.0%}", "of the iterations' time"))
+    if role == "rollout" and not math.isnan(unused := _time_share(run.trained, lambda line: line.unused_rollout)):
+        rows.append(("unused, rollout", f"{unused:.0%}", "including weight syncs and stragglers"))
     return rows
 
 

@@ -68,6 +68,7 @@ TERMS = (
     ("entropy", "How undecided the policy is about the next token, in nats. Near 0 it stops exploring."),
     ("clip fraction", "Share of tokens whose importance ratio left the clip range, so that they are not trained on."),
     ("idle", "Share of the time in which the servers or the learner waited for the other."),
+    ("unused", "Estimated share of the servers' time beyond what the same samples take on servers that are full."),
     (
         "stages of the loop",
         "Scoring computes hidden states, old log-probabilities and the realised variance. Allocation is the time that "

@@ -23,7 +23,7 @@ from gvm_cli.drawing.plots import Plot
 from gvm_cli.records import allocation
 from gvm_cli.records.run import Run
 from gvm_cli.records.sample_query import Row
-from gvm_cli.report import cost, spending, summary
+from gvm_cli.report import balance, cost, spending, summary
 from gvm_cli.report.glossary import TERMS
 from gvm_cli.report.job import job_yaml, operator_version
 from gvm_cli.report.samples import before_and_after_cards, sample_card, varied
@@ -126,6 +126,7 @@ def _cost(run: Run, drawn: Plots) -> list[str]:
             table(cost.cost_table(run), has_header=False),
         ),
         paragraph(note, kind="note"),
+        paragraph(balance.advice(run)),
         plots(drawn["cost"]),
     ]
 

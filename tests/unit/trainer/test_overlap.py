@@ -62,7 +62,7 @@ def lines(run_dir: Path) -> list[IterationRecord]:
 def without_times(record: IterationRecord) -> dict[str, Any]:
     """What two runs have in common that are equal."""
     times = {"seconds", "time", "elapsed_seconds", "samples_per_second", "tokens_per_second", "sync_seconds"}
-    idle = {"idle_rollout", "idle_learner"}
+    idle = {"idle_rollout", "idle_learner", "unused_rollout"}
     return {name: value for name, value in record.figures().items() if name not in times | idle}
 
 

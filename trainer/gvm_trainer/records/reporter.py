@@ -157,6 +157,7 @@ class Reporter:
     def restart_stopwatch(self) -> None:
         """Begin to measure an iteration."""
         self.stopwatch = Stopwatch()
+        self._client.usage.restart()
 
     def fraction(self, stage: str, fraction: float) -> None:
         """Report the completed fraction of a stage, 0 to 1. Ignored for a stage that runs next to the current one."""
@@ -217,8 +218,10 @@ class Reporter:
     def stamped(self, line: IterationRecord, state: RunState) -> IterationRecord:
         """The record with the iteration's times so far."""
         idle = {f"idle_{role}": share for role, share in self.stopwatch.idle().items()}
-        times = {"seconds": self.stopwatch.read(), "time": time.time(), "elapsed_seconds": state.elapsed_seconds}
-        return line.model_copy(update=idle | times)
+        seconds = self.stopwatch.read()
+        unused = self._client.usage.unused_share(seconds=seconds["total"], num_servers=self._client.num_servers)
+        times = {"seconds": seconds, "time": time.time(), "elapsed_seconds": state.elapsed_seconds}
+        return line.model_copy(update=idle | times | {"unused_rollout": unused})
 
     def show(self, line: IterationRecord) -> None:
         """Report a finished iteration as the newest one, also if a run resumes after it."""

@@ -1,5 +1,6 @@
 """One call to a rollout server: reserves its places, checks the policy version, and classifies failures."""
 
+import asyncio
 import os
 import time
 from collections.abc import AsyncGenerator, Callable, Sequence
@@ -86,7 +87,7 @@ class _Call:
             fault = ""
             requests = [row.request for row in left.values()]
             num_urgent = sum(row.is_urgent for row in left.values())
-            async with aclosing(self._endpoint(server.url, requests, num_urgent=num_urgent)) as answers:
+            async with aclosing(self._answers(requests, num_urgent)) as answers:
                 async for answer in answers:
                     if fault := dispatcher.version_fault(answer):
                         break  # the other samples come from the same weights
@@ -106,6 +107,24 @@ class _Call:
                 is_restored = True
         if cause:
             raise UnusableAnswerError(cause)
+
+    async def _answers(
+        self, requests: Sequence[SampleRequest], num_urgent: int
+    ) -> AsyncGenerator[Completion | NotDrawn, None]:
+        """The endpoint's answers, which are recorded in `Usage` unless they are probes."""
+        usage, url, clock = self._dispatcher.usage, self._server.url, asyncio.get_running_loop().time
+        left = {} if self._is_pinned else {id(request): len(request.token_ids) for request in requests}
+        sent = usage.sent(url, list(left.values()), now=clock())
+        try:
+            async with aclosing(self._endpoint(url, requests, num_urgent=num_urgent)) as answers:
+                async for answer in answers:
+                    if left and isinstance(answer, Completion):
+                        num_prompt = left.pop(id(answer.request))
+                        usage.drawn(sent, num_prompt=num_prompt, num_response=len(answer.token_ids), now=clock())
+                    yield answer
+        finally:
+            for num_prompt in left.values():
+                usage.lost(sent, num_prompt=num_prompt, now=clock())
 
     def close(self) -> None:
         """Return the remaining places."""

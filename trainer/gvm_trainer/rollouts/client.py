@@ -88,6 +88,7 @@ class RolloutClient:
             timeout_seconds=timeout_seconds,
             on_stale=on_stale,
         )
+        self.usage = self._dispatcher.usage
         self.http = httpx.AsyncClient(
             timeout=http_timeout(timeout_seconds),
             limits=httpx.Limits(max_connections=None, keepalive_expiry=KEEPALIVE_SECONDS),

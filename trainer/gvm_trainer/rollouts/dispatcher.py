@@ -20,6 +20,7 @@ from gvm_trainer.rollouts.servers import (
     ServerGoneError,
 )
 from gvm_trainer.rollouts.stream import Wanted
+from gvm_trainer.rollouts.usage import Usage
 
 logger = logging.getLogger(__name__)
 
@@ -33,6 +34,7 @@ class Dispatcher:
         self._names, self._fleet = names, fleet
         self._timeout_seconds, self._on_stale = timeout_seconds, on_stale
         self._cache_room = CacheRoom(most=fleet.concurrency)
+        self.usage = Usage(concurrency=fleet.concurrency)
         self._changed = asyncio.Event()
         """Set when a place becomes free, or when servers appear or disappear."""
         self.waiting: Waiting | None = None
@@ -63,7 +65,7 @@ class Dispatcher:
                 (await http.get(f"{url}/health", timeout=5.0)).raise_for_status()
                 info = await http.get(url + samples_api.INFO_PATH, timeout=5.0)
                 if info.is_success:  # servers of earlier releases do not have it
-                    self._cache_room.cache_tokens = info.json()["cache_tokens"]
+                    self._cache_room.cache_tokens = self.usage.cache_tokens = info.json()["cache_tokens"]
         except httpx.HTTPError as error:
             return f"rollout server {url}: {error!r}"
         return ""

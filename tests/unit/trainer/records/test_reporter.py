@@ -25,6 +25,7 @@ from gvm_trainer.records.run_directory import Records
 from gvm_trainer.records.stopwatch import STAGES
 from gvm_trainer.records.trackers import Trackers
 from gvm_trainer.rollouts.client import RolloutClient
+from gvm_trainer.rollouts.usage import Usage
 from gvm_trainer.run_state import RunState
 from gvm_trainer.samples import Group, PlanFigures, Prompt, SampledBatch
 
@@ -62,6 +63,7 @@ class Listener:
 
 class Servers:
     num_servers = 1
+    usage = Usage(concurrency=4)
     num_retries = 0
     waiting: Waiting | None = None
 

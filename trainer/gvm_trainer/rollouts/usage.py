@@ -1,0 +1,90 @@
+"""Estimates how long full servers would have needed for the samples that they drew. Pure.
+
+A decoding step has a fixed part, mostly reading the weights, and a part that grows with its samples. A server that is
+a quarter full pays the fixed part four times as often as a full one, and that excess is unused time. A server is full
+if its cache is, or if it has `concurrency` samples, so a cache that is larger than needed does not count as unused.
+"""
+
+from collections import defaultdict
+from dataclasses import dataclass
+
+import numpy as np
+
+
+@dataclass(slots=True)
+class _Load:
+    """One server at its last event."""
+
+    time: float = 0.0
+    step: float = 0.0
+    """A lower bound of its decoding steps: a sample of n tokens ends at least n steps after it was sent."""
+    num_samples: int = 0
+    held_at_zero: float = 0.0
+    """Its samples hold `held_at_zero + num_samples * step` tokens of the cache."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Sent:
+    """Samples of one call."""
+
+    load: _Load
+    step: float
+
+
+class Usage:
+    """Follows the servers' steps from the times and lengths of their samples. Times are seconds of any clock."""
+
+    def __init__(self, *, concurrency: int) -> None:
+        self._concurrency = concurrency
+        self._loads: defaultdict[str, _Load] = defaultdict(_Load)
+        self.cache_tokens: int | None = None
+        """Size of a server's cache. None if it is unknown."""
+        self.restart()
+
+    def restart(self) -> None:
+        """Begin to count anew."""
+        self._busy_seconds = 0.0
+        self._seconds, self._steps = np.zeros(2), np.zeros(3)
+        """Sums of time and of steps, times the server's free share and the powers 0, 1, … of the tokens held."""
+
+    def sent(self, url: str, prompt_lengths: list[int], *, now: float) -> Sent:
+        """Record a call. Each of its samples must later be `drawn` or `lost`."""
+        load = self._loads[url]
+        if not load.num_samples:
+            load.time = now
+        load.num_samples += len(prompt_lengths)
+        load.held_at_zero += sum(length / 2 - load.step for length in prompt_lengths)  # halves, as in `CacheRoom`
+        return Sent(load=load, step=load.step)
+
+    def drawn(self, sent: Sent, *, num_prompt: int, num_response: int, now: float) -> None:
+        """Record a finished sample, and the server's time since its last one."""
+        load = sent.load
+        steps = max(0.0, sent.step + num_response - load.step)
+        held = load.held_at_zero + load.num_samples * (load.step + steps / 2)
+        free = max(0.0, 1 - max(load.num_samples / self._concurrency, held / (self.cache_tokens or np.inf)))
+        weights = np.array((free, free * held, free * held**2))
+        self._busy_seconds += now - load.time
+        self._seconds += (now - load.time) * weights[:2]
+        self._steps += steps * weights
+        load.step += steps
+        self.lost(sent, num_prompt=num_prompt, now=now)
+
+    def lost(self, sent: Sent, *, num_prompt: int, now: float) -> None:
+        """Remove a sample. The server's time since its last finished one is not counted as used."""
+        sent.load.time = now
+        sent.load.num_samples -= 1
+        sent.load.held_at_zero -= num_prompt / 2 - sent.step
+
+    def unused_share(self, *, seconds: float, num_servers: int) -> float:
+        """Share of the servers' time since `restart`, which was `seconds` ago, that full ones would not have needed."""
+        used = self._busy_seconds - self._steps[0] * self._fixed_seconds()
+        return float(np.clip(1 - used / max(seconds * num_servers, 1e-9), 0, 1))
+
+    def _fixed_seconds(self) -> float:
+        """The time of an empty step, from a regression of the steps' times on the tokens that they held."""
+        if not self._steps[1]:
+            return 0.0
+        (seconds, product), (held, square) = self._seconds / self._steps[0], self._steps[1:] / self._steps[0]
+        # If the load has hardly varied, the slope is unknown. It shrinks to 0, which counts the most as unused.
+        slope = max(0.0, product - held * seconds) / (square - 0.99 * held**2)
+        return max(0.0, float(seconds - slope * held))
