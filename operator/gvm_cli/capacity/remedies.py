@@ -84,7 +84,7 @@ def _for_learner(job: GVMTrainingJob) -> Iterator[Changes]:
                 "learner.resources.limits": {"nvidia.com/gpu": num_gpus},
             }
     inputs = {} if learner.offload_activations else {"learner.offloadActivations": True}
-    yield cheap | inputs
+    yield from (inputs, cheap | inputs)
     for offload in ("optimizer", "all"):
         state = sharded | ({} if learner.offload == offload else {"learner.offload": offload})
         yield from (state, state | inputs)

@@ -26,6 +26,7 @@ def spec_of(name: str) -> JobSpec:
 def test_these_are_the_examples() -> None:
     single = [name for name in NAMES if not name.startswith("paper/")]
     assert single == [
+        "32b-long-responses",
         "7b-two-nodes",
         "arithmetic",
         "calculator",

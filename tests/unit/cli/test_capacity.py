@@ -5,6 +5,8 @@ Cases: parameters of every architecture; kept activations, both types; what fits
 
 import json
 from dataclasses import replace
+from functools import reduce
+from operator import getitem
 from pathlib import Path
 from typing import Any
 
@@ -66,6 +68,16 @@ QWEN_7B = QWEN_1_5B | {
     "num_attention_heads": 28,
     "num_key_value_heads": 4,
     "tie_word_embeddings": False,
+}
+QWEN3_32B = QWEN_7B | {
+    "model_type": "qwen3",
+    "vocab_size": 151_936,
+    "hidden_size": 5120,
+    "intermediate_size": 25_600,
+    "num_hidden_layers": 64,
+    "num_attention_heads": 64,
+    "num_key_value_heads": 8,
+    "head_dim": 128,
 }
 
 
@@ -174,6 +186,42 @@ def test_the_7b_examples_fit_gpus_of_80_gb_but_not_without_gradient_checkpointin
     job["spec"]["learner"]["gradientCheckpointing"] = False
     (tmp_path / "job.yaml").write_text(yaml.safe_dump(job))
     assert planned(str(tmp_path / "job.yaml"), *options).exit_code == 2
+
+
+def planned_32b(folder: Path, *changes: tuple[str, Any]) -> dict[str, Any]:
+    (folder / "config.json").write_text(json.dumps(QWEN3_32B))
+    job = yaml.safe_load((ROOT / "examples/32b-long-responses.yaml").read_text())
+    for path, value in changes:
+        *parents, name = path.split(".")
+        reduce(getitem, parents, job["spec"])[name] = value
+    (folder / "job.yaml").write_text(yaml.safe_dump(job))
+    return json.loads(planned(str(folder / "job.yaml"), "--gpu", "H100", "--model", str(folder), "--json").stdout)
+
+
+def test_the_32b_example_fits_because_it_offloads_activations(tmp_path: Path) -> None:
+    found, kept = planned_32b(tmp_path), planned_32b(tmp_path, ("learner.offloadActivations", False))
+    assert found["problems"] == []
+    assert kept["problems"][0].endswith("; set learner.offloadActivations: true")
+    assert kept["learner_memory"]["peak"] - found["learner_memory"]["peak"] == 62 * 49_152 * 2 * 5120
+    assert (kept["offloaded_per_pod"], found["offloaded_per_pod"]) == (0, 8 * 64 * 2 * 2**29)
+
+
+def test_what_is_offloaded_must_fit_the_pod_s_memory(tmp_path: Path) -> None:
+    small = ("learner.resources", {"limits": {"memory": "256Gi", "nvidia.com/gpu": 8}})
+    (problem,) = planned_32b(tmp_path, small)["problems"]
+    assert "256Gi is less than the 549.8 GB that each pod may offload" in problem
+    (remedy,) = planned_32b(tmp_path, small, ("learner.offloadActivations", False))["problems"]
+    assert remedy.endswith("set learner.offloadActivations: true and learner.resources.limits.memory: 640Gi")
+
+
+def test_an_fp8_cache_holds_twice_the_sequences(tmp_path: Path) -> None:
+    half, whole = (
+        planned_32b(tmp_path, ("rollout.engineArgs.kv-cache-dtype", dtype))["server_memory"]
+        for dtype in ("fp8", "auto")
+    )
+    per_sequence = 64 * 2 * 8 * 128 * (2048 + 32_000) / 4  # layers, keys and values, heads, width; on four GPUs
+    assert half["num_sequences"] == half["KV cache"] // per_sequence
+    assert whole["num_sequences"] == half["num_sequences"] // 2
 
 
 def test_with_vllm_s_lora_support_a_sync_does_not_read_the_model(tmp_path: Path) -> None:

@@ -1,0 +1,78 @@
+# A 32B reasoning model with responses of 32,000 tokens, on 24 H100s: a learner on two nodes, and two servers with four
+# GPUs each. Check it with: gvm plan examples/32b-long-responses.yaml --gpu H100 --interconnect 400
+apiVersion: gvm.rlhflow.dev/v1alpha1
+kind: GVMTrainingJob
+metadata:
+  name: qwen3-32b
+spec:
+  model:
+    path: Qwen/Qwen3-32B
+    dtype: bfloat16
+  dataset:
+    path: ScaleML-RLHF/numina_math_15_all
+    promptField: problem
+    answerField: answer
+    systemPrompt: 'Please reason step by step, and put your final answer within \boxed{}.'
+    maxPromptTokens: 2048
+  reward:
+    type: math
+    workers: 16
+  algorithm:
+    name: raftpp
+    maxIterations: 100
+    promptsPerIteration: 16384
+    updatesPerIteration: 4
+    maxStaleness: 1                         # servers sample while the learner trains
+  allocation:
+    policy: gvm_select                      # one round, so no prompt waits for several long responses in a row
+    cost: total
+    samplesPerPrompt: 0.125
+  rollout:
+    replicas: 2
+    maxResponseTokens: 32000
+    resources:
+      requests: {cpu: 16, memory: 256Gi}
+      limits: {cpu: 32, memory: 384Gi, nvidia.com/gpu: 4}
+    engineArgs:
+      gpu-memory-utilization: 0.9
+      kv-cache-dtype: fp8                   # twice as many responses at once
+      # Drafts repeated text. Samples then depend on their batch, so a run cannot be repeated exactly:
+      # speculative-config: '{"method": "ngram", "num_speculative_tokens": 4, "prompt_lookup_max": 4}'
+    sharedMemory: 16Gi
+    maxUnavailable: 1
+  learner:
+    replicas: 2
+    processesPerNode: 8
+    zeroStage: 3
+    learningRate: 1.0e-6
+    adamEpsilon: 1.0e-15
+    gradientCheckpointing: true
+    offloadActivations: true                # takes 31 GB from each GPU to host memory
+    microBatchTokens: 49152
+    sharedMemory: 64Gi
+    resources:
+      requests: {cpu: 64, memory: 1024Gi}
+      limits: {cpu: 128, memory: 1536Gi, nvidia.com/gpu: 8}
+    maxUnavailable: 0
+  allocator:
+    resources: {requests: {cpu: 500m, memory: 1Gi}, limits: {cpu: 2, memory: 4Gi}}
+  weightSync:
+    medium: Memory                          # 66 GB per server stay off the nodes' disks
+    timeoutSeconds: 2400
+  evaluation:
+    datasets:
+    - name: math500
+      path: HuggingFaceH4/MATH-500
+      split: test
+      promptField: problem
+      idField: unique_id
+      temperature: 0.6                      # greedy decoding makes reasoning models repeat themselves
+  storage:
+    size: 3Ti                               # a checkpoint takes about 460 GB
+    accessModes: [ReadWriteMany]
+    checkpointEveryIterations: 5
+    claimRetentionPolicy: Retain
+  runPolicy:
+    restartAfterSilenceSeconds: 600
+    backoffLimit: 10
+    startupDeadlineSeconds: 7200
