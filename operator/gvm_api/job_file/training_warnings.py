@@ -20,7 +20,11 @@ _WIDE_FOR_GSPO = 0.1
 def training_warnings(spec: JobSpec, num_parameters: int | None) -> list[str]:
     """The warnings for a job whose model has `num_parameters`, or None if that is unknown."""
     checks = (_ignored_parts, _wide_bounds, _unthinned, _unpriced_teacher)
-    return [*(warning for check in checks for warning in check(spec)), *_large_epsilon(spec, num_parameters)]
+    return [
+        *(warning for check in checks for warning in check(spec)),
+        *_large_epsilon(spec, num_parameters),
+        *_engine_options(spec),
+    ]
 
 
 def allocation_advice(spec: JobSpec) -> str:
@@ -81,6 +85,21 @@ def _unpriced_teacher(spec: JobSpec) -> Iterator[str]:
         yield (
             "spec.algorithm.teacher.sizeRatio: is unset, so the reported cost counts the teacher as if it were as "
             "small as the policy; set it to the teacher's active parameters divided by the policy's"
+        )
+
+
+def _engine_options(spec: JobSpec) -> Iterator[str]:
+    args, algorithm = spec.rollout.engine_args, spec.algorithm
+    if name := next((name for name in args if name.startswith(("speculative-config", "spec-"))), ""):
+        yield (
+            f"spec.rollout.engineArgs.{name}: with speculative decoding a sample depends on its batch and not only on "
+            "its seed, so a repeated or resumed run ends with other weights; remove it if you need the same ones"
+        )
+    ratio_corrects = algorithm.name != "raft" and algorithm.old_logprobs == "rollout"
+    if str(args.get("kv-cache-dtype")).startswith("fp8") and not (ratio_corrects or algorithm.importance_cap):
+        yield (
+            "spec.rollout.engineArgs.kv-cache-dtype: an FP8 cache changes the probabilities from which servers sample, "
+            "and nothing corrects for that; set algorithm.importanceCap: 2"
         )
 
 

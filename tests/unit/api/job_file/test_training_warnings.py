@@ -79,3 +79,20 @@ def test_the_recommended_allocation_is_advised_for_the_same_samples(name, alloca
     spec = {"model": {"path": "m"}, "dataset": {"path": "d"}, "algorithm": {"name": name}, "allocation": allocation}
     advice = allocation_advice(JobSpec.model_validate(spec))
     assert advised in advice if advised else not advice
+
+
+@pytest.mark.parametrize(
+    ("args", "algorithm", "said"),
+    [
+        ({"speculative-config": '{"method": "ngram"}'}, {}, "resumed run ends with other weights"),
+        ({"spec-method": "ngram", "spec-tokens": 4}, {}, "resumed run ends with other weights"),
+        ({"specialize-active-lora": True}, {}, None),
+        ({"kv-cache-dtype": "fp8"}, {"name": "raft"}, None),
+        ({"kv-cache-dtype": "fp8"}, {"importanceCap": 0}, None),
+        ({"kv-cache-dtype": "fp8"}, {"importanceCap": 0, "name": "raft"}, "set algorithm.importanceCap: 2"),
+        ({"kv-cache-dtype": "fp8_e5m2"}, {"importanceCap": 0, "oldLogprobs": "learner"}, "importanceCap: 2"),
+    ],
+)
+def test_options_of_the_servers_that_change_the_samples_are_warned_of(args: dict, algorithm: dict, said: str) -> None:
+    found = training_warnings(job(rollout={"engineArgs": args}, algorithm=algorithm), None)
+    assert [said in each for each in found] == [True] * bool(said)
