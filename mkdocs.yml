@@ -45,6 +45,8 @@ nav:
   - Data: tutorials/own-data.md
   - Rewards: tutorials/own-reward.md
   - Tools and agents: tutorials/tools.md
+  - Learning from a teacher: distillation.md
+  - Your own loss: tutorials/own-loss.md
   - Models and adapters: models.md
   - Checking a job: doctor.md
   - After training: after-training.md

@@ -429,3 +429,31 @@ pretrained:
   - [gvm, grpo-8]
   - [paper, uniform-8]
   - [paper-grpo, grpo-8]
+
+distillation:
+  job: benchmarks/word-problems.yaml
+  seeds: [400, 401, 402]
+  start: [grpo-8, 400]
+  settings:
+    model.path: HuggingFaceTB/SmolLM2-135M-Instruct
+    model.revision: 12fd25f77366fa6b3b4b768ec3050bf629380bac
+    allocation.prices: *gpu-like
+    learner.microBatchTokens: 512
+    weightSync.paritySamples: 1
+    evaluation.everyIterations: 8
+    evaluation.datasets: [{name: heldout, path: runs/data/eval.jsonl, idField: id, limit: 256}]
+  designs:
+    grpo-8: {algorithm.name: grpo, algorithm.promptsPerIteration: 8, allocation.samplesPerPrompt: 8}
+    gvm_select:
+      algorithm.promptsPerIteration: 512
+      allocation.policy: gvm_select
+      allocation.cost: total
+      allocation.samplesPerPrompt: 0.125
+    # As many updates as the others, and about their cost.
+    distillation:
+      algorithm.teacher: {path: HuggingFaceTB/SmolLM2-360M-Instruct, revision: a10cc1512eabd3dde888204e902eca88bddb4951}
+      algorithm.rewardWeight: 0
+      algorithm.promptsPerIteration: 8
+  comparisons:
+  - [distillation, grpo-8]
+  - [distillation, gvm_select]

@@ -9,6 +9,8 @@ from gvm_trainer.allocation.tuning import tuner
 
 NUM_ITERATIONS, NUM_SAMPLES = 40, 64
 RECOMMENDED = "gvm_select"
+TAUGHT, NUM_TAUGHT_ITERATIONS = "distillation", 12
+"""In place of an algorithm: only a teacher counts. The product allows that with uniform sampling alone."""
 TRIED_RATES = (1.25e-4, 2.5e-4, 5e-4, 1e-3)
 
 STUDY: tuple[tuple[str, str, str, float, int | None], ...] = (
@@ -24,6 +26,9 @@ STUDY: tuple[tuple[str, str, str, float, int | None], ...] = (
     ("varied", "grpo", "uniform-8", 1.25e-4, 0),
     ("alike", "raftpp", RECOMMENDED, 5e-4, None),
     ("alike", "raftpp", "uniform-1", 5e-4, 17),
+    ("alike", TAUGHT, RECOMMENDED, 1e-3, 0),
+    ("alike", TAUGHT, "uniform-1", 1e-3, 0),
+    ("alike", TAUGHT, "twice", 1e-3, 0),
 )
 """Variant, algorithm, design, learning rate and replay. Uniform sampling replays as much as gvm_select chose to on the
 tuning set, and `twice` is uniform sampling at width 1."""

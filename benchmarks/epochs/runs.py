@@ -8,16 +8,18 @@ import shutil
 import tempfile
 import time
 from collections.abc import Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
 import torch
-from benchmarks.epochs.designs import NUM_ITERATIONS, design_of
+from benchmarks.epochs.designs import NUM_ITERATIONS, NUM_TAUGHT_ITERATIONS, TAUGHT, design_of
 from benchmarks.job_files import set_fields
-from benchmarks.lab.run import run
+from benchmarks.lab import run as lab
 
 from gvm_api import yaml_format
 from gvm_api.cost import GPU_LIKE
+from gvm_api.load import load_job
 from gvm_api.spec import API_VERSION, KIND
 
 _IMPORTED_LATE = (
@@ -59,9 +61,13 @@ def _run(task: tuple[Trial, Path]) -> dict[str, Any]:
     patch()
     spec = _spec(trial, folder / trial.variant)
     set_fields(spec, settings)
+    if trial.algorithm == TAUGHT:
+        taught = {"name": "raftpp", "teacher": {"path": str(folder / trial.variant / "teacher")}, "rewardWeight": 0}
+        spec["algorithm"] |= taught | {"maxIterations": NUM_TAUGHT_ITERATIONS}
+        vars(lab)["load_job"] = partial(load_job, is_recorded=True)  # which skips the rules of the spec
     job = {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": "epochs"}, "spec": spec}
     (directory / "lab.yaml").write_text(yaml_format.dump(job))
-    run(directory / "lab.yaml", directory)
+    lab.run(directory / "lab.yaml", directory)
     lines = [json.loads(line) for line in (directory / "metrics.jsonl").read_text().splitlines()][1:]
     shutil.rmtree(directory)
     return trial._asdict() | {

@@ -4,7 +4,8 @@
 
 Supervised training stops early and shows few long lists, so short ones are solved and long ones are out of reach at
 first. A quarter of the training prompts have a wrong reference, and stay hopeless. In the variant `varied`, a response
-begins with free digits, so that a prompt's accepted responses all differ, as those of a pretrained model do.
+begins with free digits, so that a prompt's accepted responses all differ, as those of a pretrained model do. The
+teacher is trained for longer, and on all lengths alike.
 """
 
 import json
@@ -22,12 +23,12 @@ _TEMPLATE = Path(__file__).parents[2] / "examples/arithmetic/policy"
 _LENGTHS = range(4, 15)
 _SIZES = {"train": 512, "tune": 512, "eval": 512}
 _HOPELESS = 0.25
-_STEPS, _BATCH_SIZE = 500, 32
+_BATCH_SIZE = 32
 
 
 def prepare(folder: Path, variant: str) -> None:
-    """Write the data files and `policy/` into `folder`, unless they are there."""
-    if (folder / "policy").is_dir():
+    """Write the data files, `policy/` and `teacher/` into `folder`, unless they are there."""
+    if (folder / "teacher").is_dir():
         return
     folder.mkdir(parents=True, exist_ok=True)
     rng = random.Random(0)
@@ -36,7 +37,8 @@ def prepare(folder: Path, variant: str) -> None:
     for split, size in _SIZES.items():
         rows = [_row(lists.pop(), is_hopeless=split == "train" and rng.random() < _HOPELESS) for _ in range(size)]
         (folder / f"{split}.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows))
-    _train(folder / "policy", rng, FREE_DIGITS[variant], held_out)
+    _train(folder / "policy", rng, FREE_DIGITS[variant], held_out, steps=500, rarity=0.55)
+    _train(folder / "teacher", rng, FREE_DIGITS[variant], held_out, steps=800, rarity=1.0)
 
 
 def _digits(rng: random.Random, length: int) -> str:
@@ -47,14 +49,15 @@ def _row(digits: str, *, is_hopeless: bool) -> dict[str, str]:
     return {"id": digits, "prompt": f"{digits}=", "answer": "10" if is_hopeless else "".join(sorted(digits))}
 
 
-def _train(folder: Path, rng: random.Random, num_free: int, held_out: set[str]) -> None:
+def _train(folder: Path, rng: random.Random, num_free: int, held_out: set[str], *, steps: int, rarity: float) -> None:
+    """With each digit, lists become `rarity` times as frequent."""
     torch.manual_seed(0)
     tokenizer: Any = AutoTokenizer.from_pretrained(_TEMPLATE, padding_side="right")
     shape = {"hidden_size": 64, "intermediate_size": 192, "num_hidden_layers": 2, "layer_types": ["full_attention"] * 2}
     model: Any = AutoModelForCausalLM.from_config(AutoConfig.from_pretrained(_TEMPLATE, **shape))  # type: ignore[no-untyped-call]  # partly untyped
     optimizer = torch.optim.AdamW(model.parameters(), lr=2e-3, betas=(0.9, 0.98))
-    for _ in range(_STEPS):
-        lengths = rng.choices(_LENGTHS, [0.55**length for length in _LENGTHS], k=_BATCH_SIZE)
+    for _ in range(steps):
+        lengths = rng.choices(_LENGTHS, [rarity**length for length in _LENGTHS], k=_BATCH_SIZE)
         chats = [
             [
                 {"role": "user", "content": f"{digits}="},

@@ -14,6 +14,7 @@ EXAMPLES = {
     "arithmetic": "a tiny model learns to add numbers; start here",
     "calculator": "a tiny model learns to use a tool over several turns",
     "countdown": "a tiny model learns to reach a target number, with a reward in Python",
+    "distillation": "a tiny model learns to add numbers from a stronger one",
     "skills": "a tiny model learns when to use which of five operations",
     "sorting": "a tiny model learns to sort by swapping, with a reward in Python",
     "word-problems": "SmolLM2-135M, downloaded from the Hugging Face hub, learns word problems",
@@ -48,7 +49,7 @@ def example(
     new = [path for path in files if not path.exists()]
     for path in new:
         _write_new(path, files[path])
-    what = f"{name}.yaml and examples/{name}/"
+    what = f"{name}.yaml and {Path(*next(iter(files)).parts[:2])}/"
     typer.echo(f"wrote {what}" if new else f"{what} are already here")
     typer.echo(f"next: gvm run {name}.yaml")
 

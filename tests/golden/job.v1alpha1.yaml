@@ -66,6 +66,7 @@ spec:
     updatesPerIteration: 4
     weights: prompt_mean
     loss: clip
+    rewardWeight: 1.0
     clipLow: 0.2
     clipHigh: 0.2
     dualClip: 3.0

@@ -35,6 +35,7 @@ ZERO_3 = {"stage3_param_persistence_threshold": 100, "stage3_max_reuse_distance"
 STAGE_3, LORA = {"zeroStage": 3}, {"lora": {"rank": 4}}
 INPUTS = {"offloadActivations": True}
 GSPO = {"loss": "gspo", "oldLogprobs": "learner", "maskMismatchAbove": 1.0}
+TAUGHT = {"algorithm": {"teacher": {"path": f"{sys.argv[2]}/qwen2"}}, "allocation": {"policy": "uniform"}}
 CASES = {
     "zero2": ("qwen2", {"algorithm": {"baseline": "token"}, "rollout": {"temperature": 0.7}}),
     "zero3": ("qwen3", {"learner": STAGE_3, "algorithm": {"loss": "cispo", "baseline": "weighted"}}),
@@ -43,6 +44,11 @@ CASES = {
     "zero3-tied": ("qwen2", {"learner": STAGE_3, "algorithm": {"baseline": "token"}}),
     "lora2": ("qwen3", {"model": LORA}),
     "lora3": ("qwen3", {"model": LORA, "learner": STAGE_3, "algorithm": GSPO}),
+    "teacher2": ("qwen3", TAUGHT),
+    "teacher3": (
+        "qwen3",
+        TAUGHT | {"learner": STAGE_3, "algorithm": TAUGHT["algorithm"] | {"loss": "objectives:cispo"}},
+    ),
     "offload2": ("qwen2", {"learner": {"offload": "optimizer"}}),
     "offload3": ("qwen3", {"learner": STAGE_3 | {"offload": "all"}}),
     "experts3": ("qwen3_moe", {"learner": STAGE_3}),

@@ -32,12 +32,13 @@ MODELS = {
     "qwen3": {},
     "qwen3_moe": {"num_experts": 4, "num_experts_per_tok": 2, "moe_intermediate_size": 16},
 }
-QUICK = ["zero2", "lora3", "zero3", "offload3", "zero3-inputs"]
+QUICK = ["zero2", "lora3", "zero3", "offload3", "zero3-inputs", "teacher3"]
 ALL = [
     *QUICK,
     "zero3-tied",
     "lora2",
     "lora2-inputs",
+    "teacher2",
     "offload2",
     "experts3",
     "qwen3_5",
@@ -56,7 +57,8 @@ def write_models(folder: Path) -> Path:
 
 def run(device: str, folder: Path, names: list[str], *, num_ranks: int = 1) -> dict:
     support = str(PROGRAM.parents[1] / "support")
-    variables = {"OMP_NUM_THREADS": "1", "PYTHONPATH": os.pathsep.join([support, os.environ.get("PYTHONPATH", "")])}
+    paths = [support, str(PROGRAM.parents[2] / "examples/own_loss"), os.environ.get("PYTHONPATH", "")]
+    variables = {"OMP_NUM_THREADS": "1", "PYTHONPATH": os.pathsep.join(paths)}
     variables |= {"RANK": "0", "LOCAL_RANK": "0", "WORLD_SIZE": "1", "CUDA_VISIBLE_DEVICES": ""}
     variables |= {"MASTER_ADDR": "127.0.0.1", "MASTER_PORT": str(free_ports(1)[0])}
     torchrun = ["-m", "torch.distributed.run", "--standalone", f"--nproc-per-node={num_ranks}"] * (num_ranks > 1)

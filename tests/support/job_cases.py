@@ -43,6 +43,9 @@ COLOCATED = {
 PAPER = {"policy": "gvm_paper", "schedule": "two_stage"}
 FITTED = {"name": "grpo", "baseline": "token"}
 GSPO = {"loss": "gspo", "oldLogprobs": "learner"}
+UNIFORM = {"spec/allocation": {"policy": "uniform", "samplesPerPrompt": 1}}
+TAUGHT = {"teacher": {"path": "org/large"}, "rewardWeight": 0}
+SERVED_TEACHER = {"url": "http://teacher:8000", "model": "large", "weight": 2, "clip": 5, "sizeRatio": 4}
 ROLES = ("rollout", "learner", "allocator")
 _BAD_JUDGES = [
     ({"type": "regex"}, "type regex needs pattern"),
@@ -152,6 +155,27 @@ BAD: list[tuple[Changes, str, str]] = [
         "updatesPerIteration exceeds",
     ),
     ({"spec/algorithm": {"name": "raft", "loss": "cispo"}}, "spec.algorithm", "but name raft has none"),
+    ({"spec/algorithm": TAUGHT}, "spec", "algorithm.teacher does not work with "),
+    (UNIFORM | {"spec/algorithm": TAUGHT | {"teacher": {}}}, "spec.algorithm.teacher", "path or url is needed"),
+    (
+        UNIFORM | {"spec/algorithm": TAUGHT | {"teacher": {"url": "http://me:key@teacher"}}},
+        "spec.algorithm.teacher",
+        "url is not an address",
+    ),
+    (
+        UNIFORM | {"spec/algorithm": TAUGHT | {"teacher": SERVED_TEACHER}, "spec/rollout/temperature": 0.7},
+        "spec",
+        "algorithm.teacher.url scores at temperature 1",
+    ),
+    (UNIFORM | {"spec/algorithm/teacher/path": "t"}, "spec.algorithm", "set name: grpo, or rewardWeight: 0"),
+    (UNIFORM | {"spec/algorithm": TAUGHT | FITTED}, "spec.algorithm", "remove baseline"),
+    (UNIFORM | {"spec/algorithm": TAUGHT | {"replay": {"responsesPerIteration": 4}}}, "spec.algorithm", "replay"),
+    (UNIFORM | {"spec/algorithm": {"name": "grpo", "teacher": {"path": "t"}}}, "spec", "nothing to compare a sample"),
+    ({"spec/algorithm/rewardWeight": 0}, "spec.algorithm", "needs a teacher; add teacher"),
+    ({"spec/algorithm/loss": "cispo2"}, "spec.algorithm", "write clip, gspo, cispo or package.module:function"),
+    (UNIFORM | {"spec/algorithm": {"name": "rloo", "advantage": "a.py"}}, "spec.algorithm", "is not a function's name"),
+    (UNIFORM | {"spec/algorithm/advantage": "own:f"}, "spec.algorithm", "advantage compares all samples of a prompt"),
+    ({"spec/algorithm": {"name": "grpo", "advantage": "own:f"}}, "spec", "algorithm.advantage is biased "),
     ({"spec/algorithm/loss": "gspo"}, "spec.algorithm", "set oldLogprobs: learner"),
     ({"spec/algorithm/baseline": "token"}, "spec.algorithm", "is for grpo, dr_grpo, rloo"),
     ({"spec/algorithm": FITTED | {"weights": "sequence_mean"}}, "spec.algorithm", "set weights: prompt_mean"),
@@ -397,6 +421,10 @@ OF_0_1: list[tuple[Changes, Changes]] = [
 ]
 """What only release 0.1.0 accepted, and the same in today's spelling."""
 GOOD_CHANGES: list[Changes] = [
+    UNIFORM | {"spec/algorithm": TAUGHT | {"name": "grpo", "teacher": {"path": "org/large", "revision": "main"}}},
+    {"spec/algorithm": {"name": "grpo", "teacher": SERVED_TEACHER}, "spec/allocation/policy": "uniform"},
+    UNIFORM | {"spec/algorithm": {"name": "grpo", "advantage": "task.own:centred", "rewardWeight": 1}},
+    {"spec/algorithm": {"name": "raft", "loss": "task.own:loss"}},
     {"spec/algorithm": FITTED, "spec/allocation": {"policy": "uniform", "samplesPerPrompt": 1}},
     {"spec/algorithm": FITTED | {"baseline": "weighted", "loss": "cispo"}, "spec/allocation/maxSamples": 1},
     {"spec/algorithm": GSPO | {"name": "grpo", "partialCredit": True, "maskMismatchAbove": 0.1}},

@@ -128,6 +128,7 @@ CHARTS = (
                 needs_nonzero=True,
                 remark="Reference is its distance from the initial policy.",
             ),
+            Series("teacher_kl", "teacher", needs_nonzero=True, remark="Its distance from the teacher should fall."),
         ),
     ),
     Chart(
@@ -164,7 +165,7 @@ CHARTS = (
         unit="cost in generated tokens",
         scale="count",
         is_stacked=True,
-        series=tuple(Series(f"cost.{part}", name) for part, name in PARTS.items()),
+        series=tuple(Series(f"cost.{part}", name, needs_nonzero=part == "teacher") for part, name in PARTS.items()),
     ),
     Chart(
         section="cost",

@@ -145,10 +145,8 @@ def _algorithm(spec: JobSpec) -> Iterator[_Unused]:
     if not algorithm.trains_on_reward:
         yield _Unused("algorithm", "name advantage partialCredit", "with rewardWeight 0")
     if algorithm.teacher is not None:
-        yield _Unused(
-            "algorithm.teacher", "revision" if algorithm.teacher.url else "", "next to url, only next to path"
-        )
-        yield _Unused("algorithm.teacher", "model" if algorithm.teacher.path else "", "next to path, only next to url")
+        given, unused = ("url", "revision") if algorithm.teacher.url else ("path", "model")
+        yield _Unused("algorithm.teacher", unused, f"next to {given}")
     if "loss" in algorithm.own_functions:
         yield _Unused("algorithm", "dualClip", "with a loss of your own")
     if algorithm.loss == "cispo":

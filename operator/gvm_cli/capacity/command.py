@@ -2,6 +2,7 @@
 
 import json
 import shutil
+from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
 
@@ -10,6 +11,7 @@ import typer
 
 from gvm_api.load import load_with_warnings
 from gvm_api.spec import JobSpec, ModelSpec
+from gvm_api.spec.teacher import TEACHER, blaming_the_teacher
 from gvm_cli.capacity import tables
 from gvm_cli.capacity.cpus import Room, cpu_faults, estimate_on_cpus
 from gvm_cli.capacity.duration import Assumptions
@@ -34,6 +36,7 @@ def plan(
     model: Annotated[
         str | None, typer.Option(help="Another model: a hub ID, or a folder with its config.json.")
     ] = None,
+    teacher: Annotated[str | None, typer.Option(help="Another teacher, likewise.", show_default=False)] = None,
     prompt_tokens: Annotated[
         int | None,
         typer.Option(min=1, help="Mean length of prompts. Default: half of maxPromptTokens.", rich_help_panel=_ASSUMED),
@@ -83,6 +86,7 @@ def plan(
     if not is_on_cpus:
         check_gpus(job.spec)
     shape = model_shape(read_configuration(job.spec.model if model is None else ModelSpec(path=model)))
+    shape = replace(shape, teacher=_teacher_shape(job.spec, teacher))
     _check_lengths(job.spec, prompt_tokens, response_tokens)
     spec = job.spec
     if is_on_cpus:
@@ -112,6 +116,18 @@ def plan(
         console.print(tables.assumptions(assumed), soft_wrap=False)
     if problems:
         raise ValueError("\n".join(problems))
+
+
+def _teacher_shape(spec: JobSpec, folder: str | None) -> ModelShape | None:
+    if spec.teacher_model is None:
+        if spec.algorithm.teacher is not None:
+            warn([f"{TEACHER}.url: the server's GPUs and its time to score the samples are not included"])
+        return None
+    try:
+        with blaming_the_teacher():
+            return model_shape(read_configuration(spec.teacher_model if folder is None else ModelSpec(path=folder)))
+    except ValueError as error:
+        raise ValueError(str(error).replace("--model", "--teacher")) from error
 
 
 def _plan_on_cpus(spec: JobSpec, shape: ModelShape, *, as_json: bool) -> None:

@@ -144,6 +144,7 @@ def training(spec: JobSpec, shape: ModelShape, work: Workload, assumed: Assumpti
         per_parameter += 2
     prompts = algorithm.prompts_per_iteration * assumed.prompt_tokens * spec.predicts_accept_rates
     operations = _multiplied(shape) * (per_parameter * work.tokens_trained + 2 * prompts)
+    operations += 0 if shape.teacher is None else 2 * _multiplied(shape.teacher) * work.tokens_trained
     arithmetic = operations / (peak * learner.replicas * learner.processes_per_node)
     traffic = work.bytes_between_nodes / assumed.interconnect
     bound = "arithmetic of the learner; more learner.processesPerNode or learner.replicas help"

@@ -36,6 +36,8 @@ class LearnerMemory:
     reference: int
     """The frozen model for algorithm.klCoefficient. With an adapter none is needed, because the adapter is switched off
     instead."""
+    teacher: int = 0
+    """The weights of algorithm.teacher.path. Its pass ends before the policy's activations exist."""
 
     @property
     def peak(self) -> int:
@@ -53,11 +55,7 @@ def learner_memory(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> Lea
     trained = num_trained(spec, shape)
     stage = learner.zero_stage if e == 4 else max(2, learner.zero_stage)  # like the learner
     num_ranks = learner.replicas * learner.processes_per_node
-    own = size // num_ranks if stage == 3 else size
-    if learner.offload == "all":
-        own = 0
-    gathered = min(size, _MOST_GATHERED) if own < size else 0
-    weights = e * (own + gathered)
+    weights = e * _resident(spec, size)
     gradients = 4 * (trained // num_ranks if stage >= 2 else trained)
     if stage == 3 and learner.offload != "none":  # they are added up next to the optimiser
         gradients = 0
@@ -76,7 +74,16 @@ def learner_memory(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> Lea
         logits=logits,
         buffers=max(0, max(reduction, scoring) - logits),
         reference=weights if spec.algorithm.kl_coefficient > 0 and spec.model.lora is None else 0,
+        teacher=0 if shape.teacher is None else e * _resident(spec, shape.teacher.num_parameters),
     )
+
+
+def _resident(spec: JobSpec, size: int) -> int:
+    """How many of a model's `size` parameters are on one GPU: its share, and those that ZeRO 3 has gathered."""
+    learner = spec.learner
+    own = size // (learner.replicas * learner.processes_per_node) if learner.zero_stage == 3 else size
+    own = 0 if learner.offload == "all" else own
+    return own + (min(size, _MOST_GATHERED) if own < size else 0)
 
 
 def offloaded_bytes(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> int:
@@ -85,7 +92,7 @@ def offloaded_bytes(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> in
     if learner.offload != "none":  # float32 weights, their gradients and two moments
         size += 16 * num_trained(spec, shape) // learner.replicas
     if learner.offload == "all":
-        size += value_bytes * shape.num_parameters // learner.replicas
+        size += value_bytes * sum(each.num_parameters for each in (shape, shape.teacher) if each) // learner.replicas
     if learner.offload_activations:
         # torch rounds pinned blocks up to a power of two, and keeps those of smaller micro-batches: as much again.
         block = 1 << (learner.micro_batch_tokens * value_bytes * shape.width - 1).bit_length()

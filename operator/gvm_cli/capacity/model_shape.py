@@ -78,6 +78,8 @@ class ModelShape:
     is_fused: bool
     softcaps_logits: bool
     softcaps_attention: bool
+    teacher: "ModelShape | None" = None
+    """The teacher, if the job's learner loads one next to this model."""
 
     @property
     def vocabulary_parameters(self) -> int:

@@ -22,7 +22,8 @@ def bytes_between_nodes(spec: JobSpec, shape: ModelShape, *, tokens_trained: int
     gradients, weights = 4 * trained, value_bytes * shape.num_parameters
     stage = learner.zero_stage if value_bytes == 4 else max(2, learner.zero_stage)  # like the learner
     if stage == 3:
-        per_update = num_micro_batches * (_num_gathers(spec) * weights + gradients)
+        teacher = 0 if shape.teacher is None else value_bytes * shape.teacher.num_parameters
+        per_update = num_micro_batches * (_num_gathers(spec) * weights + teacher + gradients)
     else:
         num_sums = num_micro_batches if stage == 2 else 1
         per_update = num_sums * 2 * gradients + (value_bytes * trained if stage else 0)

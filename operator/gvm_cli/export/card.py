@@ -55,7 +55,12 @@ def model_card(
 def _training(spec: JobSpec, chosen: Chosen) -> Iterator[str]:
     role = f"the {chosen.role} checkpoint, " if chosen.role else ""
     yield f"Checkpoint: {role}after iteration {chosen.iteration} of {spec.algorithm.max_iterations}"
-    yield f"Algorithm: {spec.algorithm.name}, with the allocation policy {spec.allocation.policy}"
+    if spec.algorithm.trains_on_reward:
+        yield f"Algorithm: {spec.algorithm.name}, with the allocation policy {spec.allocation.policy}"
+    if (teacher := spec.algorithm.teacher) is not None:
+        yield f"On-policy distillation from {Path(teacher.path or teacher.model or 'a served model').name}"
+    for field, name in spec.algorithm.own_functions.items():
+        yield f"Custom {field}: {name}"
     yield f"Data: {', '.join(map(_data, spec.dataset.sets))}"
     yield f"Reward: {', '.join(f'`{part.function or part.type}`' for part in spec.reward.resolved_parts)}"
     yield f"Learning rate: {spec.learner.learning_rate:g}, {spec.learner.learning_rate_schedule}"

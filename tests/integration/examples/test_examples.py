@@ -31,6 +31,7 @@ def test_these_are_the_examples() -> None:
         "arithmetic",
         "calculator",
         "countdown",
+        "distillation",
         "grpo",
         "nine",
         "private-model",

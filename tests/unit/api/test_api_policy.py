@@ -17,6 +17,8 @@ GOLDEN = Path(__file__).parents[2] / "golden" / "job.v1alpha1.yaml"
 ELSEWHERE = {
     *(f"reward.{name}" for name in ("arguments", "url", "headers", "retries", "parts", "acceptBy")),
     *(f"allocation.knownRates.{name}" for name in ("column", "path", "samples")),
+    *(f"algorithm.teacher.{name}" for name in ("path", "revision", "url", "model", "weight", "clip", "sizeRatio")),
+    "algorithm.advantage",
     "code.volume",
     "dataset.sources",
     "environment.agent",

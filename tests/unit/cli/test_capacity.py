@@ -486,3 +486,30 @@ def test_a_claim_without_room_for_the_checkpoints_is_named(
     said = " ".join(done.output.split())
     assert "A checkpoint takes 21.6 GB, and up to 4 exist at once." in said
     assert ("is too small for that; raise it to 89Gi." in said) == is_too_small
+
+
+@pytest.mark.parametrize(("stage", "num_resident"), [(2, 7_615_616_512), (3, 7_615_616_512 // 2 + 10**9)])
+def test_a_teacher_takes_memory_and_time_on_the_learner(tmp_path: Path, stage: int, num_resident: int) -> None:
+    for name, configuration in (("policy", QWEN_1_5B), ("teacher", QWEN_7B)):
+        (tmp_path / name).mkdir()
+        (tmp_path / name / "config.json").write_text(json.dumps(configuration))
+
+    def planned(algorithm: dict[str, Any]) -> dict[str, Any]:
+        spec = {
+            "model": {"path": str(tmp_path / "policy")},
+            "dataset": {"path": "d"},
+            "algorithm": {"name": "grpo", **algorithm},
+            "allocation": {"policy": "uniform"},
+            "rollout": {"resources": ONE_GPU["resources"]},
+            "learner": {"processesPerNode": 2, "resources": {"limits": {"nvidia.com/gpu": 2}}, "zeroStage": stage},
+        }
+        head = {"apiVersion": "gvm.rlhflow.dev/v1alpha1", "kind": "GVMTrainingJob", "metadata": {"name": "a"}}
+        (tmp_path / "job.yaml").write_text(json.dumps(head | {"spec": spec}))
+        arguments = ["plan", str(tmp_path / "job.yaml"), "--json", "--teacher", str(tmp_path / "teacher")]
+        return json.loads(CliRunner().invoke(app, arguments).stdout)
+
+    alone, taught = planned({}), planned({"teacher": {"path": "org/large"}})
+    more = {"teacher": 2 * num_resident, "peak": alone["learner_memory"]["peak"] + 2 * num_resident}
+    assert taught["learner_memory"] == alone["learner_memory"] | more
+    # Three passes of 1.54 billion parameters, and one of 7.07 billion.
+    assert taught["stages"][1]["seconds"] / alone["stages"][1]["seconds"] == pytest.approx(2.53, abs=0.01)

@@ -95,6 +95,22 @@ def test_a_prompt_is_shown_as_its_tokens_spell_it_and_what_is_lost_is_named():
     assert "columns of rows.csv that the model does not see: hint\n" in result.stderr
 
 
+def test_a_teacher_with_other_tokens_and_a_faulty_advantage_are_refused():
+    policy, teacher = (str(ROOT / f"examples/{name}/policy") for name in ("arithmetic", "sorting"))
+    algorithm = {"name": "grpo", "teacher": {"path": teacher}, "advantage": "own:strict"}
+    result = gvm(
+        "validate",
+        model={"path": policy},
+        dataset={"path": "rows.csv", "answerField": "label", "maxPromptTokens": 32},
+        rollout={"maxResponseTokens": 32},
+        algorithm=algorithm | {"promptsPerIteration": 1, "updatesPerIteration": 1},
+        allocation={"policy": "uniform"},
+    )
+    assert result.exit_code == 2, result.output
+    assert f"spec.algorithm.teacher.path: {teacher!r} has another vocabulary than the policy" in result.stderr
+    assert "spec.algorithm.advantage: own:strict needs the argument 'completion'" in result.stderr
+
+
 def test_each_part_judges_real_rows_and_an_error_on_a_made_up_response_is_only_a_warning():
     learner = {"env": [{"name": "JUDGE", "value": "0.5"}]}
     result = gvm("validate", reward=parts("correct", "strict", "elsewhere", "with_key"), learner=learner)

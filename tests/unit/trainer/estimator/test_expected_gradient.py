@@ -215,3 +215,87 @@ def test_the_policy_can_be_asked_at_another_temperature_for_a_moment() -> None:
     with learner.at_temperature(1.0):
         assert learner(batch).logprobs.item() == pytest.approx(logprobs()[0].item())
     assert learner(batch).logprobs.item() == pytest.approx(logprobs(0.6)[0].item())
+
+
+def with_teacher(reward_weight: float, **teacher: float) -> JobSpec:
+    algorithm = {"name": "rloo", "teacher": {"path": "t", **teacher}, "rewardWeight": reward_weight}
+    spec = {"model": {"path": "m"}, "dataset": {"path": "d"}, "rollout": {"maxResponseTokens": 1}}
+    return JobSpec.model_validate(spec | {"algorithm": algorithm, "allocation": {"policy": "uniform"}})
+
+
+def taught(spec: JobSpec, *, size: int, teacher: float = 1.0, sampler: float = 0.0, unjudged: int | None = None):
+    """Every group of `size` responses, weighted by its probability. The reward fails on the response `unjudged`."""
+    estimator, weights, sums = estimator_of(spec), np.zeros(len(TOKENS)), np.zeros(len(TOKENS))
+    own, found = chances(change=sampler).tolist(), {}
+    for drawn in itertools.product(range(len(TOKENS)), repeat=size):
+        rollouts = tuple(
+            rollout_of("rejected", "x", index, token_ids=TOKENS[at], loss_mask=MASKS[at], reward=REWARDS[at])
+            for index, at in enumerate(drawn)
+        )
+        rollouts = tuple(
+            replace(each, outcome="timeout", reward=None) if at == unjudged else each
+            for at, each in zip(drawn, rollouts, strict=True)
+        )
+        for at, sample in zip(
+            drawn, training_samples([Group(prompt=PROMPT, rollouts=rollouts)], estimator), strict=True
+        ):
+            weight, found[at] = sample.weight * math.prod(own[each] for each in drawn), sample
+            weights[at] += weight
+            sums[at] += weight * sample.advantages[0]
+    return [
+        replace(
+            found[at],
+            weight=weights[at],
+            advantages=np.full(len(tokens), sums[at] / weights[at]),
+            old_logprobs=logprobs(change=sampler)[at].detach().numpy(),
+            rollout_logprobs=logprobs(change=sampler)[at].detach().numpy(),
+            teacher_logprobs=logprobs(change=teacher)[at].detach().numpy(),
+        )
+        for at, tokens in enumerate(TOKENS)
+    ]
+
+
+def distillation_truth(*, sampler: float = 0.0, clip: float = math.inf) -> Tensor:
+    """The gradient of −Σ KL(π, π_teacher) over the sampled positions, whose prefixes are drawn by the sampler."""
+    ids = torch.tensor([(*PROMPT.token_ids, *tokens, *[0] * (4 - len(tokens))) for tokens in TOKENS])
+    own, teacher = (model(change)(ids).logits[:, 1:-1].log_softmax(-1) for change in (0.0, 1.0))
+    divergence = (own.exp() * (own - teacher.detach())).sum(-1)
+    if clip < math.inf:
+        divergence = (own.exp() * (own - teacher).detach().clamp(-clip, clip)).sum(-1)
+    sums = torch.stack([each[: len(mask)][mask].sum() for each, mask in zip(divergence, MASKS, strict=True)])
+    return -gradient(chances(change=sampler).detach() @ sums, model(0.0))
+
+
+def test_a_teacher_alone_lowers_the_divergence_from_it_at_every_position() -> None:
+    spec = with_teacher(0, weight=0.5)
+    assert_same(estimate(spec, taught(spec, size=1), policy()), 0.5 * distillation_truth())
+
+
+def test_the_teachers_clip_limits_each_tokens_difference() -> None:
+    spec, truth_of_clip = with_teacher(0, clip=0.5), distillation_truth(clip=0.5)
+    assert_same(estimate(spec, taught(spec, size=1), policy()), truth_of_clip)
+    assert (truth_of_clip - distillation_truth()).norm() > 0.1 * truth_of_clip.norm()
+
+
+def test_the_teachers_term_is_that_of_the_current_policy_also_for_samples_of_an_older_one() -> None:
+    spec = with_teacher(0)
+    assert_same(estimate(spec, taught(spec, size=1, sampler=0.01), policy()), distillation_truth(sampler=0.01))
+
+
+def test_a_teacher_and_a_reward_add_up_by_their_weights() -> None:
+    spec = with_teacher(2.0, weight=0.5)
+    assert_same(estimate(spec, taught(spec, size=2), policy()), 2.0 * truth() + 0.5 * distillation_truth())
+
+
+def test_a_teacher_that_equals_the_policy_adds_nothing() -> None:
+    alone, both = with_teacher(0), with_teacher(1.0)
+    assert estimate(alone, taught(alone, size=1, teacher=0.0, sampler=0.01), policy()).norm() < 1e-6
+    assert_same(estimate(both, taught(both, size=2, teacher=0.0), policy()), truth())
+
+
+def test_the_teacher_also_trains_on_responses_that_the_reward_could_not_judge() -> None:
+    spec, likeliest = with_teacher(1.0), int(chances().argmax())
+    found, of_reward = (
+        estimate(spec, taught(spec, size=2, teacher=teacher, unjudged=likeliest), policy()) for teacher in (1.0, 0.0)
+    )
+    assert_same(found - of_reward, distillation_truth())
