@@ -449,11 +449,12 @@ distillation:
       allocation.policy: gvm_select
       allocation.cost: total
       allocation.samplesPerPrompt: 0.125
-    # As many updates as the others, and about their cost.
-    distillation:
+    # As many updates as the others, for about their cost and for a fifth of it.
+    distillation: &taught
       algorithm.teacher: {path: HuggingFaceTB/SmolLM2-360M-Instruct, revision: a10cc1512eabd3dde888204e902eca88bddb4951}
       algorithm.rewardWeight: 0
       algorithm.promptsPerIteration: 8
+    distillation-fifth: {<<: *taught, algorithm.promptsPerIteration: 2}
   comparisons:
   - [distillation, grpo-8]
   - [distillation, gvm_select]

@@ -16,6 +16,7 @@ import time
 from collections.abc import Iterator
 from contextlib import suppress
 from importlib.metadata import version
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -106,7 +107,7 @@ def _timed(side: str, job: Path, run_dir: Path, *, iterations: int) -> dict[str,
         "trl": [__spec__.name, "--train-with-trl", str(job), str(run_dir)],
     }
     instants = list(_instants([sys.executable, "-m", *commands[side]], run_dir, count=1 + iterations))
-    spans = list(zip(instants, instants[1:], strict=False))
+    spans = list(pairwise(instants))
     return {
         name: [round(end[at] - start[at], 1) for start, end in spans]
         for at, name in enumerate(("seconds", "cpu_seconds"))
