@@ -736,12 +736,61 @@ spec:
                   loss:
                     type: string
                     description: 'How the importance ratio is limited. clip: for each token, as in PPO; raft has no ratio. gspo: for each response, whose ratio is the geometric mean over its tokens; it
-                      needs oldLogprobs learner and far narrower bounds, such as clipLow 0.0003 and clipHigh 0.0004. cispo: the ratio is a weight of at most cispoCap, so no token loses its gradient.'
-                    enum:
-                    - clip
-                    - gspo
-                    - cispo
+                      needs oldLogprobs learner and far narrower bounds, such as clipLow 0.0003 and clipHigh 0.0004. cispo: the ratio is a weight of at most cispoCap, so no token loses its gradient. Or
+                      your own loss, as `package.module:function`.'
+                    maxLength: 253
                     default: clip
+                  advantage:
+                    type: string
+                    description: Your own advantage, as `package.module:function`, in place of the one that `name` has.
+                    maxLength: 253
+                  teacher:
+                    type: object
+                    description: On-policy distillation from a stronger model. Needs allocation.policy uniform.
+                    properties:
+                      path:
+                        type: string
+                        description: Hub ID or directory. The learner loads it, with model.dtype and model.trustRemoteCode.
+                        minLength: 1
+                        maxLength: 4096
+                      revision:
+                        type: string
+                        description: Branch, tag or commit of a hub model.
+                        maxLength: 253
+                      url:
+                        type: string
+                        description: Address of a vLLM server, instead of `path`. Its key, if it has one, is TEACHER_API_KEY in learner.env.
+                        maxLength: 2048
+                      model:
+                        type: string
+                        description: 'The teacher''s name on that server. Unset: its only model.'
+                        maxLength: 253
+                      weight:
+                        type: number
+                        description: "Each token's advantage gains weight \xD7 (log \u03C0_teacher \u2212 log \u03C0)."
+                        minimum: 0
+                        exclusiveMinimum: true
+                        default: 1.0
+                      clip:
+                        type: number
+                        description: Limit on that difference, in nats and in both directions.
+                        minimum: 0
+                        exclusiveMinimum: true
+                        default: 10.0
+                      sizeRatio:
+                        type: number
+                        description: 'The teacher''s active parameters divided by the policy''s, for the reported cost. Unset: read from `path`; with `url`, 1 and a warning.'
+                        minimum: 0
+                        exclusiveMinimum: true
+                    x-kubernetes-validations:
+                    - rule: has(self.path) != has(self.url)
+                      message: path or url is needed, and not both; write one of them
+                    - rule: '!has(self.url) || self.url.matches(''^https?://[^ /@?#]+([/?][^ ]*)?$'')'
+                      message: url is not an address without a password; write http://HOST:PORT
+                  rewardWeight:
+                    type: number
+                    description: 'Factor of the reward''s advantage next to a teacher. 0: only the teacher counts, one sample per prompt is enough, and the training data needs no answers. Unset: 1.'
+                    minimum: 0
                   clipLow:
                     type: number
                     description: "Importance ratios below 1 \u2212 clipLow are clipped."
@@ -824,13 +873,25 @@ spec:
                     maximum: 4294967295
                     default: 0
                 x-kubernetes-validations:
+                - rule: self.loss in ['clip', 'gspo', 'cispo'] || self.loss.matches('^[\\p{L}\\p{N}_.]+:[\\p{L}\\p{N}_]+$')
+                  message: loss is not a function's name; write clip, gspo, cispo or package.module:function
+                - rule: '!has(self.advantage) || self.advantage.matches(''^[\\p{L}\\p{N}_.]+:[\\p{L}\\p{N}_]+$'')'
+                  message: advantage is not a function's name; write package.module:function
+                - rule: '!has(self.advantage) || !(self.name in [''raft'', ''raftpp'']) && self.baseline == ''group'''
+                  message: 'advantage compares all samples of a prompt; set name: grpo, and remove baseline'
+                - rule: has(self.teacher) || !has(self.rewardWeight) || self.rewardWeight == 1.0
+                  message: rewardWeight needs a teacher; add teacher, or remove it
+                - rule: '!has(self.teacher) || !(self.name in [''raft'', ''raftpp'']) || (has(self.rewardWeight) && self.rewardWeight == 0.0)'
+                  message: 'teacher scores all responses, but raft and raftpp only train on accepted ones; set name: grpo, or rewardWeight: 0'
+                - rule: '!has(self.teacher) || self.baseline == ''group'' && (!has(self.replay.responsesPerIteration) || self.replay.responsesPerIteration == 0)'
+                  message: teacher works neither with a fitted baseline nor with replay; remove baseline and replay
                 - rule: self.updatesPerIteration <= self.promptsPerIteration
                   message: updatesPerIteration exceeds promptsPerIteration; lower it, so that every update gets at least one prompt
                 - rule: self.importanceCap <= 0.0 || self.importanceCap >= 1.0
                   message: importanceCap below 1 would reduce the weight of every token; set it to 1 or more, or to 0 to turn it off
                 - rule: self.maxStaleness == 0 || self.importanceCap > 0.0 || (self.name != 'raft' && self.oldLogprobs == 'rollout')
                   message: 'maxStaleness above 0 trains on samples from an older policy, which nothing corrects for; set importanceCap: 2'
-                - rule: self.loss == 'clip' || self.name != 'raft'
+                - rule: '!(self.loss in [''gspo'', ''cispo'']) || self.name != ''raft'''
                   message: 'loss gspo or cispo limits an importance ratio, but name raft has none; set name: raftpp, or remove loss'
                 - rule: self.loss != 'gspo' || self.oldLogprobs == 'learner'
                   message: 'loss gspo does not work with oldLogprobs rollout, because the difference between server and learner would fill its narrow bounds; set oldLogprobs: learner'
@@ -1832,6 +1893,9 @@ spec:
                     type: boolean
                     description: Recompute activations in the backward pass. Saves GPU memory, costs time.
                     default: false
+                  offloadActivations:
+                    type: boolean
+                    description: 'Keep each layer''s input in host memory until the backward pass. Allows longer sequences, costs time. Needs gradientCheckpointing. Default: false.'
                   offload:
                     type: string
                     description: 'What to keep in host memory instead of GPU memory. optimizer: the optimiser state. all: the parameters too; needs zeroStage 3.'
@@ -1872,6 +1936,8 @@ spec:
                       - mlflow
                     x-kubernetes-list-type: set
                 x-kubernetes-validations:
+                - rule: '!has(self.offloadActivations) || !self.offloadActivations || self.gradientCheckpointing'
+                  message: 'offloadActivations needs gradientCheckpointing; set gradientCheckpointing: true'
                 - rule: self.offload != 'all' || self.zeroStage == 3
                   message: 'offload all needs zeroStage 3; set zeroStage: 3 or offload: optimizer'
                 - rule: self.resources.limits.filter(k, (k.endsWith('.com/gpu') || k.startsWith('nvidia.com/mig-') || k in ['nvidia.com/gpu.shared', 'gpu.intel.com/i915', 'gpu.intel.com/xe', 'habana.ai/gaudi',
@@ -2518,13 +2584,20 @@ spec:
               message: learner.env gives the value of a store's key, which would be recorded and uploaded with the job; use valueFrom or envFrom with a Secret
             - rule: self.allocation.parity != 'reference' || self.allocation.policy == 'gvm_paper' || (self.allocation.policy == 'gvm' && self.algorithm.name in ['raft', 'raftpp', 'grpo'] && (!has(self.allocation.samplesPerPrompt)
                 || self.allocation.samplesPerPrompt == double(int(self.allocation.samplesPerPrompt))) && !has(self.model.responseTemplate) && !has(self.model.lora) && self.algorithm.baseline == 'group'
-                && !has(self.algorithm.partialCredit) && self.algorithm.maskTruncated == false && self.algorithm.loss == 'clip' && self.algorithm.cispoCap == 5.0 && !has(self.algorithm.maskMismatchAbove)
-                && self.algorithm.replay.maxAge == 32 && self.algorithm.importanceCap == 2.0 && self.algorithm.maxStaleness == 0 && self.allocation.schedule == 'sequential' && !has(self.allocation.tokensPerPrompt)
-                && self.allocation.cost == 'generated' && !has(self.allocation.prices) && self.allocation.groupSize == 8 && self.allocation.exploration == 0.1 && !has(self.allocation.knownRates) && !has(self.allocation.discountPer)
-                && self.allocation.memory == 2.0 && self.allocation.prior.source == 'predicted')
+                && !has(self.algorithm.partialCredit) && self.algorithm.maskTruncated == false && self.algorithm.loss == 'clip' && !has(self.algorithm.advantage) && !has(self.algorithm.teacher) && !has(self.algorithm.rewardWeight)
+                && self.algorithm.cispoCap == 5.0 && !has(self.algorithm.maskMismatchAbove) && self.algorithm.replay.maxAge == 32 && self.algorithm.importanceCap == 2.0 && self.algorithm.maxStaleness ==
+                0 && self.allocation.schedule == 'sequential' && !has(self.allocation.tokensPerPrompt) && self.allocation.cost == 'generated' && !has(self.allocation.prices) && self.allocation.groupSize
+                == 8 && self.allocation.exploration == 0.1 && !has(self.allocation.knownRates) && !has(self.allocation.discountPer) && self.allocation.memory == 2.0 && self.allocation.prior.source == 'predicted')
               message: 'allocation.parity reference needs policy gvm_paper; set policy: gvm_paper'
-            - rule: self.algorithm.name in ['raft', 'raftpp'] || self.algorithm.baseline != 'group' || !(self.allocation.policy in ['gvm_paper', 'uniform']) || !has(self.allocation.samplesPerPrompt) ||
-                self.allocation.samplesPerPrompt != 1.0
+            - rule: '!has(self.algorithm.teacher) || (self.allocation.policy == ''uniform'' && self.allocation.schedule == ''sequential'')'
+              message: 'algorithm.teacher does not work with this allocation, which chooses prompts for the reward; set allocation: {policy: uniform, samplesPerPrompt: 1}, or more samples with a reward'
+            - rule: '!has(self.algorithm.teacher) || !has(self.algorithm.teacher.url) || self.rollout.temperature == 1.0'
+              message: 'algorithm.teacher.url scores at temperature 1; set rollout.temperature: 1, or use teacher.path'
+            - rule: '!has(self.algorithm.advantage) || (self.allocation.policy in [''gvm_select'', ''uniform'', ''dapo_filter'', ''greso'', ''cures'', ''bernoulli'', ''knapsack''] && self.allocation.schedule
+                == ''sequential'')'
+              message: 'algorithm.advantage is biased if a prompt''s results decide its number of samples; set allocation.policy: gvm_select or uniform, with schedule: sequential'
+            - rule: self.algorithm.name in ['raft', 'raftpp'] || self.algorithm.baseline != 'group' || !(self.allocation.policy in ['gvm_paper', 'uniform']) || has(self.algorithm.advantage) || (has(self.algorithm.rewardWeight)
+                && self.algorithm.rewardWeight == 0.0) || !has(self.allocation.samplesPerPrompt) || self.allocation.samplesPerPrompt != 1.0
               message: 'allocation.samplesPerPrompt 1 leaves this algorithm nothing to compare a sample with; set samplesPerPrompt: 2 or more, algorithm.baseline: weighted, or algorithm.name: raftpp'
             - rule: '!(self.algorithm.baseline != ''group'') || self.allocation.schedule == ''sequential'''
               message: 'algorithm.baseline weighted or token is biased with allocation.schedule two_stage, where the pilot''s own results decide its estimates and sizes; set schedule: sequential with policy
@@ -2541,10 +2614,11 @@ spec:
               message: 'weightSync.backend nccl needs GPUs for both servers and learner; set learner.resources.limits {nvidia.com/gpu: 1} or weightSync.backend: http'
             - rule: self.allocation.policy != 'gvm' || self.algorithm.name in ['raft', 'raftpp'] || self.algorithm.baseline != 'group' || self.allocation.maxSamples >= 4 || (self.allocation.policy == 'gvm'
                 && self.algorithm.name in ['raft', 'raftpp', 'grpo'] && (!has(self.allocation.samplesPerPrompt) || self.allocation.samplesPerPrompt == double(int(self.allocation.samplesPerPrompt))) && !has(self.model.responseTemplate)
-                && !has(self.model.lora) && self.algorithm.baseline == 'group' && !has(self.algorithm.partialCredit) && self.algorithm.maskTruncated == false && self.algorithm.loss == 'clip' && self.algorithm.cispoCap
-                == 5.0 && !has(self.algorithm.maskMismatchAbove) && self.algorithm.replay.maxAge == 32 && self.algorithm.importanceCap == 2.0 && self.algorithm.maxStaleness == 0 && self.allocation.schedule
-                == 'sequential' && !has(self.allocation.tokensPerPrompt) && self.allocation.cost == 'generated' && !has(self.allocation.prices) && self.allocation.groupSize == 8 && self.allocation.exploration
-                == 0.1 && !has(self.allocation.knownRates) && !has(self.allocation.discountPer) && self.allocation.memory == 2.0 && self.allocation.prior.source == 'predicted')
+                && !has(self.model.lora) && self.algorithm.baseline == 'group' && !has(self.algorithm.partialCredit) && self.algorithm.maskTruncated == false && self.algorithm.loss == 'clip' && !has(self.algorithm.advantage)
+                && !has(self.algorithm.teacher) && !has(self.algorithm.rewardWeight) && self.algorithm.cispoCap == 5.0 && !has(self.algorithm.maskMismatchAbove) && self.algorithm.replay.maxAge == 32 &&
+                self.algorithm.importanceCap == 2.0 && self.algorithm.maxStaleness == 0 && self.allocation.schedule == 'sequential' && !has(self.allocation.tokensPerPrompt) && self.allocation.cost == 'generated'
+                && !has(self.allocation.prices) && self.allocation.groupSize == 8 && self.allocation.exploration == 0.1 && !has(self.allocation.knownRates) && !has(self.allocation.discountPer) && self.allocation.memory
+                == 2.0 && self.allocation.prior.source == 'predicted')
               message: 'allocation.maxSamples is too low: this algorithm starts with 4 samples per prompt; raise it to 4 or more'
             - rule: self.allocation.policy != 'gvm_select' || self.algorithm.name in ['raft', 'raftpp'] || self.algorithm.baseline != 'group' || self.allocation.maxSamples >= 2
               message: allocation.maxSamples 1 leaves this algorithm nothing to compare a sample with; raise it to 4
@@ -2556,9 +2630,10 @@ spec:
             - rule: self.allocation.policy in ['gvm_select', 'uniform', 'dapo_filter', 'greso', 'cures', 'bernoulli', 'knapsack', 'gvm_paper'] || self.algorithm.weights != 'token_mean' || (self.allocation.policy
                 == 'gvm' && self.algorithm.name in ['raft', 'raftpp', 'grpo'] && (!has(self.allocation.samplesPerPrompt) || self.allocation.samplesPerPrompt == double(int(self.allocation.samplesPerPrompt)))
                 && !has(self.model.responseTemplate) && !has(self.model.lora) && self.algorithm.baseline == 'group' && !has(self.algorithm.partialCredit) && self.algorithm.maskTruncated == false && self.algorithm.loss
-                == 'clip' && self.algorithm.cispoCap == 5.0 && !has(self.algorithm.maskMismatchAbove) && self.algorithm.replay.maxAge == 32 && self.algorithm.importanceCap == 2.0 && self.algorithm.maxStaleness
-                == 0 && self.allocation.schedule == 'sequential' && !has(self.allocation.tokensPerPrompt) && self.allocation.cost == 'generated' && !has(self.allocation.prices) && self.allocation.groupSize
-                == 8 && self.allocation.exploration == 0.1 && !has(self.allocation.knownRates) && !has(self.allocation.discountPer) && self.allocation.memory == 2.0 && self.allocation.prior.source == 'predicted')
+                == 'clip' && !has(self.algorithm.advantage) && !has(self.algorithm.teacher) && !has(self.algorithm.rewardWeight) && self.algorithm.cispoCap == 5.0 && !has(self.algorithm.maskMismatchAbove)
+                && self.algorithm.replay.maxAge == 32 && self.algorithm.importanceCap == 2.0 && self.algorithm.maxStaleness == 0 && self.allocation.schedule == 'sequential' && !has(self.allocation.tokensPerPrompt)
+                && self.allocation.cost == 'generated' && !has(self.allocation.prices) && self.allocation.groupSize == 8 && self.allocation.exploration == 0.1 && !has(self.allocation.knownRates) && !has(self.allocation.discountPer)
+                && self.allocation.memory == 2.0 && self.allocation.prior.source == 'predicted')
               message: 'algorithm.weights token_mean is biased under this policy, whose sample sizes depend on the results; set weights: prompt_mean, or allocation.policy: uniform'
             - rule: self.algorithm.maxStaleness == 0 || self.allocation.schedule == 'sequential'
               message: 'algorithm.maxStaleness above 0 draws samples while the learner trains, but schedule two_stage needs the learner''s gradient norms between its stages; set maxStaleness: 0, or schedule:
@@ -2612,8 +2687,8 @@ spec:
                   properties:
                     type:
                       type: string
-                      description: Accepted, Created, RolloutReady, AllocatorReady, LearnerRunning, LearnerWarning, RewardJudging, EnvironmentWorking, Mirrored, Suspended, Complete or Failed. Ready, Reconciling
-                        and Stalled summarise them.
+                      description: Accepted, Created, RolloutReady, AllocatorReady, LearnerRunning, LearnerWarning, RewardJudging, EnvironmentWorking, TeacherScoring, Mirrored, Suspended, Complete or Failed.
+                        Ready, Reconciling and Stalled summarise them.
                     status:
                       type: string
                       description: Whether the condition holds.
@@ -3009,6 +3084,9 @@ spec:
           message: 'spec.learner.microBatchTokens cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.gradientCheckpointing == oldSelf.spec.learner.gradientCheckpointing)'
           message: 'spec.learner.gradientCheckpointing cannot be changed while the job runs; set suspend: true first'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.learner.offloadActivations) == has(oldSelf.spec.learner.offloadActivations)
+            && (!has(self.spec.learner.offloadActivations) || self.spec.learner.offloadActivations == oldSelf.spec.learner.offloadActivations))'
+          message: 'spec.learner.offloadActivations cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.offload == oldSelf.spec.learner.offload)'
           message: 'spec.learner.offload cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.learner.deepspeed == oldSelf.spec.learner.deepspeed)'

@@ -1,5 +1,6 @@
 """The generated CustomResourceDefinition: fresh, structural, small, and true to the models."""
 
+import json
 import re
 from collections.abc import Iterator
 from pathlib import Path
@@ -100,7 +101,9 @@ def test_every_default_is_complete_and_keeps_the_rules(api_server: Any) -> None:
 
 
 def test_it_is_small_enough_for_kubectl_apply() -> None:
-    assert len(FILE.read_bytes()) < 200 * 1024
+    """kubectl keeps it in an annotation of up to 256 KiB, as compact JSON in which &, < and > take six bytes."""
+    stored = json.dumps(definition(), separators=(",", ":"))
+    assert len(stored) + 5 * sum(map(stored.count, "&<>")) < 200 * 1024
 
 
 def test_defaults_are_the_models_own_and_the_status_only_says_that_it_is_new() -> None:
