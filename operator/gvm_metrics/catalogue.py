@@ -347,6 +347,12 @@ LEARNER = (
         "Share of the last iteration in which a role (rollout or learner) was idle.",
         "role",
     ),
+    _job(
+        "gvm_rollout_unused_fraction",
+        "gauge",
+        "1",
+        "Estimated share of the servers' time in the last iteration beyond what its samples take on full servers.",
+    ),
     # Weight sync.
     _job(
         "gvm_weight_sync_seconds", "histogram", "seconds", "Time needed to update all servers.", buckets=_LONG_SECONDS

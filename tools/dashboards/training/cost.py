@@ -80,12 +80,13 @@ def _spent() -> tuple[panels.Lines | panels.Bars, ...]:
                 "Idle share",
                 "Share of the last iteration in which a role was idle. Normal: low for the role with more GPUs. If "
                 "the servers are idle, use fewer of them or fewer updates per iteration. If the learner is idle, add "
-                "servers.",
+                "servers. Unused time also counts weight syncs, and servers that only decode a few stragglers.",
                 panels.SHARE,
                 width=6,
                 height=8,
             ),
             Query(JOB.newest("gvm_idle_fraction", "role"), "{{role}}"),
+            Query(JOB.newest("gvm_rollout_unused_fraction"), "rollout, unused"),
             low=0,
             high=1,
         ),

@@ -56,6 +56,7 @@ _GAUGES: dict[str, _Read] = {
     "gvm_realised_variance_uniform": lambda line: line.realised_variance_uniform,
     "gvm_samples_per_second": lambda line: line.samples_per_second,
     "gvm_tokens_per_second": lambda line: line.tokens_per_second,
+    "gvm_rollout_unused_fraction": lambda line: line.unused_rollout,
     "gvm_sampled_fraction": lambda line: _share(line.num_sampled, line.num_prompts),
     "gvm_explored_fraction": lambda line: _share(line.num_explored, line.num_prompts),
     "gvm_solved_sample_fraction": lambda line: _share(line.num_samples_solved, line.num_samples),

@@ -10,6 +10,9 @@ from dataclasses import dataclass
 
 import numpy as np
 
+_WEIGHT_IF_FULL = 0.03
+"""Of a full server's steps in the regression. It is small, because samples wait there, and so steps are missed."""
+
 
 @dataclass(slots=True)
 class _Load:
@@ -43,9 +46,9 @@ class Usage:
 
     def restart(self) -> None:
         """Begin to count anew."""
-        self._busy_seconds = 0.0
+        self._busy_seconds = self._free_steps = 0.0
         self._seconds, self._steps = np.zeros(2), np.zeros(3)
-        """Sums of time and of steps, times the server's free share and the powers 0, 1, … of the tokens held."""
+        """Sums of time and of steps, weighted by the free share, times the powers 0, 1, … of the tokens held."""
 
     def sent(self, url: str, prompt_lengths: list[int], *, now: float) -> Sent:
         """Record a call. Each of its samples must later be `drawn` or `lost`."""
@@ -62,7 +65,8 @@ class Usage:
         steps = max(0.0, sent.step + num_response - load.step)
         held = load.held_at_zero + load.num_samples * (load.step + steps / 2)
         free = max(0.0, 1 - max(load.num_samples / self._concurrency, held / (self.cache_tokens or np.inf)))
-        weights = np.array((free, free * held, free * held**2))
+        weights = (free + _WEIGHT_IF_FULL) * np.array((1.0, held, held**2))
+        self._free_steps += free * steps
         self._busy_seconds += now - load.time
         self._seconds += (now - load.time) * weights[:2]
         self._steps += steps * weights
@@ -77,7 +81,7 @@ class Usage:
 
     def unused_share(self, *, seconds: float, num_servers: int) -> float:
         """Share of the servers' time since `restart`, which was `seconds` ago, that full ones would not have needed."""
-        used = self._busy_seconds - self._steps[0] * self._fixed_seconds()
+        used = self._busy_seconds - self._free_steps * self._fixed_seconds()
         return float(np.clip(1 - used / max(seconds * num_servers, 1e-9), 0, 1))
 
     def _fixed_seconds(self) -> float:

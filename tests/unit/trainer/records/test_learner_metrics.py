@@ -81,6 +81,7 @@ LINE: dict[str, Any] = {
     "realised_variance_uniform": 0.008,
     "idle_rollout": 0.5,
     "idle_learner": 0.7,
+    "unused_rollout": 0.6,
     "eval": {
         "heldout": {
             "accuracy": 0.875,
@@ -145,6 +146,7 @@ def test_gauges_say_what_the_line_says() -> None:
     assert value(measures, "gvm_replay_age_iterations") == 3.5
     assert value(measures, "gvm_sample_staleness_iterations") == 1
     assert value(measures, "gvm_idle_fraction", role="learner") == 0.7
+    assert value(measures, "gvm_rollout_unused_fraction") == 0.6
     assert value(measures, "gvm_parity_mean_abs_nats") == 0.001
     assert value(measures, "gvm_queue_depth", queue="rollout") == 5
     assert value(measures, "gvm_last_iteration_timestamp_seconds") == 1_795_000_000
