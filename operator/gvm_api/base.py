@@ -1,9 +1,14 @@
 """The base class of all models in the contract: frozen, camelCase in JSON, no unknown keys."""
 
+import ast
+import inspect
+import textwrap
 from collections.abc import Callable
+from functools import cache
+from itertools import pairwise
 from typing import Any
 
-from pydantic import BaseModel, ConfigDict, ValidationInfo, model_validator
+from pydantic import BaseModel, ConfigDict, GetJsonSchemaHandler, ValidationInfo, model_validator
 from pydantic.alias_generators import to_camel
 
 
@@ -17,11 +22,39 @@ class Contract(BaseModel):
         validate_by_name=True,
         validate_by_alias=True,
         serialize_by_alias=True,
-        use_attribute_docstrings=True,
         validate_default=True,
         ser_json_inf_nan="strings",
         val_json_bytes="base64",
     )
+
+    @classmethod
+    def __get_pydantic_json_schema__(cls, core_schema: Any, handler: GetJsonSchemaHandler, /) -> dict[str, Any]:
+        # Pydantic's use_attribute_docstrings reads the source on import, which delays the start of every process.
+        schema = handler(core_schema)
+        properties = handler.resolve_ref_schema(schema).get("properties", {})
+        for name, text in field_docstrings(cls).items():
+            if (key := cls.model_fields[name].alias) in properties:
+                properties[key]["description"] = text
+        return schema
+
+
+@cache
+def field_docstrings(model: type[BaseModel]) -> dict[str, str]:
+    """By name, the docstrings of those fields that have one, also if they are inherited."""
+    found = {}
+    for each in reversed(model.__mro__):
+        if not (issubclass(each, BaseModel) and each.model_fields):
+            continue
+        try:
+            (definition,) = ast.parse(textwrap.dedent(inspect.getsource(each))).body
+        except (OSError, TypeError):  # a subclass that was defined in a notebook or at a prompt
+            continue
+        assert isinstance(definition, ast.ClassDef)
+        for statements in pairwise(definition.body):
+            match statements:
+                case ast.AnnAssign(target=ast.Name(id=name)), ast.Expr(value=ast.Constant(value=str(text))):
+                    found[name] = inspect.cleandoc(text)
+    return {name: text for name, text in found.items() if name in model.model_fields}
 
 
 class SpecPart(Contract):

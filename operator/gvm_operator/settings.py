@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 from pydantic import Field, ValidationError, field_validator
 
-from gvm_api.base import Contract
+from gvm_api.base import Contract, field_docstrings
 from gvm_api.load import one_line
 from gvm_operator.children.network import Neighbours
 from gvm_operator.children.site import Images
@@ -148,7 +148,7 @@ class Settings(Contract):
 def describe_settings() -> str:
     """Every variable with its meaning and default, for --help."""
     return "\n".join(
-        f"  {PREFIX}{name.upper()}\n      {field.description} Default: {field.get_default() or 'none'}"
+        f"  {PREFIX}{name.upper()}\n      {field_docstrings(Settings)[name]} Default: {field.get_default() or 'none'}"
         for name, field in Settings.model_fields.items()
     )
 

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from gvm_api import iteration
+from gvm_api.base import field_docstrings
 from gvm_api.iteration import EvaluationScore, Figures, IterationRecord, Planned, Sampled, read_record
 
 GOLDEN = (Path(__file__).parents[2] / "golden" / "metrics.jsonl").read_text().splitlines()
@@ -21,9 +22,9 @@ TYPES = [
 
 
 def test_every_field_of_a_line_is_documented() -> None:
-    fields = {f"{kind.__name__}.{name}": field for kind in TYPES for name, field in kind.model_fields.items()}
+    fields = [(kind, name) for kind in TYPES for name in kind.model_fields]
     assert len(fields) > 100
-    assert [name for name, field in fields.items() if not (field.description or "").endswith(".")] == []
+    assert [(kind, name) for kind, name in fields if not field_docstrings(kind).get(name, "").endswith(".")] == []
 
 
 @pytest.mark.parametrize("text", GOLDEN[:2])
