@@ -36,8 +36,10 @@ class Estimate:
     @property
     def verdict(self) -> str:
         """A difference in words, for example: no measurable change on 18 prompts."""
-        direction = "better" if self.value > 0 else "worse"
-        return f"{direction if self.excludes_zero else 'no measurable change'} on {counted(self.num_prompts, 'prompt')}"
+        prompts = counted(self.num_prompts, "prompt")
+        if not self.excludes_zero:
+            return f"no measurable change on {prompts}"
+        return f"{'an improvement' if self.value > 0 else 'a decline'}, measured on {prompts}"
 
     def text(self, form: str = ".3f") -> str:
         """For example 0.444 (0.245 to 0.663). Differences have the form +.3f."""

@@ -203,7 +203,7 @@ def evaluation_table(run: Run) -> Table:
 
 
 def _change(found: BeforeAndAfter | None) -> str:
-    """For example: +30.0 points (+18.0 to +41.0), better on 100 prompts."""
+    """For example: +30.0 points (+18.0 to +41.0), an improvement, measured on 100 prompts."""
     if found is None:
         return ""
     change, verdict = found.change.difference, found.change.verdict

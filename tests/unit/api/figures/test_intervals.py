@@ -79,7 +79,9 @@ def recorded(run: RunDirectory, num_right: dict[int, int], *, by_prompt: bool = 
 
 
 @pytest.mark.parametrize("by_prompt", [True, False])
-@pytest.mark.parametrize(("num", "verdict"), [(7, "no measurable change"), (18, "better"), (0, "worse")])
+@pytest.mark.parametrize(
+    ("num", "verdict"), [(7, "no measurable change"), (18, "an improvement, measured"), (0, "a decline, measured")]
+)
 def test_a_run_s_change_has_a_verdict_also_without_results_by_prompt(
     tmp_path: Path, num: int, verdict: str, by_prompt: bool
 ) -> None:
@@ -93,7 +95,7 @@ def test_the_best_iteration_is_the_first_with_the_highest_accuracy_and_has_a_wid
     run = RunDirectory(tmp_path)
     lines = recorded(run, {0: 8, 1: 9, 2: 13, 3: 13})
     assert best_iteration(lines, "test") == 2
-    assert change(run, lines, "test").verdict == "better on 18 prompts"
+    assert change(run, lines, "test").verdict == "an improvement, measured on 18 prompts"
     best = change(run, lines, "test", 2, is_best=True)
     assert best.verdict == "no measurable change on 18 prompts"
     assert best.caveat.startswith("the highest of 3 evaluations is probably too high")

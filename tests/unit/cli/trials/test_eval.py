@@ -54,7 +54,7 @@ def test_models_are_compared_with_the_first_and_nothing_is_left():
     assert result.exit_code == 0, result.output
     assert "0.500 (0.352 to 0.648)" in result.stdout
     assert "org/b against the first model: no measurable change on 40 prompts" in result.stdout
-    assert "org/c against the first model: better on 40 prompts" in result.stdout
+    assert "org/c against the first model: an improvement, measured on 40 prompts" in result.stdout
     assert list(Path("runs").iterdir()) == []
 
 
