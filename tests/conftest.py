@@ -16,6 +16,7 @@ import httpx
 import pytest
 from hypothesis import HealthCheck, settings
 from needed import HAS_PROMETHEUS, NO_PROMETHEUS
+from no_drawing import skip_rendering
 from session_end import pytest_configure, pytest_sessionfinish, pytest_terminal_summary
 from xdist.scheduler import LoadScopeScheduling
 
@@ -109,6 +110,12 @@ def dry_runs(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(dry_run, "Finding", lambda kind, text="", seconds=0.0: finding(kind, text, 10 * seconds))
     monkeypatch.delenv("GVM_STATIC_CHECKS")
     monkeypatch.setenv("HF_HUB_OFFLINE", "1")
+
+
+@pytest.fixture
+def no_drawing(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Reports and comparisons have empty pictures."""
+    skip_rendering(monkeypatch.setattr)
 
 
 @pytest.fixture

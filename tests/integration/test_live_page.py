@@ -46,7 +46,7 @@ def browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
     playwright_api.expect.set_options(timeout=LATE)
     with playwright_api.sync_playwright() as playwright:
         launched = playwright.chromium.launch_persistent_context(
-            tmp_path_factory.mktemp("profile"), executable_path=CHROMIUM, args=["--no-sandbox"]
+            tmp_path_factory.mktemp("profile"), executable_path=CHROMIUM, args=["--no-sandbox", "--disable-gpu"]
         )
         yield launched
         launched.close()

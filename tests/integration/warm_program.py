@@ -9,7 +9,9 @@ from pathlib import Path
 
 if __name__ == "__main__":
     from benchmarks.chaos.warm import fork_python_modules  # here, since verifier processes import this module
+    from no_drawing import skip_rendering
 
+    skip_rendering()
     fork_python_modules()
     for folder in map(Path, sys.argv[1:]):
         command = [sys.executable, "-m", "gvm_cli.main", "run", "job.yaml", "--run-dir", "run"]

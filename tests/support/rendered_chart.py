@@ -7,6 +7,7 @@ from typing import Any
 
 import helm_python
 import pytest
+import yaml
 
 from gvm_api import yaml_format
 from gvm_operator.settings import PREFIX, Settings, read_settings
@@ -111,14 +112,18 @@ def texts(values: dict[str, Any], name: str = "gvm-operator", namespace: str = "
 
 def objects(values: dict[str, Any] | None = None, **release: str) -> list[dict[str, Any]]:
     rendered = texts(values or {}, **release)
-    documents = (_documents(text) for file, text in rendered.items() if file.endswith(".yaml"))
+    documents = (_documents(file, text) for file, text in rendered.items() if file.endswith(".yaml"))
     return copy.deepcopy([document for each in documents for document in each if document])
 
 
+class _FastLoader(yaml.CSafeLoader):
+    yaml_implicit_resolvers = yaml_format._Loader.yaml_implicit_resolvers
+
+
 @functools.cache
-def _documents(text: str) -> list[Any]:
-    """Most files are the same whatever the values, and reading the definition takes a third of a second."""
-    return list(yaml_format.load_all(text))
+def _documents(file: str, text: str) -> list[Any]:
+    """Most files are the same whatever the values. The definition is long, and has no key twice: toYaml writes it."""
+    return list(yaml.load_all(text, _FastLoader) if file == "crds.yaml" else yaml_format.load_all(text))
 
 
 def of_kind(kind: str, found: list[dict[str, Any]]) -> list[dict[str, Any]]:

@@ -25,6 +25,7 @@ from gvm_cli.main import COMMANDS, app
 ROOT = Path(__file__).parents[3]
 EXAMPLE = ROOT / "examples" / "arithmetic.yaml"
 GVM = [sys.executable, "-m", "gvm_cli"]
+WITHOUT_DRAWING = [sys.executable, str(ROOT / "tests/support/no_drawing.py")]
 
 
 def job_text(**spec: Any) -> str:
@@ -208,9 +209,9 @@ def test_the_help_of_a_command_has_an_example(command: str) -> None:
     assert f"gvm {command} " in result.stdout.partition("Example: ")[2]
 
 
-def run_gvm(*arguments: str, cwd: Path) -> subprocess.CompletedProcess[str]:
+def run_gvm(*arguments: str, cwd: Path, gvm: list[str] = GVM) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
-        [*GVM, *arguments], cwd=cwd, capture_output=True, text=True, check=False, env=dict(os.environ)
+        [*gvm, *arguments], cwd=cwd, capture_output=True, text=True, check=False, env=dict(os.environ)
     )
 
 
@@ -322,7 +323,7 @@ def test_with_json_standard_output_is_the_metrics_and_nothing_else(tmp_path: Pat
     )
     file = fake_job(tmp_path, learner)
     file.write_text(file.read_text().replace("backoffLimit: 0", "backoffLimit: 1"))
-    done = run_gvm("run", "job.yaml", "--json", cwd=tmp_path)
+    done = run_gvm("run", "job.yaml", "--json", cwd=tmp_path, gvm=WITHOUT_DRAWING)
     lines = [json.loads(text) for text in done.stdout.splitlines()]
     assert done.returncode == 0, done.stderr
     assert lines
@@ -364,7 +365,7 @@ def test_a_run_into_a_file_prints_no_control_characters_even_where_colours_are_f
     log = tmp_path / "log.txt"
     variables = dict(os.environ) | {"FORCE_COLOR": "1", "TERM": "xterm-256color", "COLUMNS": "40"}
     with log.open("wb") as file:
-        command = [*GVM, "run", "job.yaml"]
+        command = [*WITHOUT_DRAWING, "run", "job.yaml"]
         subprocess.run(command, cwd=tmp_path, stdout=file, stderr=subprocess.STDOUT, check=True, env=variables)
     text = log.read_text(encoding="utf-8")
     assert not re.search(r"[\x00-\x09\x0b-\x1f\x7f-\x9f]", text)
@@ -378,7 +379,7 @@ def test_a_run_into_a_file_prints_no_control_characters_even_where_colours_are_f
 
 def test_a_run_whose_report_cannot_be_written_has_succeeded_all_the_same(tmp_path: Path) -> None:
     fake_job(tmp_path, LEARNER + "(run / 'report.html').mkdir()")
-    done = run_gvm("run", "job.yaml", cwd=tmp_path)
+    done = run_gvm("run", "job.yaml", cwd=tmp_path, gvm=WITHOUT_DRAWING)
     assert done.returncode == 0
     assert re.fullmatch(r"gvm: runs/a/report\.html: cannot be written \(.*\); choose another place\n", done.stderr)
     assert "not written; fix the problem, then run gvm report runs/a" in done.stdout
@@ -396,7 +397,12 @@ def test_a_run_on_a_terminal_draws_a_bar_and_leaves_the_iteration_in_one_line(tm
     leader, follower = pty.openpty()
     variables = dict(os.environ) | {"TERM": "xterm", "COLUMNS": "100", "LINES": "30"}
     with subprocess.Popen(
-        [*GVM, "run", "job.yaml"], cwd=tmp_path, stdout=follower, stderr=follower, stdin=follower, env=variables
+        [*WITHOUT_DRAWING, "run", "job.yaml"],
+        cwd=tmp_path,
+        stdout=follower,
+        stderr=follower,
+        stdin=follower,
+        env=variables,
     ) as process:
         os.close(follower)
         shown = b""

@@ -78,6 +78,7 @@ def test_a_database_of_a_later_release_is_refused_and_left_as_it_is(tmp_path: Pa
 
 
 @RELEASES
+@pytest.mark.usefixtures("no_drawing")
 def test_every_command_reads_an_earlier_run(archive: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(unpack(archive, tmp_path))
     unpack(archive, tmp_path / "other")

@@ -236,6 +236,7 @@ def test_what_is_no_job_or_has_no_files_says_so(cluster):
     assert "job sums has not started" in gvm("samples", "sums").stderr
 
 
+@pytest.mark.usefixtures("no_drawing")
 def test_the_report_of_a_job_is_written_here_with_the_job_s_status(cluster):
     Path("sums").mkdir()  # as the folder of an example's data
     result = gvm("report", "sums", "-n", "research")

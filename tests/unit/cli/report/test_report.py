@@ -32,6 +32,7 @@ from gvm_cli.records.run import RecordedPlan, Run, read_run
 from gvm_cli.report.command import write_report
 from gvm_cli.report.cost import cost_table, idle_share, problem_table, sampling_table, stage_table
 from gvm_cli.report.page import render
+from gvm_cli.report.plots_allocation import allocation_plots, variance_plots
 from gvm_cli.report.samples import newest_samples, varied
 from gvm_cli.report.summary import accuracy_table, allocation_tiles, evaluation_table, headline, tiles
 from gvm_cli.run.display import final_table
@@ -250,13 +251,15 @@ def test_every_colour_of_a_plot_follows_light_and_dark_mode(whole: Path) -> None
     assert {f"{name}:" for name in re.findall(r"var\((--c\w+)\)", svgs)} <= set(re.findall(r"--c\w+:", html))
 
 
-def test_the_page_can_be_put_elsewhere(whole: Path, tmp_path: Path) -> None:
-    path = tmp_path / "made" / "there.html"
-    assert write_report(whole, path) == path
-    assert path.read_text() == html_of(whole), "and the same run gives the same page"
-    assert not list(whole.glob(".*.tmp"))
+def test_the_page_can_be_put_elsewhere(tmp_path: Path) -> None:
+    run_dir, path = write_run(tmp_path / "run", [before_training(0.1)]), tmp_path / "made" / "there.html"
+    assert write_report(run_dir, path) == path
+    assert "<svg" in path.read_text()
+    assert path.read_text() == write_report(run_dir).read_text(), "and the same run gives the same page"
+    assert not list(run_dir.glob(".*.tmp"))
 
 
+@pytest.mark.usefixtures("no_drawing")
 def test_a_place_that_cannot_be_written_is_refused(whole: Path, tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
     with pytest.raises(ValueError, match=r"there\.html: cannot be written \(.*\); choose another place"):
@@ -267,11 +270,15 @@ def test_the_summary_counts_the_pilot(run: Run) -> None:
     compared, change = before_and_after(RunDirectory(run.directory), run.lines), "+30.0 points (+18.2 to +40.9)"
     assert headline(run, compared) == (
         "Accuracy on held-out went from 10.0% to 40.0% in 6 iterations, 768 samples and 48.0 s. "
-        f"That is {change}, better on 100 prompts."
+        f"That is {change}, an improvement, measured on 100 prompts."
     )
     before, after = "10.0% (5.3 to 17.6)", "40.0% (30.9 to 49.8)"  # Agresti and Coull
     assert accuracy_table(run, compared)[1] == ("held-out", before, after, change, "50.0%", "4", "100", "1")
-    assert tiles(run, compared)[0] == ("accuracy, held-out", "10.0% → 40.0%", f"{change}, better on 100 prompts")
+    assert tiles(run, compared)[0] == (
+        "accuracy, held-out",
+        "10.0% → 40.0%",
+        f"{change}, an improvement, measured on 100 prompts",
+    )
     assert [tile[:2] for tile in tiles(run)[1:]] == [("reward", "0.1 → 0.6"), ("wall time", "48.0 s")]
     assert allocation_tiles(run) == [
         ("samples", "768", "of these pilot 288 (38%)"),
@@ -284,6 +291,7 @@ def test_the_summary_counts_the_pilot(run: Run) -> None:
     ]
 
 
+@pytest.mark.usefixtures("no_drawing")
 def test_a_run_that_was_not_evaluated_before_training_does_not_say_so(tmp_path: Path) -> None:
     lines = [WHOLE[0] | {"eval": {}}, *WHOLE[1:]]
     run = read_run(write_run(tmp_path, lines, manifest=job(evaluation={"beforeTraining": False})))
@@ -322,6 +330,7 @@ def streamed(tmp_path: Path) -> Path:
     return run_dir
 
 
+@pytest.mark.usefixtures("no_drawing")
 def test_a_run_under_a_price_shows_whom_it_sampled_and_speaks_of_no_pilot(streamed: Path) -> None:
     run = read_run(streamed)
     assert allocation_tiles(run) == [
@@ -349,6 +358,7 @@ def test_a_run_under_a_price_shows_whom_it_sampled_and_speaks_of_no_pilot(stream
 
 
 @pytest.mark.parametrize("price", [0.03, 0.0])
+@pytest.mark.usefixtures("no_drawing")
 def test_only_the_two_stage_estimate_is_said_to_be_low(streamed: Path, price: float) -> None:
     measured = {"price": price, "realised_variance": 0.9, "realised_variance_uniform": 1.2}
     lines = [each | (measured if each["iteration"] else {}) for each in map(json.loads, open_lines(streamed))]
@@ -363,6 +373,7 @@ def test_only_the_two_stage_estimate_is_said_to_be_low(streamed: Path, price: fl
     assert html.count(READ_AGAINST) == 1, "of two_stage, in the glossary"
 
 
+@pytest.mark.usefixtures("no_drawing")
 def test_beliefs_are_drawn_against_the_first_rounds_of_the_last_ten_iterations(streamed: Path) -> None:
     bare = {path.stem for path in write_plots(streamed)}
     assert "reliability" not in bare, "a run of before has no outcomes in its plans"
@@ -375,6 +386,19 @@ def test_beliefs_are_drawn_against_the_first_rounds_of_the_last_ten_iterations(s
     found = reliability(read_run(streamed).plans)
     assert [each.estimated for each in found] == pytest.approx([0.1, 0.9])
     assert [(each.accepted, each.num_judged) for each in found] == [(0.0, 18), (1.0, 18)]  # of 6 iterations
+
+
+def test_the_plots_of_prices_beliefs_and_variance_can_be_rendered(streamed: Path) -> None:
+    for file in (streamed / "plans").iterdir():
+        outcomes = {"first_judged": [0] * 10 + [1] * 6, "first_accepted": [0] * 10 + [1, 0] * 3}
+        file.write_text(json.dumps(json.loads(file.read_text()) | outcomes))
+    measured = {"belief_log_loss": 0.5, "realised_variance": 0.9, "realised_variance_uniform": 1.2}
+    lines = [each | (measured if each["iteration"] else {}) for each in map(json.loads, open_lines(streamed))]
+    (streamed / "metrics.jsonl").write_text("".join(json.dumps(each) + "\n" for each in lines))
+    run = read_run(streamed)
+    drawn = {plot.name: plot.png for plot in (*allocation_plots(run), *variance_plots(run))}
+    assert {"price", "prompts_sampled", "reliability", "belief_log_loss", "gradient_variance"} <= drawn.keys()
+    assert all(png.startswith(b"\x89PNG") for png in drawn.values())
 
 
 def write_plots(run_dir: Path) -> list[Path]:
@@ -421,6 +445,7 @@ def test_the_interval_knows_that_samples_of_one_prompt_go_together() -> None:
     assert found.error == pytest.approx(0.05, rel=0.01)
 
 
+@pytest.mark.usefixtures("no_drawing")
 def test_a_uniform_run_has_neither_a_price_nor_bounds(tmp_path: Path) -> None:
     even = {**STREAM, "price": 0.0, "num_sampled": 256, "num_explored": 0, "num_replayed": 0, "replay_age_mean": None}
     run_dir = write_run(tmp_path / "run", [line(1, **TODAY | even)], manifest=job("uniform"))
@@ -634,6 +659,7 @@ def test_all_text_is_escaped(whole: Path) -> None:
     assert "a<b>" not in html
 
 
+@pytest.mark.usefixtures("no_drawing")
 def test_a_torn_last_line_is_left_out_and_said(tmp_path: Path) -> None:
     run_dir = write_run(tmp_path / "run", WHOLE[:4], phase="Running", torn='{"iteration": 4, "accu')
     (run_dir / "plans" / "000003.json").write_text('{"prompt_ids": ["1"')
@@ -683,6 +709,7 @@ def test_stage_shares_are_of_the_lines_with_a_total(tmp_path: Path) -> None:
     assert ("training", "3.0 s", "37.5%") in stage_table(run)
 
 
+@pytest.mark.usefixtures("no_drawing")
 def test_a_set_without_a_score_and_a_plan_without_prompts_are_passed_over(tmp_path: Path) -> None:
     run_dir = write_run(tmp_path / "run", [line(1, eval={"held-out": None}), line(2)])
     nothing = {key: [] for key in ("prompt_ids", "pilot_sizes", "sample_sizes", "accept_rates", "grad_norms")}
@@ -692,6 +719,7 @@ def test_a_set_without_a_score_and_a_plan_without_prompts_are_passed_over(tmp_pa
     assert read_run(run_dir).num_unreadable == 0
 
 
+@pytest.mark.usefixtures("no_drawing")
 def test_a_torn_file_of_samples_is_left_out_and_said(tmp_path: Path) -> None:
     run_dir = write_run(tmp_path / "run", [line(1), line(2)])
     (run_dir / "samples").mkdir()
@@ -703,6 +731,7 @@ def test_a_torn_file_of_samples_is_left_out_and_said(tmp_path: Path) -> None:
     assert "1 incomplete record was ignored." in html
 
 
+@pytest.mark.usefixtures("no_drawing")
 def test_a_uniform_run_is_not_said_to_gain_by_allocation(tmp_path: Path) -> None:
     run_dir = write_run(tmp_path / "run", [line(1), line(2)], manifest=job("uniform"))
     (tile,) = (each for each in allocation_tiles(read_run(run_dir)) if each[0].startswith("variance"))
@@ -726,8 +755,10 @@ def test_an_iteration_repeated_after_a_restart_counts_once(tmp_path: Path) -> No
 
 @pytest.mark.parametrize("lines", [[before_training(0.1)], [line(1)], [line(1, 0.2)]])
 def test_a_run_that_got_no_further_than_its_first_line_has_a_report(
-    tmp_path: Path, lines: list[dict[str, Any]]
+    tmp_path: Path, lines: list[dict[str, Any]], request: pytest.FixtureRequest
 ) -> None:
+    if not lines[0]["eval"]:
+        request.getfixturevalue("no_drawing")  # its plots are among those of the next case
     run_dir = write_run(tmp_path / "run", lines, phase="Failed")
     assert "The run failed: out of disk." in write_report(run_dir).read_text()
     assert (run_dir / "convergence.png").exists() == bool(lines[0]["eval"])
@@ -748,8 +779,8 @@ def test_plans_of_any_shape_can_be_drawn(tmp_path: Path, sizes: list[int]) -> No
     run_dir = write_run(tmp_path / "run", [line(1)])
     shape = {"pilot_sizes": [0] * 16, "sample_sizes": sizes, "accept_rates": [None] * 15 + [0.5]}
     (run_dir / "plans" / "000001.json").write_text(json.dumps(plan(1) | shape))
-    write_report(run_dir)
-    assert (run_dir / "plots" / "sample_size_histogram.png").exists()
+    drawn = {plot.name: plot.png for plot in allocation_plots(read_run(run_dir))}
+    assert drawn["sample_size_histogram"].startswith(b"\x89PNG")
 
 
 def test_a_directory_without_a_run_is_refused(tmp_path: Path) -> None:

@@ -190,12 +190,19 @@ class Life(RuleBasedStateMachine):
         self.cluster.edit("algorithm", maxIterations=None)
         for operator in self.operators:
             operator.progress = Progress(phase="Running")
+        num_quiet = 0
         for turn in range(60):
-            self.look_at_what_is(turn)
+            decision = self.operators[turn % len(self.operators)].refresh().look()
             self.cluster.step()
             self.cluster.wait(5)
-            if self.cluster.status()["phase"] == "Running":
+            phase = self.cluster.status()["phase"]
+            if phase == "Running":
                 self.cluster.end("learner", 0)
+            is_quiet = phase in TERMINAL and (decision.actions, decision.requeue_at) == ((), None)
+            num_quiet = num_quiet + 1 if is_quiet else 0
+            if num_quiet == 4:
+                self.cluster.wait(5 * (59 - turn))
+                break
         assert self.cluster.status()["phase"] in TERMINAL
         for operator in self.operators:
             written = self.cluster.status()
