@@ -1,4 +1,4 @@
-"""Estimates for every prompt: a discounted Beta posterior of its acceptance rate, and its smoothed G².
+"""Keeps the results of every prompt, from which `accept_rates` and `gradient_norms` make their estimates.
 
 One array for each column, and all operations are vectorised. A *visit* is an iteration in which a prompt was sampled;
 its pilot and main results count as one visit.
@@ -6,24 +6,24 @@ its pilot and main results count as one visit.
 
 import math
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Any, Literal
 
 import numpy as np
 import numpy.typing as npt
 
-from gvm_allocator.allocation.arrays import BoolArray, FloatArray, IntArray
+from gvm_allocator.allocation.accept_rates import SourceModels, accept_rates, num_alike, result_worth
+from gvm_allocator.allocation.arrays import FloatArray, IntArray
+from gvm_allocator.allocation.beliefs import Belief, BetaBelief
+from gvm_allocator.allocation.gradient_norms import grad_norms, pair_worth, smoothed_squares
 from gvm_allocator.allocation.lengths import Lengths, lengths_of, usual_lengths
-from gvm_allocator.allocation.moments import PairSums, tenth
+from gvm_allocator.allocation.moments import PairSums
 from gvm_allocator.allocation.priors.prior import Prior
 from gvm_allocator.allocation.priors.prior_choice import prior_of
 from gvm_allocator.allocation.priors.visit_log import VisitLog
-from gvm_allocator.allocation.rate_model import History, RateModel, known_counts
 from gvm_allocator.allocation.rows import COLUMNS, Rows, source_numbers
 from gvm_api.spec import AllocationSpec
-from gvm_api.wire import GradientsRequest, ObserveRequest, PriorSource, PromptPosterior
+from gvm_api.wire import GradientsRequest, ObserveRequest, PromptPosterior
 
-_ENOUGH_ALIKE = 4
 _DISCOUNTED = ("accepted", "rejected", "samples", "tokens")
 _PAIRS = ("pairs", "pair_products", "pair_squares", "pair_shares")
 _SHOWN = ("accepted", "rejected", "samples", "tokens", "num_visits", "policy_version")
@@ -40,56 +40,6 @@ _OF_THE_VISIT = (
 )
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Belief:
-    """Estimates for a plan: m prompts in the requested order."""
-
-    accept_rate: FloatArray
-    """p_i, shape (m,)."""
-
-    grad_norm: FloatArray
-    """G_i, shape (m,)."""
-
-    num_observed: IntArray
-    """Number of judged samples behind p_i, shape (m,)."""
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class BetaBelief:
-    """Estimates for stopping rules: m prompts in the requested order."""
-
-    a: FloatArray
-    """Together with b, the Beta distribution that describes the estimate of p_i at this visit, including the prior;
-    shape (m,)."""
-
-    b: FloatArray
-    lengths: Lengths
-    """Expected tokens of accepted and of rejected responses."""
-
-    grad_norm: FloatArray
-    """G_i, shape (m,)."""
-
-    num_observed: IntArray
-    """Number of judged samples from earlier visits, shape (m,)."""
-
-    num_visits: IntArray
-    """Number of earlier visits, shape (m,)."""
-
-    judged_share: FloatArray
-    """Share of each prompt's next samples that can be expected to be judged, shape (m,)."""
-
-    prior: PriorSource
-    """Source of the prior."""
-
-    prior_strength: float
-    """Number of samples that the prior is worth."""
-
-    @property
-    def tokens(self) -> FloatArray:
-        """Expected tokens of each prompt's next response, shape (m,)."""
-        return self.lengths.expected(self.a, self.b)
-
-
 class Posterior:
     """The state of all prompts of a job."""
 
@@ -97,8 +47,7 @@ class Posterior:
         self._position: dict[str, int] = {}
         self._rows = Rows.zeros(64)
         self.visit_log = VisitLog()
-        self._models: dict[int, RateModel] = {}
-        """Of policy gvm_select, by source."""
+        self._models = SourceModels()
 
     @classmethod
     def from_rows(
@@ -116,7 +65,7 @@ class Posterior:
         """
         posterior = cls()
         posterior.visit_log = VisitLog(visits)
-        posterior._models = {int(row[0]): RateModel.from_numbers(row[1:]) for row in models if row}
+        posterior._models = SourceModels(models)
         posterior._position = {prompt_id: at for at, prompt_id in enumerate(ids)}
         if not len(posterior._position) == len(ids) == len(rows):
             raise ValueError(f"{len(set(ids))} distinct ids of {len(ids)} for {len(rows)} rows; give one row an id")
@@ -154,7 +103,7 @@ class Posterior:
 
     def models(self) -> list[list[float]]:
         """For each source, its number and then those of its `RateModel`."""
-        return [[source, *model.numbers()] for source, model in self._models.items()]
+        return self._models.numbers()
 
     def observe(self, request: ObserveRequest, allocation: AllocationSpec) -> None:
         """Record results. A prompt may occur twice. Late results count towards the newest visit."""
@@ -165,7 +114,8 @@ class Posterior:
         accepted = np.array([outcome.num_accepted for outcome in outcomes], dtype=np.int64)
         unjudged = np.array([outcome.num_unjudged for outcome in outcomes], dtype=np.int64)
         if allocation.selects:
-            self._fit_and_forget(at, request, np.array([accepted, samples - accepted - unjudged], dtype=np.float64))
+            results = np.array([accepted, samples - accepted - unjudged], dtype=np.float64)
+            self._models.fit_and_forget(self._rows, at, request, results)
         else:
             self._discount_results(np.unique(at), request.policy_version, allocation)
             self._log_visits(at, request, samples - unjudged, accepted)
@@ -200,7 +150,7 @@ class Posterior:
                 f"gradients: prompt {ids[int((at < 0).argmax())]!r} was never observed; post its observation first"
             )
         rows, touched = self._rows, np.unique(at)
-        worth = _pair_worth(rows.of(touched), allocation, request.policy_version)
+        worth = pair_worth(rows.of(touched), allocation, request.policy_version)
         for column in _PAIRS:
             rows[column][touched] *= worth
         rows["pairs_version"][touched] = np.maximum(rows["pairs_version"][touched], request.policy_version)
@@ -222,10 +172,10 @@ class Posterior:
     ) -> tuple[PairSums, FloatArray]:
         """Sums over compared pairs at a policy version, for the given prompts or all of them, and their estimated p."""
         rows = self._everyone if ids is None else self._gather(ids)
-        worth = _pair_worth(rows, allocation, policy_version)
+        worth = pair_worth(rows, allocation, policy_version)
         pairs, products, squares, shares = (worth * rows[column] for column in _PAIRS)
         sums = PairSums(pairs=pairs, products=products, squares=squares, shares=shares)
-        return sums, _accept_rates(rows, allocation, policy_version)
+        return sums, accept_rates(rows, allocation, policy_version)
 
     def believe(
         self,
@@ -245,9 +195,9 @@ class Posterior:
         and the samples of both stages may be pooled.
         """
         rows = self._gather(ids)
-        accept_rate = _accept_rates(rows, allocation, policy_version)
+        accept_rate = accept_rates(rows, allocation, policy_version)
         before = iteration if gradient_source == "lagged" else None
-        grad_norm = self._grad_norm(rows, accept_rate, allocation, policy_version, before=before)
+        grad_norm = grad_norms(rows, self._everyone, allocation, policy_version, before=before)
         return Belief(accept_rate=accept_rate, grad_norm=grad_norm, num_observed=rows["num_judged"])
 
     def believe_beta(
@@ -273,12 +223,11 @@ class Posterior:
         rows = self._gather(ids)
         rows["source"][:] = source_numbers(sources) if sources else 0
         a, b, prior = self._beta(rows, allocation, policy_version, predicted_rates, known)
-        rates = _accept_rates(rows, allocation, policy_version)
         return BetaBelief(
             a=a,
             b=b,
             lengths=self._lengths(rows, default=response_tokens),
-            grad_norm=self._grad_norm(rows, rates, allocation, policy_version, before=None),
+            grad_norm=grad_norms(rows, self._everyone, allocation, policy_version, before=None),
             num_observed=rows["num_judged"],
             num_visits=rows["num_visits"],
             judged_share=(rows["accepted"] + rows["rejected"] + 1.0) / (rows["samples"] + 1.0),
@@ -299,19 +248,6 @@ class Posterior:
             lengths.accepted[at], lengths.rejected[at] = found.accepted, found.rejected
         return lengths
 
-    def _grad_norm(
-        self, rows: Rows, rates: FloatArray, allocation: AllocationSpec, policy_version: int, *, before: int | None
-    ) -> FloatArray:
-        """G of these rows, whose acceptance rates are `rates`. If unknown, that of prompts with a similar rate."""
-        smoothing = allocation.grad_norm.smoothing
-        squares, is_known = _squares(rows, smoothing, before)
-        if not is_known.all():
-            everyone = self._everyone
-            all_rates = _accept_rates(everyone, allocation, policy_version)
-            squares = np.where(is_known, squares, _squares_of_the_like(rates, rows, all_rates, everyone, smoothing))
-        grad_norm: FloatArray = np.sqrt(squares)
-        return grad_norm
-
     def _beta(
         self,
         rows: Rows,
@@ -322,33 +258,11 @@ class Posterior:
     ) -> tuple[FloatArray, FloatArray, Prior]:
         """a and b of `BetaBelief` for these rows, shape (m,) each, and the prior that they include."""
         if allocation.selects:
-            return self._modelled(rows, _history(rows, policy_version, known))
+            return self._models.forecast(rows, policy_version, known)
         predicted = np.array(predicted_rates, dtype=np.float64)
         prior = prior_of(self.visit_log, allocation.prior, policy_version, predicted, rows["source"])
-        worth = _worth(rows, allocation, policy_version)
+        worth = result_worth(rows, allocation, policy_version)
         return prior.a + worth * rows["accepted"], prior.b + worth * rows["rejected"], prior
-
-    def _modelled(self, rows: Rows, history: History) -> tuple[FloatArray, FloatArray, Prior]:
-        counts, prior = np.empty((2, 2, len(rows)))
-        for source, some in _by_source(rows):
-            model = self._models.get(source, RateModel())
-            counts[:, some], prior[:, some] = model.forecast(history.of(some)), model.prior[:, None]
-        origin: PriorSource = "population" if self._models else "fixed"
-        strength = float(prior.sum()) / max(len(rows), 1)
-        return counts[0], counts[1], Prior(source=origin, a=prior[0], b=prior[1], strength=strength)
-
-    def _fit_and_forget(self, at: IntArray, request: ObserveRequest, results: FloatArray) -> None:
-        """Fit the models to new results, and let the earlier ones of these prompts fade as the models now say."""
-        rows, outcomes = self._rows.of(at), request.outcomes
-        known = known_counts([o.known_accepted for o in outcomes], [o.known_samples for o in outcomes], at.size)
-        history, left = _history(rows, request.policy_version, known), np.empty_like(results)
-        for source, some in _by_source(rows):
-            model = self._models.get(source, RateModel())
-            self._models[source] = model = model.after(history.of(some), results[:, some], request.policy_version)
-            left[:, some] = model.remembered(history.of(some))
-        share = (left.sum(axis=0) + 1e-9) / (history.own.sum(axis=0) + 1e-9)
-        self._rows["accepted"][at], self._rows["rejected"][at] = left
-        self._rows["samples"][at], self._rows["tokens"][at] = share * rows["samples"], share * rows["tokens"]
 
     def believe_pilot(self, ids: Sequence[str], iteration: int) -> Belief:
         """The reference's p̂ = accepted/N' and Ĝ = mean of norms (0 if there are none) of this iteration's pilot.
@@ -374,12 +288,12 @@ class Posterior:
 
         Positive if all were accepted, negative if all were rejected, 0 after a visit with both results or none.
         """
-        return _num_alike(self._gather(ids))
+        return num_alike(self._gather(ids))
 
     def describe(self, ids: Sequence[str], allocation: AllocationSpec) -> list[PromptPosterior]:
         """Estimates for each prompt, in a readable form."""
         rows = self._gather(ids)
-        squares, is_known = _squares(rows, allocation.grad_norm.smoothing, None)
+        squares, is_known = smoothed_squares(rows, allocation.grad_norm.smoothing, None)
         return [
             PromptPosterior(
                 id=prompt_id,
@@ -411,7 +325,7 @@ class Posterior:
         """Discount results from older policy versions."""
         rows = self._rows
         moved = at[(rows["num_visits"][at] > 0) & (rows["policy_version"][at] < policy_version)]
-        worth = _worth(rows.of(moved), allocation, policy_version)
+        worth = result_worth(rows.of(moved), allocation, policy_version)
         for column in _DISCOUNTED:
             rows[column][moved] *= worth
 
@@ -421,10 +335,10 @@ class Posterior:
         seen = rows["num_visits"][at] > 0
         rows["policy_version"][at] = np.maximum(rows["policy_version"][at], request.policy_version)
         begun = at[~seen | (rows["visit"][at] < request.iteration)]
-        squares, _ = _squares(rows.of(begun), allocation.grad_norm.smoothing, None)
+        squares, _ = smoothed_squares(rows.of(begun), allocation.grad_norm.smoothing, None)
         rows["earlier_square"][begun] = squares
         rows["earlier_visits"][begun] += rows["visit_norms"][begun] > 0
-        rows["earlier_alike"][begun] = _num_alike(rows.of(begun))
+        rows["earlier_alike"][begun] = num_alike(rows.of(begun))
         for column in _OF_THE_VISIT:
             rows[column][begun] = 0
         rows["visit"][begun] = request.iteration
@@ -453,96 +367,7 @@ class Posterior:
         return rows
 
 
-def _history(rows: Rows, policy_version: int, known: FloatArray | None) -> History:
-    own = np.array([rows["accepted"], rows["rejected"]])
-    age = np.maximum(policy_version - rows["policy_version"], 0)
-    return History(own, age, np.zeros_like(own) if known is None else known)
-
-
-def _by_source(rows: Rows) -> list[tuple[int, IntArray]]:
-    return [(source, np.flatnonzero(rows["source"] == source)) for source in np.unique(rows["source"]).tolist()]
-
-
-def _worth(rows: Rows, allocation: AllocationSpec, policy_version: int) -> FloatArray:
-    """Weight of results from older policy versions at a visit at `policy_version`, shape (m,).
-
-    It decreases with every version, and limits the sum to `memory` samples, because the policy has changed and a few
-    new results must be able to show this. With `discountPer: visit` it is the same for any age.
-    """
-    age = np.where(rows["num_visits"] > 0, np.maximum(policy_version - rows["policy_version"], 0), 0)
-    if allocation.discount_per == "visit":
-        return np.where(age > 0, _discount(allocation), 1.0)
-    worth = _discount(allocation) ** age
-    if allocation.parity != "reference":
-        counts = worth * (rows["accepted"] + rows["rejected"])
-        worth = np.where(
-            (age > 0) & (counts > allocation.memory), worth * allocation.memory / np.maximum(counts, 1e-9), worth
-        )
-    return worth
-
-
 def _judged_tokens(rows: Rows) -> FloatArray:
     """Tokens of the judged responses, assuming that those that could not be judged are equally long, shape (m,)."""
     tokens: FloatArray = rows["tokens"] * (rows["accepted"] + rows["rejected"]) / np.maximum(rows["samples"], 1e-9)
     return tokens
-
-
-def _num_alike(rows: Rows) -> IntArray:
-    """Number of visits in a row with equal results, including the newest. Visits without judged samples are ignored."""
-    accepted, rejected, earlier = rows["now_accepted"] > 0, rows["now_rejected"] > 0, rows["earlier_alike"]
-    longer = np.where(accepted, np.maximum(earlier, 0) + 1, np.minimum(earlier, 0) - 1)
-    num: IntArray = np.where(accepted & rejected, 0, np.where(accepted | rejected, longer, earlier))
-    return num
-
-
-def _pair_worth(rows: Rows, allocation: AllocationSpec, policy_version: int) -> FloatArray:
-    """Weight of compared pairs from older policy versions at `policy_version`, shape (m,)."""
-    worth: FloatArray = _discount(allocation) ** np.maximum(policy_version - rows["pairs_version"], 0)
-    return worth
-
-
-def _accept_rates(rows: Rows, allocation: AllocationSpec, policy_version: int) -> FloatArray:
-    """Posterior means of p as of a visit at `policy_version`."""
-    worth = _worth(rows, allocation, policy_version)
-    accepted = rows["accepted"] * worth + allocation.prior.accepted
-    rejected = rows["rejected"] * worth + allocation.prior.rejected
-    rates: FloatArray = accepted / (accepted + rejected)
-    return rates
-
-
-def _squares_of_the_like(
-    rates: FloatArray, rows: Rows, all_rates: FloatArray, everyone: Rows, smoothing: float
-) -> FloatArray:
-    """Mean G² of the other prompts whose acceptance rate is in the same tenth, or of all others if those are few.
-
-    Args:
-        rates: p of the requested prompts, shape (m,). `rows` is their state.
-        all_rates: p of all prompts ever seen. `everyone` is their state.
-    """
-    squares, known = _squares(everyone, smoothing, None)
-    own_squares, own_known = _squares(rows, smoothing, None)
-    tenths, all_tenths = tenth(rates), tenth(all_rates)
-    sums = np.bincount(all_tenths[known], weights=squares[known], minlength=10)
-    counts = np.bincount(all_tenths[known], minlength=10)
-    own = np.where(own_known, own_squares, 0.0)
-    like, num_like = sums[tenths] - own, counts[tenths] - own_known
-    others, num_others = sums.sum() - own, counts.sum() - own_known
-    usual = np.where(num_others > 0, others / np.maximum(num_others, 1), 1.0)
-    mean: FloatArray = np.where(num_like >= _ENOUGH_ALIKE, like / np.maximum(num_like, 1), usual)
-    return np.where(mean > 0, mean, 0.0)  # a difference of sums can be slightly below 0
-
-
-def _discount(allocation: AllocationSpec) -> float:
-    return 1.0 if allocation.parity == "reference" else allocation.discount
-
-
-def _squares(rows: Rows, smoothing: float, before: int | None) -> tuple[FloatArray, BoolArray]:
-    """G², and whether it is known. The newest visit's mean square is averaged with those of earlier visits."""
-    earlier, has_earlier = rows["earlier_square"], rows["earlier_visits"] > 0
-    is_measured = rows["visit_norms"] > 0
-    if before is not None:
-        is_measured &= rows["visit"] < before
-    newest = rows["visit_square_sum"] / np.maximum(rows["visit_norms"], 1)
-    weight = np.where(has_earlier, smoothing, 1.0)
-    squares = np.where(is_measured, earlier + weight * (newest - earlier), earlier)
-    return squares, has_earlier | is_measured

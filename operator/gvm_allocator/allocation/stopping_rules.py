@@ -6,10 +6,11 @@ Pure: reads posterior and ledger and changes nothing.
 import numpy as np
 
 from gvm_allocator.allocation.arrays import IntArray
+from gvm_allocator.allocation.beliefs import BetaBelief
 from gvm_allocator.allocation.moments import Population, PromptMoments
 from gvm_allocator.allocation.policies import Block, Decision, Policy, get_policy
 from gvm_allocator.allocation.policies.checking import decide
-from gvm_allocator.allocation.posterior import BetaBelief, Posterior
+from gvm_allocator.allocation.posterior import Posterior
 from gvm_allocator.allocation.rate_model import known_counts
 from gvm_allocator.allocation.rows import source_numbers
 from gvm_allocator.allocation.sequential.errors import BatchErrors, alike, measured, moments_of

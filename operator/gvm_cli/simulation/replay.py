@@ -13,7 +13,8 @@ from typing import Any
 
 import numpy as np
 
-from gvm_allocator.allocation.posterior import BetaBelief, Posterior
+from gvm_allocator.allocation.beliefs import BetaBelief
+from gvm_allocator.allocation.posterior import Posterior
 from gvm_api.rollout_logs import RolloutLog
 from gvm_api.spec import BUILT_IN, AllocationSpec, JobSpec, PolicyFacts, PriorSpec
 from gvm_api.wire import PromptOutcome
