@@ -53,7 +53,7 @@ class TrainingLoop:
         self.reporter.running(remarks(self.training, self.evaluator.held_out))
         if state.iteration == 0:
             scores = await self.evaluator.run(0) if self.spec.evaluation.before_training else {}
-            self.schedule.first_score = next(iter(scores.values()), self.schedule.first_score)
+            state.first_score = next(iter(scores.values()), None)
             self.reporter.write(self.reporter.stamped(IterationRecord(iteration=0, step=0, eval=scores), state), [])
         while state.iteration < self.spec.algorithm.max_iterations and not self._stop_message(state):
             await self._iterate(state)
@@ -95,7 +95,9 @@ class TrainingLoop:
 
     async def _sample(self, state: RunState) -> SampledBatch:
         prompts = await self._next_prompts(state)
-        batch = await self.schedule.run(prompts, iteration=state.iteration + 1, policy_version=state.served_version)
+        batch = await self.schedule.run(
+            prompts, iteration=state.iteration + 1, policy_version=state.served_version, first_score=state.first_score
+        )
         return await self._checked(batch)
 
     async def _train(self, batch: SampledBatch) -> Trained:
@@ -112,7 +114,9 @@ class TrainingLoop:
         are reported after it has ended. So nothing depends on which of the two finishes first.
         """
         prompts = await self._next_prompts(state)
-        plan = await self.schedule.plan(prompts, iteration=batch.iteration + 1, policy_version=state.served_version)
+        plan = await self.schedule.plan(
+            prompts, iteration=batch.iteration + 1, policy_version=state.served_version, first_score=state.first_score
+        )
         begun = time.perf_counter()
         async with beside(self.schedule.sample(plan)) as sampling:
             trained = await self._train(batch)

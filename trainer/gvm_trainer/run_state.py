@@ -21,6 +21,8 @@ class RunState:
     """The iteration whose weights the servers have. At a checkpoint it is the current one."""
     ahead: SampledBatch | None = None
     """The next iteration's rollouts, if they were drawn while the learner trained."""
+    first_score: EvaluationScore | None = None
+    """Of the initial policy on the first held-out set. It is not in checkpoints, because later results replace it."""
     samples_total: int = 0
     tokens_total: int = 0
     best_accuracy: float | None = None

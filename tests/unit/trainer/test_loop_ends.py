@@ -9,10 +9,12 @@ from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
+from unittest.mock import MagicMock
 
 import pytest
 from drawn_samples import rollout_of
 
+from gvm_api.iteration import EvaluationScore, Synced
 from gvm_api.spec import JobSpec
 from gvm_trainer.checkpointing import Checkpointer
 from gvm_trainer.loop import TrainingLoop
@@ -133,6 +135,33 @@ def test_samples_without_a_verdict_that_were_drawn_ahead_end_the_run_before_a_ch
     with pytest.raises(InvalidInputError, match="4 of 4 samples of iteration 4"):
         third_iteration(recorder, max_staleness=1, updater=UpdaterThat(at_once))
     assert recorder.written == [(3, 4), (4, 4)]
+
+
+def test_a_run_is_running_during_its_first_evaluation_whose_score_reaches_the_schedule() -> None:
+    """Otherwise a long first evaluation would count towards startupDeadlineSeconds."""
+    events: list[object] = []
+    score = EvaluationScore(accuracy=0.25)
+
+    def noting(event: str, result: object = None) -> Callable[..., Coroutine[Any, Any, Any]]:
+        return lambda *_, **__: events.append(event) or asyncio.sleep(0, result)
+
+    async def sample(*_: Any, first_score: EvaluationScore, **__: Any) -> None:
+        events.append(first_score)
+        await lose_the_servers()
+
+    parts: dict[str, Any] = {
+        "schedule": SimpleNamespace(run=sample),
+        "reward_watch": None,
+        "updater": None,
+        "policy_sync": SimpleNamespace(push=noting("sync", Synced())),
+        "evaluator": SimpleNamespace(held_out={}, run=noting("evaluation", {"test": score})),
+        "checkpointer": SimpleNamespace(restore=noting("restore", RunState(order=PromptOrder(num_prompts=1, seed=0)))),
+        "reporter": MagicMock(running=lambda _: events.append("Running"), timed=lambda *_, **__: nullcontext()),
+    }
+    loop = TrainingLoop(spec=spec_of(), training=PromptSet(prompts=(PROMPT,), num_dropped=0), **parts)
+    with pytest.raises(RolloutError):
+        asyncio.run(loop.run())
+    assert events == ["restore", "sync", "Running", "evaluation", score]
 
 
 async def lose_the_servers() -> None:

@@ -7,7 +7,7 @@ learner and the allocator, `sample` needs only servers and reward, and `finish` 
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
@@ -59,20 +59,35 @@ class Schedule(ABC):
     reporter: Reporter
     tuner: Tuner
     known_rates: KnownRates | None = None
-    first_score: EvaluationScore = field(default_factory=EvaluationScore)
-    """Result of the initial policy on held-out prompts; empty in a resumed run. Until there are results, the training
-    prompts are expected to be as hard, because a weak policy would otherwise draw twice as many samples as it may."""
 
-    async def run(self, prompts: Sequence[Prompt], *, iteration: int, policy_version: int) -> SampledBatch:
+    async def run(
+        self,
+        prompts: Sequence[Prompt],
+        *,
+        iteration: int,
+        policy_version: int,
+        first_score: EvaluationScore | None = None,
+    ) -> SampledBatch:
         """All three parts, one after the other."""
-        plan = await self.plan(prompts, iteration=iteration, policy_version=policy_version)
+        plan = await self.plan(prompts, iteration=iteration, policy_version=policy_version, first_score=first_score)
         with self.reporter.timed("main"):
             batch = await self.sample(plan)
         return await self.finish(batch)
 
     @abstractmethod
-    async def plan(self, prompts: Sequence[Prompt], *, iteration: int, policy_version: int) -> SamplingPlan:
-        """Decide how the policy of `policy_version` samples the prompts."""
+    async def plan(
+        self,
+        prompts: Sequence[Prompt],
+        *,
+        iteration: int,
+        policy_version: int,
+        first_score: EvaluationScore | None = None,
+    ) -> SamplingPlan:
+        """Decide how the policy of `policy_version` samples the prompts.
+
+        `first_score` is the initial policy's on held-out prompts. Until there are results, the training prompts are
+        expected to be as hard, because a weak policy would otherwise draw twice as many samples as it may.
+        """
 
     async def sample(self, plan: SamplingPlan) -> SampledBatch:
         """Draw the planned rollouts."""

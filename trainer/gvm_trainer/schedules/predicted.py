@@ -9,7 +9,7 @@ from pathlib import Path
 
 import numpy as np
 
-from gvm_api.iteration import Decision
+from gvm_api.iteration import Decision, EvaluationScore
 from gvm_trainer.allocation.predictor.cost_aware import CostAwarePredictor, Forecast, first_rounds
 from gvm_trainer.allocation.predictor.regression import Predictor
 from gvm_trainer.allocation.tuning.tuner import SamplingSettings
@@ -46,13 +46,20 @@ class ReadsAll(_Reading):
     _predictor: Predictor = field(default_factory=Predictor, init=False)
     _features: np.ndarray = field(default_factory=lambda: np.empty((0, 0)), init=False)
 
-    async def plan(self, prompts: Sequence[Prompt], *, iteration: int, policy_version: int) -> SamplingPlan:
+    async def plan(
+        self,
+        prompts: Sequence[Prompt],
+        *,
+        iteration: int,
+        policy_version: int,
+        first_score: EvaluationScore | None = None,
+    ) -> SamplingPlan:
         """See `Schedule.plan`."""
         with self.reporter.timed("score"):
             self._features = await self._read(prompts)
             rates = _listed(self._predictor.predict(self._features))
         requests = Requests(self.spec, iteration, policy_version)
-        return self._recorded(await self._plan(prompts, SamplingSettings(), rates, requests))
+        return self._recorded(await self._plan(prompts, SamplingSettings(), rates, requests, first_score))
 
     async def finish(self, batch: SampledBatch) -> SampledBatch:
         """See `Schedule.finish`."""
@@ -80,7 +87,14 @@ class ReadsSome(_Reading):
     def __post_init__(self) -> None:
         self._predictor = CostAwarePredictor([source.name for source in self.spec.dataset.sources])
 
-    async def plan(self, prompts: Sequence[Prompt], *, iteration: int, policy_version: int) -> SamplingPlan:
+    async def plan(
+        self,
+        prompts: Sequence[Prompt],
+        *,
+        iteration: int,
+        policy_version: int,
+        first_score: EvaluationScore | None = None,
+    ) -> SamplingPlan:
         """See `Schedule.plan`."""
         predictor, settings = self._predictor, SamplingSettings()
         with self.reporter.timed("score"):
@@ -90,7 +104,7 @@ class ReadsSome(_Reading):
             if stride := settings.reading.stride:
                 await predictor.read(now, now.unread(range(len(prompts)))[::stride], self._read)
             rates = _listed(predictor.rates(now))
-        plan = await self._plan(prompts, settings, rates, Requests(self.spec, iteration, policy_version))
+        plan = await self._plan(prompts, settings, rates, Requests(self.spec, iteration, policy_version), first_score)
         with self.reporter.timed("score"):
             unread = now.unread([at for at, rule in enumerate(plan.rules) if rule.first_round])
             num = self.tuner.num_trial_reads(settings.reading, [prompts[at] for at in unread])

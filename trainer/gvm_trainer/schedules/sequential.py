@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from gvm_api import wire
+from gvm_api.iteration import EvaluationScore
 from gvm_trainer.allocation.tuning.tuner import SamplingSettings
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.samples import Group, PlanFigures, SampledBatch, Variances
@@ -18,10 +19,17 @@ logger = logging.getLogger(__name__)
 class Sequential(Schedule):
     """Samples by the allocator's rules. Under gvm_select and uniform, each is a single round."""
 
-    async def plan(self, prompts: Sequence[Prompt], *, iteration: int, policy_version: int) -> SamplingPlan:
+    async def plan(
+        self,
+        prompts: Sequence[Prompt],
+        *,
+        iteration: int,
+        policy_version: int,
+        first_score: EvaluationScore | None = None,
+    ) -> SamplingPlan:
         """See `Schedule.plan`."""
         settings = self.tuner.for_sampling(len(prompts))
-        return await self._plan(prompts, settings, (), Requests(self.spec, iteration, policy_version))
+        return await self._plan(prompts, settings, (), Requests(self.spec, iteration, policy_version), first_score)
 
     async def finish(self, batch: SampledBatch) -> SampledBatch:
         """See `Schedule.finish`."""
@@ -32,16 +40,22 @@ class Sequential(Schedule):
         return batch
 
     async def _plan(
-        self, prompts: Sequence[Prompt], settings: SamplingSettings, predicted: Sequence[float], requests: Requests
+        self,
+        prompts: Sequence[Prompt],
+        settings: SamplingSettings,
+        predicted: Sequence[float],
+        requests: Requests,
+        first_score: EvaluationScore | None,
     ) -> SamplingPlan:
         ids, longest = [prompt.id for prompt in prompts], self.spec.rollout.max_response_tokens
+        expected = first_score or EvaluationScore()
         with self.reporter.timed("plan"):
             request = requests.rules(
                 ids,
                 seed=self.spec.algorithm.seed,
                 predicted_rates=predicted,
-                expected_rate=self.first_score.accuracy,
-                response_tokens=min(self.first_score.response_tokens_mean or longest / 2, longest),
+                expected_rate=expected.accuracy,
+                response_tokens=min(expected.response_tokens_mean or longest / 2, longest),
                 costs=self.tuner.costs(prompts, settings),
                 sources=[prompt.source for prompt in prompts],
                 focus=settings.focus,

@@ -74,7 +74,6 @@ class Run:
             collective=None,
             reporter=SimpleNamespace(timed=lambda *_, **__: nullcontext(), planned=lambda *_: asyncio.sleep(0)),
             tuner=Tuner(self.spec, self.prices, None),
-            first_score=EvaluationScore(response_tokens_mean=RESPONSE_TOKENS),
         )
         features = SimpleNamespace(prompt_features=None)
         self.schedule.collective = SimpleNamespace(engine=features, call=lambda _, token_ids: self.read(token_ids))
@@ -103,7 +102,10 @@ class Run:
         truth = 1 / (1 + np.exp(1 - self.by_hidden * self.hidden[:, 0] + self.by_length * (lengths - 20) / 6))
         self.tokens_read.append(0)
         self.positions = {prompt.token_ids: at for at, prompt in enumerate(prompts)}
-        plan = await self.schedule.plan(prompts, iteration=self.iteration, policy_version=self.iteration - 1)
+        first = EvaluationScore(response_tokens_mean=RESPONSE_TOKENS)
+        plan = await self.schedule.plan(
+            prompts, iteration=self.iteration, policy_version=self.iteration - 1, first_score=first
+        )
         self.rates, sizes = [group.predicted_rate for group in plan.groups], [rule.first_round for rule in plan.rules]
         self.sizes, sampled = set(sizes), np.flatnonzero(sizes)
         is_accepted = np.random.default_rng((self.iteration, 1)).random(NUM_CONSIDERED) < truth

@@ -5,7 +5,6 @@ import math
 from collections.abc import AsyncIterator, Callable, Sequence
 from concurrent.futures import Future
 from contextlib import asynccontextmanager, nullcontext
-from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
@@ -281,7 +280,8 @@ def test_under_rules_the_allocator_hears_of_everything_once() -> None:
 
 def test_without_results_the_allocator_expects_those_of_the_first_evaluation() -> None:
     schedule, allocator, _, _ = schedule_of(SEQUENTIAL)
-    iterate(replace(schedule, first_score=EvaluationScore(accuracy=0.1, response_tokens_mean=30.0)), 1)
+    first_score = EvaluationScore(accuracy=0.1, response_tokens_mean=30.0)
+    asyncio.run(schedule.run(PROMPTS, iteration=1, policy_version=0, first_score=first_score))
     iterate(schedule, 1)
     told, untold = allocator.ruled
     assert (told.expected_rate, told.response_tokens) == (0.1, 30.0)

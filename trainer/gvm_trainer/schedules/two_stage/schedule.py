@@ -7,6 +7,7 @@ from dataclasses import replace
 import numpy as np
 
 from gvm_api import wire
+from gvm_api.iteration import EvaluationScore
 from gvm_api.stopping import StoppingRule
 from gvm_trainer.engine.scoring import scored
 from gvm_trainer.estimator.weighting import Strata
@@ -22,7 +23,14 @@ from gvm_trainer.schedules.two_stage.pilot import Pilot
 class TwoStage(Schedule):
     """Samples a pilot, and divides the rest of the budget by its acceptance rates and gradient norms."""
 
-    async def plan(self, prompts: Sequence[Prompt], *, iteration: int, policy_version: int) -> SamplingPlan:
+    async def plan(
+        self,
+        prompts: Sequence[Prompt],
+        *,
+        iteration: int,
+        policy_version: int,
+        first_score: EvaluationScore | None = None,  # noqa: ARG002 (the pilot measures instead)
+    ) -> SamplingPlan:
         """See `Schedule.plan`."""
         begun, ids = time.perf_counter(), [prompt.id for prompt in prompts]
         with self.reporter.timed("pilot"):
