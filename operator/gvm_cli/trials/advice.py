@@ -9,6 +9,8 @@ from gvm_api.trial import Forecast, Probe
 
 _WORTH_IT = 1.15
 """A smaller ceiling does not pay for a predictor."""
+_SELECTED = 0.125
+"""Samples per prompt for gvm_select, which does best if it can choose one prompt in eight."""
 
 
 Fields = dict[str, str | float | None]
@@ -36,10 +38,23 @@ def advise(job: GVMTrainingJob, probe: Probe) -> Advice:
         keeps_groups = algorithm.needs_groups and found.breadth.value <= 1
     policy, per_prompt, why = _design(found, keeps_groups=keeps_groups, is_raft=algorithm.family == "raft")
     num_samples, reasons = _num_samples(spec, probe), [why]
+    if policy == "gvm" and spec.allocation.known_rates is not None:
+        policy, per_prompt, reasons = (
+            "gvm_select",
+            _SELECTED,
+            ["the known rates find the prompts that are worth a sample"],
+        )
+    elif policy == "gvm" and num_samples * algorithm.max_iterations >= probe.num_training_prompts:
+        policy, per_prompt = "gvm_select", _SELECTED
+        reasons = ["prompts come back in this run, so their own results find those that are worth a sample"]
+    elif policy == "gvm":
+        reasons.append(
+            "this run samples most prompts at most once; prefer gvm_select for a longer one, or with known rates"
+        )
     wanted = max(algorithm.updates_per_iteration, round(num_samples / per_prompt))
     num_prompts = min(wanted, probe.num_training_prompts, MAX_PROMPTS)
     if num_prompts < wanted:
-        per_prompt = round(num_samples / num_prompts, 3 if policy == "gvm" else None)
+        per_prompt = round(num_samples / num_prompts, None if policy == "uniform" else 3)
         reasons.append(f"the forecast holds for {wanted:,} prompts per iteration, which are more than there can be")
     if policy == "uniform" and spec.replays and algorithm.replay.responses_per_iteration is None:
         reasons.append("replay is not forecast, and uniform only has it with algorithm.replay.responsesPerIteration")
@@ -54,7 +69,7 @@ def advise(job: GVMTrainingJob, probe: Probe) -> Advice:
         or (policy == "gvm" and algorithm.weights == "token_mean"),
         ("algorithm", "loss", "clip"): has_baseline and algorithm.loss == "gspo",
         ("algorithm", "maskTruncated", False): has_baseline and algorithm.mask_truncated,
-        ("allocation", "cost", "total"): has_baseline or policy == "gvm",
+        ("allocation", "cost", "total"): has_baseline or policy != "uniform",
         ("allocation", "schedule", "sequential"): spec.allocation.schedule != "sequential",
         ("allocation", "parity", "none"): spec.allocation.parity != "none",
         ("allocation", "tokensPerPrompt", None): spec.allocation.tokens_per_prompt is not None,

@@ -166,6 +166,7 @@ def test_findings_are_read_among_other_output_and_not_before_their_line_is_compl
 
 GROUPS = {"spec/allocation": {"policy": "uniform", "samplesPerPrompt": 8}, "spec/algorithm/promptsPerIteration": 64}
 GRPO = GROUPS | {"spec/algorithm/name": "grpo"}
+KNOWN = {"policy": "gvm_select", "samplesPerPrompt": 8, "knownRates": {"column": "rate"}}
 PAPER = GROUPS | {"spec/allocation": {"policy": "gvm_paper", "schedule": "two_stage"}}
 
 
@@ -175,7 +176,10 @@ PAPER = GROUPS | {"spec/allocation": {"policy": "gvm_paper", "schedule": "two_st
         (GROUPS, probe_of(), ("gvm", 0.25, 2048, False)),
         (GROUPS, probe_of(realised=1.05), ("gvm", 0.5, 1024, False)),
         (GROUPS, probe_of(ceiling=1.05, realised=0.9), ("uniform", 1, 512, False)),
-        (GROUPS, probe_of(num_training_prompts=1000), ("gvm", 0.512, 1000, False)),
+        (GROUPS, probe_of(num_training_prompts=1000), ("gvm_select", 0.512, 1000, False)),
+        (GROUPS, probe_of(num_training_prompts=20_000), ("gvm_select", 0.125, 4096, False)),
+        (GRPO, probe_of(num_training_prompts=20_000), ("gvm_select", 0.125, 4096, True)),
+        (GROUPS | {"spec/allocation": KNOWN}, probe_of(), ("gvm_select", 0.125, 4096, False)),
         (GROUPS, probe_of(ceiling=1.05, realised=0.9, num_training_prompts=100), ("uniform", 5, 100, False)),
         (GROUPS | {"spec/algorithm/weights": "token_mean"}, probe_of(), ("gvm", 0.25, 2048, False)),
         (GROUPS | {"spec/allocation": {"tokensPerPrompt": 10}}, probe_of(), ("gvm", 0.25, 1280, False)),
@@ -195,7 +199,7 @@ def test_the_advice_follows_the_forecast_keeps_the_budget_and_is_a_valid_job(job
     spec = validate_job(written).spec
     chosen = (spec.allocation.policy, spec.allocation.samples_per_prompt, spec.algorithm.prompts_per_iteration)
     assert (*chosen, spec.algorithm.fits_baseline) == expected
-    assert (spec.allocation.cost == "total") == (spec.allocation.policy == "gvm" or spec.algorithm.fits_baseline)
+    assert (spec.allocation.cost == "total") == (spec.allocation.policy != "uniform" or spec.algorithm.fits_baseline)
 
 
 @pytest.mark.parametrize("pattern", ["examples/[!q]*.yaml", "examples/paper/1.5b/*.yaml"])
