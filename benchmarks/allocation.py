@@ -26,7 +26,7 @@ from gvm_allocator.allocation.arrays import FloatArray, IntArray
 from gvm_allocator.allocation.two_stage import PromptStatistics, TwoStageSettings, get_coefficients
 
 PER_PROMPT, FLOOR, CAP = 8, 1, 64
-COMMAND = "import typer; from gvm_cli.allocate import allocate; typer.run(allocate)"
+COMMAND = "import typer; from gvm_cli.allocate.command import allocate; typer.run(allocate)"
 
 
 class Result(TypedDict):

@@ -37,7 +37,7 @@ COMMANDS = {
     "compare": ("compare.command:compare", "Compare runs at equal cost."),
     "samples": ("samples.command:samples", "Print samples of a run."),
     "simulate": ("simulation.command:simulate", "Simulate a sampling budget in seconds."),
-    "allocate": ("allocate:allocate", "Divide a sampling budget among prompts."),
+    "allocate": ("allocate.command:allocate", "Divide a sampling budget among prompts."),
     "score": ("score:score", "Judge responses with a reward."),
 }
 """Module and function of each command, and its line in `gvm --help`."""

@@ -8,7 +8,7 @@ import typer
 from typer.testing import CliRunner, Result
 
 from gvm_api.limits import MAX_LINE_LENGTH
-from gvm_cli.allocate import allocate
+from gvm_cli.allocate.command import allocate
 
 EASY = {"id": "easy", "accept_rate": 1.0, "grad_norm": 1.0}
 HARD = {"id": "hard", "accept_rate": 0.25, "grad_norm": 2.0, "num_pilot": 8, "tokens": 120}

@@ -1,0 +1,1 @@
+"""`gvm allocate`: the paper's plan for prompts whose statistics are known."""
