@@ -126,7 +126,9 @@ def test_the_bootstrap_holds_the_true_ratio_about_as_often_as_it_says() -> None:
         for _ in range(150):
             speeds = np.exp(generator.normal(0, 0.15, num_seeds))
             gains = 2 * np.exp(generator.normal(0, 0.15, num_seeds))
-            ratio = ratio_of(learning(speeds * gains), learning(speeds), is_paired=True)
+            own, theirs = (learning(each)[:, ::10] for each in (speeds * gains, speeds))  # 41 evaluations
+            cost = np.broadcast_to(X[::10], own.shape)
+            ratio = reach_ratio(Curves(cost, own), Curves(cost, theirs), is_paired=True)
             held[num_seeds] += ratio.low <= 2 <= ratio.high
     assert 0.86 <= held[10] / 150 <= 1
     assert 0.6 <= held[3] / 150 <= 0.9

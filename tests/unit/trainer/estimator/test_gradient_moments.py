@@ -62,8 +62,8 @@ class TinyPolicy:
     def sketches(self, maps: HeadSketch) -> np.ndarray:
         """[16, K] of every response."""
         total = SketchSum(maps, num_samples=len(self.responses))
-        for number, (targets, probs, inputs) in enumerate(self.tokens):
-            total.add(number, torch.full((LENGTH,), number), probs.clone(), targets, inputs)
+        targets, probs, inputs = map(torch.cat, zip(*self.tokens, strict=True))
+        total.add(0, torch.arange(len(self.responses)).repeat_interleave(LENGTH), probs, targets, inputs)
         return total.sketches().numpy()
 
 
