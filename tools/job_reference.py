@@ -77,7 +77,8 @@ class Row(NamedTuple):
 def text() -> str:
     """The whole page as Markdown."""
     job = schema()["properties"]
-    status = _section("status", job["status"]["description"], list(_rows(job["status"], "")), has_defaults=False)
+    rows = [row for row in _rows(job["status"], "") if row.top not in names.ROLES or "." not in row.path]  # as roles[]
+    status = _section("status", job["status"]["description"], rows, has_defaults=False)
     return "\n\n".join((_HEAD, _main_fields(), *_sections(job["spec"]), status, _changing())) + "\n"
 
 
@@ -90,15 +91,24 @@ def _sections(spec: Schema) -> Iterator[str]:
     sections = {name: node for name, node in spec["properties"].items() if "properties" in node}
     plain = {name: node for name, node in spec["properties"].items() if name not in sections}
     yield _section("spec", "Fields outside the sections below.", list(_rows({"properties": plain}, "")))
+    described: dict[str, str] = {}
     for name, section in sections.items():
         meaning = section["description"]
         if name in names.ROLES:
             meaning += " It also takes the [pod settings](#pod-settings)."
-        yield _section(f"spec.{name}", meaning, [row for row in _rows(section, "") if not _is_apart(name, row)])
+        rows = [_once(name, row, described) for row in _rows(section, "") if not _is_apart(name, row)]
+        yield _section(f"spec.{name}", meaning, rows)
     rows = [row for row in _rows(spec["properties"][names.ROLLOUT], "") if _is_of_pods(names.ROLLOUT, row)]
     yield _section("Pod settings", "Fields of spec.rollout, spec.learner and spec.allocator.", rows)
     rows = [row for row in _rows(sections["allocation"], "") if _is_of_two_stages("allocation", row)]
     yield _section("Two stages", "Fields of spec.allocation for the paper's allocation, `policy: gvm_paper`.", rows)
+
+
+def _once(section: str, row: Row, described: dict[str, str]) -> Row:
+    """The row, or a reference in place of a description that an earlier one has. `described` has their paths."""
+    path = f"`{section}.{row.path[1:]}"
+    first = described.setdefault(row.meaning, path)
+    return row if first == path else row._replace(meaning=f"As {first}.")
 
 
 def _is_apart(section: str, row: Row) -> bool:

@@ -34,9 +34,12 @@ def test_every_field_stands_in_its_section_with_type_default_and_meaning(api_ser
         if re.search(r"(env|volumes|volumeMounts)\[\]|podTemplate\.", field):
             continue  # pieces of the Kubernetes API, which are documented there
         row = found[f"spec.{section}"].get(field) or found["Pod settings" if section in ROLES else "Two stages"][field]
+        if same := re.fullmatch(r"As `(\w+)\.(\S+)`\.", row[2]):
+            row = found[f"spec.{same[1]}"][same[2]]
         assert row[2] == " ".join(node["description"].split()).replace("|", "\\|"), path
         checked += 1
     assert checked > 120
+    assert found["spec.reward"]["parts[].url"] == ["string", "–", "As `reward.url`."]
     assert found["spec.model"]["path"][:2] == ["string", "**required**"]
     assert found["spec.model"]["revision"][:2] == ["string", "–"]
     assert found["spec.algorithm"]["clipLow"][:2] == ["number > 0 and ≤ 1", "`0.2`"]
