@@ -18,7 +18,7 @@ from wheels import pin, wheel
 from gvm_cli.setup import pins, uv
 from gvm_cli.setup.system import SetupError
 
-ROOT = Path(__file__).parents[4]
+ROOT = Path(__file__).parents[3]
 REQUIREMENTS = ROOT / "requirements"
 PIP = Path(PathFinder.find_spec("pip").origin).parent  # importlib's own search would make setuptools drop distutils
 CUDA_BUILD = ["nvidia_some-1.0", "torch-9.1.0"]

@@ -12,7 +12,7 @@ import pytest
 from gvm_cli.packages import vllm_needs_gpu
 from gvm_cli.setup.system import SetupError, System
 
-ROOT = Path(__file__).parents[4]
+ROOT = Path(__file__).parents[3]
 SUPPORTED = System(name="Linux", machine="x86_64", glibc="2.36", python="3.11")
 IMAGE = "docker build --target quickstart"
 
