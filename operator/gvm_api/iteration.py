@@ -17,7 +17,7 @@ VarianceKind = Literal["realised", "predicted"]
 class Figures(BaseModel):
     """A part of the line. JSON names are the same as the fields' names, and only fields that were set are written."""
 
-    model_config = ConfigDict(frozen=True, extra="forbid", use_attribute_docstrings=True)
+    model_config = ConfigDict(frozen=True, extra="forbid")
 
     def figures(self) -> dict[str, Any]:
         """The fields that were set, as JSON values. NaN and infinities become null, as most readers reject them."""
