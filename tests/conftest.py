@@ -81,9 +81,9 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> _ByFile:
 
 
 @pytest.hookimpl(optionalhook=True)
-def pytest_xdist_auto_num_workers() -> int:
-    """One more than there are cores, because tests on a cluster and in a browser wait most of the time."""
-    return 1 + (os.cpu_count() or 1)
+def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:
+    """One more than there are cores, because tests wait for processes. Those on a cluster do little else."""
+    return (os.cpu_count() or 1) + 1 + ("tests/cluster" in config.args)
 
 
 @pytest.fixture

@@ -14,18 +14,24 @@ import pytest
 from real_runs import ROOT, TIMEOUT_SECONDS, check_records, metrics, short_job
 
 from gvm_cli.run.ports import free_ports
+from gvm_vllm import serve
 
 
+def test_the_page_starts_the_server_that_every_run_starts() -> None:
+    assert f"python -m {serve._SERVER} --model" in (ROOT / "docs/after-training.md").read_text()
+
+
+@pytest.mark.slow
 def test_vllm_serves_a_model_as_the_page_says(tmp_path: Path) -> None:
     page = (ROOT / "docs/after-training.md").read_text().replace("8000", str(free_ports(1)[0]))
-    serve, ask = re.findall(r"```sh\n(.*?)```", page, flags=re.DOTALL)
+    start, ask = re.findall(r"```sh\n(.*?)```", page, flags=re.DOTALL)
     shutil.copytree(ROOT / "examples/arithmetic/policy", tmp_path / "my-model")
     variables = os.environ | {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}", "no_proxy": "127.0.0.1"}
     log, deadline = tmp_path / "log", time.monotonic() + TIMEOUT_SECONDS
     with (
         log.open("w") as output,
         subprocess.Popen(
-            ["sh", "-c", serve], cwd=tmp_path, env=variables, stdout=output, stderr=output, start_new_session=True
+            ["sh", "-c", start], cwd=tmp_path, env=variables, stdout=output, stderr=output, start_new_session=True
         ) as server,
     ):
         try:
