@@ -90,7 +90,17 @@ _IS_GVM_OF_0_1 = " && ".join(
 )
 """Whether the operator reads policy gvm as gvm_paper if nothing else fits; see `job_file.earlier_releases`."""
 
+_HAS_COLUMN = "(has({0}.imageField) && {0}.imageField != '')"
+_HAS_IMAGES = (
+    f"({_HAS_COLUMN.format('self.dataset')} || self.dataset.sources.exists(s, {_HAS_COLUMN.format('s')}) "
+    f"|| self.evaluation.datasets.exists(d, {_HAS_COLUMN.format('d')}) || has(self.dataset.maxImagePixels))"
+)
+
 _SPEC = (
+    Rule(
+        f"!(has(self.environment) || has(self.algorithm.teacher)) || !{_HAS_IMAGES}",
+        "environment and algorithm.teacher do not work with images; remove them, or imageField and the fields for it",
+    ),
     *(
         Rule(
             f"self.{sets}.all(s, !has(s.rewards) "

@@ -4,7 +4,7 @@ import asyncio
 import time
 from collections.abc import Sequence
 from concurrent.futures import Future
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import Protocol
@@ -89,6 +89,7 @@ class ReplayPart:
     spec: JobSpec
     replay: ReplayBuffer
     code_checksum: str
+    training: PromptSet
 
     def save(self, directory: Path) -> None:
         """See `Part.save`."""
@@ -99,6 +100,7 @@ class ReplayPart:
         """See `Part.load`."""
         is_chosen = self.spec.algorithm.replay.responses_per_iteration is not None
         self.replay.load(directory, reward=self.code_checksum, may_begin=is_chosen)
+        self.replay.change_prompts(self.training.restored)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -197,10 +199,12 @@ class Checkpointer:
         # Iterations after the checkpoint are repeated, but the time they took still counts.
         started = self.started - max(saved.elapsed_seconds, self.records.elapsed_seconds())
         self._rewind_records(saved)
+        if (ahead := saved.ahead) is not None:
+            ahead = replace(ahead, groups=[replace(g, prompt=self.training.restored(g.prompt)) for g in ahead.groups])
         return RunState(
             order=prompt_order(self.spec, self.training.sizes, saved.prompt_order),
             iteration=saved.iteration,
-            ahead=saved.ahead,
+            ahead=ahead,
             samples_total=saved.samples_total,
             tokens_total=saved.tokens_total,
             best_accuracy=saved.best_accuracy,
@@ -250,3 +254,4 @@ class Checkpointer:
         self.collective.gang.call(self.collective.engine, "save_model", str(directory))
         self.tokenizer.save_pretrained(directory)
         model_files.complete(directory, turn_end=end_of_turn(self.tokenizer, self.spec.dataset))
+        model_files.set_processor(directory, self.spec.model.processor_kwargs or {})

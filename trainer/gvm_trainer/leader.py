@@ -208,7 +208,7 @@ async def lead(
                 parts=[
                     ModelRecord.of(spec.model),
                     *([ModelRecord.of(spec.teacher_model, OF_TEACHER)] if spec.teacher_model else []),
-                    ReplayPart(spec, updater.replay, reward.checksum + own_code),
+                    ReplayPart(spec, updater.replay, reward.checksum + own_code, training),
                     schedule,
                     tuner,
                     *([known_rates] if known_rates else []),

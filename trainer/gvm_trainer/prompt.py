@@ -4,6 +4,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Self
 
+from gvm_trainer.images.image import Image
+from gvm_trainer.images.placement import placed_in
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Prompt:
@@ -16,6 +19,7 @@ class Prompt:
     id: str
     text: str
     token_ids: tuple[int, ...]
+    """`TokensWithImages` if it has any."""
     answer: Any
     """Text, or the list, object or boolean that the row has. A number is its text."""
     row: Mapping[str, Any] = field(default_factory=dict, compare=False)
@@ -30,6 +34,11 @@ class Prompt:
     """Name of the evaluation set, or of the entry of `dataset.sources`. Otherwise empty."""
     rewards: Sequence[str] = field(default=(), compare=False)
     """The parts of the reward that judge it, of which the first decides acceptance. Empty: all."""
+
+    @property
+    def images(self) -> tuple[Image, ...]:
+        """Its images, in their order."""
+        return tuple(each.image for each in placed_in(self.token_ids))
 
     def for_training(self) -> Self:
         """The prompt without what is only needed until its rollouts have been judged."""

@@ -18,6 +18,7 @@ from vllm.lora.request import LoRARequest
 from vllm.sampling_params import RequestOutputKind, SamplingParams
 
 from gvm_vllm.engine_facts import describe, num_processed
+from gvm_vllm.image_inputs import ImageInputs
 from gvm_vllm.samples_wire import (
     MAX_BODY_BYTES,
     BadCallError,
@@ -89,6 +90,7 @@ class _Answer:
         self._call, self._options = call, options
         self._params = params
         self._adapter = adapter
+        self._inputs = ImageInputs(engine, call)
         self._name = f"gvm-{uuid4().hex[:16]}"
         # There is at most one line per row, and the number of rows is limited, so a slow client only affects itself.
         self._lines: asyncio.Queue[bytes | None] = asyncio.Queue()
@@ -110,7 +112,7 @@ class _Answer:
                 await send({"type": "http.response.body", "body": b"".join(lines), "more_body": True})
             await send({"type": "http.response.body", "body": write_line(EndLine(len(self._call.rows)))})
         finally:
-            await _cancel(tasks)
+            await _cancel([*tasks, *self._inputs.tasks.values()])
 
     async def _next_lines(self) -> list[bytes] | None:
         """All finished lines, at least one. None if the client has disconnected."""
@@ -139,8 +141,8 @@ class _Answer:
 
     async def _draw(self, row: int) -> None:
         prompt, _ = self._call.rows[row]
-        inputs = {"type": "token", "prompt_token_ids": self._call.prompts[prompt]}
         try:
+            inputs = await self._inputs.of(prompt)
             name = f"{self._name}-{row}"
             how = {"lora_request": self._adapter, "priority": -1 if row < self._options.urgent else 0}
             async for output in self._engine.generate(inputs, self._params[row], name, **how):

@@ -39,6 +39,10 @@ class Call(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Texts that end a response. The token that completes one is its last."""
     row_max_tokens: list[_Positive] = []
     """A further limit for each row, or none."""
+    images: list[bytes] = []
+    """PNG files, in base64."""
+    places: list[list[tuple[_Natural, _Natural, _Natural]]] = []
+    """For each prompt, or for none: (index into `images`, start, end) of the placeholders of each of its images."""
 
     def limit(self, row: int) -> int:
         """The longest response of a row."""
@@ -111,6 +115,11 @@ def read_call(body: bytes, limits: ModelLimits) -> Call:
             raise BadCallError(f"prompts[{index}] holds token id {largest}; the vocabulary has {vocab_size} tokens")
     if len(call.row_max_tokens) not in (0, len(call.rows)):
         raise BadCallError(f"row_max_tokens has {len(call.row_max_tokens)} entries; there are {len(call.rows)} rows")
+    if len(call.places) not in (0, len(call.prompts)):
+        raise BadCallError(f"places has {len(call.places)} entries; there are {len(call.prompts)} prompts")
+    for index, (prompt, places) in enumerate(zip(call.prompts, call.places, strict=False)):
+        if not all(image < len(call.images) and start < end <= len(prompt) for image, start, end in places):
+            raise BadCallError(f"places[{index}] names an image or tokens that the call does not have")
     for row, (index, _) in enumerate(call.rows):
         if index >= len(call.prompts):
             raise BadCallError(f"rows[{row}][0] is {index}; there are {len(call.prompts)} prompts")

@@ -1,30 +1,43 @@
-"""Lets vLLM import Qwen3.5 and Gemma 3 without torchvision, which has no CPU build on PyPI.
+"""Lets vLLM serve models that read images without torchvision, which has no CPU build on PyPI.
 
-Their modules import image processors that need it, although a server for text never calls them. transformers has the
-same processors for Pillow, and these take their place.
+Their modules import image processors that need it. transformers has the same processors for Pillow, and these take
+their place. Processors of videos, which no job uses, are left out.
 """
 
 import sys
 from functools import partial
 from importlib import import_module
 from importlib.util import find_spec
-from types import ModuleType
+from types import ModuleType, SimpleNamespace
+from typing import Any
 
 _IMPORTED = {
     "qwen2_vl": {"smart_resize": "smart_resize"},
     "gemma3": {"Gemma3ImageProcessor": "Gemma3ImageProcessorPil"},
 }
 """What vLLM imports from a model's image processing, and its name in the module for Pillow."""
+_NO_VIDEOS = SimpleNamespace(size={"shortest_edge": 2**12, "longest_edge": 2**14}, temporal_patch_size=2)
+"""What vLLM asks Qwen's video processor even if it takes no videos."""
 
 
 def use_pillow() -> None:
-    """Replace the modules, unless torchvision is installed. Nothing is imported until one is used."""
+    """Replace the modules, unless torchvision is installed."""
     if find_spec("torchvision") is not None:
         return
     for model in _IMPORTED:
         module = ModuleType(f"transformers.models.{model}.image_processing_{model}")
         vars(module)["__getattr__"] = partial(_for_pillow, model)
         sys.modules.setdefault(module.__name__, module)
+    _leave_out_videos()
+
+
+def _leave_out_videos() -> None:
+    mixin: Any = import_module("transformers.processing_utils").ProcessorMixin
+    if hasattr(mixin, "video_processor"):
+        return
+    all_parts = mixin.get_attributes.__func__
+    mixin.get_attributes = classmethod(lambda cls: [name for name in all_parts(cls) if name != "video_processor"])
+    mixin.video_processor = _NO_VIDEOS
 
 
 def _for_pillow(model: str, name: str) -> object:

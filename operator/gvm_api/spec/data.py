@@ -54,6 +54,10 @@ class DataSpec(SpecPart):
     """Column with a unique ID for each row. Set it if rows may be added or reordered between runs. Unset: rows are
     numbered."""
 
+    image_field: Name | None = Field(default=None, exclude_if=lambda value: value is None)
+    """Column with an image or a list of them: paths relative to the data file, bytes as `datasets` saves them, or URLs.
+    If the messages contain their images, name their column. "": none. Unset: that of `dataset`, or none."""
+
     limit: Annotated[int, Field(ge=1)] | None = None
     """Number of rows to use, from the first one. Unset: all rows."""
 
@@ -88,6 +92,9 @@ class DataSource(SpecPart):
 
     id_field: Name | None = None
     """Column with a unique ID for each row."""
+
+    image_field: Name | None = Field(default=None, exclude_if=lambda value: value is None)
+    """Column with the images. "": none."""
 
     limit: Positive | None = None
     """Number of rows to use, from the first one."""
@@ -134,7 +141,18 @@ class DatasetSpec(DataSpec):
     shuffle: bool = True
     """Draw prompts in random order, reshuffled every epoch. The order depends only on algorithm.seed."""
 
+    max_image_pixels: Positive | None = Field(default=None, exclude_if=lambda value: value is None)
+    """Larger images are scaled down to this many pixels. Unset: 1048576. One of more than 64 million is refused."""
+
+    image_hosts: Annotated[tuple[Name, ...], Field(max_length=32)] = Field(default=(), exclude_if=lambda v: not v)
+    """Hosts from which images may be fetched, e.g. *.example.com. Unset: no URL in the data is fetched."""
+
     _holds_a_column = field_validator("prompt_template")(_with_a_column)
+
+    @property
+    def image_pixels(self) -> int:
+        """`max_image_pixels`, or its default."""
+        return self.max_image_pixels or 2**20
 
     @property
     def sets(self) -> tuple[Self, ...]:

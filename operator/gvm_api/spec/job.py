@@ -251,6 +251,19 @@ class JobSpec(SpecPart):
                     "job; use valueFrom or envFrom with a Secret, and export it for `gvm run`"
                 )
 
+    @rule
+    def _fits_the_images(self) -> None:
+        for name, part in {"environment": self.environment, "algorithm.teacher": self.algorithm.teacher}.items():
+            if self.has_images and part is not None:
+                raise ValueError(f"{name} does not work with images; remove it, or imageField and the fields for it")
+
+    @property
+    def has_images(self) -> bool:
+        """Whether prompts may have images, which any of the fields for them says."""
+        dataset = self.dataset
+        columns = (data.image_field for data in (dataset, *dataset.sources, *self.evaluation.datasets))
+        return any((*columns, dataset.max_image_pixels, dataset.image_hosts, self.model.processor_kwargs))
+
     @property
     def longest_sequence(self) -> int:
         """Tokens of the longest sequence for which a server needs room, prompt and response together."""

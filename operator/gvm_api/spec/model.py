@@ -47,7 +47,7 @@ class LoraSpec(SpecPart):
 class ModelSpec(SpecPart):
     """The model to train. Any causal language model that both transformers and vLLM can load.
 
-    Of a model that also reads images, such as Qwen3.5 or Gemma 3, the language part is trained.
+    Of a model that also reads images, such as Qwen-VL or Gemma 3, the language part is trained.
     """
 
     path: Location
@@ -77,6 +77,10 @@ class ModelSpec(SpecPart):
     response_template: dict[str, Any] | None = None
     """How tool calls are read from a response, as a `response_template` of transformers. Unset: the tokenizer's own, or
     the one that TRL has for its chat template. Only used with `environment`."""
+
+    processor_kwargs: dict[str, Any] | None = Field(default=None, exclude_if=lambda value: value is None)
+    """Settings of the image processor in learner and servers, e.g. {do_image_splitting: false} for SmolVLM. Unset: the
+    model's own."""
 
     lora: LoraSpec | None = None
     """Train a low-rank adapter (LoRA) instead of all weights; `{}` uses the defaults below. It needs less memory, and

@@ -1,10 +1,11 @@
 """Reads a model's size from its config.json. Pure; loads neither the model nor a library for it.
 
-An architecture is described by its differences from Llama. Parameters are counted exactly.
+An architecture is described by its differences from Llama. Parameters are counted exactly, except for those
+of a vision encoder.
 """
 
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 
@@ -44,6 +45,16 @@ _FAMILIES = {
     "qwen2_moe": _Family(biases="qkv_bias", has_output_bias=False, experts="moe_intermediate_size"),
     "qwen3_moe": _Family(norms_heads=True, experts="moe_intermediate_size"),
 }
+_WITH_IMAGES = {
+    "gemma3": "gemma3_text",
+    "idefics3": "llama",
+    "qwen2_vl": "qwen2",
+    "qwen2_5_vl": "qwen2",
+    "qwen3_vl": "qwen3",
+}
+"""The architectures of their language parts."""
+_GEMMA3 = {"vocab_size": 262_208, "num_attention_heads": 8, "num_key_value_heads": 4, "head_dim": 256}
+"""Defaults that Gemma 3's published files leave out."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -112,12 +123,28 @@ def model_shape(config: Mapping[str, Any]) -> ModelShape:
         ValueError: the architecture is unknown, or a field is missing.
     """
     kind = config.get("model_type")
+    if kind in _WITH_IMAGES:
+        text = {**(_GEMMA3 if kind == "gemma3" else {}), **config, **(config.get("text_config") or {})}
+        shape = model_shape(text | {"model_type": _WITH_IMAGES[kind]})
+        frozen = _vision_parameters(config.get("vision_config") or {}, shape.width)
+        return replace(shape, architecture=kind, num_parameters=shape.num_parameters + frozen)
     if kind not in _FAMILIES:
-        raise ValueError(f"model_type {kind!r} is not known to gvm plan, which knows {', '.join(_FAMILIES)}")
+        known = ", ".join([*_FAMILIES, *_WITH_IMAGES])
+        raise ValueError(f"model_type {kind!r} is not known to gvm plan, which knows {known}")
     try:
         return _shape(str(kind), _FAMILIES[str(kind)], config)
     except KeyError as error:
         raise ValueError(f"config.json has no {error.args[0]}; complete it from the model's own repository") from error
+
+
+def _vision_parameters(config: Mapping[str, Any], text_width: int) -> int:
+    """Roughly those of the encoder's layers, and of a projection of four patches to a token. Defaults are SigLIP's."""
+    width = config.get("embed_dim") or config.get("hidden_size", 1152)
+    num_matrices = 3 if config.get("hidden_act") == "silu" else 2
+    layer = width * (4 * width + num_matrices * config.get("intermediate_size", 4 * width))
+    return int(
+        (config.get("depth") or config.get("num_hidden_layers", 12)) * layer + 4 * width * (4 * width + text_width)
+    )
 
 
 def _shape(kind: str, family: _Family, config: Mapping[str, Any]) -> ModelShape:

@@ -29,7 +29,7 @@ def model_card(
     """The text of README.md. `name` is that of the model: its repository, or its folder."""
     metadata = {
         "library_name": "peft" if form == "adapter" else "transformers",
-        "pipeline_tag": "text-generation",
+        "pipeline_tag": "image-text-to-text" if spec.has_images else "text-generation",
         **({"base_model": base.path} if base.is_on_hub else {}),
         "tags": ["gvm", "reinforcement-learning", spec.algorithm.name, *(["lora"] if spec.model.lora else [])],
     }

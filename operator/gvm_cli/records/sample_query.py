@@ -33,7 +33,7 @@ COLUMNS = (
 """The columns of every sample, except token_ids, which are long and already contained in completion."""
 
 ALL_COLUMNS = (*COLUMNS, "token_ids")
-OPTIONAL_COLUMNS = ("source", "reward_parts", "reward_metrics", "messages")
+OPTIONAL_COLUMNS = ("source", "reward_parts", "reward_metrics", "messages", "images")
 """Only samples of jobs with these features have them."""
 _RANGE = re.compile(r"(\d+)(?:-(\d+))?")
 

@@ -37,6 +37,7 @@ _OPTIONAL: Mapping[str, Callable[[Any], Any]] = {
     "reward_parts": dict,
     "reward_metrics": dict,
     "messages": json.loads,
+    "images": list,
 }
 """Columns that are left out of a row without a value, and how a value is read."""
 

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
+from rich.console import Console
 
 from gvm_api.figures.summary import counted
 from gvm_api.run_directory import RunDirectory
@@ -145,6 +146,10 @@ def samples(
         _print(location.directory, files, query, wider, as_json=as_json)
 
 
+def _has_colours(console: Console) -> bool:
+    return console.color_system is not None and not console.no_color
+
+
 def _columns(*, as_json: bool) -> tuple[str, ...]:
     return (*(ALL_COLUMNS if as_json else COLUMNS), *OPTIONAL_COLUMNS)
 
@@ -155,7 +160,7 @@ def _print_prompts(prompts: Sequence[Sequence[Row]], num_matching: int, *, as_js
         if as_json:
             sys.stdout.writelines(sample_json(row) + "\n" for row in rows)
         else:
-            console.print(evaluations_text(rows))
+            console.print(evaluations_text(rows, has_colours=_has_colours(console)))
     if not prompts:
         typer.echo("gvm: no held-out prompt matches; remove a filter", err=True)
     elif num_matching > len(prompts):
@@ -170,7 +175,7 @@ def _print(run_dir: Path, files: Mapping[int, Path], query: Query, wider: str, *
         if as_json:
             sys.stdout.write(sample_json(row) + "\n")
         else:
-            console.print(sample_text(row))
+            console.print(sample_text(row, has_colours=_has_colours(console)))
     if not num_shown or num_shown == query.limit:
         _remark(num_shown, count(run_dir, files, query), count(run_dir, files, Query()), wider)
 

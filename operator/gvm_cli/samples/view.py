@@ -10,6 +10,7 @@ from rich.text import Text
 from gvm_api.figures.summary import counted
 from gvm_cli.records.sample_query import Row
 from gvm_cli.records.samples import scores_of, texts_of
+from gvm_cli.samples.pictures import picture
 from gvm_cli.terminal import printable
 
 _STYLES = {"accepted": "bold green", "rejected": "bold red", "timeout": "bold yellow", "error": "bold yellow"}
@@ -18,7 +19,7 @@ _LABEL_COLUMNS = 12
 _CONTROL = re.compile("[\x7f-\x9f\u2028\u2029\ud800-\udfff]")
 
 
-def sample_text(row: Row) -> Text:
+def sample_text(row: Row, *, has_colours: bool = False) -> Text:
     """A sample in a few lines: its ID and result, then prompt, answer, and the completion or the episode.
 
     Example:
@@ -41,10 +42,10 @@ def sample_text(row: Row) -> Text:
     shown = Text.assemble((printable(str(row["prompt_id"])), "bold"), place, _result(row), f"\n  {'  '.join(facts)}\n")
     if scores := scores_of(row):
         shown.append(f"  {printable('  '.join(scores))}\n")
-    return shown.append_text(_texts(texts_of(row)))
+    return shown.append_text(_images(row, has_colours)).append_text(_texts(texts_of(row)))
 
 
-def evaluations_text(rows: Sequence[Row]) -> Text:
+def evaluations_text(rows: Sequence[Row], *, has_colours: bool = False) -> Text:
     """A held-out prompt, and its responses in several evaluations.
 
     Example:
@@ -57,13 +58,21 @@ def evaluations_text(rows: Sequence[Row]) -> Text:
           completion  2+5+0=7;1+2+0=3;#37
     """
     shown = Text.assemble((printable(str(rows[0]["prompt_id"])), "bold"), f"  {printable(rows[0]['source'])}\n")
-    shown.append_text(_texts(texts_of(rows[0])[:2]))
+    shown.append_text(_images(rows[0], has_colours)).append_text(_texts(texts_of(rows[0])[:2]))
     first = "before training" if rows[-1]["iteration"] else "response"  # gvm eval only has an iteration 0
     for row in rows:
         when = f"after iteration {row['iteration']}" if row["iteration"] else first
         number = f", sample {row['index'] + 1}" if row["sample_size"] > 1 else ""
         shown.append_text(Text.assemble(f"{when}{number}  ", _result(row), f"  {_length(row)}\n"))
         shown.append_text(_texts(texts_of(row)[2:]))
+    return shown
+
+
+def _images(row: Row, has_colours: bool) -> Text:
+    shown = Text()
+    for number, image in enumerate(row.get("images") or (), start=1):
+        shown.append_text(_labelled("image", image["name"] or f"number {number} of the row", _LABEL_COLUMNS))
+        shown.append_text(picture(image["thumbnail"], indent=2 + _LABEL_COLUMNS, has_colours=has_colours))
     return shown
 
 

@@ -15,7 +15,7 @@ Manifest = dict[str, Any]
 
 _OF_ROWS = ("name", "path", "config", "split", "limit", "holdOut")
 """Fields of an evaluation set that say which rows it has, and not how they are read and answered."""
-_COLUMNS = ("promptField", "answerField", "idField")
+_COLUMNS = ("promptField", "answerField", "idField", "imageField")
 
 
 def with_sets(job: GVMTrainingJob, datasets: Sequence[str], fields: Mapping[str, object]) -> GVMTrainingJob:

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from gvm_api import env, names
-from gvm_api.spec import GVMTrainingJob, LoraSpec, PodSpec
+from gvm_api.spec import GVMTrainingJob, JobSpec, LoraSpec, PodSpec
 from gvm_api.spec.model import SERVED_RANKS
 from gvm_host import gpus
 from gvm_operator.children.site import PORT, Site
@@ -42,7 +42,7 @@ def rollout(job: GVMTrainingJob, site: Site) -> dict[str, Any]:
         "seed": spec.algorithm.seed,
         "weight-transfer-config": json.dumps({"backend": _transfer_backend(spec.weight_sync.backend)}),
         "tensor-parallel-size": spec.rollout.tensor_parallel_size,
-        "language-model-only": True,  # of a model that also reads images; others ignore it
+        **_image_args(spec, on_gpu=on_gpu),
         "scheduling-policy": "priority",  # later rounds go first
         "uvicorn-log-level": "warning",
         "enforce-eager": True if not on_gpu else None,
@@ -122,6 +122,18 @@ _CPU_SERVER = {
 # engine's process, a step of a small model takes half of the processor time, and the server starts faster. vLLM accepts
 # this name, but would ignore "uni".
 _IN_ENGINE = "vllm.v1.executor.uniproc_executor.UniProcExecutor"
+
+
+def _image_args(spec: JobSpec, *, on_gpu: bool) -> dict[str, Any]:
+    """Whether and how a model that also reads images does so."""
+    if not spec.has_images:
+        return {"language-model-only": True}  # other models ignore it
+    settings = spec.model.processor_kwargs
+    return {
+        "limit-mm-per-prompt": json.dumps({"video": 0}),
+        "mm-processor-kwargs": json.dumps(settings, sort_keys=True) if settings else None,
+        "skip-mm-profiling": True if not on_gpu else None,  # the size of their cache is given
+    }
 
 
 def _adapter_args(lora: LoraSpec | None) -> dict[str, Any]:

@@ -21,6 +21,7 @@ ELSEWHERE = {
     "algorithm.advantage",
     "code.volume",
     "dataset.sources",
+    *("dataset.imageField", "dataset.imageHosts", "dataset.maxImagePixels", "model.processorKwargs"),
     "environment.agent",
     "reward.function",
     "reward.requireOrder",

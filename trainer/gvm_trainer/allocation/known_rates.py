@@ -158,6 +158,10 @@ class LogMatcher:
             OtherPromptsError: it is a gvm run whose IDs stand for other questions.
         """
         if log.kind in ("verl", "TRL"):
+            if any(each.images for each in self.sets):
+                raise OtherPromptsError(
+                    f"a log of {log.kind} does not tell prompts apart by their images; use a column"
+                )
             return self._by_text.keys()
         keys: list[int | None] = []
         others, num_compared = [], 0
@@ -165,7 +169,7 @@ class LogMatcher:
             keys.append(key := key_of(problem.id))
             if key in self._first_texts:
                 num_compared += 1
-                others += [] if contains(self._first_texts[key], problem.texts) else [problem.id]
+                others += [] if contains(self._first_texts[key], problem.written) else [problem.id]
         if 10 * len(others) > num_compared:
             raise OtherPromptsError(
                 f"{len(others)} of {num_compared} prompts that were compared had another question in that run, first "

@@ -33,6 +33,19 @@ def complete(directory: Path, *, turn_end: int | None) -> None:
         _change(directory / "generation_config.json", lambda settings: _ending(settings, turn_end))
 
 
+def set_processor(directory: Path, given: Settings) -> None:
+    """Write `model.processorKwargs` into the processor's files, so that images are read as they were in training."""
+    of_images = {name: value for name, value in given.items() if name != "image_seq_len"}
+
+    def whole(settings: Settings) -> Settings:
+        nested = {"image_processor": settings["image_processor"] | of_images} if "image_processor" in settings else {}
+        return settings | nested | {name: given[name] for name in given.keys() - of_images.keys()}
+
+    if given:
+        _change(directory / "preprocessor_config.json", lambda settings: settings | of_images)
+        _change(directory / "processor_config.json", whole)
+
+
 def _change(file: Path, change: Callable[[Settings], Settings]) -> None:
     if file.exists():  # an adapter has only some of them
         settings = change(json.loads(file.read_text(encoding="utf-8")))

@@ -1,13 +1,16 @@
 """Checks all rows as the learner does, and chooses a few of each data set for the later steps."""
 
 import itertools
+import re
 import textwrap
 from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from gvm_api.spec import JobSpec
 from gvm_trainer.dry_run.findings import Finding, Request
+from gvm_trainer.images.placement import placed_in
 from gvm_trainer.prompt import Prompt
+from gvm_trainer.prompts.cells import IMAGE_MARK
 from gvm_trainer.prompts.file_checks import check_files, check_problems, is_here
 from gvm_trainer.prompts.problems import TOOLS_COLUMN, VARIABLES_COLUMN, Problem, Problems, read_problems
 from gvm_trainer.prompts.rows import by_field, is_missing
@@ -87,6 +90,11 @@ def _examples(
 def shown_prompt(where: str, token_ids: Sequence[int], tokenizer: "PreTrainedTokenizerBase") -> Finding:
     """A prompt as its tokens spell it, which also shows what the tokenizer has lost."""
     text = str(tokenizer.decode(list(token_ids), skip_special_tokens=False, clean_up_tokenization_spaces=False))
+    if placed := placed_in(token_ids):
+        placeholder = str(tokenizer.decode([token_ids[placed[0].start]]))
+        text = re.sub(
+            f"({re.escape(placeholder)})+", lambda run: f"[{run[0].count(placeholder)} × {placeholder}]", text
+        )
     if len(text) > _LONGEST_SHOWN:
         half = _LONGEST_SHOWN // 2
         text = f"{text[:half]}[… {len(text) - 2 * half} characters …]{text[-half:]}"
@@ -108,7 +116,7 @@ def _lost_text(
         if isinstance(problem.question, str) and "{prompt}" in problems.template:
             cells[problems.data.prompt_field] = problem.question
         for column, value in cells.items():
-            if "".join(value.split()) not in text:
+            if not all("".join(part.split()) in text for part in value.split(IMAGE_MARK)):
                 yield f"{where}: the chat template cuts or changes the column {column!r}; check spec.model.chatTemplate"
         unknown = tokenizer.unk_token_id
         if unknown is not None and unknown in prompt.token_ids and str(tokenizer.unk_token) not in prompt.text:
@@ -120,6 +128,7 @@ def _lost_text(
 def _unseen_columns(problems: Problems, *, has_tools: bool) -> list[str]:
     data = problems.data
     used = {"", VARIABLES_COLUMN, data.id_field, *(each.column for each in problems.placeholders)}
+    used |= {problems.images.image_field} if problems.images else set()
     used |= {TOOLS_COLUMN} if has_tools else set()
     named = [data.answer_field, *([data.prompt_field] if "{prompt}" in problems.template else [])]
     taken = {part.casefold() for name in named for part in (name, name.partition(".")[0])}

@@ -32,7 +32,7 @@ def find_tokenizer(request: Request, say: Callable[[Finding], None]) -> "PreTrai
     if not is_hub_id(model.path) and not Path(model.path).is_dir():
         say(Finding("untried", "the chat template, because the model is not on this machine"))
         return None
-    if spec.environment is None and not spec.algorithm.own_functions:
+    if not spec.has_images and spec.environment is None and not spec.algorithm.own_functions:
         # Otherwise transformers imports it, which takes longer than all the rest. Workers are processes of their own.
         sys.modules.setdefault("torch", None)  # type: ignore[arg-type]  # None makes an import fail
     try:

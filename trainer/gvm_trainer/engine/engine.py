@@ -47,6 +47,7 @@ from gvm_trainer.engine.model.pretrained import (
 )
 from gvm_trainer.engine.model.prompt_features import pooled, projection
 from gvm_trainer.engine.model.starting_adapter import StartingAdapter
+from gvm_trainer.engine.model.vision import Vision
 from gvm_trainer.engine.scatter import Batch, Shard, scatter
 from gvm_trainer.engine.scoring_batch import ScoringBatch, collate_scoring
 from gvm_trainer.engine.sketches import HeadSketch, SketchSum
@@ -387,7 +388,8 @@ class Engine:
             StartingAdapter.read(source.adapter, model).merge_into(model)
         num_vocab = model.config.get_text_config().vocab_size
         chunks = head_chunks(num_tokens=self.spec.learner.micro_batch_tokens, num_vocab=num_vocab)
-        return TokenLogprobs(model, head_chunks=chunks, temperature=self.spec.rollout.temperature)
+        vision = Vision(self.spec, model) if self.spec.has_images else None
+        return TokenLogprobs(model, head_chunks=chunks, temperature=self.spec.rollout.temperature, vision=vision)
 
     def _load_reference(self) -> Callable[..., TokenScores]:
         if self.spec.model.lora is not None and self.source.adapter is None:

@@ -5,7 +5,7 @@ A stored response keeps the log-probabilities with which it was sampled, so the 
 
 import json
 import logging
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -146,6 +146,12 @@ class ReplayBuffer:
                 self._fill(arrays, arrays["prompts"].tobytes().decode() if "prompts" in arrays else metadata["prompts"])
         except (OSError, KeyError, ValueError, IndexError, SafetensorError) as error:
             raise ValueError(f"{file} is damaged: {error}") from error
+
+    def change_prompts(self, change: Callable[[Prompt], Prompt]) -> None:
+        """Replace each prompt, e.g. by one with its images, which `save` does not write."""
+        for own in self._stored.values():
+            prompt = change(own[0].prompt)
+            own[:] = [replace(each, prompt=prompt) for each in own]
 
     def _fill(self, content: dict[str, np.ndarray], texts: str) -> None:
         prompt_tokens = _split(content["prompt_tokens"], content["prompt_lengths"])

@@ -27,3 +27,4 @@ def merge_adapter(adapter: Path, directory: Path, spec: JobSpec) -> None:
     tokenizer = load_tokenizer(own)
     tokenizer.save_pretrained(directory)
     model_files.complete(directory, turn_end=end_of_turn(tokenizer, spec.dataset))
+    model_files.set_processor(directory, spec.model.processor_kwargs or {})

@@ -5,7 +5,7 @@ Ranks make collective calls once per micro-batch, so a rank without samples trai
 
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field, fields
+from dataclasses import dataclass, field, fields, replace
 from functools import cached_property
 from heapq import heappush, heapreplace
 from typing import Any, Self
@@ -15,6 +15,7 @@ import torch
 from numpy.typing import NDArray
 from torch import Tensor
 
+from gvm_trainer.images.placement import Placed, placed_in
 from gvm_trainer.samples import NUM_TOKEN_FEATURES, TokenSequence, TrainingSample
 
 _NO_SEQUENCE = TokenSequence(prompt_token_ids=(0,), response_token_ids=np.empty(0, np.int32))
@@ -41,11 +42,13 @@ class TokenBatch:
     """[P] int64: the same, unless a sequence has parts that do not attend to each other (`TokenSequence.starts`)."""
     scored_lengths: Tensor
     """[B] int64: tokens in the loss mask."""
+    images: tuple[Placed, ...] = ()
+    """Those of all prompts, with their places in the row."""
 
     def to(self, device: torch.device | str) -> Self:
         """The same on another device."""
-        tensors = {each.name: getattr(self, each.name) for each in fields(self)}
-        return type(self)(**{n: t if n.endswith("lengths") else t.to(device) for n, t in tensors.items()})
+        moved = [each.name for each in fields(self) if not each.name.endswith(("lengths", "images"))]
+        return replace(self, **{name: getattr(self, name).to(device) for name in moved})
 
     @cached_property
     def positions(self) -> Tensor:
@@ -227,15 +230,17 @@ def _by_rank(batches: Sequence[list[int]], work: Sequence[float], num_ranks: int
     return ranks
 
 
-def token_tensors(sequences: Sequence[TokenSequence]) -> dict[str, Tensor]:
+def token_tensors(sequences: Sequence[TokenSequence]) -> dict[str, Any]:
     """The fields of a `TokenBatch`, see `collate_sequences`."""
     tokens, in_mask, lengths, part_lengths, scored_lengths = [], [], [], [], []
+    images: list[Placed] = []
     for i, sequence in enumerate(sequences or [_NO_SEQUENCE]):
         prompt, is_scored = sequence.prompt_token_ids, sequence.is_scored
         if not prompt:
             raise ValueError(f"sequences[{i}] has an empty prompt: give it at least one token, as a BOS")
         if 0 in sequence.starts:
             prompt = ()
+        images += [Placed(image, sum(lengths) + start, sum(lengths) + end) for image, start, end in placed_in(prompt)]
         part_lengths += sequence.part_lengths
         tokens += [np.asarray(prompt), sequence.response_token_ids]
         in_mask += [np.zeros(len(prompt), np.bool_), is_scored]
@@ -247,6 +252,7 @@ def token_tensors(sequences: Sequence[TokenSequence]) -> dict[str, Tensor]:
         "lengths": torch.tensor(lengths),
         "part_lengths": torch.tensor(part_lengths),
         "scored_lengths": torch.tensor(scored_lengths),
+        "images": tuple(images),
     }
 
 

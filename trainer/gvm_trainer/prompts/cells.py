@@ -24,6 +24,10 @@ Message = dict[str, Any]
 Tool = dict[str, Any]
 """The JSON schema of a function."""
 
+IMAGE_MARK = "\ue002\ue003"
+"""Stands for an image in a text. Its characters are from the private use area."""
+_IMAGE_KEYS = ("image", "image_url")
+
 _WRITTEN_MESSAGES = re.compile(r"""\s*\[\s*\{\s*["'](?:role|content)["']\s*:.*\}\s*\]\s*""", re.DOTALL)
 
 
@@ -153,13 +157,16 @@ def _decoded(value: Any) -> Any:
     return value
 
 
-def as_question(value: Any) -> str | list[Message]:
-    """Text or chat messages. A table contains messages as JSON, or as Python prints them, as pandas does."""
+def as_question(value: Any, image_parts: list[Any] | None = None) -> str | list[Message]:
+    """Text or chat messages. A table contains messages as JSON, or as Python prints them, as pandas does.
+
+    Parts that are images become `IMAGE_MARK`, and are added to `image_parts`. Without that list they are refused.
+    """
     if isinstance(value, str) and _WRITTEN_MESSAGES.fullmatch(value):
         value = _parsed(value, "looks like chat messages, but is not valid JSON")
     if isinstance(value, dict | bool):
         raise ValueError(f"contains {reprlib.repr(value)}; write a question as text or as a list of chat messages")
-    return _messages(value) if isinstance(value, list) else as_text(value)
+    return _messages(value, image_parts) if isinstance(value, list) else as_text(value)
 
 
 def as_variables(value: Any) -> dict[str, Any]:
@@ -191,8 +198,8 @@ def _parsed(text: str, problem: str) -> Any:
     raise ValueError(f"{problem}; write the column with json.dumps")
 
 
-def _messages(values: list[Any]) -> list[Message]:
-    messages = [_message(value) for value in values]
+def _messages(values: list[Any], image_parts: list[Any] | None) -> list[Message]:
+    messages = [_message(value, image_parts) for value in values]
     if not messages:
         raise ValueError("contains no message; fill it in, or remove the row")
     if not messages[-1]["content"].strip():
@@ -202,23 +209,33 @@ def _messages(values: list[Any]) -> list[Message]:
     return messages
 
 
-def _message(value: Any) -> Message:
+def _message(value: Any, image_parts: list[Any] | None) -> Message:
     # Tables add every key to every message, with None for missing values.
     message = {key: item for key, item in value.items() if item is not None} if isinstance(value, dict) else {}
     if message.get("tool_calls"):
         message.setdefault("content", "")  # OpenAI writes null
     if isinstance(message.get("content"), list):
-        message["content"] = "\n".join(map(_text_of_part, message["content"]))  # as vLLM joins them
+        texts = [_text_of_part(part, image_parts) for part in message["content"]]
+        joined = "\n".join(texts)  # as vLLM joins them
+        message["content"] = re.sub(f"\n?{IMAGE_MARK}\n?", IMAGE_MARK, joined)
     if not isinstance(message.get("role"), str) or not isinstance(message.get("content"), str):
         raise ValueError(f"contains {reprlib.repr(value)}; write messages as {{'role': ..., 'content': ...}}")
     _whole(message["content"])
     return message
 
 
-def _text_of_part(part: Any) -> str:
+def _text_of_part(part: Any, image_parts: list[Any] | None) -> str:
+    kind = part.get("type") if isinstance(part, dict) else "text"
+    if kind in (*_IMAGE_KEYS, "input_image") or (kind is None and any(map(part.get, _IMAGE_KEYS))):
+        if image_parts is None:
+            raise ValueError(
+                "contains an image; set spec.dataset.imageField to the column with the images, which may be this one"
+            )
+        image_parts.append(part)
+        return IMAGE_MARK
     text = part.get("text") if isinstance(part, dict) else part
     if not isinstance(text, str):
-        raise ValueError(f"contains the part {reprlib.repr(part)}, but only text is supported; remove it, or the row")
+        raise ValueError(f"contains the part {reprlib.repr(part)}, which is no text or image; remove it, or the row")
     return text
 
 

@@ -3,9 +3,10 @@
 from importlib.util import find_spec
 from pathlib import Path
 
-from gvm_api.spec import DataSpec, JobSpec, ModelSpec
+from gvm_api.spec import DataSpec, EvaluationDataset, JobSpec, ModelSpec
 from gvm_trainer.prompts.files.formats import one_line
 from gvm_trainer.prompts.problems import JobProblems, Problems, check_number, read_problems
+from gvm_trainer.prompts.row_images import RowImages
 from gvm_trainer.prompts.rows import by_field, open_rows
 
 
@@ -19,7 +20,8 @@ def check_files(spec: JobSpec, *, renders: bool = False) -> list[str]:
         ValueError: the first problem, with field, value and fix.
     """
     if not all(map(is_here, spec.dataset.sets)):
-        return [remark for field, data in by_field(spec).items() if is_here(data) for remark in _alone(data, field)]
+        here = {field: data for field, data in by_field(spec).items() if is_here(data)}
+        return [remark for field, data in here.items() for remark in _alone(spec, data, field)]
     problems = read_problems(spec, is_wanted=is_here)
     if renders and _has_tokenizer(spec.model):
         return _rendered(problems)
@@ -65,11 +67,16 @@ def is_here(data: DataSpec) -> bool:
     return Path(data.path).expanduser().exists()
 
 
-def _alone(data: DataSpec, field: str) -> list[str]:
+def _alone(spec: JobSpec, data: DataSpec, field: str) -> list[str]:
     """Check a data set without the template, whose placeholders depend on the training set's columns."""
     rows = open_rows(data, field=field)
     rows.require_columns(data, field=field)
     problems = Problems(rows=rows, data=data, field_name=field, template="{prompt}", placeholders=())
+    if spec.has_images:
+        at = data.source_in(spec.dataset) if isinstance(data, EvaluationDataset) else None
+        problems.images = RowImages.of(
+            rows, data, spec.dataset if at is None else spec.dataset.sets[at], field_name=field
+        )
     for _ in problems:  # each is checked
         pass
     return [*rows.remarks_on_files(field=field), *problems.remarks()]

@@ -43,6 +43,8 @@ class Lengths:
         return fits
 
     def _surely_fits(self, problem: Problem) -> bool:
+        if problem.images:
+            return False
         shape = _shape(problem)
         if shape not in self._frames:
             if len(self._frames) >= _MAX_REMEMBERED:

@@ -8,11 +8,23 @@ from typing import Any, NamedTuple
 
 from gvm_api.spec import DatasetSpec, DataSpec, EvaluationDataset, JobSpec
 from gvm_api.spec.reward import RewardPart
+from gvm_trainer.images.image import Image
 from gvm_trainer.prompt import Prompt
-from gvm_trainer.prompts.cells import Message, Tool, as_answer, as_tools, as_variables, folded, plain, tool_name
+from gvm_trainer.prompts.cells import (
+    IMAGE_MARK,
+    Message,
+    Tool,
+    as_answer,
+    as_tools,
+    as_variables,
+    folded,
+    plain,
+    tool_name,
+)
 from gvm_trainer.prompts.damage import damaged_command
 from gvm_trainer.prompts.mixture import shares
 from gvm_trainer.prompts.prefill import is_solution, without_prefill
+from gvm_trainer.prompts.row_images import RowImages, readable, without_bytes
 from gvm_trainer.prompts.rows import Rows, open_rows, training_by_field
 from gvm_trainer.prompts.template import Placeholder, find_placeholders, remarks_on_template
 
@@ -37,9 +49,17 @@ class Problem(NamedTuple):
     variables: Mapping[str, Any]
     """The row's own variables for the chat template."""
     texts: tuple[str, ...]
-    """Everything from the row that the model reads, as often as it does. Equal texts are the same problem."""
+    """Everything from the row that the model reads, as often as it does. Equal texts are the same problem.
+    An image counts as its digest."""
     tools: tuple[Tool, ...] = ()
     """The row's functions, for the chat template to describe. Empty if its texts do that already."""
+    images: tuple[Image, ...] = ()
+
+    @property
+    def written(self) -> tuple[str, ...]:
+        """`texts` without the images, as a log has them."""
+        own = self.texts[: len(self.texts) - len(self.images)]
+        return tuple(part for text in own for part in text.split(IMAGE_MARK)) if self.images else own
 
 
 @dataclass(kw_only=True)
@@ -52,6 +72,8 @@ class Problems:
     """The spec's field that contains `data`."""
     template: str
     placeholders: Sequence[Placeholder]
+    images: RowImages | None = None
+    """None if the job has no images."""
     source: str = ""
     """Name of the entry of `dataset.sources` that these problems are. Otherwise empty."""
     rewards: Sequence[str] = ()
@@ -126,7 +148,9 @@ class Problems:
         if answer is None and not self.keeps_unanswered:
             return None
         answer = "" if answer is None else answer
-        question = rows.question(number, data.prompt_field)
+        question, images = (
+            self.images.question(number) if self.images else (rows.question(number, data.prompt_field), ())
+        )
         if isinstance(question, str):
             texts = (question,) * self._uses_of_question
         else:
@@ -147,17 +171,19 @@ class Problems:
         tools = rows.cell(number, TOOLS_COLUMN, as_tools) if self._has_tools else ()
         if tools and _are_described(tools, question, texts):
             tools = ()
-        return Problem(number, row_id, question, values, answer, variables, texts, tools)
+        texts += tuple(image.digest for image in images)
+        return Problem(number, row_id, question, values, answer, variables, texts, tools, images)
 
     def prompt(self, problem: Problem, *, source: str) -> Prompt:
         """The prompt of a problem, as far as it is known before rendering. `source` is as in `Prompt`."""
+        row = dict.fromkeys(self.rows.columns) | plain(self.rows.rows[problem.number - 1])
         return Prompt(
             id=problem.id,
             text="",
             token_ids=(),
             answer=problem.answer,
-            row=dict.fromkeys(self.rows.columns) | plain(self.rows.rows[problem.number - 1]),
-            question=plain(problem.question),
+            row=without_bytes(row) if self.images else row,
+            question=plain(readable(problem.question) if problem.images else problem.question),
             variables=problem.variables,
             source=source,
             rewards=self.rewards,
@@ -210,6 +236,8 @@ class Problems:
                 f"{command[:2]} of {command}, because its backslash was read as an escape; write \\{command} in JSON, "
                 "and check the other rows"
             )
+        if self.images is not None:
+            yield from self.images.remarks(self.field_name)
         if "enable_thinking" in self.rows.columns:
             yield (
                 f"{self.field_name}.path: the column enable_thinking has no effect; set spec.model.chatTemplateKwargs, "
@@ -270,7 +298,9 @@ def read_problems(spec: JobSpec, *, is_wanted: Callable[[DataSpec], bool] = lamb
         ValueError: a data set cannot be read, or lacks a column. The message names the spec's field and the fix.
     """
     is_optional = not spec.algorithm.trains_on_reward
-    training = [_read(data, data, name, keeps_unanswered=is_optional) for name, data in training_by_field(spec).items()]
+    training = [
+        _read(spec, data, data, name, keeps_unanswered=is_optional) for name, data in training_by_field(spec).items()
+    ]
     for problems, source in zip(training, spec.dataset.sources, strict=False):
         problems.source, problems.rewards = source.name, source.rewards
     evaluation = {}
@@ -279,7 +309,7 @@ def read_problems(spec: JobSpec, *, is_wanted: Callable[[DataSpec], bool] = lamb
             continue
         field_name, at = f"spec.evaluation.datasets[{index}]", data.source_in(spec.dataset)
         if spec.dataset.sources and at is None:
-            problems = _read(data, spec.dataset, field_name)
+            problems = _read(spec, data, spec.dataset, field_name)
         else:
             problems = evaluation_problems(training[at or 0], data, field_name=field_name)
         # Accuracy needs only the part that decides, and must not fall because another one fails.
@@ -299,7 +329,9 @@ def read_problems(spec: JobSpec, *, is_wanted: Callable[[DataSpec], bool] = lamb
     return JobProblems(spec=spec, training=training, evaluation=evaluation)
 
 
-def _read(data: DataSpec, dataset: DatasetSpec, field_name: str, *, keeps_unanswered: bool = False) -> Problems:
+def _read(
+    spec: JobSpec, data: DataSpec, dataset: DatasetSpec, field_name: str, *, keeps_unanswered: bool = False
+) -> Problems:
     """The problems in `data`, for the template of `dataset`."""
     rows = open_rows(data, field=field_name)
     if (
@@ -317,6 +349,7 @@ def _read(data: DataSpec, dataset: DatasetSpec, field_name: str, *, keeps_unansw
         template=dataset.prompt_template,
         placeholders=placeholders,
         keeps_unanswered=keeps_unanswered,
+        images=RowImages.of(rows, data, dataset, field_name=field_name) if spec.has_images else None,
     )
 
 
@@ -328,8 +361,16 @@ def evaluation_problems(training: Problems, data: EvaluationDataset, *, field_na
     for each in training.placeholders:
         hint = ". {prompt} stands for the column that promptField names"
         rows.require(each.column, field="spec.dataset.promptTemplate", hint=hint)
+    images = training.images and RowImages.of(rows, data, training.images.dataset, field_name=field_name)
     return replace(
-        training, rows=rows, data=data, field_name=field_name, source="", held_out=frozenset(), keeps_unanswered=False
+        training,
+        images=images,
+        rows=rows,
+        data=data,
+        field_name=field_name,
+        source="",
+        held_out=frozenset(),
+        keeps_unanswered=False,
     )
 
 

@@ -8,19 +8,23 @@ import logging
 import re
 from array import array
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import overload
+from typing import TYPE_CHECKING, overload
 
 import numpy as np
 from transformers import PreTrainedTokenizerBase
 
 from gvm_api.spec import DatasetSpec, JobSpec
+from gvm_host.model_source import locate
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.prompts.files.formats import format_of
 from gvm_trainer.prompts.lengths import Lengths
 from gvm_trainer.prompts.problems import JobProblems, Problem, Problems, check_number, read_problems
 from gvm_trainer.prompts.rendering import PromptRenderer
+
+if TYPE_CHECKING:
+    from gvm_trainer.images.processor import ImageProcessor
 
 logger = logging.getLogger(__name__)
 
@@ -54,6 +58,13 @@ class PromptSet:
     is_adaptable: bool = False
     """Whether a prompt depends on `adapts_rows`."""
     warnings: Sequence[str] = ()
+    with_images: Mapping[str, int] = field(default_factory=dict)
+    """Index of each prompt that has images, by its ID."""
+
+    def restored(self, prompt: Prompt) -> Prompt:
+        """A prompt from a checkpoint with its images again, which only the data set keeps."""
+        at = self.with_images.get(prompt.id)
+        return prompt if at is None else replace(prompt, token_ids=self.prompts[at].token_ids)
 
     @property
     def sizes(self) -> list[int]:
@@ -101,10 +112,11 @@ def prompts_of(
     """`load_prompts` for data sets that have been read, without warnings in the log."""
     spec = problems.spec
     limit = spec.dataset.max_prompt_tokens
+    images = _image_processor(spec, tokenizer) if spec.has_images else None
 
     def renderer_of(dataset: DatasetSpec, each: Problems) -> PromptRenderer:
         own = spec.model_copy(update={"dataset": dataset})
-        return PromptRenderer(own, tokenizer, each.placeholders, adapts_rows=adapts_rows)
+        return PromptRenderer(own, tokenizer, each.placeholders, adapts_rows=adapts_rows, images=images)
 
     renderers = list(map(renderer_of, spec.dataset.sets, problems.training))
     if spec.dataset.use_chat_template and not renderers[0].has_chat_template:
@@ -128,7 +140,16 @@ def prompts_of(
     return replace(_joined(sources) if spec.dataset.sources else sources[0], warnings=warnings), evaluation
 
 
+def _image_processor(spec: JobSpec, tokenizer: PreTrainedTokenizerBase) -> "ImageProcessor":
+    from gvm_trainer.images.processor import ImageProcessor  # it loads torch, which checking other jobs does without
+
+    is_beside = Path(tokenizer.name_or_path, "config.json").is_file()  # an adapter has none
+    folder = tokenizer.name_or_path if is_beside else locate(spec.model, with_weights=False).weights
+    return ImageProcessor(spec.model, folder)
+
+
 def _joined(sources: Sequence[PromptSet]) -> PromptSet:
+    starts = itertools.accumulate((len(each.prompts) for each in sources), initial=0)
     return PromptSet(
         prompts=_JoinedPrompts([each.prompts for each in sources]),
         num_dropped=sum(each.num_dropped for each in sources),
@@ -137,6 +158,11 @@ def _joined(sources: Sequence[PromptSet]) -> PromptSet:
         markup=next((each.markup for each in sources if each.markup), ""),
         adapts_rows=sources[0].adapts_rows,
         is_adaptable=any(each.is_adaptable for each in sources),
+        with_images={
+            name: start + at
+            for each, start in zip(sources, starts, strict=False)
+            for name, at in each.with_images.items()
+        },
     )
 
 
@@ -228,16 +254,17 @@ class _LazyPrompts(Sequence[Prompt]):
         if number in self._remembered:
             return self._remembered[number]
         problem = self._problem(number)
-        text = self._renderer.text(problem)
+        text = self._renderer.short_text(problem)
         prompt = replace(
             self._problems.prompt(problem, source=self._source),
             text=self._renderer.special.unmarked(text),
-            token_ids=tuple(self._renderer.token_ids([text])[0]),
+            token_ids=self._renderer.prompt_tokens(problem, text),
             messages=self._renderer.messages(problem) if self._renderer.is_chat else (),
         )
         if self._num_tokens < _MAX_REMEMBERED_TOKENS:
             self._remembered[number] = prompt
             self._num_tokens += len(prompt.token_ids) + len(repr(prompt.row)) // 32 + 16
+            self._num_tokens += sum(len(each.source) for each in prompt.images if isinstance(each.source, bytes)) // 32
         return prompt
 
 
@@ -279,13 +306,16 @@ def _prompt_set(problems: Problems, renderer: PromptRenderer, *, limit: int, sou
     answers, questions = hashlib.sha256(), hashlib.sha256(b"[")
     num_dropped, markup, is_adaptable = 0, "", False
     warnings: dict[str, str] = {}
+    with_images: dict[str, int] = {}
     for batch in _checked_batches(problems, renderer):
         warnings = _check_conversations(batch, problems, renderer) | warnings
         is_adaptable = is_adaptable or any(map(renderer.is_adaptable, batch))
         kept = list(itertools.compress(batch, lengths.fit(batch)))
         num_dropped += len(batch) - len(kept)
         # In parts, the JSON of a list with one entry for each prompt.
-        listed = json.dumps([[each.question, *each.values] for each in kept], ensure_ascii=False)[1:-1]
+        entries = [[each.question, *each.values, *(image.digest for image in each.images)] for each in kept]
+        listed = json.dumps(entries, ensure_ascii=False)[1:-1]
+        with_images |= {each.id: at for at, each in enumerate(kept, len(numbers)) if each.images}
         questions.update(f", {listed}".encode() if numbers and kept else listed.encode())
         answers.update(_ids_and_answers(kept))
         markup = markup or renderer.special.first_in(listed)
@@ -301,6 +331,8 @@ def _prompt_set(problems: Problems, renderer: PromptRenderer, *, limit: int, sou
         raise ValueError(
             f"spec.dataset.maxPromptTokens: {limit} is less than the shortest prompt of {problems.rows.source}; "
             f"raise it to {lengths.shortest + renderer.num_repeated} or more"
+            + ", or lower spec.dataset.maxImagePixels"
+            * (problems.images is not None)
         )
     return PromptSet(
         prompts=_LazyPrompts(problems, numbers, renderer, source=source),
@@ -313,6 +345,7 @@ def _prompt_set(problems: Problems, renderer: PromptRenderer, *, limit: int, sou
         adapts_rows=renderer.adapts_rows,
         is_adaptable=is_adaptable,
         warnings=tuple(warnings.values()),
+        with_images=with_images,
     )
 
 
@@ -334,9 +367,11 @@ def _check_conversations(batch: Sequence[Problem], problems: Problems, renderer:
     """
     warnings: dict[str, str] = {}
     for problem in batch:
-        if isinstance(problem.question, str) and not problem.tools:
+        if isinstance(problem.question, str) and not problem.tools and not problem.images:
             continue
         try:
+            if problem.images:
+                renderer.text(problem)
             omissions = renderer.omissions(problem)
         except ValueError as error:
             raise ValueError(f"{error} ({problems.rows.where(problem.number)})") from error

@@ -7,18 +7,23 @@ special tokens; text in a row that looks like one stays text (`special_text`).
 import inspect
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import datetime
-from typing import Any
+from functools import cached_property
+from typing import TYPE_CHECKING, Any
 
 from jinja2 import TemplateError
 from transformers import PreTrainedTokenizerBase
 
 from gvm_api.spec import JobSpec
-from gvm_trainer.prompts.cells import Message, Tool, tool_name
+from gvm_trainer.prompts.cells import IMAGE_MARK, Message, Tool, tool_name
 from gvm_trainer.prompts.conversation import Dialect, Omission
 from gvm_trainer.prompts.prefill import without_prefill
 from gvm_trainer.prompts.problems import VARIABLES_COLUMN, Problem
+from gvm_trainer.prompts.row_images import as_parts, with_places
 from gvm_trainer.prompts.special_text import SpecialText
 from gvm_trainer.prompts.template import Placeholder, substitute
+
+if TYPE_CHECKING:
+    from gvm_trainer.images.processor import ImageProcessor
 
 _ARGUMENTS = {"messages", *inspect.signature(PreTrainedTokenizerBase.apply_chat_template).parameters}
 _RESERVED = _ARGUMENTS - {"tools", "documents"}
@@ -39,7 +44,9 @@ class PromptRenderer:
         placeholders: Sequence[Placeholder],
         *,
         adapts_rows: bool = True,
+        images: "ImageProcessor | None" = None,
     ) -> None:
+        self._images = images
         self.adapts_rows = adapts_rows
         self.special = SpecialText(tokenizer)
         self._tokenizer = tokenizer
@@ -66,11 +73,28 @@ class PromptRenderer:
         Raises:
             ValueError: it cannot be rendered. The message names the spec's field.
         """
+        return self._expanded(self.short_text(problem), problem)
+
+    def _expanded(self, text: str, problem: Problem) -> str:
+        if self._images is None or not problem.images:
+            return text
+        try:
+            return self._images.expanded(text, problem.images, self._tokenizer)
+        except ValueError as error:
+            raise ValueError(f"spec.dataset.imageField: {error}; change the row, or the template") from error
+
+    def prompt_tokens(self, problem: Problem, short_text: str) -> tuple[int, ...]:
+        """The token IDs of the whole prompt, with its images."""
+        (ids,) = self.token_ids([self._expanded(short_text, problem)])
+        return self._images.with_images(ids, problem.images) if self._images and problem.images else tuple(ids)
+
+    def short_text(self, problem: Problem) -> str:
+        """`text` with one placeholder for each image."""
         messages = self._conversation(problem)
         if self.is_chat:
             tools = self._tools(problem) if self.adapts_rows else ()
             return self._apply_chat_template(messages, problem.variables, tools)
-        return "\n\n".join(message["content"] for message in messages)
+        return "\n\n".join(self._with_placeholders(message)["content"] for message in messages)
 
     def messages(self, problem: Problem) -> list[Message]:
         """The conversation before the chat template is applied, without marks."""
@@ -140,7 +164,7 @@ class PromptRenderer:
         (*before, last), prefill = without_prefill(messages)
         values = dict(zip(self._names, map(marked, problem.values), strict=True))
         content = substitute(self._template, {**values, "prompt": last["content"]})
-        messages = [*before, {**last, "content": content}, *prefill]
+        messages = with_places([*before, {**last, "content": content}, *prefill], len(problem.images))
         if self._system is None or messages[0]["role"] == "system":
             return messages
         return [{"role": "system", "content": self._system}, *messages]
@@ -161,9 +185,10 @@ class PromptRenderer:
             raise ValueError(f"{place}: {reserved[0]} is not a variable of chat templates that can be set; remove it")
         has_prefill = messages[-1]["role"] == "assistant"
         variables |= {"add_generation_prompt": not has_prefill, "continue_final_message": has_prefill}
+        given = [as_parts(each) if self._takes_parts else self._with_placeholders(each) for each in messages]
         try:
             text = self._tokenizer.apply_chat_template(
-                messages, chat_template=self._chat_template, tokenize=False, **variables
+                given, chat_template=self._chat_template, tokenize=False, **variables
             )
         except (TemplateError, TypeError, LookupError) as error:  # a template is a program
             raise ValueError(
@@ -179,6 +204,23 @@ class PromptRenderer:
                 "or use another template"
             ) from error
         return str(text)
+
+    @cached_property
+    def _takes_parts(self) -> bool:
+        """Whether the job has images, and the chat template writes their placeholders itself."""
+        if self._images is None:
+            return False
+        probe = [as_parts({"role": "user", "content": f"{IMAGE_MARK}x"})]
+        try:
+            text = self._tokenizer.apply_chat_template(probe, chat_template=self._chat_template, tokenize=False)
+        except (TemplateError, TypeError, LookupError):  # it only takes text
+            return False
+        return self._images.in_template(self._tokenizer) in text
+
+    def _with_placeholders(self, message: Message) -> Message:
+        if self._images is None:
+            return message
+        return {**message, "content": message["content"].replace(IMAGE_MARK, self._images.in_template(self._tokenizer))}
 
     def _remove_repeated_bos(self) -> int:
         bos = "".join(self._tokenizer.convert_ids_to_tokens(self._before)) or str(self._tokenizer.bos_token or "")

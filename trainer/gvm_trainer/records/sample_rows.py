@@ -1,7 +1,9 @@
 """An iteration's samples as rows: all of them as Parquet, and some of them for the live page."""
 
+import base64
 import json
 from collections.abc import Sequence
+from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
@@ -10,6 +12,7 @@ import pyarrow.parquet as pq
 
 from gvm_api.figures.transcript import transcript
 from gvm_api.run_directory import replacing
+from gvm_trainer.images.image import Image
 from gvm_trainer.samples import Group
 
 Row = dict[str, Any]
@@ -19,7 +22,7 @@ _PREVIEW_PARTS = 16
 """Of an episode's transcript: its beginning and its end."""
 _GROUP_TOKENS = 2**20
 """Of a row group, which exists several times while it is written."""
-_OPTIONAL = ("source", "reward_parts", "reward_metrics")
+_OPTIONAL = ("source", "reward_parts", "reward_metrics", "images")
 
 
 def write_parquet(path: Path, iteration: int, groups: Sequence[Group]) -> None:
@@ -55,10 +58,16 @@ def sample_rows(iteration: int, groups: Sequence[Group]) -> list[Row]:
             "reward_parts": dict(rollout.reward_parts) or None,
             "reward_metrics": dict(rollout.reward_metrics) or None,
             "messages": rollout.episode and _as_text(list(rollout.episode.messages)),
+            "images": [{"name": each.name, "thumbnail": _thumbnail(each)} for each in group.prompt.images] or None,
         }
         for group in groups
         for rollout in group.rollouts
     ]
+
+
+@lru_cache(maxsize=64)
+def _thumbnail(image: Image) -> str:
+    return base64.b64encode(image.thumbnail()).decode()
 
 
 def _as_text(answer: Any) -> str:
@@ -136,5 +145,6 @@ _SCHEMA = pa.schema(
         "reward_parts": pa.map_(pa.string(), pa.float64()),
         "reward_metrics": pa.map_(pa.string(), pa.float64()),
         "messages": pa.string(),
+        "images": pa.list_(pa.struct({"name": pa.string(), "thumbnail": pa.string()})),
     }
 )

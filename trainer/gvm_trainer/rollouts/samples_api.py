@@ -5,6 +5,7 @@ the server, and what to do about samples that were not drawn. Every requested sa
 unless the stream ends with an error. Samples received before an error are valid.
 """
 
+import asyncio
 import base64
 import binascii
 from collections.abc import AsyncGenerator, Sequence
@@ -14,6 +15,8 @@ import httpx
 import numpy as np
 from pydantic_core import from_json
 
+from gvm_trainer.images.image import Image
+from gvm_trainer.images.placement import placed_in
 from gvm_trainer.rollouts.messages import (
     Completion,
     NotDrawn,
@@ -79,7 +82,11 @@ async def stream(
     timeout = httpx.Timeout(silence_seconds, connect=http.timeout.connect, pool=http.timeout.pool)
     # Not in the body, where servers of earlier releases would refuse them.
     options = {"heartbeat": min(HEARTBEAT_SECONDS, silence_seconds / 4), "urgent": num_urgent}
-    call = http.stream("POST", url + PATH, params=options, json=call_body(requests, params, stop), timeout=timeout)
+    has_images = any(placed_in(request.token_ids) for request in requests)  # encoding them takes a while
+    body = (
+        await asyncio.to_thread(call_body, requests, params, stop) if has_images else call_body(requests, params, stop)
+    )
+    call = http.stream("POST", url + PATH, params=options, json=body, timeout=timeout)
     async with call as response:
         await raise_for_status(url, response)
         async for chunk in response.aiter_bytes():
@@ -89,13 +96,21 @@ async def stream(
 
 
 def call_body(requests: Sequence[SampleRequest], params: SamplingParams, stop: Stop = _NO_STOP) -> dict[str, Any]:
-    """The request for these samples. The token IDs of each prompt are sent only once."""
+    """The request for these samples. The token IDs of each prompt, and each image, are sent only once."""
     prompts: dict[tuple[int, ...], int] = {}
     rows = [(prompts.setdefault(r.token_ids, len(prompts)), r.seed) for r in requests]
     has_limits = any(r.max_tokens is not None for r in requests)
     limits = [params.max_tokens if r.max_tokens is None else r.max_tokens for r in requests] if has_limits else []
     # Servers of earlier releases do not know these fields.
-    optional = {"stop_token_ids": list(stop.token_ids), "stop": list(stop.strings), "row_max_tokens": limits}
+    optional: dict[str, Any] = {
+        "stop_token_ids": list(stop.token_ids),
+        "stop": list(stop.strings),
+        "row_max_tokens": limits,
+    }
+    images: dict[Image, int] = {}
+    places = [[(images.setdefault(i, len(images)), start, end) for i, start, end in placed_in(p)] for p in prompts]
+    if images:
+        optional |= {"images": [base64.b64encode(image.png()).decode() for image in images], "places": places}
     return {
         "prompts": list(prompts),
         "rows": rows,

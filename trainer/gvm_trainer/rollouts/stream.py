@@ -13,6 +13,8 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import NamedTuple, Protocol, Self
 
+from gvm_trainer.images.image import Image
+from gvm_trainer.images.placement import placed_in
 from gvm_trainer.rollouts.messages import Completion, SampleRequest
 from gvm_trainer.rollouts.servers import RolloutError
 
@@ -24,6 +26,9 @@ An urgent sample does not wait for others. If others are waiting they join its c
 
 MOST_ROWS = 256
 """Largest number of samples in a call. More are not faster, and would leave nothing for other servers."""
+
+MOST_PIXELS = 2**24
+"""A call takes no further sample once its images have this many pixels, each of which takes up to 4 bytes."""
 
 
 @dataclass(slots=True, eq=False)
@@ -93,7 +98,15 @@ class _Queue:
         self.is_wanted.set()
 
     def take(self, num: int) -> list[Row]:
-        rows = [heapq.heappop(self.rows) for _ in range(min(num, len(self.rows)))]
+        rows: list[Row] = []
+        images: set[Image] = set()
+        num_pixels = 0
+        while self.rows and len(rows) < num and num_pixels < MOST_PIXELS:
+            rows.append(heapq.heappop(self.rows))
+            if placed := placed_in(rows[-1].request.token_ids):
+                new = {each.image for each in placed} - images
+                num_pixels += sum(math.prod(image.size) for image in new)
+                images |= new
         if not self.rows:
             self.is_wanted.clear()
         return rows

@@ -3,10 +3,12 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
+from itertools import islice
 from typing import TypeVar
 
 from gvm_api.spec import JobSpec
 from gvm_trainer.prompt import Prompt
+from gvm_trainer.prompts.prompt_set import PromptSet
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.rollouts.messages import Completion, SampleRequest
 from gvm_trainer.rollouts.servers import ServerGoneError
@@ -45,6 +47,13 @@ def probes(spec: JobSpec, groups: Sequence[Group], prompts: Sequence[Prompt]) ->
     return [ids if len(ids) > 1 else ids * 2 for ids in alone]  # log-probabilities begin at the second token
 
 
+def image_probes(spec: JobSpec, groups: Sequence[Group], training: PromptSet) -> list[tuple[int, ...]]:
+    """Prompts with images: those of the groups that have been sampled, or else the first of the training set."""
+    sampled = [group.prompt for group in groups if group.rollouts and group.prompt.images]
+    prompts = sampled or (training.prompts[at] for at in training.with_images.values())
+    return [prompt.token_ids for prompt in islice(prompts, spec.weight_sync.parity_samples)]
+
+
 async def parity(
     client: RolloutClient, sequences: Sequence[Sequence[int]], learner_logprobs: Sequence[Logprobs]
 ) -> ParityResult:
@@ -71,13 +80,13 @@ async def parity(
 
 
 async def decoding_parity(
-    client: RolloutClient, prompts: Sequence[Sequence[int]], score: Score, *, num_tokens: int
+    client: RolloutClient, prompts: Sequence[tuple[int, ...]], score: Score, *, num_tokens: int
 ) -> ParityResult:
     """Let every server draw `num_tokens` after each prompt, as for training, and compare their log-probabilities.
 
     Scoring given tokens only runs prefill at temperature 1, whereas samples come from other kernels and CUDA graphs.
     """
-    requests = [SampleRequest(token_ids=tuple(p), seed=at) for at, p in enumerate(prompts)]
+    requests = [SampleRequest(token_ids=p, seed=at) for at, p in enumerate(prompts)]
     params = replace(client.training, max_tokens=min(num_tokens, client.training.max_tokens))
 
     async def draw(url: str) -> list[Completion]:

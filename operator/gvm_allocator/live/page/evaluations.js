@@ -36,6 +36,7 @@ class Evaluations {
         { class: "card" },
         make("h3", {}, "Question"),
         ...labelled("Prompt", before.prompt),
+        ...imagesOf(before),
         ...labelled("Expected answer", before.answer),
       ),
       responseCard(before, set.since),

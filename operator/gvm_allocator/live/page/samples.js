@@ -159,6 +159,12 @@ function optionOf(sample, at) {
 
 const labelled = (title, value) => [make("h4", {}, title), make("pre", { tabindex: 0, "aria-label": title }, String(value ?? DASH))];
 
+const imagesOf = (sample) =>
+  (Array.isArray(sample.images) ? sample.images : []).map((image, at) => {
+    const name = image?.name || `Image ${at + 1}`;
+    return make("img", { class: "thumbnail", src: `data:image/jpeg;base64,${image?.thumbnail}`, alt: name, title: name });
+  });
+
 const responseOf = (sample) =>
   (sample.transcript?.length ? sample.transcript : [["Completion", sample.completion]]).flatMap((part) => labelled(...part));
 
@@ -189,6 +195,7 @@ function detailOfSample(sample, facts) {
       ...figures.map(([name, value]) => make("div", {}, make("dt", {}, name), make("dd", {}, value))),
     ),
     ...labelled("Prompt", sample.prompt),
+    ...imagesOf(sample),
     ...responseOf(sample),
     ...labelled("Expected answer", sample.answer),
   ];

@@ -418,7 +418,7 @@ def test_a_line_beyond_the_limit_is_refused(tmp_path: Path, name: str) -> None:
 def test_text_parts_of_a_message_are_joined_and_others_refused() -> None:
     parts = [{"type": "text", "text": "Add."}, {"type": "text", "text": "1+1", "image": None}]
     assert as_question([{"role": "user", "content": parts}]) == [{"role": "user", "content": "Add.\n1+1"}]
-    with pytest.raises(ValueError, match="only text is supported"):
+    with pytest.raises(ValueError, match="contains an image; set"):
         as_question([{"role": "user", "content": [{"type": "image"}]}])
 
 

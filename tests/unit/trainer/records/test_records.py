@@ -219,6 +219,7 @@ def test_samples_are_read_back_with_their_types(tmp_path: Path) -> None:
         "reward_parts": pa.map_(pa.string(), pa.float64()),
         "reward_metrics": pa.map_(pa.string(), pa.float64()),
         "messages": pa.string(),
+        "images": pa.list_(pa.struct({"name": pa.string(), "thumbnail": pa.string()})),
     }
     rows = table.to_pylist()
     assert rows[0] == {
@@ -238,7 +239,7 @@ def test_samples_are_read_back_with_their_types(tmp_path: Path) -> None:
         "accept_rate": 0.5,
         "grad_norm": 3.0,
         "sample_size": 2,
-        **dict.fromkeys(("source", "reward_parts", "reward_metrics", "messages")),
+        **dict.fromkeys(("source", "reward_parts", "reward_metrics", "messages", "images")),
     }
     assert [(r["prompt_id"], r["stage"], r["index"], r["reward"], r["outcome"]) for r in rows] == [
         ("a", "pilot", 0, 1.0, "accepted"),

@@ -1,4 +1,4 @@
-"""Models that also read images, such as Qwen3.5 and Gemma 3. Only their language part is trained.
+"""Models that also read images, such as Qwen-VL and Gemma 3. Only their language part is trained.
 
 The learner holds the whole model, so that weights and adapters keep the names that the servers know, and a trained
 model has the layout of the published one.
@@ -9,10 +9,9 @@ from pathlib import Path
 
 from transformers import AutoModelForCausalLM, AutoModelForImageTextToText, PretrainedConfig, PreTrainedModel
 
-WHOLE = ("qwen3_5", "qwen3_5_moe")
-"""Types of which AutoModelForCausalLM would load the language part alone, under other names."""
+WHOLE = ("idefics3", "qwen2_vl", "qwen2_5_vl", "qwen3_vl", "qwen3_5", "qwen3_5_moe")
+"""Types of which AutoModelForCausalLM would load nothing, or the language part alone under other names."""
 
-_LANGUAGE = "language_model"
 _PROCESSORS = ("preprocessor_config.json", "processor_config.json", "video_preprocessor_config.json")
 
 
@@ -25,8 +24,8 @@ def auto_class(config: PretrainedConfig) -> type[AutoModelForCausalLM | AutoMode
 def is_other_part(model: PreTrainedModel, name: str) -> bool:
     """Whether a module or parameter belongs to a part that never sees text, such as a vision encoder."""
     inner = f"{model.base_model_prefix}."
-    has_parts = hasattr(model.base_model, _LANGUAGE)
-    return has_parts and name.startswith(inner) and not name.startswith(f"{inner}{_LANGUAGE}.")
+    language = "text_model" if model.config.model_type == "idefics3" else "language_model"
+    return hasattr(model.base_model, language) and name.startswith(inner) and not name.startswith(f"{inner}{language}.")
 
 
 def freeze_other_parts(model: PreTrainedModel) -> None:

@@ -77,7 +77,7 @@ def _check_kind(model: ModelSpec, config: PretrainedConfig) -> None:
             f"language model; save that alone, with AutoModelForCausalLM.from_pretrained({model.path!r})"
             ".save_pretrained(FOLDER) and the same for AutoTokenizer, and set model.path to this folder"
         )
-    if is_custom or (is_known and not _NOT_CAUSAL.search(architecture)):
+    if is_custom or ((is_known or config.model_type in WHOLE) and not _NOT_CAUSAL.search(architecture)):
         return
     raise ValueError(
         f"spec.model.path: {model.path!r} is not a causal language model but of the type "

@@ -36,6 +36,8 @@ def use_packed_attention(model: PreTrainedModel) -> bool:
         return False
     AttentionInterface.register(_NAME, packed_attention)
     model.set_attn_implementation(_NAME)
+    if "vision_config" in model.config.sub_configs:  # an encoder's attention is not causal
+        model.set_attn_implementation({"vision_config": "sdpa"})
     return True
 
 

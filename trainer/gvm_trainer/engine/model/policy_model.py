@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
-from typing import cast
+from typing import Any, cast
 
 import torch
 from torch import Tensor, nn
@@ -19,6 +19,7 @@ from transformers import PreTrainedModel
 from gvm_trainer.engine.model.head_scores import HeadScores, from_logits, with_gradient, with_likely
 from gvm_trainer.engine.model.logit_transform import LogitTransform
 from gvm_trainer.engine.model.packed_attention import use_packed_attention
+from gvm_trainer.engine.model.vision import Vision
 from gvm_trainer.engine.sketches import SketchSum
 from gvm_trainer.losses.batching import TokenBatch
 from gvm_trainer.losses.terms import TokenScores
@@ -39,14 +40,22 @@ class TokenLogprobs(nn.Module):
     with unequal batches must gather the head equally often.
     """
 
-    def __init__(self, model: PreTrainedModel, *, head_chunks: int = _FEWEST_CHUNKS, temperature: float = 1.0) -> None:
+    def __init__(
+        self,
+        model: PreTrainedModel,
+        *,
+        head_chunks: int = _FEWEST_CHUNKS,
+        temperature: float = 1.0,
+        vision: Vision | None = None,
+    ) -> None:
         super().__init__()
         if head_chunks < 1:
             raise ValueError(f"head_chunks is {head_chunks}: give a number of parts, 1 or more")
         self.model = model
         self.head_chunks = head_chunks
         self.transform = LogitTransform.of(model.config, temperature)
-        self.takes_rows = use_packed_attention(model)
+        self.vision = vision
+        self.takes_rows = not (vision and vision.needs_mask) and use_packed_attention(model)
         if not isinstance(self.head, nn.Linear):
             raise ValueError(f"{type(model).__name__} has no linear head: give a causal language model")
 
@@ -115,18 +124,23 @@ class TokenLogprobs(nn.Module):
         return values[0] if self.takes_rows else values[tokens.mask]
 
     def _hidden(self, tokens: TokenBatch) -> Tensor:
+        arguments: dict[str, Any] = {"use_cache": False}
         if self.takes_rows:
-            output = self.decoder(
-                input_ids=tokens.input_ids[None],
-                position_ids=tokens.positions[None],
-                cu_seq_lens_q=tokens.boundaries,
-                max_length_q=int(tokens.part_lengths.max()),
-                use_cache=False,
-            )
+            arguments |= {
+                "input_ids": tokens.input_ids[None],
+                "position_ids": tokens.positions[None],
+                "cu_seq_lens_q": tokens.boundaries,
+                "max_length_q": int(tokens.part_lengths.max()),
+            }
         else:
             ids = tokens.input_ids.new_zeros(tokens.mask.shape).masked_scatter(tokens.mask, tokens.input_ids)
-            output = self.decoder(input_ids=ids, attention_mask=tokens.mask.long(), use_cache=False)
-        hidden = self.in_row(output.last_hidden_state, tokens)
+            arguments |= {"input_ids": ids, "attention_mask": tokens.mask.long()}
+        if self.vision is None:
+            assert not tokens.images, "only jobs with images have such prompts"
+            last = self.decoder(**arguments).last_hidden_state
+        else:
+            last = self.vision.hidden(tokens, arguments, takes_rows=self.takes_rows)
+        hidden = self.in_row(last, tokens)
         return hidden if self.transform.scale == 1.0 else hidden * self.transform.scale
 
     def _scores(

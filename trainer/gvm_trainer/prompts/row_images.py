@@ -1,0 +1,146 @@
+"""The images of a row, and their places in its question. Each place is a mark in the text until it is rendered.
+
+Images come from the question's own parts, or from `imageField`: for parts without one, as in TRL, or for each <image>
+in the text, as in verl. If the question has no place for them, they begin its first user message.
+"""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
+from functools import partial
+from pathlib import Path
+from typing import Any, Self
+
+from gvm_api.spec import DatasetSpec, DataSpec
+from gvm_trainer.images.image import Image
+from gvm_trainer.prompts.cells import IMAGE_MARK, Message, as_listed, as_question, is_empty
+from gvm_trainer.prompts.image_sources import read_image, source_in
+from gvm_trainer.prompts.rows import Rows
+
+PLACEHOLDER = "<image>"
+
+Question = str | list[Message]
+
+
+@dataclass(kw_only=True)
+class RowImages:
+    """Reads the questions of a data set with their images. Each image is checked once."""
+
+    rows: Rows
+    dataset: DatasetSpec
+    prompt_field: str
+    image_field: str
+    """Empty if only the questions have images."""
+    first_scaled: int = field(default=0, init=False)
+    """The first row with an image above `maxImagePixels`. 0: none."""
+    _checked: dict[tuple[int, int], Image] = field(default_factory=dict, init=False)
+    _by_name: dict[tuple[Path, str], Image] = field(default_factory=dict, init=False)
+
+    @classmethod
+    def of(cls, rows: Rows, data: DataSpec, dataset: DatasetSpec, *, field_name: str) -> Self:
+        """For `data`, which is rendered like `dataset`. Raises ValueError if its column of images does not exist."""
+        owner = dataset if data.image_field is None else data
+        column = "" if owner.image_field in (None, owner.prompt_field) else str(owner.image_field)
+        if column:
+            rows.require(column, field=f"{field_name}.imageField", hint='. For a set without images, write ""')
+        return cls(rows=rows, dataset=dataset, prompt_field=data.prompt_field, image_field=column)
+
+    def question(self, number: int) -> tuple[Question, tuple[Image, ...]]:
+        """A row's question, with marks if it says where its images go. Raises ValueError if the row is faulty."""
+        parts: list[Any] = []
+        question = self.rows.cell(number, self.prompt_field, partial(as_question, image_parts=parts))
+        listed = self.rows.cell(number, self.image_field, _as_list) if self.image_field else []
+        num_open = sum(source_in(part) is None for part in parts)
+        if not parts and self.image_field:
+            question = _changed(question, PLACEHOLDER, IMAGE_MARK) if listed else question
+            num_open = _text(question).count(IMAGE_MARK if listed else PLACEHOLDER)
+        if (num_open or parts) and num_open != len(listed):
+            column = f"column {self.image_field!r} has {len(listed)}" if self.image_field else "no column has them"
+            raise ValueError(
+                f"{self.rows.where(number)}, column {self.prompt_field!r} has places for {num_open} images, but "
+                f"{column}; give one {PLACEHOLDER} or empty image part for each image in imageField"
+            )
+        others = iter((self.image_field, each) for each in listed)
+        cells = [next(others) if source_in(part) is None else (self.prompt_field, part) for part in parts]
+        return question, tuple(self._image(number, at, *cell) for at, cell in enumerate([*cells, *others]))
+
+    def remarks(self, field_name: str) -> Iterator[str]:
+        """What the user should know about the images that have been read."""
+        if self.first_scaled:
+            yield (
+                f"{field_name}.path: images of more than {self.dataset.image_pixels:,} pixels are scaled down, first "
+                f"in {self.rows.where(self.first_scaled)}; spec.dataset.maxImagePixels sets this limit"
+            )
+
+    def _image(self, number: int, at: int, column: str, value: Any) -> Image:
+        source, folders = source_in(value), self._folders(number)
+        if isinstance(source, bytes) and (number, at) in self._checked:
+            return replace(self._checked[number, at], source=source)
+        if isinstance(source, str) and (folders[0], source) in self._by_name:
+            return self._by_name[folders[0], source]
+        try:
+            image = read_image(
+                value, folders=folders, hosts=self.dataset.image_hosts, max_pixels=self.dataset.image_pixels
+            )
+        except ValueError as error:
+            raise ValueError(f"{self.rows.where(number)}, column {column!r} {error}") from error
+        if isinstance(source, bytes):
+            self._checked[number, at] = replace(image, source=b"")  # the rows keep the bytes
+        else:
+            self._by_name[folders[0], source] = image
+        if image.is_scaled:
+            self.first_scaled = min(self.first_scaled or number, number)
+        return image
+
+    def _folders(self, number: int) -> list[Path]:
+        """That of the row's file, that of the data set, and the working directory."""
+        files = [file for file, first in self.rows.files if first <= number]
+        return [*(file.parent for file in files[-1:]), Path(self.rows.source).expanduser(), Path()]
+
+
+def readable(question: Question) -> Question:
+    """The question with <image> in place of its marks."""
+    return _changed(question, IMAGE_MARK, PLACEHOLDER)
+
+
+def without_bytes(value: Any) -> Any:
+    """A row with None in place of the content of files, as rewards get it."""
+    if isinstance(value, dict):
+        return {key: without_bytes(item) for key, item in value.items()}
+    if isinstance(value, list):
+        return [without_bytes(item) for item in value]
+    return None if isinstance(value, bytes) else value
+
+
+def with_places(messages: list[Message], num_images: int) -> list[Message]:
+    """A conversation with a mark for each image: its own, the <image> of a template, or before the first question."""
+    if not num_images or IMAGE_MARK in _text(messages):
+        return messages
+    if PLACEHOLDER in _text(messages):
+        return [{**each, "content": each["content"].replace(PLACEHOLDER, IMAGE_MARK)} for each in messages]
+    first = next((each for each in messages if each["role"] == "user"), messages[0])
+    return [{**m, "content": IMAGE_MARK * num_images + m["content"]} if m is first else m for m in messages]
+
+
+def as_parts(message: Message) -> Message:
+    """A message as the chat templates of models with images take it."""
+    parts: list[dict[str, str]] = []
+    for at, text in enumerate(message["content"].split(IMAGE_MARK)):
+        parts += [{"type": "image"}] * bool(at) + [{"type": "text", "text": text}] * bool(text)
+    return {**message, "content": parts or [{"type": "text", "text": ""}]}
+
+
+def _as_list(value: Any) -> list[Any]:
+    listed = as_listed(value)
+    if isinstance(listed, dict) and isinstance(listed.get("bytes"), list):  # a Sequence of `datasets` before 4.0
+        listed = [{"bytes": data, "path": path} for data, path in zip(listed["bytes"], listed["path"], strict=True)]
+    return [each for each in (listed if isinstance(listed, list) else [listed]) if not is_empty(each)]
+
+
+def _text(question: Question) -> str:
+    return question if isinstance(question, str) else " ".join(each["content"] for each in question)
+
+
+def _changed(question: Question, old: str, new: str) -> Question:
+    if isinstance(question, str):
+        return question.replace(old, new)
+    return [{**each, "content": each["content"].replace(old, new)} for each in question]
