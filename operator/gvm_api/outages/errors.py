@@ -46,6 +46,8 @@ def as_transient(error: BaseException) -> Transient | None:
     """None unless the exception, or one that caused it, comes from a network or from a busy or failing server."""
     causes = list(with_causes(error))
     for each in causes:
+        if isinstance(each, BaseExceptionGroup):  # from a task group, as in MCP's client; the loop goes on with these
+            causes += [cause for member in each.exceptions for cause in with_causes(member) if cause not in causes]
         response: Any = getattr(each, "response", None)
         holder = each if response is None else response  # urllib and aiohttp have no separate response
         status = getattr(holder, "status_code", None) or getattr(holder, "status", None)
