@@ -40,12 +40,16 @@ def download(repository: str, revision: str | None, *, with_weights: bool = True
         ValueError: there is no such model or revision, or access is denied.
         OutageError: the hub fails until the deadline.
     """
+    outage = outage or Outage(HUB, deadline_seconds=FIRST_CONTACT_SECONDS)
 
     def attempt() -> Path:
+        num_before = _num_cached_files(repository)
         try:
             return _download(repository, revision, with_weights=with_weights)
         except Exception as error:  # the client also raises the errors of its HTTP library and of Xet
             cause = " ".join(f"{type(error).__name__}: {error}".split())[:300]
+            if _num_cached_files(repository) > num_before:
+                outage.end()  # a download may take longer than the deadline, which counts from its last progress
             if not _is_refusal(error):
                 raise ConnectionError(f"downloading {repository} failed with {cause}") from error
             raise ValueError(
@@ -54,7 +58,7 @@ def download(repository: str, revision: str | None, *, with_weights: bool = True
                 f"the model is private or gated ({cause})"
             ) from error
 
-    return patiently(attempt, outage or Outage(HUB, deadline_seconds=FIRST_CONTACT_SECONDS))
+    return patiently(attempt, outage)
 
 
 def patiently(load: Callable[[], T], outage: Outage) -> T:
@@ -118,6 +122,12 @@ def _cached(repository: str, revision: str | None) -> Path | None:
                 return None
             return Path(found).parent
     return None
+
+
+def _num_cached_files(repository: str) -> int:
+    from huggingface_hub import constants
+
+    return len(list(Path(constants.HF_HUB_CACHE, f"models--{repository.replace('/', '--')}").glob("snapshots/*/*")))
 
 
 def _is_read_only(error: OSError) -> bool:

@@ -87,6 +87,20 @@ def test_a_fault_that_passes_costs_no_restart(hub: FlakyHub, monkeypatch: pytest
     assert (Path(locate(MODEL).weights) / "model.safetensors").is_file()
 
 
+def test_each_file_that_arrives_renews_the_deadline(hub: FlakyHub, monkeypatch: pytest.MonkeyPatch) -> None:
+    faults = [{}, {"model.safetensors": 503}]
+    hub.faults["api"], hub.fault_headers = 503, {"Retry-After": "100"}
+    said = []
+
+    def on_trouble(message: str) -> None:
+        said.append(bool(message))
+        if message:
+            hub.faults = faults.pop()
+
+    locate(MODEL, outage=Outage("the hub", deadline_seconds=100, on_trouble=on_trouble))
+    assert said == [True, False, True, False]
+
+
 @pytest.mark.parametrize("what", ["model", "data set"])
 def test_a_rate_limit_is_waited_out_for_as_long_as_the_hub_says(hub: FlakyHub, monkeypatch, what) -> None:
     hub.faults["api"], hub.fault_headers, slept = 429, {"RateLimit": '"api";r=0;t=255'}, []
