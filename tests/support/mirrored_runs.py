@@ -34,7 +34,7 @@ class MirroredRun:
         (path / "plans").mkdir(parents=True, exist_ok=True)
         (path / "job.yaml").write_text(job_file(self.job))
 
-    def train(self, iteration: int, *, best: int | None = None, weights: bytes = b"weights") -> None:
+    def train(self, iteration: int, *, best: int | None = None, weights: bytes = b"weights", data: str = "") -> None:
         """Write an iteration's records and its checkpoint."""
 
         def write(directory: Path) -> None:
@@ -50,6 +50,7 @@ class MirroredRun:
             best_iteration=best,
             metrics_line={"iteration": iteration},
             prompt_order={},
+            data_checksum=data,
             allocator=Snapshot(allocation=AllocationSpec(), state={}),
         )
         self.checkpoints.save(state, write)

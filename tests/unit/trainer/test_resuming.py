@@ -88,6 +88,51 @@ def test_the_checkpoint_says_whose_it_is_and_not_the_file_beside_it(run_in, stor
     assert run_in("c", {SEED: 0}).restore() == ""
 
 
+@pytest.mark.parametrize("iteration", [4, 6], ids=["behind", "ahead"])
+def test_a_run_on_other_prompts_neither_takes_the_mirror_nor_loses_its_own_files(run_in, iteration):
+    trained(run_in("a"), 5, data="of sums")
+    other, twin = run_in("b"), run_in("c")
+    other.train(iteration, data="of poems")
+    with pytest.raises(InvalidInputError, match=r"holds a run with other prompts; give each run its own url"):
+        other.restore()
+    assert checkpoint_names(other.path) == [f"iteration-{iteration:06}"]
+    twin.train(iteration, data="of sums")
+    twin.restore()
+    assert twin.checkpoints.next_iteration == max(5, iteration) + 1
+
+
+@pytest.mark.parametrize(
+    "end",
+    [
+        *("checkpoints/final", "checkpoints/best/", "checkpoints/iteration-000010/model"),
+        *("checkpoint-500", "global_step_40/actor/huggingface"),
+    ],
+)
+def test_models_that_two_runs_have_named_alike_are_not_one_that_has_moved(run_in, end):
+    trained(run_in("a", {"spec/model/path": f"/runs/sft-1/{end}"}), 5)
+    with pytest.raises(InvalidInputError, match=r"holds a run whose spec\.model\.path is"):
+        run_in("b", {"spec/model/path": f"/runs/sft-2/{end}"}).restore()
+    assert run_in("c", {"spec/model/path": f"/mnt/sft-1/{end}"}).restore() == ""
+
+
+def test_each_file_of_the_last_upload_renews_its_deadline(run_in, store, monkeypatch):
+    run, tried = run_in("a"), set()
+    run.train(1)
+    run.train(2)
+    upload = run.bucket.upload
+
+    async def works_at_the_second_attempt(key, file):
+        if key not in tried:
+            tried.add(key)
+            raise MirrorError("SlowDown", status=503)
+        await upload(key, file)
+
+    monkeypatch.setattr(run.bucket, "upload", works_at_the_second_attempt)
+    monkeypatch.setattr(run.uploader, "_deadline_seconds", 0.5)
+    run.finish()
+    assert checkpoint_names(store) == ["final", "iteration-000001", "iteration-000002"]
+
+
 def test_a_job_without_a_checkpoint_keeps_its_mirror_only_while_it_runs(run_in, monkeypatch):
     first = run_in("a", {RATE: 0.5})
     first.upload()

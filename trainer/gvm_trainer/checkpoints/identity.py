@@ -4,6 +4,7 @@ A job may change most settings and continue its own run, e.g. when it is created
 checkpoint of another run if nothing differs that changes what is learned.
 """
 
+import re
 import secrets
 import shutil
 from collections.abc import Mapping
@@ -32,6 +33,10 @@ _MAY_DIFFER = (
 )
 """What does not make a job another one, besides the settings of workers. Prompts are compared by their content."""
 _NEVER_CHANGES = ("spec.model.path", "spec.algorithm.seed")
+_MODEL_NAME = re.compile(
+    r"([^/]+/)?((checkpoints/)?(final|best|iteration-[0-9]+/model)|checkpoint-[0-9]+|global_step_[0-9]+/.+)$|[^/]*$"
+)
+"""The end of a path that names a model. All runs of gvm, TRL or verl name theirs alike, so the run's folder counts."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -132,8 +137,14 @@ def _without_limits(fields: Mapping[str, Any]) -> dict[str, Any]:
 
 def _is_moved(before: str, now: str) -> bool:
     """Whether two paths may name one model in two places: they end alike, and are not both hub IDs."""
-    is_alike = PurePosixPath(before).name == PurePosixPath(now).name
+    is_alike = _model_name(before) == _model_name(now)
     return is_alike and any(path.count("/") != 1 or path.startswith((".", "/")) for path in (before, now))
+
+
+def _model_name(path: str) -> str:
+    found = _MODEL_NAME.search(str(PurePosixPath(path)))
+    assert found is not None
+    return found[0]
 
 
 def _shown(values: Mapping[str, object], field: str) -> str:

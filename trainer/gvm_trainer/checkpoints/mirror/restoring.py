@@ -10,7 +10,7 @@ from pathlib import Path
 from gvm_api.outages import Outage, OutageError
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
-from gvm_trainer.checkpoints import Checkpoints
+from gvm_trainer.checkpoints import Checkpoints, LoopState
 from gvm_trainer.checkpoints.identity import JOB, RUN_ID, Identity, run_id
 from gvm_trainer.checkpoints.mirror import layout
 from gvm_trainer.checkpoints.mirror.bucket import Bucket, MirrorError
@@ -149,9 +149,26 @@ class _Restore:
         folder = f"checkpoints/{self.files.checkpoint(iteration).name}"
         if theirs := await self._text(f"{folder}/{RUN_ID}", sizes):
             key, is_same_run = f"{folder}/{JOB}", theirs == run_id(self.files.path)
+            if not is_same_run:
+                await self._check_prompts(folder, sizes)
         else:  # releases before 0.5.0 only recorded the job beside the checkpoints
             key, is_same_run = JOB, is_ours
         return Identity(place=self.bucket.url, job_text=await self._text(key, sizes), is_same_run=is_same_run)
+
+    async def _check_prompts(self, folder: str, sizes: Mapping[str, int]) -> None:
+        """Two runs that differ only in their prompts must not replace each other's records and checkpoints."""
+        if (latest := self.checkpoints.latest()) is None:
+            return
+        try:
+            theirs = LoopState.model_validate_json(await self._text(f"{folder}/loop.json", sizes))
+        except ValueError:  # reported when the checkpoint is fetched or loaded
+            return
+        own = self.checkpoints.load(latest)
+        is_comparable = (theirs.format, theirs.adapts_rows) == (own.format, own.adapts_rows)
+        if is_comparable and theirs.data_checksum != own.data_checksum:
+            raise InvalidInputError(
+                f"{_REFUSAL['field']}: {self.bucket.url} holds a run with other prompts; {_REFUSAL['fix']}"
+            )
 
     async def _replace_other_job(self, sizes: Mapping[str, int]) -> str:
         """Another job that has no checkpoint yet keeps the mirror if it is still running."""

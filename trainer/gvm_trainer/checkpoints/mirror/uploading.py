@@ -109,11 +109,14 @@ class Uploader:
         """
         outage = Outage("the mirror", deadline_seconds=self._deadline_seconds, has_worked=True)
         while True:
+            num_before = self._num_bytes
             try:
                 return await self._pass(is_last=True)
             except TakenError:
                 raise
             except MirrorError as error:
+                if self._num_bytes > num_before:  # the upload may take longer than the deadline
+                    outage.worked()
                 await asyncio.sleep(outage.failed(error.cause, error.transient))
 
     async def _pass(self, *, is_last: bool = False) -> None:
