@@ -7,6 +7,8 @@ from collections.abc import Sequence
 from datetime import datetime, timedelta
 
 from gvm_api import names
+from gvm_api.spec import GVMTrainingJob
+from gvm_api.status import JobStatus
 from gvm_operator.decision.actions import Action, Delete
 from gvm_operator.decision.observed import Manifest, Observed, is_active, is_out_of_reach, node_of, role_of, time_of
 
@@ -61,6 +63,17 @@ def without_allocator(children: Sequence[Manifest]) -> list[Manifest]:
         else child
         for child in children
     ]
+
+
+def to_avoid(job: GVMTrainingJob, status: JobStatus) -> Sequence[str]:
+    """The nodes on which the learner has failed. None if its checkpoints may only be on one of them.
+
+    On another node, a hostPath may be an empty folder, in which the run would silently start again. A learner on
+    several nodes has checked that they share it.
+    """
+    storage = job.spec.storage
+    may_be_local = "hostPath" in storage.volume and storage.mirror is None and job.spec.learner.replicas == 1
+    return () if may_be_local and status.progress.iteration else status.failed_nodes
 
 
 def avoiding(children: Sequence[Manifest], failed_nodes: Sequence[str]) -> list[Manifest]:

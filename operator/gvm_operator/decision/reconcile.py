@@ -189,7 +189,7 @@ def _live(
             asking = queueing.ask(observed, request)
             return _suspend(observed, acceptance, waiting=queueing.waiting(observed), then=asking)
         wanted = queueing.placed(observed, wanted)
-    wanted = nodes.avoiding(wanted, running.failed_nodes)
+    wanted = nodes.avoiding(wanted, nodes.to_avoid(job, running))
     # Kubernetes would replace a lost allocator while it may still write.
     if nodes.lost(observed, names.ALLOCATOR) or learner.frees_volume:
         wanted = nodes.without_allocator(wanted)

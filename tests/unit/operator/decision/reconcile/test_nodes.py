@@ -110,6 +110,15 @@ def test_restarts_avoid_the_nodes_on_which_the_learner_failed_and_messages_name_
     assert "on node n1" in cluster.condition("Failed")["message"]
 
 
+@pytest.mark.parametrize(("mirror", "node"), [({}, "n1"), ({"mirror": {"url": "s3://bucket/run"}}, "n2")])
+def test_a_learner_is_not_sent_away_from_checkpoints_on_a_host_path(cluster, operator, make_job, mirror, node):
+    start(cluster, operator, make_job, storage={"volume": {"hostPath": {"path": "/data"}}, **mirror})
+    assert cluster.status()["progress"]["iteration"]
+    fail_gang(cluster, operator)
+    live(cluster, operator, 30)
+    assert nodes_of(cluster, "learner") == [node]
+
+
 def test_the_user_s_own_affinity_stays(cluster, operator, make_job):
     own = {"weight": 1, "preference": {"matchExpressions": [{"key": "zone", "operator": "Exists"}]}}
     start(cluster, operator, make_job, learner={"affinity": {"nodeAffinity": {PREFERRED: [own]}}})
