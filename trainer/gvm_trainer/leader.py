@@ -6,6 +6,7 @@ import os
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
+from functools import partial
 
 from transformers import PreTrainedTokenizerBase
 
@@ -46,6 +47,7 @@ from gvm_trainer.weight_sync.choice import weight_sync
 from gvm_trainer.weight_sync.colocation import Turns, in_turn
 from gvm_trainer.weight_sync.policy_sync import PolicySync
 from gvm_trainer.workers.services import Services
+from gvm_trainer.workers.setup import when_available
 
 logger = logging.getLogger(__name__)
 
@@ -127,8 +129,14 @@ async def lead(
         if checkpoints.latest() is None:  # a resumed run records its job once the checkpoint has loaded
             records.keep_job(settings.job_file)
         services = _services(spec, settings, troubles)
+        outage_of = partial(startup.outage, has_worked=records.metrics.exists())
+
+        async def open_reward() -> Verifier:
+            return stack.enter_context(Verifier(spec.reward, spec, services))
+
         with as_invalid_input():
-            reward = stack.enter_context(Verifier(spec.reward, spec, services))
+            async with startup.reporting(peers.allocator):
+                reward = await when_available(open_reward, outage_of("the reward", condition="RewardJudging"))
             trackers = open_trackers(job, settings.run_dir, first_iteration=checkpoints.next_iteration)
         stack.callback(trackers.close)
         if (mirror := uploader_of(spec, settings.run_dir, checkpoints, troubles)) is not None:
@@ -155,9 +163,11 @@ async def lead(
             reporter.warn(warning)
         text = ResponseText(tokenizer, spec.reward, spec.rollout.stop)
         with as_invalid_input():
-            environment, own_code = await open_environment(
-                stack, spec, tokenizer, text, reward, services, warn=reporter.warn
-            )
+            async with startup.reporting(allocator):
+                environment, own_code = await when_available(
+                    partial(open_environment, stack, spec, tokenizer, text, reward, services, warn=reporter.warn),
+                    outage_of("the environment", condition="EnvironmentWorking"),
+                )
         known_rates = await _known_rates(spec, reporter)
         with as_invalid_input():
             estimator = estimator_of(spec, prices=prices)

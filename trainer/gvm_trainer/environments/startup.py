@@ -29,6 +29,7 @@ async def start_workers(stack: AsyncExitStack, spec: JobSpec) -> tuple[Forks, ho
             seconds = own.step_timeout_seconds + _IMPORT_SECONDS
             description = hosted.Description(*await worker.call("describe", seconds=seconds))
     except CallError as error:
+        await workers.close()  # now, because the next attempt after an outage has its own
         raise ValueError(f"spec.environment.{field}: {name} {error}") from error
     types = {part.type for part in spec.reward.resolved_parts}
     if "environment" in types and not (description.has_reward or own.agent):

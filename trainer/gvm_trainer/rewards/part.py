@@ -35,9 +35,7 @@ class Part:
         self._pool = None
         concurrency = spec.concurrency or max(_CONCURRENCY, reward.workers)
         self._service, self._retries = Service(concurrency=concurrency), spec.retries if spec.type == "http" else 0
-        if services is not None and not spec.is_built_in:
-            self._service = services.judge(self.label, concurrency=concurrency, is_http=spec.type == "http")
-            self._retries = spec.retries if spec.type == "http" else 1  # an outage may have ended before the probes
+        self._services, self._concurrency = services, concurrency
         self._seconds = spec.seconds + (_GRACE_SECONDS if spec.type == "http" else 0.0)
         if spec.type == "environment":
             return
@@ -55,7 +53,7 @@ class Part:
         )
 
     async def info(self) -> RewardInfo:
-        """Wait until the user's function or service is set up. Raises ValueError if that fails."""
+        """Wait until the user's function or service is set up, before any `score`. Raises ValueError if that fails."""
         if self._pool is None or self.spec.is_built_in:
             return RewardInfo(needs_answer=self.spec.is_built_in)
         try:
@@ -64,6 +62,12 @@ class Part:
             raise ValueError(
                 f"{self._field}.function: {self.label} cannot be imported ({error}); correct it"
             ) from error
+        if self._services is not None:
+            is_http = self.spec.type == "http"
+            self._service = self._services.judge(
+                self.label, concurrency=self._concurrency, is_http=is_http, checksum=info.checksum
+            )
+            self._retries = self.spec.retries if is_http else 1  # an outage may have ended before the probes
         return info
 
     async def score(self, completion: str, answer: Any, context: Context) -> Score | CallError:

@@ -35,8 +35,8 @@ class Service:
         concurrency: most calls at a time. The others wait here, where a pause reaches them.
         num_probes: number of successful calls that are kept as probes, as a uniform sample of all.
         needs_majority: whether most probes have to fail in an outage, or only one. A tool may reach many servers.
-        is_remote: whether any failure may be an outage, also before there are probes. In code it may be a new bug.
-        on_first_success: called once, unless the service is known to have worked.
+        is_remote: whether any failure may be an outage, also before there are probes. In new code it may be a bug.
+        on_first_success: called once.
     """
 
     def __init__(
@@ -113,7 +113,7 @@ class Service:
             self._probes.append(call)
         elif (place := self._lot.randrange(self._num_successes)) < self._num_probes:
             self._probes[place] = call
-        if not self._outage.has_worked:
+        if self._num_successes == 1:
             self._on_first_success()
         if not self._is_paused:
             self._outage.worked()

@@ -73,7 +73,7 @@ def main(descriptor: int) -> None:
     try:
         handler, about = load(*arguments)
     except ValueError as error:
-        connection.send(Reply(0, failure=redacted(str(error), secrets())))
+        connection.send(Reply(0, failure=redacted(str(error), secrets()), transient=as_transient(error)))
         return
     is_concurrent = inspect.iscoroutinefunction(handler)
     connection.send(Reply(0, (is_concurrent, about)))

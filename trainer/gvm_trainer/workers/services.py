@@ -38,14 +38,20 @@ class Services:
         with suppress(FileNotFoundError, ValueError):  # then each of them has to show again that it works
             self._worked = set(json.loads(self._file.read_text(encoding="utf-8")))
 
-    def judge(self, name: str, *, concurrency: int, is_http: bool) -> Service:
-        """A part of the reward. Earlier releases kept no names, but a run with a checkpoint had a working reward."""
+    def judge(self, name: str, *, concurrency: int, is_http: bool, checksum: str = "") -> Service:
+        """A part of the reward. Earlier releases kept no names, but a run with a checkpoint had a working reward.
+
+        Args:
+            checksum: of the user's files. If they have worked as they are, any exception may mean an outage, such as
+                that of parsing a proxy's error page.
+        """
+        with_code = [f"{name} {checksum}"] if checksum else []
         return Service(
             self._outage(name, "RewardJudging", has_worked=self._is_of_earlier_release or name in self._worked),
             concurrency=concurrency,
             num_probes=1 if is_http else _NUM_PROBES,
-            is_remote=is_http,
-            on_first_success=partial(self._remember, name),
+            is_remote=is_http or not self._worked.isdisjoint(with_code),
+            on_first_success=partial(self._remember, name, *with_code),
         )
 
     def tool(self, name: str, *, concurrency: int) -> Service:
@@ -72,9 +78,9 @@ class Services:
         on_trouble = partial(self._troubles.__setitem__, condition)
         return Outage(name, deadline_seconds=self._deadline_seconds, has_worked=has_worked, on_trouble=on_trouble)
 
-    def _remember(self, name: str) -> None:
+    def _remember(self, *names: str) -> None:
         with self._lock:
-            self._worked.add(name)
+            self._worked.update(names)
             try:
                 replace_file(self._file, json.dumps(sorted(self._worked)))
             except OSError as error:  # the next record explains what is wrong with the volume

@@ -42,6 +42,14 @@ class LostError(CallError):
     num_concurrent = 1
 
 
+class LoadError(ValueError):
+    """The handler cannot be loaded. `failure` says whether that may pass."""
+
+    def __init__(self, failure: CallError) -> None:
+        super().__init__(str(failure))
+        self.failure = failure
+
+
 class _Call(NamedTuple):
     reply: asyncio.Future[Reply]
     sent: float
@@ -94,14 +102,14 @@ class Worker:
         """Call `load` in the process, and return the second of its results.
 
         Raises:
-            ValueError: `load` raised it.
+            LoadError: `load` raised a ValueError.
             LostError: the process ended.
         """
         reader, self._writer = await asyncio.open_connection(sock=self._socket)
         self._tasks = [asyncio.create_task(self._read(reader)), asyncio.create_task(self._monitor())]
         reply = await self._request(0, (load, arguments), _LOADING_SECONDS)
         if reply.failure:
-            raise ValueError(reply.failure)
+            raise LoadError(_error_of(reply))
         self.is_concurrent, info = reply.result
         return info
 
@@ -110,8 +118,7 @@ class Worker:
         number = next(self._numbers)
         reply = await self._request(number, (number, arguments, seconds), seconds)
         if reply.failure:
-            transient = None if reply.transient is None else Transient(*reply.transient)
-            raise CallError(reply.failure, is_timeout=reply.is_timeout, transient=transient)
+            raise _error_of(reply)
         return reply.result
 
     async def close(self) -> None:
@@ -194,6 +201,11 @@ class Worker:
                 error = LostError(why, is_timeout=is_timeout)
                 error.num_concurrent = len(self._calls)
                 call.reply.set_exception(error)
+
+
+def _error_of(reply: Reply) -> CallError:
+    transient = None if reply.transient is None else Transient(*reply.transient)
+    return CallError(reply.failure, is_timeout=reply.is_timeout, transient=transient)
 
 
 def forward(pipe: IO[bytes], name: str) -> None:

@@ -8,10 +8,11 @@ from functools import partial
 import pytest
 from tests.support.judging import judging_service
 
-from gvm_api.outages import OutageError, Transient, policy
+from gvm_api.outages import Outage, OutageError, Transient, policy
 from gvm_api.spec import RewardSpec
 from gvm_trainer.rewards import Verifier
 from gvm_trainer.workers.services import Services
+from gvm_trainer.workers.setup import when_available
 from gvm_trainer.workers.text import CallError
 
 GONE = CallError("gave no reply", transient=Transient())
@@ -31,12 +32,12 @@ def pauses(monkeypatch):
     return asked
 
 
-def judge_all(run_dir, judge, responses, *, first=("first",), is_http=True, troubles=None):
+def judge_all(run_dir, judge, responses, *, first=("first",), is_http=True, troubles=None, checksum=""):
     """The result or the error of each response, after `first` have been judged."""
 
     async def run():
         services = Services(run_dir, deadline_seconds=1800, troubles={} if troubles is None else troubles)
-        service = services.judge("judge", concurrency=8, is_http=is_http)
+        service = services.judge("judge", concurrency=8, is_http=is_http, checksum=checksum)
         for each in first:
             await service.call(partial(judge, each), retries=1)
         calls = (service.call(partial(judge, each), retries=1) for each in responses)
@@ -133,6 +134,41 @@ def test_after_a_restart_a_refusal_is_an_outage_but_one_response_that_fails_is_n
     refusing = Judge(0, 40, CallError("replied with status 404"))
     assert judge_all(tmp_path, refusing, range(5), first=()) == list(range(5))
     assert judge_all(tmp_path, Judge(None, 0), ["poison"], first=()) == [GONE]
+
+
+@pytest.mark.usefixtures("pauses")
+def test_after_a_restart_any_exception_of_unchanged_code_is_an_outage_and_that_of_edited_code_a_bug(tmp_path):
+    unreadable = CallError("raised JSONDecodeError")
+
+    def restart(checksum, length):
+        return judge_all(tmp_path, Judge(0, length, unreadable), range(5), first=(), is_http=False, checksum=checksum)
+
+    for checksum in ("first", "edited"):
+        assert restart(checksum, 40) == [unreadable] * 5
+        assert restart(checksum, 0) == restart(checksum, 40) == list(range(5))
+
+
+def test_a_reward_that_needs_its_service_when_it_is_imported_waits_if_it_has_worked(tmp_path, monkeypatch):
+    down = tmp_path / "down"
+    (tmp_path / "connecting.py").write_text(
+        f"import os\nif os.path.exists({str(down)!r}):\n    raise ConnectionRefusedError('no server')\n"
+        "def score(completion, answer):\n    return 1\n"
+    )
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setattr(policy, "_FIRST_PAUSE_SECONDS", 0.01)
+
+    def start(function, *, has_worked):
+        down.touch()
+        outage = Outage("judge", deadline_seconds=120, has_worked=has_worked, on_trouble=lambda _: down.unlink(True))
+        spec = RewardSpec(type="python", function=function, workers=1)
+        return asyncio.run(when_available(partial(asyncio.to_thread, Verifier, spec), outage))
+
+    with pytest.raises(ValueError, match="no server"):
+        start("connecting:score", has_worked=False)
+    with pytest.raises(ValueError, match="ModuleNotFoundError"):
+        start("missing:score", has_worked=True)
+    with start("connecting:score", has_worked=True) as verifier:
+        assert verifier.score_texts([("", "")])[0].outcome == "accepted"
 
 
 def test_a_real_service_that_restarts_is_named_in_a_condition_and_judges_everything(tmp_path, monkeypatch):
