@@ -232,7 +232,7 @@ async def lead(
             for peer in (client, allocator):
                 await peer.wait_until_ready(spec.run_policy.startup_deadline_seconds)
             if teacher_server is not None:
-                await teacher_server.check()
+                await teacher_server.check_if_new()
             await train_or_try(loop)
         await reporter.succeeded()
 

@@ -40,7 +40,7 @@ class TeacherServer:
         assert teacher is not None
         assert teacher.url is not None
         self._spec, self._tokenizer, self._model = spec, tokenizer, teacher.model
-        self._last_token = len(tokenizer) - 1
+        self._last_token, self._is_checked = len(tokenizer) - 1, False
         key = os.environ.get(TEACHER_API_KEY, "").strip()
         if not (key.isascii() and key.isprintable()):
             raise InvalidInputError(f"spec.learner.env: {TEACHER_API_KEY} is not one line of ASCII text; correct it")
@@ -58,6 +58,11 @@ class TeacherServer:
     async def __aexit__(self, *_: object) -> None:
         await self._service.close()
         await self._http.aclose()
+
+    async def check_if_new(self) -> None:
+        """A server that has worked is only checked when it is needed, so that its outage cannot delay the start."""
+        if not self._service.has_worked:
+            await self.check()
 
     async def check(self) -> None:
         """Find the teacher's name, and compare its length, vocabulary and end token with the job's."""
@@ -77,9 +82,12 @@ class TeacherServer:
             )
         await self._check_vocabulary()
         await self._check_end()
+        self._is_checked = True
 
     async def scored(self, samples: Sequence[TrainingSample]) -> list[TrainingSample]:
         """The samples with their `teacher_logprobs`."""
+        if not self._is_checked:
+            await self.check()
         tasks = [asyncio.create_task(self._scored(sample)) for sample in samples]
         try:
             return await asyncio.gather(*tasks)

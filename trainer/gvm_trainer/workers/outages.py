@@ -62,6 +62,11 @@ class Service:
         self._places = (together, together, few, alone, alone)
         """By the number of outages that a call has met."""
 
+    @property
+    def has_worked(self) -> bool:
+        """Whether it is known to have worked for this run, perhaps before a restart."""
+        return self._outage is not None and self._outage.has_worked
+
     async def call(self, call: Callable[[], Awaitable[T]], *, retries: int, failure: CallError | None = None) -> T:
         """The result of a call, which is repeated for as long as the service is down.
 

@@ -145,6 +145,7 @@ def scores(server, tokenizer, services=None, **sample):
     async def score():
         spec = job({"url": f"http://127.0.0.1:{server.server_port}/v1/"})
         async with TeacherServer(spec, tokenizer, services) as teacher:
+            teacher._is_checked = True  # tests/integration has that, on vLLM
             return (await teacher.scored([one]))[0].teacher_logprobs.tolist()
 
     return asyncio.run(score())
@@ -169,6 +170,20 @@ def test_the_run_waits_during_an_outage_of_the_server_and_says_so(server, tokeni
     assert scores(server, tokenizer, services)[:3] == [-4, -5, -6]
     assert heard[0][1].startswith("the teacher is unavailable, and the run waits up to 600 s")
     assert heard[-1] == ("TeacherScoring", "")
+
+
+def test_a_restarted_learner_does_not_wait_for_a_teacher_that_has_worked_before_it_starts(server, tokenizer, tmp_path):
+    async def start():
+        services = Services(tmp_path, deadline_seconds=0, troubles={})
+        async with TeacherServer(
+            job({"url": f"http://127.0.0.1:{server.server_port}"}), tokenizer, services
+        ) as teacher:
+            await teacher.check_if_new()
+
+    with pytest.raises(ConnectionError, match="status 501"):
+        asyncio.run(start())
+    scores(server, tokenizer, Services(tmp_path, deadline_seconds=0, troubles={}))
+    asyncio.run(start())
 
 
 def test_a_refused_request_is_invalid_input_without_the_key(server, tokenizer):
