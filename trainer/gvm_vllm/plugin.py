@@ -1,6 +1,7 @@
 """Called by vLLM in each of its processes before it creates an engine (entry point `vllm.general_plugins`).
 
-Registers the weight-transfer engines by name, so that servers that use neither do not load them.
+Registers the weight-transfer engines and our variants of models by name, so that servers that use none
+of them do not load them.
 """
 
 from gvm_vllm.without_torchvision import use_pillow
@@ -11,11 +12,14 @@ def register() -> None:
 
     vLLM calls this more than once per process, so it must be idempotent.
     """
-    from vllm import _custom_ops
+    from vllm import ModelRegistry, _custom_ops
     from vllm.distributed.weight_transfer.factory import WeightTransferEngineFactory
     from vllm.platforms import current_platform
 
     use_pillow()
+    for module in ("gemma3", "idefics3"):
+        model = f"{module.capitalize()}ForConditionalGeneration"
+        ModelRegistry.register_model(model, f"gvm_vllm.models.{module}:{model}")
     if current_platform.is_cpu():
         # On CPUs vLLM repacks each linear weight for oneDNN when loading. After a reload in place, the packed copy
         # refers to a tensor that no longer exists, and the server answers with garbage without any error.

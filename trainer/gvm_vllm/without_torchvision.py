@@ -16,8 +16,6 @@ _IMPORTED = {
     "gemma3": {"Gemma3ImageProcessor": "Gemma3ImageProcessorPil"},
 }
 """What vLLM imports from a model's image processing, and its name in the module for Pillow."""
-_NO_VIDEOS = SimpleNamespace(size={"shortest_edge": 2**12, "longest_edge": 2**14}, temporal_patch_size=2)
-"""What vLLM asks Qwen's video processor even if it takes no videos."""
 
 
 def use_pillow() -> None:
@@ -32,12 +30,15 @@ def use_pillow() -> None:
 
 
 def _leave_out_videos() -> None:
-    mixin: Any = import_module("transformers.processing_utils").ProcessorMixin
+    processing: Any = import_module("transformers.processing_utils")
+    mixin = processing.ProcessorMixin
     if hasattr(mixin, "video_processor"):
         return
     all_parts = mixin.get_attributes.__func__
     mixin.get_attributes = classmethod(lambda cls: [name for name in all_parts(cls) if name != "video_processor"])
-    mixin.video_processor = _NO_VIDEOS
+    # vLLM asks Qwen's processors for these, even if it takes no videos.
+    sizes = {"shortest_edge": 2**12, "longest_edge": 2**14}
+    mixin.video_processor = SimpleNamespace(size=sizes, temporal_patch_size=2, valid_kwargs=processing.VideosKwargs)
 
 
 def _for_pillow(model: str, name: str) -> object:

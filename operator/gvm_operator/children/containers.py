@@ -132,6 +132,7 @@ def _image_args(spec: JobSpec, *, on_gpu: bool) -> dict[str, Any]:
     return {
         "limit-mm-per-prompt": json.dumps({"video": 0}),
         "mm-processor-kwargs": json.dumps(settings, sort_keys=True) if settings else None,
+        "mm-device-do-normalize": False,  # it would leave out the defaults of the processor
         "skip-mm-profiling": True if not on_gpu else None,  # the size of their cache is given
     }
 

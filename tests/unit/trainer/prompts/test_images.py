@@ -16,12 +16,16 @@ import PIL.Image
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
+import torch
 from image_models import encoded, picture, write_image_model
+from transformers import AutoConfig, AutoModelForImageTextToText
 
 from gvm_api.spec import JobSpec
+from gvm_cli.capacity.model_shape import model_shape
 from gvm_cli.records.sample_query import COLUMNS, OPTIONAL_COLUMNS, Query
 from gvm_cli.records.samples import find
 from gvm_cli.samples.view import sample_text
+from gvm_trainer.engine.model.language_part import is_other_part
 from gvm_trainer.estimator.replay import ReplayBuffer
 from gvm_trainer.images.image import Image
 from gvm_trainer.prompts.prompt_set import load_prompts, overlap
@@ -261,3 +265,30 @@ def test_images_reach_other_ranks_a_resumed_replay_and_the_records(load, tmp_pat
     assert sample_text(row, has_colours=True).plain.count("▀") == 32 * 11
     with pytest.raises(OSError, match=r"a\.png has changed since the run began"):
         prompt.images[0].pixels()
+
+
+def test_a_hub_data_set_has_its_images_in_a_column_of_pillow_images(load, monkeypatch) -> None:
+    import datasets
+
+    rows = {"prompt": ["How many?"] * 2, "answer": ["1", "2"], "images": [[picture(0), picture(1)], []]}
+    made = datasets.Dataset.from_dict(rows).cast_column("images", datasets.List(datasets.Image()))
+    monkeypatch.setattr(datasets, "load_dataset", lambda *_, **__: made)
+
+    two, none = load([], path="org/shapes").prompts
+
+    assert np.array_equal([image.pixels() for image in two.images], [picture(0), picture(1)])
+    assert not none.images
+
+
+@pytest.mark.parametrize("kind", ["gemma3", "idefics3", "qwen2_5_vl", "qwen3_vl"])
+def test_gvm_plan_counts_the_language_part_exactly_and_the_encoder_roughly(kind) -> None:
+    config = AutoConfig.for_model(kind, text_config={"num_hidden_layers": 1})
+    with torch.device("meta"):
+        model = AutoModelForImageTextToText.from_config(config)
+    sizes = {name: each.numel() for name, each in model.named_parameters()}
+    frozen = sum(size for name, size in sizes.items() if is_other_part(model, name))
+
+    shape = model_shape(config.to_dict())
+
+    assert shape.num_active == sum(sizes.values()) - frozen
+    assert shape.num_parameters - shape.num_active == pytest.approx(frozen, rel=0.25)
