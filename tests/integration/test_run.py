@@ -2,7 +2,7 @@
 
 | case | what must hold |
 |---|---|
-| killed and run again, with an adapter and maxStaleness 1 | it goes on after the checkpoint; all is counted once |
+| killed and run again, with maxStaleness 1 | it goes on after the checkpoint; all is counted once |
 | killed, and its newest checkpoint damaged | it says so, and goes on from the checkpoint before it |
 | a reward that always raises | exit 2 after the first samples, in the function's own words, no restart |
 | grpo in two stages, filesystem sync, two ranks, two servers | the other backends of the same contract |
@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 import yaml
 from benchmarks.chaos.jobs import write_job
+from local_runs import wait_for
 from real_runs import (
     TIMEOUT_SECONDS,
     check_final_checkpoint,
@@ -30,30 +31,47 @@ from real_runs import (
 pytestmark = pytest.mark.servers
 
 
-def test_a_killed_run_with_a_damaged_checkpoint_goes_on_from_the_one_before_and_counts_nothing_twice(
-    tmp_path: Path,
-) -> None:
-    run_dir = tmp_path / "run"
-    file = short_job(
-        tmp_path, "killed", algorithm={"maxStaleness": 1}, model={"lora": {"rank": 4, "serving": "adapter"}}
-    )
+def kill_damage_and_resume(file: Path, run_dir: Path) -> None:
+    """The job has maxStaleness 1, a checkpoint after every iteration, and no end in sight."""
     kill_after(2, start(file, run_dir), run_dir)
+    wait_for(lambda: not processes_of(run_dir))
     newest = max((run_dir / "checkpoints").glob("iteration-??????"))
     (optimiser,) = newest.glob("state/*.safetensors")
     optimiser.write_bytes(optimiser.read_bytes()[:-1000])
-    output = finish(start(file, run_dir), run_dir)
-    assert f"resuming killed in {run_dir}" in output
-    before = f"iteration-{int(newest.name.rpartition('-')[2]) - 1:06}"
+    job, done = yaml.safe_load(file.read_text()), int(newest.name.rpartition("-")[2])
+    job["spec"]["algorithm"]["maxIterations"] = done + 1
+    file.write_text(yaml.safe_dump(job))
+    output = finish(start(file, run_dir, draws=False), run_dir)
+    assert f"resuming {job['metadata']['name']} in {run_dir}" in output
     assert f"checkpoint {newest.name} is damaged (state/{optimiser.name} has changed since it was written)" in output
-    assert f"kept as {newest.name}.damaged; the run continues from {before}" in output
+    assert f"kept as {newest.name}.damaged; the run continues from iteration-{done - 1:06}" in output
     assert newest.with_name(newest.name + ".damaged").is_dir()
-    check_records(run_dir, iterations=3)
-    assert [line["staleness"] for line in metrics(run_dir)[1:]] == [0, 1, 1]
+    check_records(run_dir, iterations=done + 1)
+    assert [line["staleness"] for line in metrics(run_dir)[1:]] == [0] + [1] * done
+    assert json.loads((run_dir / "status.json").read_text())["restarts"] == 0
+    assert processes_of(run_dir) == []
+
+
+def test_a_killed_run_with_a_damaged_checkpoint_goes_on_from_the_one_before_and_counts_nothing_twice(
+    tmp_path: Path,
+) -> None:
+    settings = {
+        "algorithm": {"maxStaleness": 1},
+        "learner": {"processesPerNode": 1},
+        "storage": {"checkpointEveryIterations": 1},
+    }
+    file = write_job(tmp_path, "sequential", iterations=1000, on_vllm=False, settings=settings)
+    kill_damage_and_resume(file, tmp_path / "run")
+
+
+@pytest.mark.slow
+def test_so_does_one_on_vllm_with_an_adapter(tmp_path: Path) -> None:
+    run_dir, algorithm = tmp_path / "run", {"maxStaleness": 1, "maxIterations": 1000}
+    file = short_job(tmp_path, "killed", algorithm=algorithm, model={"lora": {"rank": 4, "serving": "adapter"}})
+    kill_damage_and_resume(file, run_dir)
     check_final_checkpoint(run_dir)
     weights = run_dir / "checkpoints/final/model.safetensors"
     assert metrics(run_dir)[-1]["sync_bytes"] < 0.2 * weights.stat().st_size, "only the adapter is sent"
-    assert json.loads((run_dir / "status.json").read_text())["restarts"] == 0
-    assert processes_of(run_dir) == []
 
 
 def test_a_reward_that_always_raises_exits_2_in_its_own_words_and_is_not_restarted(tmp_path: Path) -> None:

@@ -33,8 +33,9 @@ def short_job(folder: Path, name: str, **changes: dict[str, Any]) -> Path:
     return file
 
 
-def start(file: Path, run_dir: Path) -> subprocess.Popen[str]:
-    command = [sys.executable, "-m", "gvm_cli.main", "run", str(file), "--run-dir", str(run_dir)]
+def start(file: Path, run_dir: Path, *, draws: bool = True) -> subprocess.Popen[str]:
+    gvm = ["-m", "gvm_cli.main"] if draws else [str(Path(__file__).with_name("no_drawing.py"))]
+    command = [sys.executable, *gvm, "run", str(file), "--run-dir", str(run_dir)]
     return subprocess.Popen(
         command, cwd=ROOT, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, start_new_session=True
     )
