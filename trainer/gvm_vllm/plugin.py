@@ -4,6 +4,7 @@ Registers the weight-transfer engines and our variants of models by name, so tha
 of them do not load them.
 """
 
+from gvm_vllm.cpu_speculation import keep_temperatures
 from gvm_vllm.without_torchvision import use_pillow
 
 
@@ -25,6 +26,7 @@ def register() -> None:
         # refers to a tensor that no longer exists, and the server answers with garbage without any error.
         # torch.nn.functional.linear reads the weight itself, with 10 to 25 % fewer tokens per second.
         _custom_ops._supports_onednn = False
+        keep_temperatures()
 
     registered = WeightTransferEngineFactory._registry
     for name, engine in (("gvm_http", "HttpWeightEngine"), ("gvm_filesystem", "FilesystemWeightEngine")):
