@@ -36,7 +36,7 @@ spec:
     engineArgs:
       gpu-memory-utilization: 0.9
       kv-cache-dtype: fp8                   # twice as many responses at once
-      # Drafts repeated text. Samples then depend on their batch, so a run cannot be repeated exactly:
+      # Drafts repeated text. Samples may then depend on their batch, and not only on their seed:
       # speculative-config: '{"method": "ngram", "num_speculative_tokens": 4, "prompt_lookup_max": 4}'
     sharedMemory: 16Gi
     maxUnavailable: 1

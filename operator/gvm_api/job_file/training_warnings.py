@@ -92,8 +92,8 @@ def _engine_options(spec: JobSpec) -> Iterator[str]:
     args, algorithm = spec.rollout.engine_args, spec.algorithm
     if name := next((name for name in args if name.startswith(("speculative-config", "spec-"))), ""):
         yield (
-            f"spec.rollout.engineArgs.{name}: with speculative decoding a sample depends on its batch and not only on "
-            "its seed, so a repeated or resumed run ends with other weights; remove it if you need the same ones"
+            f"spec.rollout.engineArgs.{name}: with speculative decoding a sample may depend on its batch as well as "
+            "its seed, and then a resumed run ends with other weights; remove it if you need the same ones"
         )
     ratio_corrects = algorithm.name != "raft" and algorithm.old_logprobs == "rollout"
     if str(args.get("kv-cache-dtype")).startswith("fp8") and not (ratio_corrects or algorithm.importance_cap):

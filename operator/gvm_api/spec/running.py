@@ -33,7 +33,7 @@ class WeightSyncSpec(SpecPart):
 
     parity_tolerance: Annotated[float, Field(gt=0)] | None = None
     """Largest mean difference of log-probabilities per token on any server, in nats; above it the run fails. Unset:
-    0.1 in bfloat16; in float32 0.01 on GPUs and 0.001 on CPUs."""
+    0.1 in bfloat16; in float32 0.01 on GPUs and 0.001 on CPUs. With an FP8 cache 0.5, and 0.1 for sampled tokens."""
 
 
 _OF_ONE_POD = {"emptyDir", "ephemeral"}

@@ -43,10 +43,18 @@ class PolicySync:
     @property
     def tolerance(self) -> float:
         """Mean |Δ log π| per token, in nats, above which servers and learner count as different policies."""
+        # FP8 rounds 16 times as coarsely as bfloat16. That shows most in a prompt, whose tokens may be unlikely.
+        is_coarse = self._has_fp8_cache and self.spec.weight_sync.parity_tolerance is None
+        return 0.5 if is_coarse else self._sampled_tolerance
+
+    @property
+    def _sampled_tolerance(self) -> float:
+        """The same for tokens that the servers have sampled."""
         if self.spec.weight_sync.parity_tolerance is not None:
             return self.spec.weight_sync.parity_tolerance
         on_gpu = self.collective.gang.device.type == "cuda" or self.spec.rollout.resources.num_gpus > 0
-        if self.spec.model.dtype == "bfloat16" or (self.spec.model.dtype == "auto" and on_gpu):
+        is_bfloat16 = self.spec.model.dtype == "bfloat16" or (self.spec.model.dtype == "auto" and on_gpu)
+        if is_bfloat16 or self._has_fp8_cache:
             return 0.1
         # On GPUs vLLM's attention multiplies float32 with the precision of TF32.
         return 1e-2 if on_gpu else 1e-3
@@ -87,15 +95,20 @@ class PolicySync:
             await self._arrival.check(prompts[0], version=version)
         found = await parity(self.client, probes, scores)
         self.metrics.compared(mean_abs=found.mean_abs, max_abs=found.max_abs)
-        self._require_parity(found, "log-probabilities", version)
+        self._require_parity(found, "log-probabilities", version, self.tolerance)
         if self._can_check and is_due:
-            self._require_parity(await self._decoded(prompts), "log-probabilities for sampled tokens", version)
+            decoded = await self._decoded(prompts)
+            self._require_parity(decoded, "log-probabilities for sampled tokens", version, self._sampled_tolerance)
         return Synced(
             sync_seconds=pushed.seconds,
             sync_bytes=pushed.num_bytes,
             parity_mean_abs=found.mean_abs,
             parity_max_abs=found.max_abs,
         )
+
+    @property
+    def _has_fp8_cache(self) -> bool:
+        return str(self.spec.rollout.engine_args.get("kv-cache-dtype")).startswith("fp8")
 
     @property
     def _replaces_weights(self) -> bool:
@@ -119,16 +132,17 @@ class PolicySync:
     async def _decoded(self, prompts: Sequence[Sequence[int]]) -> ParityResult:
         score = partial(self._score, temperature=self.spec.rollout.temperature)
         found = await decoding_parity(self.client, prompts, score, num_tokens=8)
-        if found.mean_abs <= self.tolerance:
+        if found.mean_abs <= self._sampled_tolerance:
             return found
         return await decoding_parity(self.client, [*prompts] * 8, score, num_tokens=16)  # one token may be an outlier
 
-    def _require_parity(self, found: ParityResult, what: str, version: int) -> None:
-        if found.mean_abs > self.tolerance:
+    def _require_parity(self, found: ParityResult, what: str, version: int, tolerance: float) -> None:
+        if found.mean_abs > tolerance:
             has_own_base = self.spec.syncs_adapter and is_hub_id(self.spec.model.path)
             hint = "; if the model has changed on the hub, set model.revision to the learner's commit" * has_own_base
+            hint += "; some models lose too much in an FP8 cache, so try without kv-cache-dtype" * self._has_fp8_cache
             raise WeightSyncError(
                 f"after the sync to version {version}, the {what} of servers and learner differ by "
                 f"{found.mean_abs:.2g} nats per token (worst: {found.worst_url}), more than weightSync.parityTolerance "
-                f"{self.tolerance:g}: the servers do not sample from the model that is being trained{hint}"
+                f"{tolerance:g}: the servers do not sample from the model that is being trained{hint}"
             )

@@ -131,3 +131,16 @@ def test_sampled_tokens_are_compared_at_the_temperature_of_training(monkeypatch)
     both.decode = lambda: -1.2
     with pytest.raises(WeightSyncError, match=r"for sampled tokens of servers and learner differ by 0\.2 nats"):
         both.iterate(1)
+
+
+def test_an_fp8_cache_may_differ_more_in_prompts_than_in_sampled_tokens(monkeypatch) -> None:
+    rollout = {"engineArgs": {"kv-cache-dtype": "fp8"}}
+    both = Both(monkeypatch, rollout=rollout)
+    assert both.sync.tolerance == 0.5
+    both.decode = lambda: logprob if any(both.served.values()) else -9.0
+    logprob = -1.05
+    both.iterate(0)
+    logprob = -1.2
+    with pytest.raises(WeightSyncError, match=r"sampled tokens .*parityTolerance 0\.1: .* without kv-cache-dtype$"):
+        both.iterate(1)
+    assert Both(monkeypatch, rollout=rollout, weightSync={"parityTolerance": 0.02}).sync.tolerance == 0.02
