@@ -13,7 +13,6 @@ import json
 import os
 import signal
 import subprocess
-import sys
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass
@@ -28,10 +27,11 @@ import torch
 from listed_weights import ListedWeights
 from tokenizers import Tokenizer, decoders, models, pre_tokenizers
 from transformers import AutoTokenizer, PreTrainedTokenizerFast, Qwen2Config, Qwen2ForCausalLM
+from vllm_servers import start_server
 
 from gvm_api.spec import LoraSpec, RewardSpec
 from gvm_cli.run.ports import free_ports
-from gvm_operator.children.containers import ADAPTER_MIDDLEWARE, MIDDLEWARE
+from gvm_operator.children.containers import ADAPTER_MIDDLEWARE
 from gvm_trainer.engine.model.adapter import add_adapter, weights
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rollouts import samples_api
@@ -91,29 +91,6 @@ def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Servers]:
 async def wait_until_ready(urls: Sequence[str]) -> None:
     async with open_client(urls) as client:
         await client.wait_until_ready(600)
-
-
-def start_server(policy: Path, port: int, backend: str, log: Path, *options: str) -> "subprocess.Popen[bytes]":
-    env = os.environ | {
-        "GVM_PORT": str(port),
-        "VLLM_SERVER_DEV_MODE": "1",
-        "TORCH_COMPILE_DISABLE": "1",
-        "VLLM_CPU_KVCACHE_SPACE": "1",
-        "VLLM_CPU_OMP_THREADS_BIND": "nobind",
-        "VLLM_NO_USAGE_STATS": "1",
-        "HF_HUB_OFFLINE": "1",
-        "OMP_NUM_THREADS": "1",
-    }
-    command = [sys.executable, "-m", "gvm_vllm.serve", "--model", str(policy)]
-    command += ["--served-model-name", "policy", "--host", "127.0.0.1", "--port", str(port), "--dtype", "float32"]
-    command += ["--enforce-eager", "--enable-scale-out", "--max-model-len", "256", "--max-num-seqs", "64"]
-    command += ["--weight-transfer-config", json.dumps({"backend": backend}), *options]
-    command += [part for middleware in MIDDLEWARE for part in ("--middleware", middleware)]
-    command += ["--distributed-executor-backend", "vllm.v1.executor.uniproc_executor.UniProcExecutor"]
-    if torch.cuda.is_available():  # both servers share the first GPU
-        command += ["--gpu-memory-utilization", "0.2", "--kv-cache-memory-bytes", str(2**28)]
-    with log.open("wb") as file:
-        return subprocess.Popen(command, env=env, cwd=policy, stdout=file, stderr=file, start_new_session=True)
 
 
 def save_policy(path: Path) -> None:
