@@ -26,7 +26,7 @@ from gvm_trainer.run_state import RunState
 from gvm_trainer.samples import Group, SampledBatch
 from gvm_trainer.schedules.base import Schedule
 from gvm_trainer.update import Updater
-from gvm_trainer.weight_sync.parity import probes
+from gvm_trainer.weight_sync.parity import image_probes, probes
 from gvm_trainer.weight_sync.policy_sync import PolicySync
 
 
@@ -131,7 +131,11 @@ class TrainingLoop:
 
     async def sync(self, state: RunState, groups: Sequence[Group] = ()) -> Synced:
         """Load the policy of `state` into the servers, and compare them with the learner on the groups' tokens."""
-        synced = await self.policy_sync.push(probes(self.spec, groups, self.training.prompts), version=state.iteration)
+        synced = await self.policy_sync.push(
+            probes(self.spec, groups, self.training.prompts),
+            version=state.iteration,
+            with_images=image_probes(self.spec, groups, self.training),
+        )
         state.served_version = state.iteration
         return synced
 

@@ -1,7 +1,7 @@
 """Sends the trained model to the servers after an update, and checks that both compute the same probabilities."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 
 import numpy as np
@@ -63,12 +63,15 @@ class PolicySync:
         """Start to push `version` while the servers are still sampling; see `WeightSync.send_ahead`."""
         await self.sync.send_ahead(self._weights(), version=version)
 
-    async def push(self, probes: Sequence[Sequence[int]], *, version: int) -> Synced:
+    async def push(
+        self, probes: Sequence[Sequence[int]], *, version: int, with_images: Sequence[tuple[int, ...]] = ()
+    ) -> Synced:
         """Load `version` of the policy into all servers, and return the cost.
 
         Args:
             probes: token IDs of prompt and response together, whose log-probabilities are compared.
             version: the new policy version of the servers.
+            with_images: prompts after which the servers draw a few tokens, which are compared too.
 
         Raises:
             WeightSyncError: a server does not accept the weights, or has a different policy from the trained one.
@@ -79,7 +82,7 @@ class PolicySync:
         sequences = [
             TokenSequence(prompt_token_ids=tuple(p[:1]), response_token_ids=np.array(p[1:], np.int32)) for p in probes
         ]
-        prompts = [p[: min(len(p) - 1, _DECODED_PROMPT_TOKENS)] for p in probes]
+        prompts = [tuple(p[: min(len(p) - 1, _DECODED_PROMPT_TOKENS)]) for p in probes]
         self._num_pushes += 1
         if self._num_pushes == 1:
             self._can_check = await self._arrival.is_possible()
@@ -99,6 +102,12 @@ class PolicySync:
         if self._can_check and is_due:
             decoded = await self._decoded(prompts)
             self._require_parity(decoded, "log-probabilities for sampled tokens", version, self._sampled_tolerance)
+        if with_images and (is_due or not self.spec.rollout.colocate):  # shared GPUs would change hands twice more
+            seen = await self._decoded(with_images)
+            self._require_parity(seen, "log-probabilities after images", version, self._sampled_tolerance)
+            found = replace(
+                found, mean_abs=max(found.mean_abs, seen.mean_abs), max_abs=max(found.max_abs, seen.max_abs)
+            )
         return Synced(
             sync_seconds=pushed.seconds,
             sync_bytes=pushed.num_bytes,
@@ -129,7 +138,7 @@ class PolicySync:
         scores, _ = await self.collective.call(self.collective.engine.score, sequences, None, False, temperature)
         return [each.logprobs for each in scores]
 
-    async def _decoded(self, prompts: Sequence[Sequence[int]]) -> ParityResult:
+    async def _decoded(self, prompts: Sequence[tuple[int, ...]]) -> ParityResult:
         score = partial(self._score, temperature=self.spec.rollout.temperature)
         found = await decoding_parity(self.client, prompts, score, num_tokens=8)
         if found.mean_abs <= self._sampled_tolerance:

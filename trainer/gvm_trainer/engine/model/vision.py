@@ -54,15 +54,15 @@ class Vision:
             return row[None] if takes_rows else row.new_zeros(tokens.mask.shape).masked_scatter(tokens.mask, row)
 
         features = self._features([each.image for each in tokens.images])
+        # With and without images the same modules are called in the same order, as ZeRO 3 requires of all ranks.
         decoder = self._model.base_model
-        if not features:
-            return decoder(**arguments).last_hidden_state  # type: ignore[no-any-return]  # transformers
         is_image = torch.zeros_like(tokens.input_ids, dtype=torch.bool)
         for _, start, end in tokens.images:
             is_image[start:end] = tokens.input_ids[start:end] == self._model.config.image_token_id
         is_image = shaped(is_image)
         embeddings = self._model.get_input_embeddings()(arguments.pop("input_ids"))
-        first, *deeper = torch.cat([each.layers for each in features], dim=1).to(embeddings)
+        layers = [each.layers for each in features] or [torch.empty(1, 0, embeddings.shape[-1])]
+        first, *deeper = torch.cat(layers, dim=1).to(embeddings)
         arguments["inputs_embeds"] = embeddings.index_put((is_image,), first)
         if self.needs_mask:
             arguments["token_type_ids"] = is_image.long()
