@@ -9,7 +9,7 @@ import math
 from collections.abc import Mapping
 from typing import Any, Literal, Self
 
-from pydantic import BaseModel, ConfigDict, StrictInt, ValidationError, model_validator
+from pydantic import BaseModel, ConfigDict, Field, StrictInt, ValidationError, model_validator
 
 VarianceKind = Literal["realised", "predicted"]
 
@@ -99,10 +99,10 @@ class Work(Figures):
     replayed: int = 0
     """Prompt and response tokens of the stored responses in updates."""
 
-    teacher: int = 0
+    teacher: int = Field(default=0, exclude_if=lambda value: not value)
     """Prompt and response tokens that a teacher scored."""
 
-    teacher_scaled: int = 0
+    teacher_scaled: int = Field(default=0, exclude_if=lambda value: not value)
     """`teacher` times the teacher's size relative to the policy: as many tokens would cost the policy the same."""
 
     without_gradient: int = 0
@@ -147,7 +147,7 @@ class Cost(Figures):
     replay: float = 0.0
     """Training on stored responses."""
 
-    teacher: float = 0.0
+    teacher: float = Field(default=0.0, exclude_if=lambda value: not value)
     """The teacher's pass over new responses."""
 
     @property

@@ -99,4 +99,4 @@ def test_the_cost_counts_the_teachers_tokens(runs):
     assert work["teacher"] == work["teacher_scaled"] == work["prefilled"] + work["generated"]
     assert line["cost_total"]["teacher"] == pytest.approx(work["teacher"] * line["prices"]["prefilled"])
     assert line["no_gradient_token_fraction"] == 0
-    assert metrics(runs / "own")[-1]["cost_total"]["teacher"] == 0
+    assert "teacher" not in metrics(runs / "own")[-1]["cost_total"]

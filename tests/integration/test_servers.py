@@ -24,12 +24,13 @@ import httpx
 import numpy as np
 import pytest
 import torch
+from drawn_samples import rollout_of
 from listed_weights import ListedWeights
 from tokenizers import Tokenizer, decoders, models, pre_tokenizers
 from transformers import AutoTokenizer, PreTrainedTokenizerFast, Qwen2Config, Qwen2ForCausalLM
 from vllm_servers import start_server
 
-from gvm_api.spec import LoraSpec, RewardSpec
+from gvm_api.spec import JobSpec, LoraSpec, RewardSpec
 from gvm_cli.run.ports import free_ports
 from gvm_operator.children.containers import ADAPTER_MIDDLEWARE
 from gvm_trainer.engine.model.adapter import add_adapter, weights
@@ -37,7 +38,8 @@ from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rollouts import samples_api
 from gvm_trainer.rollouts.client import RolloutClient, RolloutError, SampleRequest, SamplingParams
 from gvm_trainer.rollouts.messages import Completion, NotDrawn, Stop
-from gvm_trainer.samples import Prompt
+from gvm_trainer.samples import Prompt, TrainingSample
+from gvm_trainer.teacher.server import TeacherServer
 from gvm_trainer.weight_sync import (
     FilesystemWeightSync,
     HttpWeightSync,
@@ -246,6 +248,49 @@ def test_logprobs_of_samples_are_those_of_transformers(servers: Servers) -> None
     for completion in draw(servers, servers.filesystem, 8):
         expected = score(model, (*PROMPT.token_ids, *completion.token_ids.tolist()))[len(PROMPT.token_ids) - 1 :]
         assert completion.logprobs == pytest.approx(expected, abs=1e-4)
+
+
+def teacher_job(url: str, *, max_response_tokens: int = 48, **teacher: str) -> JobSpec:
+    return JobSpec.model_validate(
+        {
+            "model": {"path": "m"},
+            "dataset": {"path": "d", "maxPromptTokens": 8},
+            "algorithm": {"teacher": {"url": url, **teacher}, "rewardWeight": 0},
+            "allocation": {"policy": "uniform"},
+            "rollout": {"maxResponseTokens": max_response_tokens},
+        }
+    )
+
+
+async def taught(spec: JobSpec, tokenizer: Any, samples: Sequence[TrainingSample] = ()) -> list[TrainingSample]:
+    async with TeacherServer(spec, tokenizer) as teacher:
+        await teacher.check()
+        return await teacher.scored(samples)
+
+
+def test_a_server_as_a_teacher_gives_the_logprobs_of_transformers(servers: Servers, tmp_path: Path) -> None:
+    model = load_policy(servers.path, noise=0.02, seed=2)
+    push(open_sync("filesystem", servers, tmp_path), model, 2)
+    rollouts = [rollout_of("rejected", token_ids=tokens) for tokens in ((7, 8, 9, 20, EOS), (EOS,))]
+    samples = [TrainingSample.of(PROMPT, rollout, advantage=0.0, weight=1.0) for rollout in rollouts]
+    for sample in asyncio.run(
+        taught(teacher_job(servers.filesystem), AutoTokenizer.from_pretrained(servers.path), samples)
+    ):
+        expected = score(model, (*PROMPT.token_ids, *sample.response_token_ids.tolist()))[len(PROMPT.token_ids) - 1 :]
+        assert sample.teacher_logprobs == pytest.approx(expected, abs=1e-4)
+
+
+def test_a_server_that_does_not_suit_the_policy_is_refused_as_a_teacher(servers: Servers) -> None:
+    own, longer = (AutoTokenizer.from_pretrained(servers.path) for _ in range(2))
+    longer.add_tokens(["<think>"])
+    for spec, tokenizer, says in (
+        (teacher_job(servers.http), longer, f"another vocabulary than the policy: token {len(own)} is '' for the"),
+        (teacher_job(servers.http), AutoTokenizer.from_pretrained(servers.path, eos_token="#"), "not end a response"),
+        (teacher_job(servers.http, model="large"), own, "teacher.model: is large, but the server has policy"),
+        (teacher_job(servers.http, max_response_tokens=248), own, "takes 256 tokens, but .* needs 257"),
+    ):
+        with pytest.raises(ValueError, match=says):
+            asyncio.run(taught(spec, tokenizer))
 
 
 def test_samples_drawn_together_and_alone_are_the_same(servers: Servers) -> None:

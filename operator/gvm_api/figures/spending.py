@@ -49,9 +49,9 @@ class Spending:
 
     @property
     def shares(self) -> dict[str, float]:
-        """Share of the cost by the keys of PARTS."""
+        """Share of the cost by the keys of PARTS, with the teacher only if there is one."""
         cost = self.cost
-        return {part: getattr(cost, part) / cost.total for part in PARTS}
+        return {part: getattr(cost, part) / cost.total for part in PARTS if part != "teacher" or cost.teacher}
 
     @property
     def total_text(self) -> str:

@@ -46,11 +46,9 @@ def cost_table(run: Run) -> Table:
         "teacher": work.teacher,
     }
     rows: Table = [("", "tokens", "cost", "share", "at GPU-like prices", "share")]
-    for part, name in PARTS.items():
-        if part == "teacher" and not work.teacher:
-            continue
+    for part in own.shares:
         cells = [cell for each in both for cell in (f"{getattr(each.cost, part):,.0f}", f"{each.shares[part]:.1%}")]
-        rows.append((name, f"{tokens[part]:,}", *cells))
+        rows.append((PARTS[part], f"{tokens[part]:,}", *cells))
     return [*rows, ("total", "", *(cell for each in both for cell in (f"{each.cost.total:,.0f}", "")))]
 
 

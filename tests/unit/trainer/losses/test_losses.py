@@ -88,6 +88,7 @@ def test_raft_is_the_weighted_negative_log_likelihood() -> None:
             "approx_kl": 1 - math.log(2),
             "entropy": 0.3,
             "reference_kl": 0,
+            "teacher_kl": 0,
             "importance_weight": 1,
             "importance_truncated": 0,
         }

@@ -117,6 +117,7 @@ def test_updates_are_averaged_and_no_update_is_nothing_under_the_same_keys() -> 
             "learning_rate": 0.3,
             "kl": 0.1,
             "reference_kl": 0.2,
+            "teacher_kl": None,
             "entropy": 1.0,
             "clip_fraction": 0.5,
             "importance_weight": 1.01,

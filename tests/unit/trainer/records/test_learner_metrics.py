@@ -39,6 +39,7 @@ LINE: dict[str, Any] = {
     "loss": -0.4,
     "kl": 0.01,
     "reference_kl": 0.0,
+    "teacher_kl": 0.3,
     "entropy": 0.02,
     "clip_fraction": 0.001,
     "importance_weight": 0.999,
