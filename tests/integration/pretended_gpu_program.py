@@ -11,11 +11,13 @@ if sys.argv[1] == "cuda":
     pretend_cuda.install()
 
 import gc
+import io
 import random
 from pathlib import Path
 from unittest import mock
 
 import numpy as np
+import PIL.Image
 import torch
 import torch.distributed as dist
 from listed_weights import ListedWeights
@@ -26,6 +28,8 @@ from gvm_api.spec import JobSpec
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.sketches import HeadSketch
+from gvm_trainer.images.image import Image
+from gvm_trainer.images.processor import ImageProcessor
 from gvm_trainer.samples import NUM_TOKEN_FEATURES, TokenBaseline, TrainingSample
 from gvm_trainer.weight_sync.arrival import Fingerprinted
 from gvm_trainer.weight_sync.shards import Staging, write_shards
@@ -34,6 +38,7 @@ ZERO_3 = {"stage3_param_persistence_threshold": 100, "stage3_max_reuse_distance"
 """Limits with which so small a model is fetched and released like a large one."""
 STAGE_3, LORA = {"zeroStage": 3}, {"lora": {"rank": 4}}
 INPUTS = {"offloadActivations": True}
+IMAGES = {"imageField": "image"}
 GSPO = {"loss": "gspo", "oldLogprobs": "learner", "maskMismatchAbove": 1.0}
 TAUGHT = {"algorithm": {"teacher": {"path": f"{sys.argv[2]}/qwen2"}}, "allocation": {"policy": "uniform"}}
 CASES = {
@@ -55,6 +60,9 @@ CASES = {
     "qwen3_5": ("qwen3_5", {"learner": STAGE_3}),
     "gemma3-merged": ("adapter", {"learner": STAGE_3}),
     "gemma3-adapter": ("adapter", {"model": LORA}),
+    "images3": ("images-qwen2_5_vl", {"learner": STAGE_3, "dataset": IMAGES}),
+    "images-lora2": ("images-idefics3", {"model": LORA, "dataset": IMAGES}),
+    "images-offload3": ("images-gemma3", {"learner": STAGE_3 | {"offload": "all"}, "dataset": IMAGES}),
 }
 """The model's folder, and changes to the job."""
 
@@ -78,6 +86,17 @@ def spec(folder: Path, name: str) -> JobSpec:
     return JobSpec.model_validate({key: values | changes.get(key, {}) for key, values in sections.items()})
 
 
+def prompt(job: JobSpec, number: int, token_ids: list[int]) -> tuple[int, ...]:
+    """With images, two of the five prompts have one, so that some micro-batches have none."""
+    if not job.has_images or number % 3:
+        return tuple(token_ids)
+    processor = ImageProcessor(job.model, job.model.path)
+    PIL.Image.new("RGB", (96, 64), (80 * number, 200, 0)).save(file := io.BytesIO(), "PNG")
+    image = Image.of(file.getvalue(), max_pixels=2**20)
+    placeholders = [processor.config.image_token_id] * processor.num_features(image)
+    return processor.with_images([*token_ids[:2], *placeholders, *token_ids[2:]], [image])
+
+
 def samples(job: JobSpec) -> list[TrainingSample]:
     """Every third one has tokens without a loss, as the results of tools are."""
     draw = random.Random(0)
@@ -85,7 +104,7 @@ def samples(job: JobSpec) -> list[TrainingSample]:
     return [
         TrainingSample(
             key=(str(number), "main", 0),
-            prompt_token_ids=tuple(draw.choices(range(3, 300), k=5)),
+            prompt_token_ids=prompt(job, number, draw.choices(range(3, 300), k=5)),
             response_token_ids=np.array(draw.choices(range(3, 300), k=length), np.int32),
             loss_mask=np.arange(length) % 4 != 1 if number % 3 == 2 else None,
             old_logprobs=np.full(length, -5.7, np.float32),

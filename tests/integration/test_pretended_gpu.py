@@ -12,6 +12,7 @@ import numpy as np
 import pytest
 import torch
 from current_models import write_adapter, write_model
+from image_models import write_image_model
 from transformers import AutoConfig, AutoModelForCausalLM
 
 from gvm_cli.run.ports import free_ports
@@ -44,6 +45,9 @@ ALL = [
     "qwen3_5",
     "gemma3-merged",
     "gemma3-adapter",
+    "images3",
+    "images-lora2",
+    "images-offload3",
 ]
 
 
@@ -108,6 +112,8 @@ def test_a_module_that_is_left_on_the_cpu_is_caught(quick: dict) -> None:
 def both(tmp_path_factory: pytest.TempPathFactory) -> tuple[dict, dict]:
     folder = write_models(tmp_path_factory.mktemp("pretended"))
     write_model(folder / "qwen3_5", "qwen3_5")
+    for kind in ("qwen2_5_vl", "idefics3", "gemma3"):
+        write_image_model(folder / f"images-{kind}", kind)
     write_adapter(folder / "adapter", AutoModelForCausalLM.from_pretrained(write_model(folder / "gemma3", "gemma3")))
     return run("cuda", folder, ALL, num_ranks=2), run("cpu", folder, ALL)
 

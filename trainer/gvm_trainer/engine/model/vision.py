@@ -63,7 +63,7 @@ class Vision:
         embeddings = self._model.get_input_embeddings()(arguments.pop("input_ids"))
         layers = [each.layers for each in features] or [torch.empty(1, 0, embeddings.shape[-1])]
         first, *deeper = torch.cat(layers, dim=1).to(embeddings)
-        arguments["inputs_embeds"] = embeddings.index_put((is_image,), first)
+        arguments["inputs_embeds"] = embeddings.masked_scatter(is_image[..., None], first)
         if self.needs_mask:
             arguments["token_type_ids"] = is_image.long()
         if self._processor.kind in QWEN:
