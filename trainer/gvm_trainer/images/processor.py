@@ -40,7 +40,7 @@ class ImageProcessor:
         settings = dict(model.processor_kwargs or {})
         given = settings.pop(_TOKENS_PER_TILE, None) if self.kind == "idefics3" else None
         try:
-            self._processor: Any = AutoImageProcessor.from_pretrained(folder, **settings)
+            self._processor: Any = AutoImageProcessor.from_pretrained(folder, **settings)  # type: ignore[no-untyped-call]  # transformers
         except (OSError, ValueError, TypeError) as error:
             raise ValueError(
                 f"spec.model.path: the image processor of {model.path!r} cannot be loaded; check its "

@@ -122,7 +122,7 @@ def collate(samples: Sequence[TrainingSample]) -> TrainingBatch:
     }
     if scored := [s.teacher_logprobs for s in samples if s.teacher_logprobs is not None]:
         columns["teacher_logprobs"] = scored
-    floats = {name: torch.from_numpy(_joined(column, np.float32)[is_scored]) for name, column in columns.items()}
+    floats: dict[str, Any] = {name: torch.from_numpy(_joined(c, np.float32)[is_scored]) for name, c in columns.items()}
     baselines = np.zeros((max(len(samples), 1), 3 + NUM_TOKEN_FEATURES))
     for row, sample in zip(baselines, samples, strict=False):
         if (own := sample.token_baseline) is not None:
@@ -232,7 +232,8 @@ def _by_rank(batches: Sequence[list[int]], work: Sequence[float], num_ranks: int
 
 def token_tensors(sequences: Sequence[TokenSequence]) -> dict[str, Any]:
     """The fields of a `TokenBatch`, see `collate_sequences`."""
-    tokens, in_mask, lengths, part_lengths, scored_lengths = [], [], [], [], []
+    tokens, in_mask, part_lengths, scored_lengths = [], [], [], []
+    lengths: list[int] = []
     images: list[Placed] = []
     for i, sequence in enumerate(sequences or [_NO_SEQUENCE]):
         prompt, is_scored = sequence.prompt_token_ids, sequence.is_scored

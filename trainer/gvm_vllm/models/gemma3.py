@@ -6,7 +6,7 @@ from vllm.model_executor.models import gemma3_mm
 from vllm.model_executor.models.utils import WeightsMapper
 
 
-class Gemma3ForConditionalGeneration(gemma3_mm.Gemma3ForConditionalGeneration):
+class Gemma3ForConditionalGeneration(gemma3_mm.Gemma3ForConditionalGeneration):  # type: ignore[misc]  # vLLM
     """Loads the published weights, the learner's, and those of checkpoints."""
 
     hf_to_vllm_mapper = gemma3_mm.Gemma3ForConditionalGeneration.hf_to_vllm_mapper | WeightsMapper(

@@ -5,7 +5,7 @@ from typing import Any
 from vllm.model_executor.models import idefics3
 
 
-class Idefics3ForConditionalGeneration(idefics3.Idefics3ForConditionalGeneration):
+class Idefics3ForConditionalGeneration(idefics3.Idefics3ForConditionalGeneration):  # type: ignore[misc]  # vLLM
     """vLLM's encoder computes with any size, but its check of the inputs allows only one, and ends the engine."""
 
     def _parse_and_validate_image_input(self, **inputs: Any) -> Any:

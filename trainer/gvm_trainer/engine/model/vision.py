@@ -103,7 +103,7 @@ class Vision:
         grids = [(0, 0)] * len(images)
         if "image_grid_thw" in inputs:
             grids = (inputs["image_grid_thw"][:, 1:] // self._model.config.vision_config.spatial_merge_size).tolist()
-        parts = layers.cpu().split([self._processor.num_features(image) for image in images], dim=1)
+        parts = torch.split(layers.cpu(), [self._processor.num_features(image) for image in images], dim=1)
         return [_Features(part, (rows, columns)) for part, (rows, columns) in zip(parts, grids, strict=True)]
 
     @property
