@@ -232,8 +232,7 @@ class Checkpointer:
         return saved
 
     def _rewind_records(self, saved: LoopState) -> None:
-        self.records.resume(after_iteration=saved.iteration - 1)
-        self.records.write_metrics(saved.metrics_line)
+        self.records.rewind_to(saved.metrics_line)
         self.records.remove_samples(after_iteration=saved.iteration)
         for line in self.records.newest(RECENT_ITERATIONS):
             self.reporter.show(line)

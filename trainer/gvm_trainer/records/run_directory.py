@@ -7,6 +7,7 @@ leaves no duplicates.
 import json
 import logging
 from collections.abc import Mapping, Sequence
+from operator import attrgetter
 from pathlib import Path
 from typing import Any
 
@@ -76,6 +77,14 @@ class Records:
             lines = self._run.read_metrics(needs_newline=True).lines
             kept = [line for line, record in lines if record.iteration <= after_iteration]
             replace_text(self.metrics, "".join(f"{line}\n" for line in kept))
+
+    def rewind_to(self, saved: IterationRecord) -> None:
+        """End the records with that of a checkpoint. The run's own copy stays, since it has the checkpoint's time."""
+        work = attrgetter("iteration", "tokens_total", "loss")
+        is_recorded = any(work(each) == work(saved) for each in self._run.read_metrics(needs_newline=True).records)
+        self.resume(after_iteration=saved.iteration if is_recorded else saved.iteration - 1)
+        if not is_recorded:
+            self.write_metrics(saved)
 
     def remove_samples(self, *, after_iteration: int) -> None:
         """Remove the samples of iterations that will be repeated, so that nobody takes them for the run's own."""

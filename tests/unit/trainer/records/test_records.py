@@ -152,6 +152,23 @@ def test_a_line_that_was_cut_off_within_a_character_is_dropped(tmp_path: Path) -
     assert path.read_text() == "".join(LINES[:3])
 
 
+@pytest.mark.parametrize(
+    ("rest", "elapsed"),
+    [
+        ('{"iteration": 2, "loss": 0.2, "elapsed_seconds": 9}\n' + LINES[3], 9),  # written after the checkpoint
+        ('{"iteration": 2, "loss": 0.7, "elapsed_seconds": 9}\n', 8),  # of another attempt
+        ('{"iteration": 2, "loss": 0.2, "elapsed_seconds": 9}', 8),
+        ("", 8),
+    ],
+)
+def test_resuming_keeps_the_time_that_the_checkpoint_took(tmp_path: Path, rest: str, elapsed: int) -> None:
+    path = metrics_file(tmp_path, "".join(LINES[:2]) + rest)
+    Records(tmp_path, saves_samples=False).rewind_to(IterationRecord(iteration=2, loss=0.2, elapsed_seconds=8))
+    *earlier, last = map(json.loads, path.read_text().splitlines())
+    assert [line["iteration"] for line in earlier] == [0, 1]
+    assert (last["iteration"], last["loss"], last["elapsed_seconds"]) == (2, 0.2, elapsed)
+
+
 def test_no_metrics_yet_is_no_error(tmp_path: Path) -> None:
     Records(tmp_path, saves_samples=False).resume(after_iteration=0)
     assert not (tmp_path / "metrics.jsonl").exists()
