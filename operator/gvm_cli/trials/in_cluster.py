@@ -72,7 +72,7 @@ def _follow(job: ClusterJob, timeout: float) -> tuple[Outcome, JobStatus]:
         if "DeadlineExceeded" in reasons:  # the copy's own deadline is --timeout
             hints = (*next_steps(manifest, waiting, datetime.now(UTC)), "raise --timeout if it only needs more time")
             return Outcome(failure=_timed_out(waiting, timeout), hints=hints), status
-        if (line := f"{status.phase}: {status.message}".removesuffix(": ")) != said:
+        if (line := f"{status.phase}: {_message(status)}".removesuffix(": ")) != said:
             typer.echo(printable(said := line), err=True)
         if status.phase == "Succeeded":
             return Outcome(), status
@@ -97,7 +97,12 @@ def _failure(status: JobStatus, *, waited: float, timeout: float) -> str:
 
 
 def _timed_out(status: JobStatus, timeout: float) -> str:
-    return f"not finished within --timeout {timeout:g}: {status.message or status.phase}"
+    return f"not finished within --timeout {timeout:g}: {_message(status) or status.phase}"
+
+
+def _message(status: JobStatus) -> str:
+    """Without the count of iterations, which a trial does not have."""
+    return "" if re.fullmatch(r"iteration \d+ of \d+|\d+ iterations?", status.message) else status.message
 
 
 def _delete(job: ClusterJob) -> None:

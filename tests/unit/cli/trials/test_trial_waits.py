@@ -1,5 +1,7 @@
 """What a trial in a cluster says about a job that waits."""
 
+from types import SimpleNamespace
+
 import pytest
 from cluster_in_memory import FakeCluster, FakeOperator, new_job, new_pod
 
@@ -65,3 +67,10 @@ def test_a_wait_that_may_pass_ends_with_its_cause_and_the_limit_that_the_user_se
     assert "Insufficient nvidia.com/gpu" in outcome.failure
     assert "add or free nodes" in outcome.hints[0]
     assert "activeDeadlineSeconds" not in f"{outcome.failure} {outcome.hints}"
+
+
+def test_the_progress_of_a_trial_counts_no_iterations(capsys):
+    steps = [("Starting", "0/1 pods are running"), ("Running", "iteration 0 of 1"), ("Succeeded", "0 iterations")]
+    manifests = (new_job() | {"status": {"phase": phase, "message": message}} for phase, message in steps)
+    in_cluster._follow(SimpleNamespace(read=manifests.__next__, poll=manifests.__next__), 3600)
+    assert capsys.readouterr().err.splitlines() == ["Starting: 0/1 pods are running", "Running", "Succeeded"]
