@@ -47,6 +47,7 @@ nav:
   - Tools and agents: tutorials/tools.md
   - Learning from a teacher: distillation.md
   - Your own loss: tutorials/own-loss.md
+  - Prompts with images: vision.md
   - Models and adapters: models.md
   - Checking a job: doctor.md
   - After training: after-training.md
@@ -76,6 +77,7 @@ nav:
   - Nine: examples/nine/README.md
   - Calculator: examples/calculator/README.md
   - Word problems: examples/word-problems/README.md
+  - Shapes: examples/shapes/README.md
   - The paper's experiments: examples/paper/README.md
 - How it works:
   - How samples are allocated: algorithm.md

@@ -37,6 +37,7 @@ def test_these_are_the_examples() -> None:
         "private-model",
         "queue",
         "qwen2.5-math-1.5b",
+        "shapes",
         "skills",
         "sorting",
         "spot",

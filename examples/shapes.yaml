@@ -1,0 +1,52 @@
+# A pretrained model with 256M parameters learns to count shapes in pictures, on a CPU. It is downloaded from the
+# Hugging Face hub. Run it from the repository's root: gvm run examples/shapes.yaml.
+apiVersion: gvm.rlhflow.dev/v1alpha1
+kind: GVMTrainingJob
+metadata:
+  name: shapes
+spec:
+  model:
+    path: HuggingFaceTB/SmolVLM-256M-Instruct
+    dtype: float32                          # on CPUs it is faster than bfloat16
+    processorKwargs:                        # one tile of 256 pixels, instead of 17 of 512
+      do_image_splitting: false
+      max_image_size: {longest_edge: 256}
+      size: {longest_edge: 256}
+      image_seq_len: 16
+  dataset:
+    path: examples/shapes/train.parquet
+    imageField: image
+    maxPromptTokens: 48
+  reward:
+    type: exact
+    pattern: '(\d+)'
+  algorithm:
+    name: raftpp
+    maxIterations: 6
+    promptsPerIteration: 32
+    updatesPerIteration: 4
+  allocation:
+    policy: gvm
+    cost: total                             # predict and replay only as much as pays
+    samplesPerPrompt: 6                     # on average
+  rollout:
+    resources: {requests: {cpu: 500m, memory: 4Gi}, limits: {memory: 8Gi}}
+    maxResponseTokens: 4
+    stop: ["."]
+    engineArgs: {block-size: 32}            # with the CPU default of 128, no two samples would share a prefill
+  learner:
+    resources: {requests: {cpu: 500m, memory: 8Gi}, limits: {memory: 12Gi}}
+    learningRate: 2.0e-5
+    microBatchTokens: 512
+  allocator:
+    resources: {requests: {cpu: 100m, memory: 256Mi}, limits: {memory: 1Gi}}
+  weightSync:
+    paritySamples: 2
+  evaluation:
+    everyIterations: 6
+    datasets:
+    - name: heldout
+      path: examples/shapes/eval.parquet
+  storage:
+    checkpointEveryIterations: 3
+    saveSamples: true
