@@ -81,6 +81,7 @@ def test_a_run_that_replays_and_samples_ahead_resumes_exactly(tmp_path) -> None:
     finish(start(file, whole), whole)
     (resumed / "checkpoints").mkdir(parents=True)
     shutil.copytree(whole / "checkpoints/iteration-000002", resumed / "checkpoints/iteration-000002")
+    shutil.copy(whole / "job.yaml", resumed)
 
     finish(start(file, resumed), resumed)
 
