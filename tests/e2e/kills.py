@@ -16,7 +16,8 @@ import time
 from pathlib import Path
 from typing import Any
 
-import run as e2e
+import chart
+import harness as e2e
 
 VICTIMS = ("rollout", "allocator", "learner", "operator")
 ITERATIONS = 24
@@ -33,8 +34,8 @@ def main() -> None:
     parser.add_argument("--api-server", type=int, metavar="PID", help="process ID of the API server, to freeze it too")
     options = parser.parse_args()
     for seed in range(options.seed, options.seed + options.rounds):
-        with e2e.tidied() as folder:
-            e2e.install(options.images)
+        with chart.tidied() as folder:
+            chart.install(options.images)
             print(json.dumps(one_round(seed, options, folder)), flush=True)
 
 
@@ -61,7 +62,7 @@ def one_round(seed: int, options: argparse.Namespace, folder: Path) -> dict[str,
     e2e.kubectl("delete", "gvmjob", "arithmetic", "--wait=false")
     if kills:
         kill("operator")
-    e2e.until(lambda: "arithmetic" not in str(e2e.names(e2e.KINDS)), 120, "nothing to be left")
+    e2e.until(lambda: "arithmetic" not in str(e2e.names(chart.KINDS)), 120, "nothing to be left")
     return {"seed": seed, "hits": hits, "restarts": final["restarts"], **counts}
 
 

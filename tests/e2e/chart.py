@@ -1,0 +1,110 @@
+"""Installs the chart for a restricted namespace with a quota, looks into the operator, and removes everything."""
+
+import os
+import sys
+import tempfile
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+
+import helm_python
+from harness import NAMESPACE, RELEASE, ROOT, SYSTEM, Manifest, kubectl, names, run
+
+TARGETS = ("operator", "allocator", "trainer", "rollout")
+LIMITS = """
+{apiVersion: v1, kind: ResourceQuota, metadata: {name: team}, spec: {hard: {requests.cpu: "4", limits.memory: 20Gi}}}
+---
+{apiVersion: v1, kind: LimitRange, metadata: {name: team}, spec: {limits: [{type: Container, default: {cpu: "1", memory: 512Mi}}]}}
+"""  # noqa: E501
+KINDS = "gvmjobs,pods,deployments,replicasets,jobs,services,configmaps,secrets,pvc,networkpolicies"
+
+
+@contextmanager
+def tidied() -> Iterator[Path]:
+    """A folder for job files; removes all at the end, and exits 1 if something failed."""
+    with tempfile.TemporaryDirectory() as folder:
+        try:
+            yield Path(folder)
+        except AssertionError as error:
+            explain(error)
+            raise SystemExit(1) from error
+        finally:
+            kubectl("delete", "gvmjobs", "--all", "--timeout=60s", "--ignore-not-found")
+            uninstall()
+            run("kubectl", "delete", "namespace", NAMESPACE, SYSTEM, "--timeout=120s", "--ignore-not-found")
+
+
+def install(images: str) -> None:
+    """Install the chart by the real Helm, and wait for the operator."""
+
+    def image(target: str) -> Manifest:
+        repository, _, tag = images.format(target=target).rpartition(":")
+        return {"repository": repository, "tag": tag}
+
+    has_definition = bool(run("kubectl", "get", "crd", "gvmtrainingjobs.gvm.rlhflow.dev", "--ignore-not-found"))
+    values = {
+        "images": {"pullPolicy": "IfNotPresent", **{target: image(target) for target in TARGETS}},
+        "crds": {"enabled": not has_definition, "keep": False},
+        "settings": {"progressSeconds": 2},
+        "watchNamespaces": [NAMESPACE],
+    }
+    for namespace in (NAMESPACE, SYSTEM):
+        run("kubectl", "create", "namespace", namespace)
+        run("kubectl", "label", "namespace", namespace, "pod-security.kubernetes.io/enforce=restricted")
+    run("kubectl", "apply", "-n", NAMESPACE, "-f", "-", stdin=LIMITS)
+    with closing(helm()) as config:
+        config.install(ROOT / "charts/gvm-operator", RELEASE, values)
+    run("kubectl", "rollout", "status", "-n", SYSTEM, f"deployment/{RELEASE}-gvm-operator", "--timeout=120s")
+
+
+def helm() -> helm_python.Config:
+    """Helm in the operator's namespace. It does not see a KUBECONFIG that is set after the process has begun."""
+    return helm_python.Config(namespace=SYSTEM, kubeconfig_path=os.environ["KUBECONFIG"])
+
+
+def uninstall() -> None:
+    """Remove the release, if there is one."""
+    with closing(helm()) as config:
+        config.uninstall(RELEASE, ignore_not_found=True)
+
+
+def leftovers() -> list[str]:
+    """What is left in both namespaces, but for what every namespace has and what the chart keeps by its promise."""
+    given = ("configmap/kube-root-ca.crt", "configmap/openshift-service-ca.crt")
+    kept = (*given, f"secret/{RELEASE}-gvm-operator-token-key", "secret/default-token-")
+    has_definition = run("kubectl", "get", "crd", "gvmtrainingjobs.gvm.rlhflow.dev", "--ignore-not-found")
+    kinds = KINDS if has_definition else KINDS.removeprefix("gvmjobs,")
+    left = [name for namespace in (NAMESPACE, SYSTEM) for name in names(kinds, namespace)]
+    return [name for name in left if not name.startswith(kept)]
+
+
+def operator_memory_mib() -> float:
+    """Resident memory of the operator's process, by its own word."""
+    code = "print([l.split()[1] for l in open('/proc/1/status') if l.startswith('VmRSS')][0])"
+    return round(int(in_operator(code)) / 1024, 1)
+
+
+def operator_requests() -> int:
+    """Requests of the operator to the API so far, full listings and watches left out."""
+    lines = [line for line in operator_metrics().splitlines() if line.startswith("gvm_operator_api_requests_total{")]
+    return int(sum(float(line.rpartition(" ")[2]) for line in lines if 'verb="list"' not in line))
+
+
+def operator_metrics() -> str:
+    """What Prometheus would get from the operator."""
+    return in_operator("import urllib.request as u; print(u.urlopen('http://localhost:9090/metrics').read().decode())")
+
+
+def in_operator(code: str) -> str:
+    """What a piece of Python prints in the operator's container."""
+    deployment = f"deployment/{RELEASE}-gvm-operator"
+    return run("kubectl", "exec", "-n", SYSTEM, deployment, "--", "python", "-c", code)
+
+
+def explain(error: AssertionError) -> None:
+    """All that may tell why a step failed."""
+    print(f"e2e: FAILED: {error}", file=sys.stderr)
+    run("kubectl", "describe", "gvmjobs,pods", "-n", NAMESPACE, check=False, show=True)
+    for namespace in (NAMESPACE, SYSTEM):
+        for name in names("pods", namespace):
+            run("kubectl", "logs", "--tail=60", "-n", namespace, name, check=False, show=True)

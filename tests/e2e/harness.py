@@ -1,0 +1,109 @@
+"""What all scenarios use: kubectl and gvm in the jobs' namespace, a job's status, waiting, and timing."""
+
+import json
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+ROOT = Path(__file__).parents[2]
+NAMESPACE, SYSTEM, RELEASE = "gvm-e2e", "gvm-e2e-system", "gvm"
+"""Of the jobs, and of the operator."""
+ITERATIONS = 16
+Manifest = dict[str, Any]
+
+
+def short_example() -> Manifest:
+    """examples/arithmetic.yaml, of fewer iterations, each with its checkpoint."""
+    job: Manifest = yaml.safe_load((ROOT / "examples/arithmetic.yaml").read_text())
+    job["spec"]["algorithm"]["maxIterations"] = ITERATIONS
+    job["spec"]["storage"]["checkpointEveryIterations"] = 1
+    job["spec"]["evaluation"]["everyIterations"] = 2
+    return job
+
+
+def apply(job: Manifest, folder: Path) -> None:
+    """`kubectl apply -f` of a job file."""
+    file = folder / "job.yaml"
+    file.write_text(yaml.safe_dump(job))
+    kubectl("apply", "-f", str(file))
+
+
+def status(name: str = "arithmetic") -> Manifest:
+    """A job's status."""
+    found: Manifest = json.loads(kubectl("get", "gvmjob", name, "-o", "json")).get("status") or {}
+    return found
+
+
+def condition(kind: str, name: str = "arithmetic") -> Manifest:
+    """A condition of a job, or nothing."""
+    return next((each for each in status(name).get("conditions", []) if each["type"] == kind), {})
+
+
+def has_ended(name: str) -> bool:
+    """Whether a job has succeeded or failed."""
+    return status(name).get("phase") in ("Succeeded", "Failed")
+
+
+def until_running(seconds: float) -> None:
+    """Wait until the job runs; it must not have failed."""
+    until(lambda: status().get("phase") in ("Running", "Failed"), seconds, "the job to run")
+    assert status()["phase"] == "Running", status()
+
+
+def names(kinds: str, namespace: str = NAMESPACE) -> list[str]:
+    """kind/name of what is in a namespace."""
+    found = run("kubectl", "-n", namespace, "get", kinds, "-o", "name", "--ignore-not-found").split()
+    return [each.replace(".apps", "").replace(".batch", "") for each in found]
+
+
+def workloads(job: str, kinds: str = "deployments") -> list[str]:
+    """The same of one job."""
+    return [name for name in names(kinds) if f"/{job}-" in name]
+
+
+def until(check: Callable[[], bool], seconds: float, what: str) -> None:
+    """Wait for something."""
+    end = time.monotonic() + seconds
+    while not check():
+        assert time.monotonic() < end, f"waited {seconds:g} s for {what}"
+        time.sleep(1)
+
+
+@contextmanager
+def step(name: str, report: Manifest) -> Iterator[None]:
+    """Say what is done, and how long it took."""
+    print(f"e2e: {name} …", file=sys.stderr, flush=True)
+    begun = time.perf_counter()
+    yield
+    seconds = round(time.perf_counter() - begun, 1)
+    report[f"{name} (seconds)"] = seconds
+    print(f"e2e: {name}: {seconds} s", file=sys.stderr, flush=True)
+
+
+def gvm(*arguments: str, folder: Path | None = None, exit_code: int = 0) -> str:
+    """The output of a command of gvm in the namespace, run in `folder`."""
+    command = [sys.executable, "-m", "gvm_cli.main", *arguments, "--namespace", NAMESPACE]
+    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=900, check=False)
+    print(f"$ gvm {' '.join(arguments)}\n{done.stderr}{done.stdout}", file=sys.stderr)
+    assert done.returncode == exit_code, f"gvm {arguments[0]} ended with {done.returncode}: {done.stderr}"
+    return done.stdout
+
+
+def kubectl(*args: str) -> str:
+    """kubectl in the namespace."""
+    return run("kubectl", "-n", NAMESPACE, *args)
+
+
+def run(*command: str, stdin: str | None = None, check: bool = True, show: bool = False) -> str:
+    """Run a command; an AssertionError with its words when it fails."""
+    done = subprocess.run(command, input=stdin, text=True, capture_output=True, timeout=180)
+    if show:
+        print(done.stdout, done.stderr, file=sys.stderr)
+    assert done.returncode == 0 or not check, f"{' '.join(command)}: {done.stderr}"
+    return done.stdout

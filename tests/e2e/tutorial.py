@@ -1,0 +1,83 @@
+"""docs/tutorials/cluster.md with fewer iterations, and what follows it: gvm eval, gvm resume and the Python client."""
+
+import json
+import os
+import re
+import shutil
+from pathlib import Path
+
+import yaml
+from harness import NAMESPACE, ROOT, Manifest, condition, gvm, has_ended, kubectl, short_example, status, step, until
+
+import gvm_client
+
+NAME = "tutorial"
+FIRST, RESUMED = 3, 5
+"""Its maxIterations."""
+
+
+def tutorial(report: Manifest, folder: Path) -> None:
+    """Data goes in, and a model comes out."""
+    with step("gvm upload", report):
+        upload(folder)
+    with step("train on the uploaded data", report):
+        kubectl("apply", "-f", str(folder / "job.yaml"))
+        until_succeeded(FIRST)
+        gvm("download", NAME, "first", folder=folder)
+        earlier = gvm_client.attach(NAME, namespace=NAMESPACE).metrics()
+    with step("gvm eval", report):
+        evaluate(folder)
+    with step("gvm resume", report):
+        gvm("resume", NAME, f"--set=algorithm.maxIterations={RESUMED}")
+        until_succeeded(RESUMED)
+    with step("download after the job is gone", report):
+        kubectl("delete", "gvmjob", NAME, "--timeout=60s")
+        download(folder, earlier)
+    kubectl("delete", "pvc", f"{NAME}-run", "task", "--timeout=60s")
+
+
+def upload(folder: Path) -> None:
+    """Write the page's job.yaml and folder, and upload them. A second upload sends only what is new."""
+    job = short_example()
+    job["metadata"]["name"], job["spec"]["algorithm"]["maxIterations"] = NAME, FIRST
+    (task := folder / "task").mkdir()
+    shutil.copy(ROOT / job["spec"]["dataset"]["path"], task)
+    (block,) = re.findall(r"```yaml\n(.*?)```", (ROOT / "docs/tutorials/cluster.md").read_text(), re.DOTALL)
+    for part, fields in yaml.safe_load(block)["spec"].items():
+        job["spec"].setdefault(part, {}).update(fields)
+    (folder / "job.yaml").write_text(yaml.safe_dump(job))
+    assert "uploaded 1 file " in gvm("upload", "job.yaml", folder=folder)
+    (task / "more").mkdir()
+    (task / "more/large.bin").write_bytes(os.urandom(2**24))  # more than a ConfigMap holds
+    job["spec"]["code"]["path"] = str(task)
+    gvm_client.upload(job, namespace=NAMESPACE)
+    assert "2 unchanged" in gvm("upload", "job.yaml", folder=folder)
+
+
+def until_succeeded(iterations: int) -> None:
+    """Wait for the end, which must come after so many iterations, and without a restart."""
+    until(lambda: has_ended(NAME), 600, "the end")
+    final = status(NAME)
+    assert condition("Ready", NAME)["reason"] == "Succeeded", final
+    assert (final["progress"]["iteration"], final["restarts"]) == (iterations, 0), final
+
+
+def evaluate(folder: Path) -> None:
+    """The trained model, read from the job's volume, has the accuracy that the job has measured."""
+    (found,) = json.loads(gvm("eval", "job.yaml", "--model=checkpoints/final", "--json", folder=folder))
+    low, high = found["interval"]
+    assert low < status(NAME)["progress"]["accuracy"] < high, (found, status(NAME))
+
+
+def download(folder: Path, earlier: list[Manifest]) -> None:
+    """Command and client read the retained claim. The resumed run has kept the `earlier` records, and trained on."""
+    job = gvm_client.attach(NAME, namespace=NAMESPACE)
+    lines = job.metrics()
+    assert [line["iteration"] for line in lines] == list(range(RESUMED + 1)), lines
+    assert lines[: FIRST + 1] == earlier, (lines, earlier)
+    gvm("download", NAME, "model", folder=folder)
+    job.download(folder / "by-client")
+    weights = {name: (folder / name / "model.safetensors").read_bytes() for name in ("first", "model", "by-client")}
+    assert weights["first"] != weights["model"] == weights["by-client"]
+    assert (folder / "model/config.json").exists()
+    assert gvm("samples", NAME)
