@@ -113,6 +113,10 @@ spec:
                     description: 'How tool calls are read from a response, as a `response_template` of transformers. Unset: the tokenizer''s own, or the one that TRL has for its chat template. Only used
                       with `environment`.'
                     x-kubernetes-preserve-unknown-fields: true
+                  processorKwargs:
+                    type: object
+                    description: 'Settings of the image processor in learner and servers, e.g. {do_image_splitting: false} for SmolVLM. Unset: the model''s own.'
+                    x-kubernetes-preserve-unknown-fields: true
                   lora:
                     type: object
                     description: 'Train a low-rank adapter (LoRA) instead of all weights; `{}` uses the defaults below. It needs less memory, and servers download megabytes instead of gigabytes at each
@@ -193,6 +197,11 @@ spec:
                     type: string
                     description: 'Column with a unique ID for each row. Set it if rows may be added or reordered between runs. Unset: rows are numbered.'
                     maxLength: 253
+                  imageField:
+                    type: string
+                    description: 'Column with an image or a list of them: paths relative to the data file, bytes as `datasets` saves them, or URLs. If the messages contain their images, name their column.
+                      "": none. Unset: that of `dataset`, or none.'
+                    maxLength: 253
                   limit:
                     type: integer
                     description: 'Number of rows to use, from the first one. Unset: all rows.'
@@ -252,6 +261,10 @@ spec:
                           type: string
                           description: Column with a unique ID for each row.
                           maxLength: 253
+                        imageField:
+                          type: string
+                          description: 'Column with the images. "": none.'
+                          maxLength: 253
                         limit:
                           type: integer
                           description: Number of rows to use, from the first one.
@@ -295,6 +308,19 @@ spec:
                     type: boolean
                     description: Draw prompts in random order, reshuffled every epoch. The order depends only on algorithm.seed.
                     default: true
+                  maxImagePixels:
+                    type: integer
+                    description: 'Larger images are scaled down to this many pixels. Unset: 1048576. One of more than 64 million is refused.'
+                    minimum: 1
+                  imageHosts:
+                    type: array
+                    description: 'Hosts from which images may be fetched, e.g. *.example.com. Unset: no URL in the data is fetched.'
+                    maxItems: 32
+                    default: []
+                    items:
+                      type: string
+                      maxLength: 253
+                    x-kubernetes-list-type: atomic
                 x-kubernetes-validations:
                 - rule: self.promptTemplate.matches('[{][^{}]+[}]')
                   message: promptTemplate contains no column; write {prompt} where the question should go
@@ -2237,7 +2263,8 @@ spec:
                     default: 4
                   parityTolerance:
                     type: number
-                    description: 'Largest mean difference of log-probabilities per token on any server, in nats; above it the run fails. Unset: 0.1 in bfloat16; in float32 0.01 on GPUs and 0.001 on CPUs.'
+                    description: 'Largest mean difference of log-probabilities per token on any server, in nats; above it the run fails. Unset: 0.1 in bfloat16; in float32 0.01 on GPUs and 0.001 on CPUs.
+                      With an FP8 cache 0.5, and 0.1 for sampled tokens.'
                     minimum: 0
                     exclusiveMinimum: true
               evaluation:
@@ -2291,6 +2318,11 @@ spec:
                         idField:
                           type: string
                           description: 'Column with a unique ID for each row. Set it if rows may be added or reordered between runs. Unset: rows are numbered.'
+                          maxLength: 253
+                        imageField:
+                          type: string
+                          description: 'Column with an image or a list of them: paths relative to the data file, bytes as `datasets` saves them, or URLs. If the messages contain their images, name their
+                            column. "": none. Unset: that of `dataset`, or none.'
                           maxLength: 253
                         limit:
                           type: integer
@@ -2570,6 +2602,9 @@ spec:
             - model
             - dataset
             x-kubernetes-validations:
+            - rule: '!(has(self.environment) || has(self.algorithm.teacher)) || !((has(self.dataset.imageField) && self.dataset.imageField != '''') || self.dataset.sources.exists(s, (has(s.imageField) &&
+                s.imageField != '''')) || self.evaluation.datasets.exists(d, (has(d.imageField) && d.imageField != '''')) || has(self.dataset.maxImagePixels))'
+              message: environment and algorithm.teacher do not work with images; remove them, or imageField and the fields for it
             - rule: self.dataset.sources.all(s, !has(s.rewards) || s.rewards.all(name, self.reward.parts.exists(part, part.name == name)))
               message: dataset.sources have rewards that are not in reward.parts; write names of parts
             - rule: self.evaluation.datasets.all(s, !has(s.rewards) || s.rewards.all(name, self.reward.parts.exists(part, part.name == name)))
@@ -2583,11 +2618,12 @@ spec:
                 ''AZURE_CLIENT_SECRET'', ''AZURE_STORAGE_CLIENT_SECRET'', ''AZURE_STORAGE_CONNECTION_STRING''] && has(e.value) && e.value != '''')'
               message: learner.env gives the value of a store's key, which would be recorded and uploaded with the job; use valueFrom or envFrom with a Secret
             - rule: self.allocation.parity != 'reference' || self.allocation.policy == 'gvm_paper' || (self.allocation.policy == 'gvm' && self.algorithm.name in ['raft', 'raftpp', 'grpo'] && (!has(self.allocation.samplesPerPrompt)
-                || self.allocation.samplesPerPrompt == double(int(self.allocation.samplesPerPrompt))) && !has(self.model.responseTemplate) && !has(self.model.lora) && self.algorithm.baseline == 'group'
-                && !has(self.algorithm.partialCredit) && self.algorithm.maskTruncated == false && self.algorithm.loss == 'clip' && !has(self.algorithm.advantage) && !has(self.algorithm.teacher) && !has(self.algorithm.rewardWeight)
-                && self.algorithm.cispoCap == 5.0 && !has(self.algorithm.maskMismatchAbove) && self.algorithm.replay.maxAge == 32 && self.algorithm.importanceCap == 2.0 && self.algorithm.maxStaleness ==
-                0 && self.allocation.schedule == 'sequential' && !has(self.allocation.tokensPerPrompt) && self.allocation.cost == 'generated' && !has(self.allocation.prices) && self.allocation.groupSize
-                == 8 && self.allocation.exploration == 0.1 && !has(self.allocation.knownRates) && !has(self.allocation.discountPer) && self.allocation.memory == 2.0 && self.allocation.prior.source == 'predicted')
+                || self.allocation.samplesPerPrompt == double(int(self.allocation.samplesPerPrompt))) && !has(self.model.responseTemplate) && !has(self.model.processorKwargs) && !has(self.model.lora) &&
+                self.algorithm.baseline == 'group' && !has(self.algorithm.partialCredit) && self.algorithm.maskTruncated == false && self.algorithm.loss == 'clip' && !has(self.algorithm.advantage) && !has(self.algorithm.teacher)
+                && !has(self.algorithm.rewardWeight) && self.algorithm.cispoCap == 5.0 && !has(self.algorithm.maskMismatchAbove) && self.algorithm.replay.maxAge == 32 && self.algorithm.importanceCap ==
+                2.0 && self.algorithm.maxStaleness == 0 && self.allocation.schedule == 'sequential' && !has(self.allocation.tokensPerPrompt) && self.allocation.cost == 'generated' && !has(self.allocation.prices)
+                && self.allocation.groupSize == 8 && self.allocation.exploration == 0.1 && !has(self.allocation.knownRates) && !has(self.allocation.discountPer) && self.allocation.memory == 2.0 && self.allocation.prior.source
+                == 'predicted')
               message: 'allocation.parity reference needs policy gvm_paper; set policy: gvm_paper'
             - rule: '!has(self.algorithm.teacher) || (self.allocation.policy == ''uniform'' && self.allocation.schedule == ''sequential'')'
               message: 'algorithm.teacher does not work with this allocation, which chooses prompts for the reward; set allocation: {policy: uniform, samplesPerPrompt: 1}, or more samples with a reward'
@@ -2614,11 +2650,11 @@ spec:
               message: 'weightSync.backend nccl needs GPUs for both servers and learner; set learner.resources.limits {nvidia.com/gpu: 1} or weightSync.backend: http'
             - rule: self.allocation.policy != 'gvm' || self.algorithm.name in ['raft', 'raftpp'] || self.algorithm.baseline != 'group' || self.allocation.maxSamples >= 4 || (self.allocation.policy == 'gvm'
                 && self.algorithm.name in ['raft', 'raftpp', 'grpo'] && (!has(self.allocation.samplesPerPrompt) || self.allocation.samplesPerPrompt == double(int(self.allocation.samplesPerPrompt))) && !has(self.model.responseTemplate)
-                && !has(self.model.lora) && self.algorithm.baseline == 'group' && !has(self.algorithm.partialCredit) && self.algorithm.maskTruncated == false && self.algorithm.loss == 'clip' && !has(self.algorithm.advantage)
-                && !has(self.algorithm.teacher) && !has(self.algorithm.rewardWeight) && self.algorithm.cispoCap == 5.0 && !has(self.algorithm.maskMismatchAbove) && self.algorithm.replay.maxAge == 32 &&
-                self.algorithm.importanceCap == 2.0 && self.algorithm.maxStaleness == 0 && self.allocation.schedule == 'sequential' && !has(self.allocation.tokensPerPrompt) && self.allocation.cost == 'generated'
-                && !has(self.allocation.prices) && self.allocation.groupSize == 8 && self.allocation.exploration == 0.1 && !has(self.allocation.knownRates) && !has(self.allocation.discountPer) && self.allocation.memory
-                == 2.0 && self.allocation.prior.source == 'predicted')
+                && !has(self.model.processorKwargs) && !has(self.model.lora) && self.algorithm.baseline == 'group' && !has(self.algorithm.partialCredit) && self.algorithm.maskTruncated == false && self.algorithm.loss
+                == 'clip' && !has(self.algorithm.advantage) && !has(self.algorithm.teacher) && !has(self.algorithm.rewardWeight) && self.algorithm.cispoCap == 5.0 && !has(self.algorithm.maskMismatchAbove)
+                && self.algorithm.replay.maxAge == 32 && self.algorithm.importanceCap == 2.0 && self.algorithm.maxStaleness == 0 && self.allocation.schedule == 'sequential' && !has(self.allocation.tokensPerPrompt)
+                && self.allocation.cost == 'generated' && !has(self.allocation.prices) && self.allocation.groupSize == 8 && self.allocation.exploration == 0.1 && !has(self.allocation.knownRates) && !has(self.allocation.discountPer)
+                && self.allocation.memory == 2.0 && self.allocation.prior.source == 'predicted')
               message: 'allocation.maxSamples is too low: this algorithm starts with 4 samples per prompt; raise it to 4 or more'
             - rule: self.allocation.policy != 'gvm_select' || self.algorithm.name in ['raft', 'raftpp'] || self.algorithm.baseline != 'group' || self.allocation.maxSamples >= 2
               message: allocation.maxSamples 1 leaves this algorithm nothing to compare a sample with; raise it to 4
@@ -2629,8 +2665,8 @@ spec:
               message: 'allocation.policy does not work with this algorithm: it is designed for algorithms that compare accepted with rejected samples; set allocation.policy: gvm, or algorithm.name: grpo'
             - rule: self.allocation.policy in ['gvm_select', 'uniform', 'dapo_filter', 'greso', 'cures', 'bernoulli', 'knapsack', 'gvm_paper'] || self.algorithm.weights != 'token_mean' || (self.allocation.policy
                 == 'gvm' && self.algorithm.name in ['raft', 'raftpp', 'grpo'] && (!has(self.allocation.samplesPerPrompt) || self.allocation.samplesPerPrompt == double(int(self.allocation.samplesPerPrompt)))
-                && !has(self.model.responseTemplate) && !has(self.model.lora) && self.algorithm.baseline == 'group' && !has(self.algorithm.partialCredit) && self.algorithm.maskTruncated == false && self.algorithm.loss
-                == 'clip' && !has(self.algorithm.advantage) && !has(self.algorithm.teacher) && !has(self.algorithm.rewardWeight) && self.algorithm.cispoCap == 5.0 && !has(self.algorithm.maskMismatchAbove)
+                && !has(self.model.responseTemplate) && !has(self.model.processorKwargs) && !has(self.model.lora) && self.algorithm.baseline == 'group' && !has(self.algorithm.partialCredit) && self.algorithm.maskTruncated
+                == false && self.algorithm.loss == 'clip' && !has(self.algorithm.advantage) && !has(self.algorithm.teacher) && !has(self.algorithm.rewardWeight) && self.algorithm.cispoCap == 5.0 && !has(self.algorithm.maskMismatchAbove)
                 && self.algorithm.replay.maxAge == 32 && self.algorithm.importanceCap == 2.0 && self.algorithm.maxStaleness == 0 && self.allocation.schedule == 'sequential' && !has(self.allocation.tokensPerPrompt)
                 && self.allocation.cost == 'generated' && !has(self.allocation.prices) && self.allocation.groupSize == 8 && self.allocation.exploration == 0.1 && !has(self.allocation.knownRates) && !has(self.allocation.discountPer)
                 && self.allocation.memory == 2.0 && self.allocation.prior.source == 'predicted')
