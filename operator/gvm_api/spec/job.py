@@ -261,7 +261,8 @@ class JobSpec(SpecPart):
     def has_images(self) -> bool:
         """Whether prompts may have images, which any of the fields for them says."""
         dataset = self.dataset
-        columns = (data.image_field for data in (dataset, *dataset.sources, *self.evaluation.datasets))
+        columns = [dataset.image_field, *(source.image_field for source in dataset.sources)]
+        columns += [data.image_field for data in self.evaluation.datasets]
         return any((*columns, dataset.max_image_pixels, dataset.image_hosts, self.model.processor_kwargs))
 
     @property

@@ -245,7 +245,8 @@ def _labelled_gauges(line: IterationRecord) -> dict[tuple[str, ...], float | Non
     }
     costs = {"gvm_cost_tokens": spent.cost if spent else None, "gvm_iteration_cost_tokens": line.cost}
     for name, cost in costs.items():
-        values |= {(name, part): cost and cost.figures().get(part) for part in PARTS}
+        figures = {} if cost is None else cost.figures()
+        values |= {(name, part): figures.get(part) for part in PARTS}
     for setting, decision in (line.decisions or {}).items():
         if isinstance(decision.value, str):
             values["gvm_lever_choice", setting, decision.value] = 1.0
