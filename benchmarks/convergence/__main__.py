@@ -88,7 +88,7 @@ def report(name: str, study: Study, options: argparse.Namespace, progress: Progr
         parts.append(tables.tuning_table(scores, results))
     parts.append(tables.token_table(results))
     if is_known(results, "price"):
-        parts += [tables.cost_table(results), tables.saving_table(results, study.pairs)]
+        parts += map(study.labelled, (tables.cost_table(results), tables.saving_table(results, study.pairs)))
     elif is_known(results, "seconds"):
         parts.append(tables.time_table(results))
     print(*parts, f"Picture: {picture}\n", sep="\n\n", flush=True)

@@ -47,7 +47,7 @@ _CLAIMS = {
     ("gvm-weighted-tuned", "grpo-8"): ("GRPO, fitted baseline", "GRPO, 8 samples per prompt"),
 }
 """The main comparisons on the pretrained model."""
-_ON_SEVERAL_MACHINES = {"pretrained"}
+_ON_SEVERAL_MACHINES = {"pretrained", "distillation"}
 """Studies whose seconds cannot be compared."""
 _TIMED = {"arithmetic": "wall-time", "countdown": "wall-time-countdown", "sorting": "wall-time-sorting"}
 """The study that times a task."""
@@ -82,7 +82,7 @@ def _table(kind: str, name: str) -> str:
         case "tokens":
             return tables.token_table(published_results(name))
         case "costs":
-            return tables.cost_table(_comparable(name, published_results(name)))
+            return load_studies()[name].labelled(tables.cost_table(_comparable(name, published_results(name))))
         case "savings":
             return tables.saving_table(_comparable(name, published_results(name)), load_studies()[name].pairs)
         case "levers":

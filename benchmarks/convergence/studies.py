@@ -91,6 +91,11 @@ class Study(BaseModel, frozen=True, extra="forbid"):
         """The designs that try each learning rate."""
         return [each for each in self.designs if self.tuning and each in (self.tuning.designs or self.designs)]
 
+    def labelled(self, table: str) -> str:
+        """Tables call the accuracy on the first evaluation set sampled, which is wrong at temperature 0."""
+        first = self._design(next(iter(self.designs)))["spec"]["evaluation"]["datasets"][0]
+        return table if first.get("temperature") else table.replace("sampled", "greedy ")
+
     def check(self) -> None:
         """Raise ValueError if a seed is used twice or a design is not a valid job, before any run has started."""
         seeds = self.seeds + (self.tuning.seeds if self.tuning else [])

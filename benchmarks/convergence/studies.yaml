@@ -432,7 +432,7 @@ pretrained:
 
 distillation:
   job: benchmarks/word-problems.yaml
-  seeds: [400, 401, 402]
+  seeds: [400]
   start: [grpo-8, 400]
   settings:
     model.path: HuggingFaceTB/SmolLM2-135M-Instruct
@@ -449,12 +449,11 @@ distillation:
       allocation.policy: gvm_select
       allocation.cost: total
       allocation.samplesPerPrompt: 0.125
-    # As many updates as the others, for about their cost and for a fifth of it.
-    distillation: &taught
+    # As many updates as the others, for about their cost.
+    distillation:
       algorithm.teacher: {path: HuggingFaceTB/SmolLM2-360M-Instruct, revision: a10cc1512eabd3dde888204e902eca88bddb4951}
       algorithm.rewardWeight: 0
       algorithm.promptsPerIteration: 8
-    distillation-fifth: {<<: *taught, algorithm.promptsPerIteration: 2}
   comparisons:
   - [distillation, grpo-8]
   - [distillation, gvm_select]
