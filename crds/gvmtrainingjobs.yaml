@@ -316,7 +316,6 @@ spec:
                     type: array
                     description: 'Hosts from which images may be fetched, e.g. *.example.com. Unset: no URL in the data is fetched.'
                     maxItems: 32
-                    default: []
                     items:
                       type: string
                       maxLength: 253

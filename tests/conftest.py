@@ -7,9 +7,11 @@ import json
 import os
 import ssl
 import subprocess
+import threading
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from socketserver import BaseServer
 from typing import Any
 
 import httpx
@@ -122,6 +124,24 @@ def no_drawing(monkeypatch: pytest.MonkeyPatch) -> None:
 def free_port() -> int:
     """A TCP port of the loopback that nobody listens on now."""
     return free_ports(1)[0]
+
+
+@pytest.fixture
+def serve() -> Iterator[Callable[[Any], Any]]:
+    """Serves with a `socketserver` until the test's end, and returns it."""
+    served: list[tuple[BaseServer, threading.Thread]] = []
+
+    def start(server: BaseServer) -> BaseServer:
+        thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01})
+        thread.start()
+        served.append((server, thread))
+        return server
+
+    yield start
+    for server, thread in served:
+        server.shutdown()
+        server.server_close()
+        thread.join()
 
 
 class PrometheusServer:

@@ -1,10 +1,7 @@
 """What unit tests share, as fixtures; the fakes themselves are in tests/support."""
 
-import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
-from socketserver import BaseServer
-from typing import Any
 
 import pytest
 import yaml
@@ -54,21 +51,3 @@ def cluster() -> FakeCluster:
 def operator(cluster: FakeCluster) -> FakeOperator:
     """An operator of that cluster."""
     return FakeOperator(cluster)
-
-
-@pytest.fixture
-def serve() -> Iterator[Callable[[Any], Any]]:
-    """Serves with a `socketserver` until the test's end, and returns it."""
-    served: list[tuple[BaseServer, threading.Thread]] = []
-
-    def start(server: BaseServer) -> BaseServer:
-        thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01})
-        thread.start()
-        served.append((server, thread))
-        return server
-
-    yield start
-    for server, thread in served:
-        server.shutdown()
-        server.server_close()
-        thread.join()

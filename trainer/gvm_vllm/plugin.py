@@ -4,7 +4,6 @@ Registers the weight-transfer engines and our variants of models by name, so tha
 of them do not load them.
 """
 
-from gvm_vllm.cpu_speculation import keep_temperatures
 from gvm_vllm.without_torchvision import use_pillow
 
 
@@ -16,6 +15,8 @@ def register() -> None:
     from vllm import ModelRegistry, _custom_ops
     from vllm.distributed.weight_transfer.factory import WeightTransferEngineFactory
     from vllm.platforms import current_platform
+
+    from gvm_vllm.cpu_speculation import keep_temperatures
 
     use_pillow()
     for module in ("gemma3", "idefics3"):

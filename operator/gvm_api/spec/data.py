@@ -144,7 +144,9 @@ class DatasetSpec(DataSpec):
     max_image_pixels: Positive | None = Field(default=None, exclude_if=lambda value: value is None)
     """Larger images are scaled down to this many pixels. Unset: 1048576. One of more than 64 million is refused."""
 
-    image_hosts: Annotated[tuple[Name, ...], Field(max_length=32)] = Field(default=(), exclude_if=lambda v: not v)
+    image_hosts: Annotated[tuple[Name, ...], Field(max_length=32)] | None = Field(
+        default=None, exclude_if=lambda value: value is None
+    )
     """Hosts from which images may be fetched, e.g. *.example.com. Unset: no URL in the data is fetched."""
 
     _holds_a_column = field_validator("prompt_template")(_with_a_column)

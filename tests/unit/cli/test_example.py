@@ -34,7 +34,8 @@ def test_an_example_is_the_repositorys_job_with_all_that_it_names(name: str) -> 
     assert job == load_job(ROOT / f"examples/{name}.yaml")
     spec = job.spec
     needed = [spec.dataset.path, *(each.path for each in spec.evaluation.datasets)]
-    needed += [str(path.relative_to(ROOT)) for path in (ROOT / spec.model.path).glob("*")]
+    for model in filter(None, (spec.model, spec.teacher_model)):
+        needed += [str(path.relative_to(ROOT)) for path in (ROOT / model.path).glob("*")]
     needed += (job.metadata.model_extra or {}).get("annotations", {}).values()
     if spec.reward.function:
         needed.append(spec.reward.function.partition(":")[0].replace(".", "/") + ".py")

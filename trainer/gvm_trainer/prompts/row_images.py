@@ -79,7 +79,7 @@ class RowImages:
             return self._by_name[folders[0], source]
         try:
             image = read_image(
-                value, folders=folders, hosts=self.dataset.image_hosts, max_pixels=self.dataset.image_pixels
+                value, folders=folders, hosts=self.dataset.image_hosts or (), max_pixels=self.dataset.image_pixels
             )
         except ValueError as error:
             raise ValueError(f"{self.rows.where(number)}, column {column!r} {error}") from error

@@ -78,4 +78,5 @@ def test_a_training_sample_travels_as_its_token_ids_and_log_probabilities() -> N
     sent = _pickled(sample)
     assert len(sent) < 8.1 * 10_000
     for name, tensor in vars(collate([pickle.loads(sent)])).items():
-        assert torch.equal(tensor, getattr(collate([sample]), name)), name
+        expected = getattr(collate([sample]), name)
+        assert tensor == expected if name == "images" else torch.equal(tensor, expected), name

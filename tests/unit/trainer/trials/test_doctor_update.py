@@ -1,6 +1,7 @@
 """The doctor's check of an update, with an engine whose memory grows as that of Adam does."""
 
 import asyncio
+from functools import partial
 from types import SimpleNamespace
 
 import numpy as np
@@ -39,10 +40,12 @@ def test_the_optimiser_s_moments_count_towards_the_memory_of_an_update(monkeypat
         weight=1.0,
     )
     monkeypatch.setattr(TrainingSample, "of", lambda *_, **__: sample)
+    engine = Engine()
     gang = SimpleNamespace(size=1, device=SimpleNamespace(type="cuda"))
     loop = SimpleNamespace(
         spec=JobSpec.model_validate({"model": {"path": "m"}, "dataset": {"path": "d"}}),
-        schedule=SimpleNamespace(collective=SimpleNamespace(call=call, engine=Engine(), gang=gang)),
+        schedule=SimpleNamespace(collective=SimpleNamespace(call=call, engine=engine, gang=gang)),
+        updater=SimpleNamespace(update=partial(call, engine.update)),
     )
     batch = SimpleNamespace(rollouts=[None], groups=[SimpleNamespace(prompt=None, rollouts=[None])])
     check = asyncio.run(doctor._update(loop, batch))
