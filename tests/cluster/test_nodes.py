@@ -81,6 +81,7 @@ def test_the_pods_of_a_dead_node_are_replaced_only_after_they_were_removed(bench
     stop_responding(300)
     wait(lambda: not (uids("learner") | uids("allocator")) & before, what="the old pods are removed")
     wait(lambda: node_of(bench, "learner") == node_of(bench, "allocator") == nodes[1])
+    wait(lambda: bench.status("a")["restarts"], what="the status, which is written after the objects")
     assert [bench.status("a")[key] for key in ("restarts", "disruptions", "failedNodes")] == [1, 1, nodes[:1]]
 
 
