@@ -432,7 +432,7 @@ pretrained:
 
 distillation:
   job: benchmarks/word-problems.yaml
-  seeds: [400]
+  seeds: [400, 401, 402]
   start: [grpo-8, 400]
   settings:
     model.path: HuggingFaceTB/SmolLM2-135M-Instruct
@@ -449,11 +449,22 @@ distillation:
       allocation.policy: gvm_select
       allocation.cost: total
       allocation.samplesPerPrompt: 0.125
-    # As many updates as the others, for about their cost.
-    distillation:
+    distillation: &taught
       algorithm.teacher: {path: HuggingFaceTB/SmolLM2-360M-Instruct, revision: a10cc1512eabd3dde888204e902eca88bddb4951}
       algorithm.rewardWeight: 0
+      algorithm.maxIterations: 4
       algorithm.promptsPerIteration: 8
+      algorithm.updatesPerIteration: 4
+    # Only the first tokens of each response, for less than a fifth of either baseline's price.
+    beginnings:
+      <<: *taught
+      algorithm.maxIterations: 5
+      algorithm.promptsPerIteration: 4
+      algorithm.updatesPerIteration: 2
+      rollout.maxResponseTokens: 4
+      evaluation.datasets: [{name: heldout, path: runs/data/eval.jsonl, idField: id, limit: 256, maxResponseTokens: 64}]
   comparisons:
   - [distillation, grpo-8]
   - [distillation, gvm_select]
+  - [beginnings, grpo-8]
+  - [beginnings, gvm_select]

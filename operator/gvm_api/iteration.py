@@ -434,7 +434,7 @@ class Updated(Figures):
     runs of releases 0.3 and 0.4."""
 
     teacher_kl: float | None = None
-    """KL(π, π_teacher), in nats per token, estimated from the sampled tokens. Null without algorithm.teacher."""
+    """KL(π, π_teacher), in nats per token, at the positions of the samples. Null without algorithm.teacher."""
 
     entropy: float | None = None
     """Entropy of the policy, in nats per token."""

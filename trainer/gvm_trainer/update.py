@@ -43,7 +43,7 @@ class Updater:
         self._tuner, self._teacher_server = tuner, teacher_server
         self._teacher_size = _teacher_size(spec, collective.engine)
         self._gradients = GradientReporter(spec=spec, allocator=allocator)
-        self._watch = UpdateWatch()
+        self._watch = UpdateWatch(has_own_loss="loss" in spec.algorithm.own_functions)
         self.replay = ReplayBuffer(max_age=spec.algorithm.replay.max_age, masks_truncated=spec.algorithm.mask_truncated)
 
     async def run(self, batch: SampledBatch) -> Trained:
@@ -157,5 +157,6 @@ def _teacher_size(spec: JobSpec, engine: Engine) -> float:
         return 0.0
     if teacher.size_ratio is not None or engine.teacher is None:
         return teacher.size_ratio or 1.0
-    theirs, own = (ModelSize.of(each.model.config.to_dict()).num_multiplied for each in (engine.teacher, engine.policy))
+    models = (engine.teacher.module.model, engine.policy.model)
+    theirs, own = (ModelSize.of(each.config.to_dict()).num_multiplied for each in models)
     return theirs / own

@@ -33,10 +33,10 @@ class TeacherSpec(SpecPart):
     """The teacher's name on that server. Unset: its only model."""
 
     weight: Annotated[float, Field(gt=0)] = 1.0
-    """Each token's advantage gains weight × (log π_teacher − log π)."""
+    """Factor of KL(π, π_teacher) in each token's loss."""
 
     clip: Annotated[float, Field(gt=0)] = 10.0
-    """Limit on that difference, in nats and in both directions."""
+    """Limit on log π_teacher − log π in the gradient, in nats and in both directions."""
 
     size_ratio: Annotated[float, Field(gt=0)] | None = None
     """The teacher's active parameters divided by the policy's, for the reported cost. Unset: read from `path`; with

@@ -37,7 +37,7 @@ class LearnerMemory:
     """The frozen model for algorithm.klCoefficient. With an adapter none is needed, because the adapter is switched off
     instead."""
     teacher: int = 0
-    """The weights of algorithm.teacher.path. Its pass ends before the policy's activations exist."""
+    """The weights of algorithm.teacher.path, and its outputs. Its pass ends before the policy's activations exist."""
 
     @property
     def peak(self) -> int:
@@ -74,7 +74,7 @@ def learner_memory(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> Lea
         logits=logits,
         buffers=max(0, max(reduction, scoring) - logits),
         reference=weights if spec.algorithm.kl_coefficient > 0 and spec.model.lora is None else 0,
-        teacher=0 if shape.teacher is None else e * _resident(spec, shape.teacher.num_parameters),
+        teacher=_teacher(spec, shape, e),
     )
 
 
@@ -112,9 +112,11 @@ def model_bytes(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> int:
 
 
 def num_trained(spec: JobSpec, shape: ModelShape) -> int:
-    """Number of trained parameters: all, or those of the adapter."""
+    """Number of trained parameters: all but those of a vision encoder, or those of the adapter."""
     lora = spec.model.lora
-    return shape.num_parameters if lora is None else shape.adapter_parameters(lora.rank, lora.target_modules)
+    if lora is None:
+        return shape.num_parameters - shape.num_frozen
+    return shape.adapter_parameters(lora.rank, lora.target_modules)
 
 
 def _activations(spec: JobSpec, shape: ModelShape, tokens: int, longest: int, e: int) -> int:
@@ -129,6 +131,15 @@ def _activations(spec: JobSpec, shape: ModelShape, tokens: int, longest: int, e:
 
 def _head_parts(shape: ModelShape, tokens: int) -> int:
     return max(_HEAD_PARTS, -(-tokens * shape.num_vocab // _PART_ELEMENTS))
+
+
+def _teacher(spec: JobSpec, shape: ModelShape, e: int) -> int:
+    """With ZeRO 3, each process has a copy of its head. A part of the head has three more float32 per logit."""
+    if (teacher := shape.teacher) is None:
+        return 0
+    tokens = spec.learner.micro_batch_tokens
+    weights = _resident(spec, teacher.num_parameters) + teacher.vocabulary_parameters * (spec.learner.zero_stage == 3)
+    return e * (weights + tokens * teacher.width) + 12 * shape.num_vocab * -(-tokens // _head_parts(shape, tokens))
 
 
 def _logits_per_token(shape: ModelShape) -> int:

@@ -89,6 +89,8 @@ class ModelShape:
     is_fused: bool
     softcaps_logits: bool
     softcaps_attention: bool
+    num_frozen: int = 0
+    """Those of `num_parameters` in a vision encoder."""
     teacher: "ModelShape | None" = None
     """The teacher, if the job's learner loads one next to this model."""
 
@@ -127,7 +129,7 @@ def model_shape(config: Mapping[str, Any]) -> ModelShape:
         text = {**(_GEMMA3 if kind == "gemma3" else {}), **config, **(config.get("text_config") or {})}
         shape = model_shape(text | {"model_type": _WITH_IMAGES[kind]})
         frozen = _vision_parameters(config.get("vision_config") or {}, shape.width)
-        return replace(shape, architecture=kind, num_parameters=shape.num_parameters + frozen)
+        return replace(shape, architecture=kind, num_parameters=shape.num_parameters + frozen, num_frozen=frozen)
     if kind not in _FAMILIES:
         known = ", ".join([*_FAMILIES, *_WITH_IMAGES])
         raise ValueError(f"model_type {kind!r} is not known to gvm plan, which knows {known}")

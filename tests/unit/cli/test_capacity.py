@@ -509,7 +509,9 @@ def test_a_teacher_takes_memory_and_time_on_the_learner(tmp_path: Path, stage: i
         return json.loads(CliRunner().invoke(app, arguments).stdout)
 
     alone, taught = planned({}), planned({"teacher": {"path": "org/large"}})
-    more = {"teacher": 2 * num_resident, "peak": alone["learner_memory"]["peak"] + 2 * num_resident}
+    # Besides its weights: with ZeRO 3 a whole head, and for 16,384 tokens their outputs and a tenth of their logits.
+    size = 2 * (num_resident + (stage == 3) * 152_064 * 3584 + 16_384 * 3584) + 12 * 151_936 * 1639
+    more = {"teacher": size, "peak": alone["learner_memory"]["peak"] + size}
     assert taught["learner_memory"] == alone["learner_memory"] | more
     # Three passes of 1.54 billion parameters, and one of 7.07 billion.
     assert taught["stages"][1]["seconds"] / alone["stages"][1]["seconds"] == pytest.approx(2.53, abs=0.01)

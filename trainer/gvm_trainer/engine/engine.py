@@ -8,7 +8,7 @@ import math
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import AbstractContextManager, nullcontext
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -47,6 +47,7 @@ from gvm_trainer.engine.model.pretrained import (
 )
 from gvm_trainer.engine.model.prompt_features import pooled, projection
 from gvm_trainer.engine.model.starting_adapter import StartingAdapter
+from gvm_trainer.engine.model.teacher import Teacher
 from gvm_trainer.engine.model.vision import Vision
 from gvm_trainer.engine.scatter import Batch, Shard, scatter
 from gvm_trainer.engine.scoring_batch import ScoringBatch, collate_scoring
@@ -109,7 +110,7 @@ class Engine:
         elif spec.model.lora is not None:
             add_adapter(policy.model, spec.model.lora)
         if spec.learner.gradient_checkpointing:
-            offload = bool(spec.learner.offload_activations)
+            offload = bool(spec.learner.offload_activations) and gang.device.type == "cuda"  # a CPU cannot pin memory
             policy.model.gradient_checkpointing_enable({"use_reentrant": False}, offload=offload)
         self.engine, *_ = deepspeed.initialize(
             model=policy,
@@ -123,8 +124,7 @@ class Engine:
             config=self.config,
         )
         self.reference = self._load_reference() if spec.algorithm.kl_coefficient > 0 else None
-        with blaming_the_teacher():
-            self.teacher = None if spec.teacher_model is None else self._load_frozen(spec.teacher_model)
+        self.teacher = self._load_teacher()
         self.num_updates = 0
         needs_sketches = spec.sketches_gradients or spec.algorithm.baseline == "weighted"
         self.head_sketch = self._head_sketch() if needs_sketches else None
@@ -153,8 +153,8 @@ class Engine:
             batch = batch.to(self.gang.device)
             sketch = SketchSum(self.head_sketch, num_samples=len(batch.lengths)) if self.head_sketch else None
             reference_logprobs = self._reference_logprobs(batch)  # first, while there are no activations in memory
-            batch = self._with_teacher(batch)
-            scores = self.engine(batch, sketch, num_likely=num_likely)
+            divergence = self.teacher.read(batch, num_parts=self.policy.head_chunks) if self.teacher else None
+            scores = self.engine(batch, sketch, num_likely=num_likely, divergence=divergence)
             rows.append(self._per_sample(scores, batch, sketch))
             loss, stats = self.loss(scores, batch, reference_logprobs)
             # DeepSpeed averages over ranks, but the loss is a sum. An infinite loss can have finite gradients.
@@ -374,7 +374,8 @@ class Engine:
 
     def _move_frozen(self, device: torch.device) -> None:
         """Move what DeepSpeed does not move: frozen weights, the reference policy and the teacher."""
-        modules = [module for module in (self.policy, self.reference, self.teacher) if isinstance(module, nn.Module)]
+        teacher = self.teacher.module if self.teacher else None
+        modules = [module for module in (self.policy, self.reference, teacher) if isinstance(module, nn.Module)]
         for parameter in (p for module in modules for p in module.parameters() if not p.requires_grad):
             parameter.data = parameter.data.to(device)
 
@@ -412,14 +413,16 @@ class Engine:
             scores = self.reference(tokens)
         return scores.logprobs
 
-    @torch.no_grad()
-    def _with_teacher(self, batch: TrainingBatch) -> TrainingBatch:
-        if self.teacher is None:
-            return batch
-        # A policy can sample one of the unused rows at the end of its output layer, which the teacher may not have.
-        last = self.teacher.model.config.get_text_config().vocab_size - 1
-        scores = self.teacher(replace(batch, input_ids=batch.input_ids.clamp(max=last)))
-        return replace(batch, teacher_logprobs=scores.logprobs)
+    def _load_teacher(self) -> Teacher | None:
+        if (settings := self.spec.algorithm.teacher) is None or self.spec.teacher_model is None:
+            return None
+        with blaming_the_teacher():
+            module = self._load_frozen(self.spec.teacher_model)
+        head: tuple[Tensor, ...] = tuple(module.head.parameters())
+        if self.spec.learner.zero_stage == 3:
+            with self._gathered(head):
+                head = tuple(each.detach().clone() for each in head)
+        return Teacher(module=module, head=head, clip=settings.clip)
 
     @property
     def is_bfloat16(self) -> bool:

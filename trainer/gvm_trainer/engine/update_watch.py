@@ -12,7 +12,8 @@ class UpdateWatch:
 
     One skipped update can be caused by a single sample; three in a row mean that training has stopped."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, has_own_loss: bool = False) -> None:
+        self._other_fix = "correct algorithm.loss, or " if has_own_loss else ""
         self._num_skipped = 0
         """Number of skipped updates in a row."""
 
@@ -24,8 +25,8 @@ class UpdateWatch:
                 return (
                     f"spec.learner: {_IN_A_ROW} updates in a row had a loss or gradient that is NaN or infinite "
                     f"(iteration {iteration}: loss {update.loss:g}, gradient norm {update.grad_norm:g}) and were "
-                    "skipped, so training has stopped: start a new run with a lower learner.learningRate, or "
-                    "with model.dtype float32"
+                    f"skipped, so training has stopped: {self._other_fix}start a new run with a lower "
+                    "learner.learningRate, or with model.dtype float32"
                 )
         return None
 

@@ -99,7 +99,7 @@ class TrainingBatch(TokenBatch):
     token_baselines: Tensor = field(default_factory=lambda: torch.zeros(0))
     """[B, 3 + F] float64: each sample's `TokenBaseline` as a row, with 0 if it has none."""
     teacher_logprobs: Tensor = field(default_factory=lambda: torch.zeros(0))
-    """[R] float32, or empty without a teacher."""
+    """[R] float32, or empty without a teacher on a server."""
 
 
 def collate_sequences(sequences: Sequence[TokenSequence]) -> TokenBatch:

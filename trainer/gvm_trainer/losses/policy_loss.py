@@ -34,7 +34,7 @@ class PolicyLoss:
     mask_mismatch_above: float | None = None
     """See `masked`."""
     teacher: TeacherSpec | None = None
-    """If it is set, batches have the teacher's log-probabilities."""
+    """If it is set, scores have the divergence from it, or else batches have its log-probabilities."""
 
     def __call__(
         self, scores: TokenScores, batch: TrainingBatch, reference_logprobs: Tensor | None = None
@@ -53,7 +53,7 @@ class PolicyLoss:
         control = None if scores.likely is None else control_variate(scores, batch)
         if control is not None:
             batch = replace(batch, advantages=batch.advantages - control.values)
-        if self.teacher is not None:
+        if self.teacher is not None and scores.teacher_kl is None:
             taught = teacher_advantages(scores.logprobs, batch.teacher_logprobs, self.teacher)
             batch = replace(batch, advantages=batch.advantages + taught)
         terms = self.formula.terms(scores, batch, self.clip)
@@ -62,7 +62,10 @@ class PolicyLoss:
         values = values if importance is None else values * importance.values
         values = values if control is None else values + control.exact  # it is not sampled, so it needs no correction
         loss, stats = -weighted_sum(values, batch), token_stats(scores, terms, importance)
-        if self.teacher is not None:
+        if self.teacher is not None and scores.teacher_kl is not None:  # it is not sampled either
+            loss = loss + self.teacher.weight * weighted_sum(scores.teacher_kl, batch)
+            stats = replace(stats, teacher_kl=scores.teacher_kl.detach().sum())
+        elif self.teacher is not None:
             stats = replace(stats, teacher_kl=(scores.logprobs.detach() - batch.teacher_logprobs).sum())
         if reference_logprobs is None:
             return loss, stats

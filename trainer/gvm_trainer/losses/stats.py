@@ -28,7 +28,7 @@ class LossStats:
     reference_kl: Tensor
     """KL(π, π_ref), nats, by the same estimator"""
     teacher_kl: Tensor
-    """KL(π, π_teacher), nats, by log π − log π_teacher"""
+    """KL(π, π_teacher), nats: exact, or with a server by log π − log π_teacher"""
     importance_weight: Tensor
     """Truncated weights of learner over server; 1 per token if they are turned off."""
     importance_truncated: Tensor

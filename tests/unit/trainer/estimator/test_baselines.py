@@ -194,5 +194,5 @@ def test_examples_are_the_tokens_that_make_the_noise_also_next_to_empty_sequence
     found = examples(scores, torch.tensor([0, 3, 0]))
     assert found[..., -1].sum(dim=1).tolist() == pytest.approx([0.0, 0.5, 0.0])
     assert found[1, :, 0].tolist() == pytest.approx([np.log(2)] * NUM_EXAMPLES), "one token came before"
-    nothing = TokenScores(*(column[:0] for column in scores))
+    nothing = TokenScores(*(column[:0] for column in scores[:4]))
     assert not examples(nothing, torch.tensor([0])).any()

@@ -22,6 +22,7 @@ from gvm_api.cost import GPU_LIKE
 from gvm_api.spec import JobSpec
 from gvm_trainer.engine.grad_norms.gradients import score_batch
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
+from gvm_trainer.engine.model.teacher import Teacher
 from gvm_trainer.engine.sketches import HeadSketch, SketchSum
 from gvm_trainer.estimator.baselines.base import Baseline, Responses
 from gvm_trainer.estimator.baselines.token import TokenFit, fit_token
@@ -285,6 +286,49 @@ def test_the_teachers_term_is_that_of_the_current_policy_also_for_samples_of_an_
 def test_a_teacher_and_a_reward_add_up_by_their_weights() -> None:
     spec = with_teacher(2.0, weight=0.5)
     assert_same(estimate(spec, taught(spec, size=2), policy()), 2.0 * truth() + 0.5 * distillation_truth())
+
+
+def loaded(spec: JobSpec, samples: list[TrainingSample], teacher: TokenLogprobs, temperature: float = 1.0):
+    """The gradient and the statistics with a teacher in the learner."""
+    batch, learner = collate([replace(each, teacher_logprobs=None) for each in samples]), policy(temperature)
+    own = Teacher(module=teacher.requires_grad_(False), head=(teacher.head.weight,), clip=spec.algorithm.teacher.clip)
+    loss, stats = loss_of(spec.algorithm)(learner(batch, divergence=own.read(batch, num_parts=2)), batch)
+    return -gradient(loss, learner), stats
+
+
+@pytest.mark.parametrize(("reward_weight", "size", "clip"), [(0, 1, 10.0), (0, 1, 0.5), (2.0, 2, 10.0)])
+def test_a_teacher_in_the_learner_has_the_same_expected_gradient(reward_weight: float, size: int, clip: float) -> None:
+    spec = with_teacher(reward_weight, weight=0.5, clip=clip)
+    found, _ = loaded(spec, taught(spec, size=size), policy(change=1.0))
+    assert_same(found, reward_weight * truth() + 0.5 * distillation_truth(clip=clip))
+
+
+@pytest.mark.parametrize("temperature", [1.0, 0.6])
+def test_with_it_a_single_sample_gives_the_exact_divergence_and_its_gradient(temperature: float) -> None:
+    spec = with_teacher(0)
+    sample = replace(taught(spec, size=1)[0], weight=1.0)
+    ids = torch.tensor([PROMPT.token_ids])
+    own, theirs = ((model(change)(ids).logits[0, -1] / temperature).log_softmax(-1) for change in (0.0, 1.0))
+    expected = own.exp() @ (own - theirs.detach())
+
+    found, stats = loaded(spec, [sample], policy(temperature, change=1.0), temperature)
+
+    assert_same(found, -gradient(expected, model(0.0)))
+    assert stats.teacher_kl.item() == pytest.approx(expected.item())
+    assert not loaded(spec, [sample], policy(temperature), temperature)[0].any(), "a teacher that equals the policy"
+
+
+@pytest.mark.parametrize("num_vocab", [3, 6])
+def test_its_output_layer_may_have_more_or_fewer_unused_rows(num_vocab: int) -> None:
+    spec, teacher = with_teacher(0), copy.deepcopy(model(1.0))
+    teacher.resize_token_embeddings(num_vocab, mean_resizing=False)
+    ids = torch.tensor([PROMPT.token_ids])
+    own, theirs = (each(ids).logits[0, -1].log_softmax(-1) for each in (model(0.0), teacher))
+    expected = own.exp() @ (own - theirs[[0, 1, 2, min(3, num_vocab - 1)]])
+
+    _, stats = loaded(spec, taught(spec, size=1)[:1], TokenLogprobs(teacher))
+
+    assert stats.teacher_kl.item() == pytest.approx(expected.item())
 
 
 def test_a_teacher_that_equals_the_policy_adds_nothing() -> None:

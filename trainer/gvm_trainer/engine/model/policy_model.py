@@ -5,7 +5,7 @@ logits of all tokens never exist together. Every parameter is used only inside i
 is called equally often for every batch, so that ZeRO-3's collective calls match on all ranks.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
@@ -27,6 +27,9 @@ from gvm_trainer.losses.terms import TokenScores
 _FEWEST_CHUNKS = 8
 _CHUNK_ELEMENTS = 1 << 28
 """Largest number of logits in a part: 1 GiB in float32. A few such parts exist at the same time."""
+
+Divergence = Callable[[Tensor, int], Tensor]
+"""From the log-probabilities [n, V] in a part of the head, and the part's number, to KL(π, π_teacher) [n]."""
 
 
 class TokenLogprobs(nn.Module):
@@ -81,7 +84,13 @@ class TokenLogprobs(nn.Module):
         return self.embedding.weight is self.head.weight
 
     def forward(
-        self, tokens: TokenBatch, sketch: SketchSum | None = None, *, num_likely: int = 0, without_head: bool = False
+        self,
+        tokens: TokenBatch,
+        sketch: SketchSum | None = None,
+        *,
+        num_likely: int = 0,
+        divergence: Divergence | None = None,
+        without_head: bool = False,
     ) -> TokenScores | Tensor:
         """Scores of the R response tokens, or the head's inputs at all N tokens, [N, d], if `without_head`.
 
@@ -91,6 +100,7 @@ class TokenLogprobs(nn.Module):
             tokens: prompts and responses.
             sketch: is given the responses' gradients, one row per sample.
             num_likely: also score this many of the most likely tokens at each position.
+            divergence: also compare with a teacher at each position.
             without_head: stop before the head.
         """
         hidden = self._hidden(tokens)
@@ -98,16 +108,17 @@ class TokenLogprobs(nn.Module):
             return hidden
         columns = (hidden[tokens.contexts], tokens.targets, tokens.rows)
         known: dict[int, HeadScores] = {}
-        score = partial(self._scores, sketch=sketch, num_likely=num_likely, known=known)
+        score = partial(self._scores, sketch=sketch, num_likely=num_likely, divergence=divergence, known=known)
         parts = [
             checkpoint(score, part, *of_part, use_reentrant=False, preserve_rng_state=False)
             for part, of_part in enumerate(zip(*(c.tensor_split(self.head_chunks) for c in columns), strict=True))
         ]
-        logprobs, entropy = (torch.cat(column) for column in zip(*parts, strict=True))
+        logprobs, entropy, *teacher_kl = (torch.cat(column) for column in zip(*parts, strict=True))
+        scores = TokenScores(logprobs[:, 0], entropy, teacher_kl=teacher_kl[0] if teacher_kl else None)
         if not num_likely:
-            return TokenScores(logprobs[:, 0], entropy)
+            return scores
         ids = torch.cat([each.ids for each in known.values()])
-        return TokenScores(logprobs[:, 0], entropy, logprobs[:, 1:], (ids[:, 1:] == ids[:, :1]).any(dim=1))
+        return scores._replace(likely=logprobs[:, 1:], is_likely=(ids[:, 1:] == ids[:, :1]).any(dim=1))
 
     @contextmanager
     def at_temperature(self, temperature: float | None) -> Iterator[None]:
@@ -152,14 +163,16 @@ class TokenLogprobs(nn.Module):
         *,
         sketch: SketchSum | None,
         num_likely: int,
+        divergence: Divergence | None,
         known: dict[int, HeadScores],
-    ) -> tuple[Tensor, Tensor]:
+    ) -> tuple[Tensor, ...]:
         """Log-probabilities [n, 1 + K] of a part's targets and its likely tokens, and entropy [n], in float32 or wider.
 
-        `known` keeps them by part, so that the backward pass does not compute them again.
+        `known` keeps them by part, so that the backward pass does not compute them again. The divergence [n] follows
+        them if it is wanted.
         """
         logits = self.head(inputs)
-        if logits.dtype == torch.bfloat16 and self.transform.keeps_logits:
+        if logits.dtype == torch.bfloat16 and self.transform.keeps_logits and divergence is None:
             if part not in known:
                 known[part], probs = from_logits(logits, targets, num_likely)
                 if sketch is not None:
@@ -173,7 +186,8 @@ class TokenLogprobs(nn.Module):
                 known[part] = HeadScores(ids, log_probs.gather(-1, ids), -(probs * log_probs).sum(dim=-1))
                 if sketch is not None:
                     sketch.add(part, rows, probs, targets, inputs, self.transform.slope(logits))
-        return log_probs.gather(-1, known[part].ids), known[part].entropy
+        scores = log_probs.gather(-1, known[part].ids), known[part].entropy
+        return scores if divergence is None else (*scores, divergence(log_probs, part))
 
 
 def head_chunks(*, num_tokens: int, num_vocab: int) -> int:
