@@ -142,7 +142,7 @@ class DatasetSpec(DataSpec):
     """Draw prompts in random order, reshuffled every epoch. The order depends only on algorithm.seed."""
 
     max_image_pixels: Positive | None = Field(default=None, exclude_if=lambda value: value is None)
-    """Larger images are scaled down to this many pixels. Unset: 1048576. One of more than 64 million is refused."""
+    """Larger images are scaled down to this many pixels. Unset: 524288. One of more than 64 million is refused."""
 
     image_hosts: Annotated[tuple[Name, ...], Field(max_length=32)] | None = Field(
         default=None, exclude_if=lambda value: value is None
@@ -154,7 +154,7 @@ class DatasetSpec(DataSpec):
     @property
     def image_pixels(self) -> int:
         """`max_image_pixels`, or its default."""
-        return self.max_image_pixels or 2**20
+        return self.max_image_pixels or 2**19
 
     @property
     def sets(self) -> tuple[Self, ...]:

@@ -9,15 +9,19 @@ from pathlib import Path
 from typing import Any, Self
 
 import PIL.Image
-from PIL import ExifTags, ImageOps, UnidentifiedImageError
+from PIL import ExifTags, UnidentifiedImageError
 
 MOST_PIXELS = 64_000_000
 """A larger image is refused unread, because a small file can take gigabytes when it is decoded."""
 MOST_BYTES = 2**27
 
 _FORMATS = ("PNG", "JPEG", "WEBP", "GIF", "BMP", "TIFF")
-_SIDEWAYS = (5, 6, 7, 8)
-"""EXIF orientations that swap width and height."""
+_UPRIGHT = dict(
+    enumerate(
+        ("FLIP_LEFT_RIGHT", "ROTATE_180", "FLIP_TOP_BOTTOM", "TRANSPOSE", "ROTATE_270", "TRANSVERSE", "ROTATE_90"), 2
+    )
+)
+"""What undoes each EXIF orientation. Those from 5 on swap width and height."""
 _THUMBNAIL = (256, 256)
 
 
@@ -51,14 +55,17 @@ class Image:
                 opened.load()
                 if opened.format == "TIFF":  # Pillow turns these itself
                     width, height = opened.size
-                elif opened.getexif().get(ExifTags.Base.Orientation) in _SIDEWAYS:
+                elif _orientation(opened) >= 5:
                     width, height = height, width
+                mode = opened.mode
         except PIL.Image.DecompressionBombError as error:
             raise ValueError(f"has more than {MOST_PIXELS:,} pixels; scale it down") from error
         except UnidentifiedImageError as error:
             raise ValueError(f"is damaged, or is not one of {', '.join(_FORMATS)}; replace it") from error
         except (OSError, SyntaxError, ValueError, EOFError) as error:
             raise ValueError(f"is damaged ({error}); replace it") from error
+        if mode in ("F", "I"):
+            raise ValueError("has 32-bit or signed pixels, whose range is unknown; save it with 8 or 16 bits")
         scale = min(1.0, math.sqrt(max_pixels / (width * height)))
         size = (max(1, int(width * scale)), max(1, int(height * scale)))
         return cls(hashlib.sha256(data).hexdigest(), size, source, name, is_scaled=scale < 1)
@@ -70,7 +77,10 @@ class Image:
     def pixels(self) -> PIL.Image.Image:
         """The image as the model gets it. What is transparent becomes white, and an animation its first frame."""
         with _open(self._data()) as opened:
-            upright = ImageOps.exif_transpose(opened)
+            opened.draft(None, (2 * max(self.size),) * 2)  # a large JPEG is decoded at a part of its size
+            upright = opened.copy()
+            if opened.format != "TIFF" and (turn := _UPRIGHT.get(_orientation(opened))):
+                upright = upright.transpose(PIL.Image.Transpose[turn])
         if upright.mode.startswith("I;16"):  # `convert` would cut off the values above 255
             upright = upright.convert("I").point(lambda value: value / 257)
         if upright.has_transparency_data:
@@ -110,6 +120,12 @@ def _read(source: bytes | Path) -> bytes:
 def _open(data: bytes) -> PIL.Image.Image:
     with warnings.catch_warnings(action="ignore", category=PIL.Image.DecompressionBombWarning):  # our limit is lower
         return PIL.Image.open(io.BytesIO(data), formats=_FORMATS)
+
+
+def _orientation(image: PIL.Image.Image) -> int:
+    """`ImageOps.exif_transpose` would also write the other tags again, which fails for those of some cameras."""
+    found = image.getexif().get(ExifTags.Base.Orientation)
+    return found if isinstance(found, int) and found in _UPRIGHT else 1
 
 
 def _encoded(image: PIL.Image.Image, kind: str, **options: int) -> bytes:

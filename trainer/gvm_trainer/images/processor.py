@@ -52,6 +52,8 @@ class ImageProcessor:
                 f"spec.model.processorKwargs: {unknown[0]} is not supported for {self.kind} models; use some of "
                 f"{', '.join(sorted(known))}"
             )
+        if self.kind in QWEN and "size" in settings:  # the model's own min_pixels and max_pixels would replace it
+            raise ValueError("spec.model.processorKwargs: size is not supported for Qwen; use min_pixels, max_pixels")
         if self.kind == "idefics3":
             self._check_tiles(given or _own_settings(folder).get(_TOKENS_PER_TILE))
 
@@ -126,6 +128,8 @@ class ImageProcessor:
         step = self.config.vision_config.patch_size * self.config.scale_factor
         if edge % step:
             raise ValueError(f"spec.model.processorKwargs: max_image_size is {edge}; give a multiple of {step}")
+        if self._processor.do_image_splitting and (size := self._processor.size["longest_edge"]) % edge:
+            raise ValueError(f"spec.model.processorKwargs: size is {size}; give a multiple of max_image_size, {edge}")
         if num_tokens != self._tile_features:
             raise ValueError(
                 f"spec.model.processorKwargs: a tile of {edge} pixels has {self._tile_features} tokens, not "

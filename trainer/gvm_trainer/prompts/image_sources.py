@@ -28,6 +28,11 @@ def source_in(value: Any) -> Any:
     return value
 
 
+def is_inline(source: Any) -> bool:
+    """Whether it is the content of a file, and not its place."""
+    return isinstance(source, bytes) or (isinstance(source, str) and source.startswith(("data:", *_BASE64_STARTS)))
+
+
 def read_image(value: Any, *, folders: Sequence[Path], hosts: Sequence[str], max_pixels: int) -> Image:
     """Read and check an image. A relative path is looked for in `folders`.
 
@@ -37,12 +42,11 @@ def read_image(value: Any, *, folders: Sequence[Path], hosts: Sequence[str], max
     source = source_in(value)
     if not isinstance(source, str | bytes):
         raise ValueError(f"contains {reprlib.repr(value)}; give an image as a path, a URL, or {{bytes, path}}")
-    is_inline = isinstance(source, bytes) or source.startswith(("data:", *_BASE64_STARTS))
-    name = str((isinstance(value, dict) and value.get("path")) or "") if is_inline else str(source)
+    name = str((isinstance(value, dict) and value.get("path")) or "") if is_inline(source) else str(source)
     name = name.partition("?")[0] if "://" in name else name  # a signed URL's query is a credential
     try:
         if isinstance(source, str):
-            source = _decoded(source) if is_inline else _located(source, folders, hosts)
+            source = _decoded(source) if is_inline(source) else _located(source, folders, hosts)
         return Image.of(source, max_pixels=max_pixels, name=name)
     except ValueError as error:
         raise ValueError(f"has {f'the image {name[:200]!r}, which' if name else 'an image that'} {error}") from error
@@ -87,7 +91,8 @@ def _fetched(url: str, hosts: Sequence[str]) -> bytes:
             http.stream("GET", url, follow_redirects=True) as response,
         ):
             if not response.is_success:
-                raise ValueError(f"cannot be fetched (HTTP {response.status_code}); correct its URL")
+                cause = httpx.HTTPStatusError("", request=response.request, response=response)  # it may be an outage
+                raise ValueError(f"cannot be fetched (HTTP {response.status_code}); correct its URL") from cause
             for chunk in response.iter_bytes():
                 data += chunk
                 if len(data) > MOST_BYTES:

@@ -2,6 +2,7 @@
 
 import itertools
 import pickle
+from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from typing import overload
 
@@ -11,6 +12,8 @@ from gvm_trainer.prompts.cells import Row
 
 _BLOCK_ROWS = 64
 """Enough to compress well, and few enough to unpack a block for a single row."""
+_BLOCK_BYTES = 2**20
+"""A larger block is halved, so that reading a row with an image does not unpack many others."""
 
 
 class PackedRows(Sequence[Row]):
@@ -21,16 +24,15 @@ class PackedRows(Sequence[Row]):
         self._packed = bytearray()
         self._blocks: list[tuple[int, int, int]] = []
         """Start and end of each block, and its size when unpacked."""
+        self._firsts: list[int] = []
+        """The first row of each block."""
         self._length = 0
         self._unpacked: tuple[int, list[Row]] = (-1, [])
         names: dict[str, None] = {}
         remaining = iter(rows)
         while block := list(itertools.islice(remaining, _BLOCK_ROWS)):
             names |= dict.fromkeys(itertools.chain.from_iterable(block))
-            pickled, start = pickle.dumps(block, pickle.HIGHEST_PROTOCOL), len(self._packed)
-            self._packed += self._codec.compress(pickled, asbytes=True)
-            self._blocks.append((start, len(self._packed), len(pickled)))
-            self._length += len(block)
+            self._pack(block)
         self.columns = tuple(names)
         """The columns that any row has."""
 
@@ -46,14 +48,26 @@ class PackedRows(Sequence[Row]):
             return [self[at] for at in range(self._length)[index]]
         if not -self._length <= index < self._length:
             raise IndexError(index)
-        block, place = divmod(index % self._length, _BLOCK_ROWS)
+        index %= self._length
+        block = bisect_right(self._firsts, index) - 1
         unpacked = self._unpacked
         if unpacked[0] != block:
             unpacked = self._unpacked = block, self._unpack(block)
-        return unpacked[1][place]
+        return unpacked[1][index - self._firsts[block]]
 
     def __iter__(self) -> Iterator[Row]:
         return itertools.chain.from_iterable(map(self._unpack, range(len(self._blocks))))
+
+    def _pack(self, block: list[Row]) -> None:
+        pickled, start = pickle.dumps(block, pickle.HIGHEST_PROTOCOL), len(self._packed)
+        if len(pickled) > _BLOCK_BYTES and len(block) > 1:
+            self._pack(block[: len(block) // 2])
+            self._pack(block[len(block) // 2 :])
+            return
+        self._packed += self._codec.compress(pickled, asbytes=True)
+        self._blocks.append((start, len(self._packed), len(pickled)))
+        self._firsts.append(self._length)
+        self._length += len(block)
 
     def _unpack(self, block: int) -> list[Row]:
         start, end, size = self._blocks[block]

@@ -31,6 +31,7 @@ logger = logging.getLogger(__name__)
 _BATCH = 256
 _MAX_REMEMBERED_TOKENS = 2**21
 """About 100 MB of prompts, which is all of a small data set."""
+_SMALLER_IMAGES = "lower spec.dataset.maxImagePixels (for SmolVLM, set do_image_splitting: false in processorKwargs)"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -196,6 +197,8 @@ def remarks(training: PromptSet, held_out: Mapping[str, PromptSet]) -> list[str]
             found.append(f"1 prompt of {name} exceeds dataset.maxPromptTokens and is left out")
         elif prompts.num_dropped:
             found.append(f"{prompts.num_dropped} prompts of {name} exceed dataset.maxPromptTokens and are left out")
+        if prompts.num_dropped and prompts.with_images:
+            found[-1] += f"; images count too, so raise it, or {_SMALLER_IMAGES}"
         if prompts.markup:
             found.append(
                 f"prompts of {name} contain {prompts.markup}, which the model reads as text, not as a special token; "
@@ -331,7 +334,7 @@ def _prompt_set(problems: Problems, renderer: PromptRenderer, *, limit: int, sou
         raise ValueError(
             f"spec.dataset.maxPromptTokens: {limit} is less than the shortest prompt of {problems.rows.source}; "
             f"raise it to {lengths.shortest + renderer.num_repeated} or more"
-            + ", or lower spec.dataset.maxImagePixels"
+            + f", or {_SMALLER_IMAGES}"
             * (problems.images is not None)
         )
     return PromptSet(

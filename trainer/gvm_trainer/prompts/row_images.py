@@ -4,6 +4,7 @@ Images come from the question's own parts, or from `imageField`: for parts witho
 in the text, as in verl. If the question has no place for them, they begin its first user message.
 """
 
+import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -13,10 +14,11 @@ from typing import Any, Self
 from gvm_api.spec import DatasetSpec, DataSpec
 from gvm_trainer.images.image import Image
 from gvm_trainer.prompts.cells import IMAGE_MARK, Message, as_listed, as_question, is_empty
-from gvm_trainer.prompts.image_sources import read_image, source_in
+from gvm_trainer.prompts.image_sources import is_inline, read_image, source_in
 from gvm_trainer.prompts.rows import Rows
 
 PLACEHOLDER = "<image>"
+_ENCODED = re.compile(r"(data:[^,\s]*;base64,)?[\w+/=\r\n-]{40,}", re.ASCII)
 
 Question = str | list[Message]
 
@@ -32,8 +34,12 @@ class RowImages:
     """Empty if only the questions have images."""
     first_scaled: int = field(default=0, init=False)
     """The first row with an image above `maxImagePixels`. 0: none."""
+    without_image: set[int] = field(default_factory=set, init=False)
+    """Rows whose cell in `image_field` is empty, or has an empty entry."""
     _checked: dict[tuple[int, int], Image] = field(default_factory=dict, init=False)
     _by_name: dict[tuple[Path, str], Image] = field(default_factory=dict, init=False)
+    _bases: dict[Path, Path] = field(default_factory=dict, init=False)
+    """By the folder of a data file, the one in which its first relative path was found. The others must be there."""
 
     @classmethod
     def of(cls, rows: Rows, data: DataSpec, dataset: DatasetSpec, *, field_name: str) -> Self:
@@ -48,7 +54,10 @@ class RowImages:
         """A row's question, with marks if it says where its images go. Raises ValueError if the row is faulty."""
         parts: list[Any] = []
         question = self.rows.cell(number, self.prompt_field, partial(as_question, image_parts=parts))
-        listed = self.rows.cell(number, self.image_field, _as_list) if self.image_field else []
+        entries = self.rows.cell(number, self.image_field, _as_list) if self.image_field else []
+        listed = [each for each in entries if not is_empty(each)]
+        if self.image_field and (0 < len(listed) < len(entries) or not (listed or parts)):
+            self.without_image.add(number)
         num_open = sum(source_in(part) is None for part in parts)
         if not parts and self.image_field:
             question = _changed(question, PLACEHOLDER, IMAGE_MARK) if listed else question
@@ -65,6 +74,11 @@ class RowImages:
 
     def remarks(self, field_name: str) -> Iterator[str]:
         """What the user should know about the images that have been read."""
+        if self.without_image:
+            yield (
+                f"{field_name}.imageField: an image is missing in {len(self.without_image):,} of the rows, first in "
+                f"{self.rows.where(min(self.without_image))}; they are used without it, so remove those that need it"
+            )
         if self.first_scaled:
             yield (
                 f"{field_name}.path: images of more than {self.dataset.image_pixels:,} pixels are scaled down, first "
@@ -77,9 +91,10 @@ class RowImages:
             return replace(self._checked[number, at], source=source)
         if isinstance(source, str) and (folders[0], source) in self._by_name:
             return self._by_name[folders[0], source]
+        tried = [self._bases[folders[0]]] if folders[0] in self._bases else folders
         try:
             image = read_image(
-                value, folders=folders, hosts=self.dataset.image_hosts or (), max_pixels=self.dataset.image_pixels
+                value, folders=tried, hosts=self.dataset.image_hosts or (), max_pixels=self.dataset.image_pixels
             )
         except ValueError as error:
             raise ValueError(f"{self.rows.where(number)}, column {column!r} {error}") from error
@@ -87,6 +102,9 @@ class RowImages:
             self._checked[number, at] = replace(image, source=b"")  # the rows keep the bytes
         else:
             self._by_name[folders[0], source] = image
+        if isinstance(image.source, Path) and not Path(relative := source.strip().replace("\\", "/")).is_absolute():
+            for folder in (each for each in tried if (each / relative).absolute() == image.source):
+                self._bases.setdefault(folders[0], folder)
         if image.is_scaled:
             self.first_scaled = min(self.first_scaled or number, number)
         return image
@@ -108,7 +126,8 @@ def without_bytes(value: Any) -> Any:
         return {key: without_bytes(item) for key, item in value.items()}
     if isinstance(value, list):
         return [without_bytes(item) for item in value]
-    return None if isinstance(value, bytes) else value
+    is_content = isinstance(value, bytes) or (is_inline(value) and _ENCODED.fullmatch(value))
+    return None if is_content else value
 
 
 def with_places(messages: list[Message], num_images: int) -> list[Message]:
@@ -133,7 +152,7 @@ def _as_list(value: Any) -> list[Any]:
     listed = as_listed(value)
     if isinstance(listed, dict) and isinstance(listed.get("bytes"), list):  # a Sequence of `datasets` before 4.0
         listed = [{"bytes": data, "path": path} for data, path in zip(listed["bytes"], listed["path"], strict=True)]
-    return [each for each in (listed if isinstance(listed, list) else [listed]) if not is_empty(each)]
+    return listed if isinstance(listed, list) else [listed]
 
 
 def _text(question: Question) -> str:

@@ -20,6 +20,7 @@ from gvm_api.trial import Check
 from gvm_host.last_error import last_error
 from gvm_trainer.disk.storage import FEWER_CHECKPOINTS, writing
 from gvm_trainer.engine.engine import Engine, whole_shape
+from gvm_trainer.images.placement import TokensWithImages, placed_in
 from gvm_trainer.loop import TrainingLoop
 from gvm_trainer.prompts.prompt_set import remarks
 from gvm_trainer.run_state import RunState
@@ -175,9 +176,11 @@ async def _update(loop: TrainingLoop, batch: SampledBatch) -> Check:
 def _stretched(sample: TrainingSample, prompt_tokens: int, response_tokens: int) -> TrainingSample:
     """The sample repeated to these lengths, with the weight 0: it takes memory, and does not change the step."""
     logprobs = np.zeros(response_tokens, np.float32)
+    prompt = tuple(np.resize(sample.prompt_token_ids, prompt_tokens).tolist())
+    placed = placed_in(sample.prompt_token_ids)
     return replace(
         sample,
-        prompt_token_ids=tuple(np.resize(sample.prompt_token_ids, prompt_tokens).tolist()),
+        prompt_token_ids=TokensWithImages(prompt, placed) if placed else prompt,
         response_token_ids=np.resize(sample.response_token_ids, response_tokens),
         loss_mask=None,
         starts=(),

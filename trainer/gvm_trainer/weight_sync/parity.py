@@ -7,6 +7,7 @@ from itertools import islice
 from typing import TypeVar
 
 from gvm_api.spec import JobSpec
+from gvm_trainer.images.placement import placed_in
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.prompts.prompt_set import PromptSet
 from gvm_trainer.rollouts.client import RolloutClient
@@ -42,9 +43,17 @@ def probes(spec: JobSpec, groups: Sequence[Group], prompts: Sequence[Prompt]) ->
     # A server draws one more token after the sequence it scores, so leave room for it.
     longest = min(spec.dataset.max_prompt_tokens + spec.rollout.max_response_tokens - 1, PROBE_TOKENS)
     if sampled := [group for group in groups if group.rollouts][:num]:
-        return [(*g.prompt.token_ids, *g.rollouts[0].token_ids[:longest].tolist())[:longest] for g in sampled]
-    alone = [prompt.token_ids[:longest] for prompt in prompts[:num]]
+        return [(*_text(g.prompt), *g.rollouts[0].token_ids[:longest].tolist())[:longest] for g in sampled]
+    alone = [_text(prompt)[:longest] for prompt in prompts[:num]]
     return [ids if len(ids) > 1 else ids * 2 for ids in alone]  # log-probabilities begin at the second token
+
+
+def _text(prompt: Prompt) -> tuple[int, ...]:
+    """Without the placeholders of its images, which no model has learned to predict."""
+    tokens = prompt.token_ids[:]
+    for _, start, end in reversed(placed_in(prompt.token_ids)):
+        tokens = tokens[:start] + tokens[end:]
+    return tokens
 
 
 def image_probes(spec: JobSpec, groups: Sequence[Group], training: PromptSet) -> list[tuple[int, ...]]:

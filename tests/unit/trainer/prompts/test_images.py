@@ -2,8 +2,10 @@
 
 import base64
 import functools
+import io
 import json
 import pickle
+import re
 import struct
 import threading
 import zlib
@@ -18,8 +20,10 @@ import pyarrow.parquet as pq
 import pytest
 import torch
 from image_models import encoded, picture, write_image_model
+from PIL.ImageOps import exif_transpose
 from transformers import AutoConfig, AutoModelForImageTextToText
 
+from gvm_api.outages import as_transient
 from gvm_api.spec import JobSpec
 from gvm_cli.capacity.model_shape import model_shape
 from gvm_cli.records.sample_query import COLUMNS, OPTIONAL_COLUMNS, Query
@@ -28,12 +32,14 @@ from gvm_cli.samples.view import sample_text
 from gvm_trainer.engine.model.language_part import is_other_part
 from gvm_trainer.estimator.replay import ReplayBuffer
 from gvm_trainer.images.image import Image
+from gvm_trainer.prompts.packed import PackedRows
 from gvm_trainer.prompts.prompt_set import load_prompts, overlap
 from gvm_trainer.prompts.tokenizer import load_tokenizer
 from gvm_trainer.records.sample_rows import preview_rows, write_parquet
 from gvm_trainer.rollouts.messages import SampleRequest, SamplingParams
 from gvm_trainer.rollouts.samples_api import call_body
 from gvm_trainer.samples import Group, Rollout
+from gvm_trainer.weight_sync.parity import probes
 from gvm_vllm.samples_wire import BadCallError, read_call
 
 A, B = encoded(picture(0)), encoded(picture(1))
@@ -100,14 +106,15 @@ def test_each_way_to_write_an_image_gives_the_same_prompt(load, row, how) -> Non
     assert prompt.token_ids == expected.token_ids
     assert prompt.text == "<|im_start|>user\n<image>How many?<|im_end|><|im_start|>assistant\n"
     assert np.array_equal(prompt.images[0].pixels(), picture(0))
-    json.dumps([prompt.row, prompt.question])  # as a reward's service gets them
+    assert len(json.dumps([prompt.row, prompt.question])) < 400, "a reward's service gets them without the content"
 
 
 def test_rows_have_any_number_of_images_in_their_order(load) -> None:
     rows = [{"images": ["pictures/b.png", "pictures/a.png"], "prompt": "Is <image> like <image>?"}, {"images": None}]
 
-    two, none = load(rows).prompts
+    two, none = (loaded := load(rows)).prompts
 
+    assert any(re.search("an image is missing in 1 of the rows, first in .*row 2", each) for each in loaded.warnings)
     assert [image.name for image in two.images] == ["pictures/b.png", "pictures/a.png"]
     assert (two.question, none.images, type(none.token_ids)) == ("Is <image> like <image>?", (), tuple)
 
@@ -157,6 +164,42 @@ def test_the_model_gets_a_file_as_a_viewer_shows_it(file, expected) -> None:
     assert np.abs(np.asarray(found, float) - np.asarray(expected.convert("RGB"))).mean() < 4
 
 
+@pytest.mark.parametrize("orientation", range(10))
+def test_every_orientation_is_undone_as_by_pillow(orientation) -> None:
+    exif = PIL.Image.Exif()
+    exif[0x0112] = orientation
+    file = encoded(picture(0), "PNG", exif=exif)
+
+    assert np.array_equal(Image.of(file, max_pixels=2**20).pixels(), exif_transpose(PIL.Image.open(io.BytesIO(file))))
+
+
+def test_a_missing_image_is_not_replaced_by_one_in_the_working_directory(load, tmp_path, monkeypatch) -> None:
+    (tmp_path / "elsewhere").mkdir()
+    (tmp_path / "elsewhere/x.png").write_bytes(B)
+    monkeypatch.chdir(tmp_path / "elsewhere")
+
+    assert load([{"images": "x.png"}]).prompts[0].images[0].source.read_bytes() == B
+    with pytest.raises(ValueError, match=r"row 2, .* does not exist"):
+        load([{"images": "pictures/a.png"}, {"images": "x.png"}])
+
+
+def test_the_parity_check_of_text_leaves_out_the_placeholders(load) -> None:
+    (prompt,) = load([{"images": "pictures/a.png"}]).prompts
+    ((_, start, end),) = prompt.token_ids.placed
+    spec = JobSpec.model_validate({"model": {"path": "m"}, "dataset": {"path": "d"}})
+
+    assert probes(spec, [], [prompt]) == [prompt.token_ids[:start] + prompt.token_ids[end:]]
+
+
+def test_large_rows_are_unpacked_with_few_others() -> None:
+    rows = [{"image": bytes([at]) * (300_000 if at < 20 else 1)} for at in range(100)]
+
+    packed = PackedRows(rows)
+
+    assert [packed[at] for at in range(-100, 100)] == 2 * rows == 2 * list(packed)
+    assert max(size for *_, size in packed._blocks) < 2**20
+
+
 def claiming(side: int) -> bytes:
     header = b"IHDR" + struct.pack(">II", side, side) + A[24:29]
     return A[:12] + header + struct.pack(">I", zlib.crc32(header)) + A[33:]
@@ -169,10 +212,11 @@ def claiming(side: int) -> bytes:
         (b"", "is damaged, or is not one of PNG"),
         (A[:-40], "is damaged"),
         (encoded(picture(0), "JPEG")[:-60], "is damaged"),
+        (encoded(PIL.Image.new("F", (8, 8), 0.5), "TIFF"), "has 32-bit or signed pixels"),
         (claiming(10_000), "has more than 64,000,000 pixels"),
         (claiming(50_000), "has more than 64,000,000 pixels"),
     ],
-    ids=range(6),
+    ids=range(7),
 )
 def test_a_faulty_image_is_named_with_its_row(load, tmp_path, content, words) -> None:
     if content is not None:
@@ -222,6 +266,8 @@ def test_a_url_is_only_fetched_from_hosts_that_the_job_allows(load, tmp_path) ->
     class Handler(SimpleHTTPRequestHandler):
         def do_GET(self) -> None:
             asked.append(self.path)
+            if self.path == "/busy":
+                return self.send_error(429)
             if self.path != "/moved":
                 return super().do_GET()
             self.send_response(302)
@@ -236,9 +282,13 @@ def test_a_url_is_only_fetched_from_hosts_that_the_job_allows(load, tmp_path) ->
         with pytest.raises(ValueError, match="is on the host localhost"):
             load([{"images": f"{url}/moved"}], imageHosts=["127.0.0.1"])
         (prompt,) = load([{"images": f"{url}/pictures/a.png?key=1"}], imageHosts=["127.0.0.*"]).prompts
+        for path, is_outage in (("/busy", True), ("/gone", False)):
+            with pytest.raises(ValueError, match="cannot be fetched") as refused:
+                load([{"images": url + path}], imageHosts=["127.0.0.1"])
+            assert (as_transient(refused.value) is not None) == is_outage
         server.shutdown()
 
-    assert asked == ["/moved", "/pictures/a.png?key=1"]
+    assert asked == ["/moved", "/pictures/a.png?key=1", "/busy", "/gone"]
     assert (prompt.images[0].source, prompt.images[0].name) == (A, f"{url}/pictures/a.png")
 
 
