@@ -43,7 +43,7 @@ def dry_run(job: GVMTrainingJob, request: Request) -> Iterator[Finding]:
 
 
 def _variables(job: GVMTrainingJob, request: Request) -> dict[str, str]:
-    """Those of the learner. As there, only workers import from the folder of `spec.code`."""
+    """Those of the learner. As there, the folder of `spec.code` is not on PYTHONPATH."""
     variables = learner_variables(job.model_copy(update={"spec": job.spec.model_copy(update={"code": None})}))
     if request.has_code and (folder := code_folder(job)):
         variables[env.WORKER_PATH] = str(folder)

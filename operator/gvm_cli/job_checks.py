@@ -33,7 +33,9 @@ Static = Annotated[
 _GENERATION = re.compile(r"\{%-?\s*(end)?generation\s*-?%\}")
 
 
-def check_job(job: GVMTrainingJob, *, runs_here: bool, static: bool = False, calls_services: bool = False) -> list[str]:
+def check_job(
+    job: GVMTrainingJob, *, runs_here: bool, static: bool = False, calls_services: bool = False, trains: bool = True
+) -> list[str]:
     """Check everything that the job names and this machine has, and return the warnings about it.
 
     Args:
@@ -42,6 +44,7 @@ def check_job(job: GVMTrainingJob, *, runs_here: bool, static: bool = False, cal
             because it may exist where the job will run, and the dry run shows what it has tried on standard error.
         static: whether to leave out the dry run, as the variable GVM_STATIC_CHECKS does too.
         calls_services: whether the dry run asks the rewards of type http.
+        trains: false for an evaluation, which needs neither the teacher nor the user's loss and advantage.
 
     Raises:
         InvalidJobError: the job cannot start.
@@ -56,9 +59,9 @@ def check_job(job: GVMTrainingJob, *, runs_here: bool, static: bool = False, cal
             except ValueError as error:
                 problems.extend(getattr(error, "problems", [str(error)]))
 
-    make(_model, _teacher, _server_length, _chat_template, _data, _code, _acceptance, _training, _one_node)
+    make(_model, *[_teacher] * trains, _server_length, _chat_template, _data, _code, _acceptance, _training, _one_node)
     if not (static or problems or os.environ.get(STATIC_CHECKS, "") not in ("", "0", "false")):
-        make(partial(_dry_run, calls_services=calls_services))
+        make(partial(_dry_run, calls_services=calls_services, trains=trains))
     elif not any(problem.startswith(("spec.dataset", "spec.evaluation")) for problem in problems):
         make(_rows)
     if problems:
@@ -66,8 +69,10 @@ def check_job(job: GVMTrainingJob, *, runs_here: bool, static: bool = False, cal
     return warnings
 
 
-def _dry_run(job: GVMTrainingJob, *, runs_here: bool, calls_services: bool) -> Iterator[str]:
-    request = Request(spec=job.spec, runs_here=runs_here, has_code=not _lacks_code(job), calls_services=calls_services)
+def _dry_run(job: GVMTrainingJob, *, runs_here: bool, calls_services: bool, trains: bool) -> Iterator[str]:
+    request = Request(
+        spec=job.spec, runs_here=runs_here, has_code=not _lacks_code(job), calls_services=calls_services, trains=trains
+    )
     problems = []
     for finding in dry_run(job, request):
         if finding.kind == "warning":

@@ -30,7 +30,7 @@ def code_folder(job: GVMTrainingJob) -> Path | None:
 
 
 def with_code(job: GVMTrainingJob) -> GVMTrainingJob:
-    """Let this process's workers import the user's modules. It cannot itself, so none of them runs with its keys.
+    """Let this process's workers import the user's modules. It cannot itself, except for a loss or an advantage.
 
     Returns:
         The job, whose data sets and logs in `code.path` have the paths at which a pod finds them.

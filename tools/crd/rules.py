@@ -93,7 +93,8 @@ _IS_GVM_OF_0_1 = " && ".join(
 _HAS_COLUMN = "(has({0}.imageField) && {0}.imageField != '')"
 _HAS_IMAGES = (
     f"({_HAS_COLUMN.format('self.dataset')} || self.dataset.sources.exists(s, {_HAS_COLUMN.format('s')}) "
-    f"|| self.evaluation.datasets.exists(d, {_HAS_COLUMN.format('d')}) || has(self.dataset.maxImagePixels))"
+    f"|| self.evaluation.datasets.exists(d, {_HAS_COLUMN.format('d')}) || has(self.dataset.maxImagePixels) "
+    "|| (has(self.dataset.imageHosts) && size(self.dataset.imageHosts) > 0))"
 )
 
 _SPEC = (
@@ -148,7 +149,8 @@ _SPEC = (
         "|| (has(self.algorithm.rewardWeight) && self.algorithm.rewardWeight == 0.0) "
         "|| !has(self.allocation.samplesPerPrompt) || self.allocation.samplesPerPrompt != 1.0",
         "allocation.samplesPerPrompt 1 leaves this algorithm nothing to compare a sample with; "
-        "set samplesPerPrompt: 2 or more, algorithm.baseline: weighted, or algorithm.name: raftpp",
+        "set samplesPerPrompt: 2 or more, algorithm.baseline: weighted, or algorithm.name: raftpp (with a teacher, "
+        "algorithm.rewardWeight: 0)",
     ),
     Rule(
         f"!({_FITS_BASELINE}) || self.allocation.schedule == 'sequential'",

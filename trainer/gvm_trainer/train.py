@@ -49,6 +49,8 @@ def _run() -> None:
         logging.getLogger(client).setLevel(logging.WARNING)
     settings = env.learner_env()
     job = job_to_run(settings.job_file, settings.run_dir)
+    if os.environ.get(TRIAL) == "eval":
+        job = _only_sampling(job)
     with as_invalid_input():
         job = with_code(job)
         if job.spec.storage.mirror:  # takes its credentials away before a model's own code runs
@@ -66,10 +68,9 @@ def _run() -> None:
     with as_invalid_input():
         tokenizer = load_tokenizer(job.spec.model)
         training, held_out = _load_prompts(job, tokenizer, settings) if gang.is_leader else (None, {})
-        trained = _without_teacher(job.spec) if os.environ.get(TRIAL) == "eval" else job.spec
-        for warning in check_own_teacher(trained, tokenizer) if gang.is_leader else ():
+        for warning in check_own_teacher(job.spec, tokenizer) if gang.is_leader else ():
             logger.warning("%s", warning)
-        engine = Engine(trained, gang)
+        engine = Engine(job.spec, gang)
         if training is not None:
             num_vocab = engine.policy.model.config.get_text_config().vocab_size
             check_tokens([training, *held_out.values()], tokenizer, num_vocab=num_vocab)
@@ -87,8 +88,10 @@ def _run() -> None:
         stop_serving()
 
 
-def _without_teacher(spec: JobSpec) -> JobSpec:
-    return spec.model_copy(update={"algorithm": spec.algorithm.model_copy(update={"teacher": None})})
+def _only_sampling(job: GVMTrainingJob) -> GVMTrainingJob:
+    """An evaluation needs no teacher. Its file keeps it, because `rewardWeight` is only valid with one."""
+    algorithm = job.spec.algorithm.model_copy(update={"teacher": None})
+    return job.model_copy(update={"spec": job.spec.model_copy(update={"algorithm": algorithm})})
 
 
 def _load_prompts(

@@ -38,8 +38,8 @@ class JobSpec(SpecPart):
     """How responses are judged."""
 
     code: CodeSpec | None = None
-    """Your own rewards, tools and agents, without building an image. Unset: modules are imported from the learner's
-    working directory and its PYTHONPATH."""
+    """Your own rewards, losses, tools and agents, without building an image. Unset: modules are imported from the
+    learner's working directory and its PYTHONPATH."""
 
     environment: EnvironmentSpec | None = None
     """Tools or an agent, for episodes of several turns. Unset: the model answers once."""
@@ -165,10 +165,15 @@ class JobSpec(SpecPart):
         is_even = self.allocation.policy in those_that("gives_all_alike")
         compares = self.algorithm.needs_groups and self.algorithm.advantage is None
         if compares and is_even and self.allocation.samples_per_prompt == 1:
-            raise ValueError(
-                f"allocation.samplesPerPrompt 1 leaves {self.algorithm.name} nothing to compare a sample with, so "
+            result = (
                 "nothing would be learned; set samplesPerPrompt: 2 or more, algorithm.baseline: weighted, or "
                 "algorithm.name: raftpp"
+                if self.algorithm.teacher is None
+                else "only the teacher would count; set samplesPerPrompt: 2 or more, or algorithm.rewardWeight: 0"
+            )
+            raise ValueError(
+                f"allocation.samplesPerPrompt 1 leaves {self.algorithm.name} nothing to compare a sample with, so "
+                f"{result}"
             )
         if self.algorithm.max_staleness and self.allocation.schedule == "two_stage":
             raise ValueError(

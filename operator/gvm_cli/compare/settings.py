@@ -34,6 +34,7 @@ _TRAINING = (
 _INCIDENTAL = (
     _SEED,
     "algorithm.maxIterations",
+    "algorithm.teacher.url",
     *OF_WORKERS,
     # How a server uses its machine does not affect the samples.
     "rollout.engineArgs.gpu-memory-utilization",

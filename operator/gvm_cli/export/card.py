@@ -12,8 +12,10 @@ from gvm_api.figures.evaluations import accuracies_of, change
 from gvm_api.iteration import IterationRecord
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import DataSpec, JobSpec
+from gvm_api.spec.teacher import TeacherSpec
 from gvm_cli.export.choice import Chosen
 from gvm_cli.export.writing import Base, Format
+from gvm_host.model_folder import is_hub_id
 
 
 def model_card(
@@ -40,7 +42,7 @@ def model_card(
         f"---\n{yaml_format.dump(metadata)}---",
         f"# {name.rpartition('/')[2]}",
         f"{what} `{origin}`{revision}, trained by reinforcement learning with the GVM operator. The licences of "
-        "that model and of the training data apply.",
+        f"that model{', of its teacher' * (spec.algorithm.teacher is not None)} and of the training data apply.",
         "## Training",
         "\n".join(f"- {line}" for line in _training(spec, chosen)),
         "## Prompts",
@@ -58,15 +60,24 @@ def _training(spec: JobSpec, chosen: Chosen) -> Iterator[str]:
     if spec.algorithm.trains_on_reward:
         yield f"Algorithm: {spec.algorithm.name}, with the allocation policy {spec.allocation.policy}"
     if (teacher := spec.algorithm.teacher) is not None:
-        yield f"On-policy distillation from {Path(teacher.path or teacher.model or 'a served model').name}"
+        yield f"On-policy distillation from {_teacher(teacher)}"
     for field, name in spec.algorithm.own_functions.items():
         yield f"Custom {field}: {name}"
     yield f"Data: {', '.join(map(_data, spec.dataset.sets))}"
-    yield f"Reward: {', '.join(f'`{part.function or part.type}`' for part in spec.reward.resolved_parts)}"
+    if spec.algorithm.trains_on_reward:
+        yield f"Reward: {', '.join(f'`{part.function or part.type}`' for part in spec.reward.resolved_parts)}"
     yield f"Learning rate: {spec.learner.learning_rate:g}, {spec.learner.learning_rate_schedule}"
     yield f"Responses: up to {spec.rollout.max_response_tokens:,} tokens, at temperature {spec.rollout.temperature:g}"
     if spec.environment is not None:
         yield "Episodes: of several turns, with tools or an agent, which are not part of this model"
+
+
+def _teacher(teacher: TeacherSpec) -> str:
+    """A hub ID, or the end of a path. That of a checkpoint begins with its run."""
+    if (named := teacher.path or teacher.model) is None:
+        return "a served model"
+    end = re.search(r"([^/]+/checkpoints/.+|[^/]*)$", named.rstrip("/"))
+    return f"`{named if end is None or is_hub_id(named) else end[0]}`"
 
 
 def _data(data: DataSpec) -> str:
@@ -79,7 +90,9 @@ def _prompts(spec: JobSpec) -> dict[str, object]:
     fields = {"system_prompt", "prompt_template", "use_chat_template"}
     forms = [each.model_dump(include=fields, exclude_none=True) for each in spec.dataset.sets]
     form = {source.name: own for source, own in zip(spec.dataset.sources, forms, strict=False)} or forms[0]
-    others = {"chatTemplateKwargs": spec.model.template_variables, "stop": list(spec.rollout.stop)}
+    others: dict[str, object] = {"chatTemplateKwargs": spec.model.template_variables, "stop": list(spec.rollout.stop)}
+    if spec.has_images:
+        others |= {"maxImagePixels": spec.dataset.image_pixels, "processorKwargs": spec.model.processor_kwargs}
     return {**form, **{key: value for key, value in others.items() if value}}
 
 

@@ -33,7 +33,7 @@ _MAY_CHANGE = (
     "learner.collectiveTimeoutSeconds", "learner.env", "learner.gradientCheckpointing", "learner.microBatchTokens",
     "learner.offload", "learner.processesPerNode", "learner.resources", "learner.zeroStage",
     "learner.deepspeed.optimizer", "learner.deepspeed.scheduler",  # earlier releases accepted and ignored them
-    "algorithm.teacher.url", "evaluation.stop", "learner.reportTo",
+    "algorithm.teacher.sizeRatio", "algorithm.teacher.url", "evaluation.stop", "learner.reportTo",
     *OF_WORKERS, "reward.timeoutSeconds", "reward.parts.*.timeoutSeconds", "environment.stepTimeoutSeconds",
     "rollout.concurrency", "rollout.engineArgs", "rollout.env", "rollout.replicas", "rollout.request",
     "rollout.resources",

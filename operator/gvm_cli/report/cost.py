@@ -80,7 +80,7 @@ def problem_table(run: Run) -> Table:
         (
             "verifier timeouts",
             share(total(lines, lambda line: line.num_timeouts), num_samples),
-            "samples that could not be judged; not trained on",
+            "samples that could not be judged, and so have no reward to train on",
         ),
         ("verifier errors", share(total(lines, lambda line: line.num_errors), num_samples), "likewise"),
     ]

@@ -104,7 +104,7 @@ def evaluate(
 def _check(job: GVMTrainingJob) -> list[str]:
     """`check_job`, whose warnings about training do not apply."""
     try:
-        remarks = check_job(job, runs_here=True)
+        remarks = check_job(job, runs_here=True, trains=False)
     except InvalidJobError as error:
         raise InvalidJobError(
             [problem.replace("spec.model.path:", "--model:") for problem in error.problems]

@@ -83,10 +83,6 @@ def with_model(job: GVMTrainingJob, path: str) -> GVMTrainingJob:
         spec["model"] = {name: value for name, value in spec["model"].items() if name != "revision"} | {"path": path}
         if job.spec.model.lora is not None:  # an adapter brings its own; the job's resources may not suffice without
             spec["model"]["lora"] = {"serving": job.spec.model.lora.serving}
-    if job.spec.algorithm.teacher is not None:  # an evaluation needs none, but rewardWeight has to stay valid
-        spec["algorithm"]["teacher"] = {
-            name: spec["model"][name] for name in ("path", "revision") if name in spec["model"]
-        }
     if PurePosixPath(RUN_DIR) in PurePosixPath(path).parents:
         owner = PurePosixPath(path).relative_to(RUN_DIR).parts[0]
         if not (job.spec.storage.existing_claim or job.spec.storage.volume):

@@ -158,6 +158,16 @@ def test_a_job_that_is_created_again_on_its_volume_may_change_all_but_model_and_
             resume_without_mirror(run, moved | change)
 
 
+def test_a_teacher_may_move_but_not_change(run_in):
+    def taught(**teacher):
+        return {"spec/algorithm": {"name": "grpo", "teacher": teacher}, "spec/allocation": {"policy": "uniform"}}
+
+    trained(run_in("a", taught(path="/one/large")), 5)
+    with pytest.raises(InvalidInputError, match=r"holds a run whose spec\.algorithm\.teacher\.path is"):
+        run_in("b", taught(path="/one/larger")).restore()
+    run_in("c", taught(path="/two/large", sizeRatio=4)).restore()
+
+
 @pytest.mark.parametrize("is_old", [False, True])
 def test_a_changed_job_keeps_its_mirror(run_in, store, is_old):
     run = trained(run_in("a"), 5)

@@ -19,6 +19,7 @@ from gvm_api.job_file.recorded import resuming
 from gvm_api.load import InvalidJobError, one_line, parse_job
 from gvm_api.run_directory import replace_file
 from gvm_api.spec import GVMTrainingJob
+from gvm_api.spec.teacher import TEACHER
 from gvm_trainer.process.termination import InvalidInputError
 
 JOB, RUN_ID = "job.yaml", "run-id"
@@ -74,8 +75,9 @@ class Identity:
         except InvalidJobError as error:
             raise InvalidInputError(f"{field}: {error.problems[0]}; repair it, or {fix}") from error
         before, now = _settings(started), _settings(resuming(job, started))
-        if _is_moved(started.spec.model.path, job.spec.model.path):
-            before["spec.model.path"] = now["spec.model.path"]
+        for name in ("spec.model.path", f"{TEACHER}.path"):
+            if before.get(name) and now.get(name) and _is_moved(str(before[name]), str(now[name])):
+                before[name] = now[name]
         changed = (name for name in before | now if before.get(name) != now.get(name))
         return {name: f"{_shown(before, name)}, not {_shown(now, name)}" for name in changed}
 
@@ -128,6 +130,10 @@ def _settings(job: GVMTrainingJob) -> dict[str, object]:
             if f"{section}.{name}" not in _MAY_DIFFER:
                 own = list(map(_without_limits, value)) if f"{section}.{name}" == "reward.parts" else value
                 found[f"spec.{to_camel(section)}.{to_camel(name)}"] = own
+    teacher = found.pop(TEACHER, None)
+    for name, value in _without_limits(teacher).items() if isinstance(teacher, dict) else ():
+        if name != "size_ratio":
+            found[f"{TEACHER}.{name}"] = value
     return found
 
 

@@ -20,8 +20,9 @@ async def dry_run(request: Request, say: Callable[[Finding], None]) -> None:
     examples = try_prompts(request, tokenizer, say)
     attempts = await try_episodes(request, tokenizer, examples, say)
     await try_rewards(request, attempts, say)
-    await try_teacher(request, tokenizer, say)
-    try_functions(request, say)
+    if request.trains:
+        await try_teacher(request, tokenizer, say)
+        try_functions(request, say)
 
 
 def main() -> None:

@@ -16,6 +16,8 @@ class Request(BaseModel, frozen=True):
     has_code: bool
     """Whether the folder of `spec.code` is here, if the job has one."""
     calls_services: bool
+    trains: bool = True
+    """False for an evaluation."""
 
 
 class Finding(NamedTuple):

@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from gvm_api.spec.teacher import TEACHER
-from gvm_host.model_folder import is_hub_id
+from gvm_host.model_folder import base_of, is_hub_id
 from gvm_trainer.dry_run.findings import STEP_SECONDS, Finding, Request, not_installed, of_loading
 from gvm_trainer.dry_run.tokenizer import DOWNLOAD_SECONDS, tokenizer_folder
 from gvm_trainer.prompts.files.formats import one_line
@@ -50,6 +50,7 @@ def _compare_files(request: Request, tokenizer: "PreTrainedTokenizerBase", say: 
     try:
         own, folder = (tokenizer_folder(each.path, each.revision) for each in (spec.model, model))
         theirs = load_tokenizer(model.model_copy(update={"path": folder}))
+        own, folder = (tokenizer_folder(*base) if (base := base_of(each)) else each for each in (own, folder))
     except Exception as error:  # noqa: BLE001 - `tokenizers` raises this very class, and the hub's client many others
         say(Finding("untried", f"{TEACHER}, because {model.path!r} gave no tokenizer ({one_line(error)[:200]})"))
         return

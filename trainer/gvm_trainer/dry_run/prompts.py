@@ -137,7 +137,7 @@ def _unseen_columns(problems: Problems, *, has_tools: bool) -> list[str]:
 
 def _remarks_on_answers(spec: JobSpec, problems: Problems) -> Iterator[str]:
     numbers = _spread(problems.chosen or problems.rows.numbers, _NUM_ANSWERS)
-    answers = [problem.answer for problem in map(problems.at, numbers) if problem is not None]
+    answers = [problem.answer for problem in map(problems.at, numbers) if problem is not None and problem.answer != ""]
     for part in spec.reward.resolved_parts:
         if part.type != "math" or (problems.rewards and part.name not in problems.rewards):
             continue

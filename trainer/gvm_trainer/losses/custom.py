@@ -8,6 +8,7 @@ from gvm_trainer.losses.batching import TrainingBatch, collate
 from gvm_trainer.losses.terms import Clip, TokenLoss, TokenScores, TokenTerms, bounded_log_ratio
 from gvm_trainer.losses.user_function import UserFunction
 from gvm_trainer.samples import TrainingSample
+from gvm_trainer.workers.text import line
 
 _OFFERED = ("logprobs", "old_logprobs", "rollout_logprobs", "advantages", "mask", "clip_low", "clip_high")
 
@@ -16,7 +17,7 @@ def custom_loss(name: str) -> TokenLoss:
     """Import the function, and try it on two made-up responses.
 
     Raises:
-        ValueError: it cannot be imported, fails, or does not return a loss for each token.
+        ValueError: it cannot be imported, fails, or does not return a finite loss for each token.
     """
     function = UserFunction(name, field="spec.algorithm.loss", offered=_OFFERED)
 
@@ -28,10 +29,19 @@ def custom_loss(name: str) -> TokenLoss:
 
     batch = collate([_made_up(length=3, advantage=1.0), _made_up(length=4, advantage=-1.0)])
     logprobs = (batch.old_logprobs + 0.01).requires_grad_()
-    losses = _losses(function, logprobs, batch, Clip())
-    if not losses.requires_grad or torch.autograd.grad(losses.sum(), logprobs, allow_unused=True)[0] is None:
+    _check_gradient(function, _losses(function, logprobs, batch, Clip()), logprobs)
+    return TokenLoss(terms, has_ratio=not function.taken.isdisjoint({"old_logprobs", "rollout_logprobs"}))
+
+
+def _check_gradient(function: UserFunction, losses: Tensor, logprobs: Tensor) -> None:
+    try:
+        gradient = torch.autograd.grad(losses.sum(), logprobs, allow_unused=True)[0] if losses.requires_grad else None
+    except RuntimeError as error:
+        function.refuse(f"cannot be differentiated ({line(str(error))}); do not change tensors in place")
+    if gradient is None:
         function.refuse("has no gradient; compute the loss from `logprobs` with torch, and do not detach all of it")
-    return TokenLoss(terms, has_ratio=True)
+    if not (losses.isfinite().all() and gradient.isfinite().all()):
+        function.refuse("has a value or a gradient that is NaN or infinite; mind negative advantages and the padding")
 
 
 def _losses(function: UserFunction, logprobs: Tensor, batch: TrainingBatch, clip: Clip) -> Tensor:

@@ -12,6 +12,8 @@ from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rewards.scale import constant_values, lenient_threshold
 from gvm_trainer.samples import Group, Rollout, SampledBatch
 
+_OF_EPISODE = "environment: "
+"""Begins the message of an episode that failed before the reward was asked."""
 _TOO_MANY = 0.5
 _IN_A_ROW = 3
 
@@ -54,9 +56,10 @@ class RewardWatch:
 
     def fault(self, batch: SampledBatch) -> str | None:
         """What is wrong with the reward after an iteration, and how to fix it. None if it works."""
-        if not self._spec.algorithm.trains_on_reward:
-            return None
-        fault = self._unjudged_fault(batch.iteration, batch.rollouts)
+        unjudged = [rollout for rollout in batch.rollouts if not rollout.is_judged]
+        if not self._spec.algorithm.trains_on_reward:  # a teacher needs no reward, but it needs episodes
+            return self._unjudged_fault(batch, [each for each in unjudged if each.message.startswith(_OF_EPISODE)])
+        fault = self._unjudged_fault(batch, unjudged)
         if fault is None and self._needs_positive_rewards and not _is_ruled(batch):
             return negative_fault(batch.rollouts)
         return fault
@@ -114,17 +117,17 @@ class RewardWatch:
             removed_tokens=self._text.removed_tokens(rollout.token_ids, is_cut_off=is_cut_off),
         )
 
-    def _unjudged_fault(self, iteration: int, rollouts: Sequence[Rollout]) -> str | None:
+    def _unjudged_fault(self, batch: SampledBatch, unjudged: Sequence[Rollout]) -> str | None:
+        iteration, rollouts, num_unjudged = batch.iteration, batch.rollouts, len(unjudged)
         if not rollouts:
             return None
-        num_unjudged = sum(not rollout.is_judged for rollout in rollouts)
         self._num_poor = self._num_poor + 1 if num_unjudged >= _TOO_MANY * len(rollouts) else 0
         is_hopeless = num_unjudged == len(rollouts)
         if not is_hopeless and self._num_poor < _IN_A_ROW:
             return None
         since = "" if is_hopeless else f" (half or more, {_IN_A_ROW} iterations in a row)"
-        said = str(unjudged_message(rollouts))
-        if said.startswith("environment: "):  # the episode failed before the reward was asked
+        said = str(unjudged_message(unjudged))
+        if said.startswith(_OF_EPISODE):
             fix = "raise environment.stepTimeoutSeconds, or correct that" if " took longer " in said else "correct that"
         else:
             said, fix = f"reward: {said}", self._fix(rollouts)

@@ -9,7 +9,6 @@ from transformers import PreTrainedTokenizerBase
 
 from gvm_api.spec import JobSpec
 from gvm_api.spec.teacher import TEACHER
-from gvm_host.model_folder import base_of
 from gvm_trainer.prompts.tokenizer import end_of_turn
 
 OTHER_VOCABULARY = "it scores the policy's own tokens, so choose a teacher with the same tokenizer"
@@ -25,7 +24,7 @@ def check_tokens(
 ) -> list[str]:
     """Compare the policy's tokenizer with the teacher's, and return the warnings.
 
-    `folders` have the configurations of the policy and of the teacher.
+    `folders` have the configurations of the policy and of the teacher, or of an adapter's model.
 
     Raises:
         ValueError: the vocabularies or the end tokens differ.
@@ -56,8 +55,7 @@ def check_tokens(
 
 def _ends(tokenizer: PreTrainedTokenizerBase, folder: str) -> set[int]:
     """The tokens at which vLLM stops: the tokenizer's, and those of the model's defaults for generation."""
-    weights = Path((base_of(folder) or [folder])[0])
-    files = [file for name in ("generation_config.json", "config.json") if (file := weights / name).is_file()]
+    files = [file for name in ("generation_config.json", "config.json") if (file := Path(folder, name)).is_file()]
     named = json.loads(files[0].read_text(encoding="utf-8-sig")).get("eos_token_id") if files else None
     ends = [tokenizer.eos_token_id, *(named if isinstance(named, list) else [named])]
     return {end for end in ends if end is not None}

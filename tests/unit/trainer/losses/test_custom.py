@@ -3,6 +3,7 @@
 import itertools
 import re
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
@@ -63,7 +64,9 @@ def gradient(loss, lengths=(5, 2, 7), **algorithm):
     ]
     batch = collate(samples)
     logprobs = (batch.old_logprobs + torch.from_numpy(draw.normal(size=len(batch.weights))).float()).requires_grad_()
-    spec = AlgorithmSpec(name="grpo", loss=loss, old_logprobs="learner", **algorithm)
+    spec = AlgorithmSpec(name="grpo", loss=loss, **{"old_logprobs": "learner"} | algorithm)
+    if spec.old_logprobs == "rollout":
+        batch = replace(batch, rollout_logprobs=batch.old_logprobs)
     value, _ = loss_of(spec)(TokenScores(logprobs, torch.zeros(len(logprobs))), batch)
     return torch.autograd.grad(value, logprobs)[0]
 
@@ -80,8 +83,14 @@ def test_rows_are_responses_so_that_a_loss_can_treat_them_as_a_whole(written):
     assert torch.allclose(own, built_in, atol=1e-6)
 
 
+def test_a_loss_without_a_ratio_is_corrected_for_the_sampling_policy(written):
+    plain = written("def own(logprobs, advantages):\n    return -advantages * logprobs")
+    own = gradient(f"{plain}:own", old_logprobs="rollout", importance_cap=2)
+    assert torch.allclose(own, gradient("cispo", old_logprobs="rollout", cispo_cap=2))
+
+
 def test_a_rank_without_samples_does_not_call_it(written):
-    name = written("def own(logprobs):\n    return logprobs / logprobs.max()")
+    name = written("def own(logprobs):\n    return logprobs - logprobs.max()")
     assert gradient(f"{name}:own", lengths=()).shape == (0,)
 
 
@@ -100,6 +109,8 @@ def test_afterwards_the_users_folder_hides_no_library(written, tmp_path):
         ("def own(logprobs):\n    return logprobs, {}", "returned a tuple"),
         ("def own(logprobs):\n    return logprobs.detach()", "has no gradient"),
         ("def own(**given):\n    return given['mask'].float().requires_grad_()", "has no gradient"),
+        ("def own(logprobs):\n    return logprobs.exp().clamp_(max=5)", "cannot be differentiated"),
+        ("def own(logprobs, advantages):\n    return logprobs * advantages.sqrt()", "NaN or infinite"),
         ("def own(logprobs):\n    return 1 / 0", "raised ZeroDivisionError: division by zero (line 2 of "),
     ],
 )
@@ -123,7 +134,10 @@ def test_an_advantage_gets_the_judged_responses_of_one_prompt(written):
 
 
 @pytest.mark.filterwarnings("ignore:invalid value")
-@pytest.mark.parametrize("result", ["rewards.mean()", "rewards[1:]", "None", "rewards / rewards.std()"])
+@pytest.mark.filterwarnings("ignore:divide by zero")
+@pytest.mark.parametrize(
+    "result", ["rewards.mean()", "rewards[1:]", "None", "rewards / rewards.std()", "rewards / (len(rewards) - 1)"]
+)
 def test_an_advantage_that_is_not_a_finite_number_for_each_response_is_refused(written, result):
     with pytest.raises(InvalidInputError, match=r"^spec\.algorithm\.advantage: .* return a finite number for each"):
         Custom(f"{written(f'def own(rewards): return {result}')}:own")

@@ -50,6 +50,16 @@ def test_an_iteration_without_one_verdict_is_the_end_and_says_what_the_reward_di
     assert late.endswith("raise reward.timeoutSeconds, or use a faster reward")
 
 
+def test_a_teacher_alone_needs_no_verdicts_but_it_needs_episodes() -> None:
+    algorithm, allocation = {"teacher": {"path": "t"}, "rewardWeight": 0}, {"policy": "uniform"}
+    spec = JobSpec(model={"path": "m"}, dataset={"path": "d"}, algorithm=algorithm, allocation=allocation)
+    watch = RewardWatch(spec, None, Path("runs/a"), needs_positive_rewards=False)
+    broken = [rollout_of("error", "a", 9, message="environment: reset raised KeyError")]
+
+    assert watch.fault(batch(1, samples(errors=3) + broken)) is None
+    assert watch.fault(batch(2, broken)).startswith("spec.environment: reset raised KeyError; 1 of 1")
+
+
 def test_one_verdict_in_an_iteration_goes_on_twice_and_not_a_third_time() -> None:
     poor = samples(judged=1, errors=3)
     first, second, third = faults(poor, poor, poor)

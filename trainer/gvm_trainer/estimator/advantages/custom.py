@@ -13,7 +13,7 @@ _OFFERED = ("rewards", "accepted", "lengths")
 
 
 class Custom(Advantage):
-    """Imports the function, and tries it on made-up groups, one of them with equal rewards.
+    """Imports the function, and tries it on made-up groups, also with equal rewards and with a single response.
 
     Raises:
         ValueError: it cannot be imported, fails, or does not return a finite number for each response.
@@ -23,8 +23,8 @@ class Custom(Advantage):
 
     def __init__(self, name: str) -> None:
         self._function = UserFunction(name, field="spec.algorithm.advantage", offered=_OFFERED)
-        for rewards in ([1.0, 0.0, 0.0, 1.0], [0.0] * 4):
-            self._advantages(rewards, accepted=[reward > 0 for reward in rewards], lengths=[3, 4, 5, 6])
+        for rewards in ([1.0, 0.0, 0.0, 1.0], [0.0] * 4, [1.0]):
+            self._advantages(rewards, accepted=[each > 0 for each in rewards], lengths=[3, 4, 5, 6][: len(rewards)])
 
     def grade(self, rollouts: Sequence[Rollout], rule: StoppingRule | None) -> list[Graded]:
         """The judged rollouts, which are averaged."""

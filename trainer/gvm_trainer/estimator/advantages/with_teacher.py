@@ -18,7 +18,7 @@ class WithTeacher(Advantage):
 
     def __init__(self, of_reward: Advantage, *, reward_weight: float) -> None:
         self._of_reward, self._reward_weight = of_reward, reward_weight
-        self.needs_positive_rewards = of_reward.needs_positive_rewards and reward_weight > 0
+        self.needs_positive_rewards = of_reward.needs_positive_rewards
 
     def grade(self, rollouts: Sequence[Rollout], rule: StoppingRule | None) -> list[Graded]:
         """All rollouts, with the advantage 0 where the reward gives none."""
