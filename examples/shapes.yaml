@@ -31,7 +31,7 @@ spec:
     samplesPerPrompt: 6                     # on average
   rollout:
     resources: {requests: {cpu: 500m, memory: 4Gi}, limits: {memory: 8Gi}}
-    maxResponseTokens: 4
+    maxResponseTokens: 4                    # enough for "There are 3", although that counts as cut off
     stop: ["."]
     engineArgs: {block-size: 32}            # with the CPU default of 128, no two samples would share a prefill
   learner:

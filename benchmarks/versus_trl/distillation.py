@@ -2,9 +2,9 @@
 
     OMP_NUM_THREADS=1 python -m benchmarks.versus_trl.distillation --data FOLDER [--iterations 2] [--seeds 400]
 
-Both sides have the same models, adapter, prompts, response length and updates. TRL generates with transformers, before
-each update, and its loss is the reverse KL over the whole vocabulary. `cpu_seconds` is the processor time of all of a
-side's processes, which other work on the machine hardly changes.
+Both sides have the same models, adapter, prompts, response length and updates, and the loss of both is the reverse KL
+over the whole vocabulary. TRL generates with transformers, before each update. `cpu_seconds` is the processor time of
+all of a side's processes, which other work on the machine hardly changes.
 """
 
 import argparse

@@ -67,15 +67,20 @@ async def draw_in_two_companies(url: str) -> tuple[list[list[int]], list[list[in
         ]
 
 
-def test_with_an_fp8_cache_a_sample_does_not_depend_on_its_batch(tmp_path: Path) -> None:
-    (port,), (option, value) = free_ports(1), OPTIONS["fp8"]
-    url = f"http://127.0.0.1:{port}"
-    server = start_server(POLICY, port, "gvm_http", tmp_path / "log", "--max-model-len", "112", f"--{option}", value)
+@pytest.mark.parametrize("name", OPTIONS)
+def test_whether_a_sample_depends_on_its_batch(tmp_path: Path, name: str) -> None:
+    """Steps are small, so that they are full in the large batch."""
+    (port,), (option, value) = free_ports(1), OPTIONS[name]
+    url, sizes = f"http://127.0.0.1:{port}", ("--max-model-len", "112", "--max-num-batched-tokens", "128")
+    server = start_server(
+        POLICY, port, "gvm_http", tmp_path / "log", *sizes, "--max-num-seqs", "64", f"--{option}", value
+    )
     try:
         together, apart = asyncio.run(draw_in_two_companies(url))
         shown = httpx.get(f"{url}/metrics", trust_env=False).text
     finally:
         os.killpg(server.pid, signal.SIGTERM)
         server.wait(timeout=60)
-    assert 'cache_dtype="fp8"' in shown
-    assert together == apart
+    print(name, sum(map(list.__eq__, together, apart)), "of", NUM_SAMPLES, "are the same")
+    assert {"fp8": 'cache_dtype="fp8"', "ngram": "spec_decode_num_drafts"}[name] in shown
+    assert (together == apart) == (name == "fp8")

@@ -8,6 +8,7 @@ tells       a missing token, a wrong one, a server that is away and comes back, 
 trusts      no text of a model
 """
 
+import base64
 import itertools
 import json
 from collections.abc import Callable, Iterator
@@ -16,11 +17,13 @@ from typing import Any
 
 import pytest
 from featured_records import MESSAGES, featured
+from image_models import encoded, picture
 from live_run import TOKEN, Learner, Run, metrics_line, plan, sample
 from needed import CHROMIUM, NO_CHROMIUM, NO_PLAYWRIGHT
 
 from gvm_api.figures.transcript import transcript
 from gvm_cli.run.ports import free_ports
+from gvm_trainer.images.image import Image
 
 playwright_api = pytest.importorskip("playwright.sync_api", reason=NO_PLAYWRIGHT)
 
@@ -28,6 +31,7 @@ pytestmark = pytest.mark.skipif(CHROMIUM is None, reason=NO_CHROMIUM)
 
 LATE = 60_000
 """Milliseconds that a poll and its drawing take at most, on a busy machine."""
+THUMBNAIL = base64.b64encode(Image.of(encoded(picture(0)), max_pixels=2**20).thumbnail()).decode()
 
 
 @pytest.fixture(scope="module")
@@ -465,11 +469,12 @@ def test_samples_that_are_held_wait_with_their_successors(run: Run, open_page: O
         page = open_page()
         expect(page, "#samples-of", "iteration 2")
         page.locator("#hold").click()
-        run.write_samples(3, [sample(40)])
+        run.write_samples(3, [sample(40, images=[{"name": "a.png", "thumbnail": THUMBNAIL}])])
         expect(page, "#samples-of", "12 selected samples of iteration 2. Kept; iteration 3 is available too.")
         page.locator("#hold").click()
         expect(page, "#samples-of", "1 selected samples of iteration 3")
         expect(page, "#detail", "train-0040")
+        playwright_api.expect(page.locator("#detail").get_by_alt_text("a.png")).to_have_js_property("naturalWidth", 96)
 
 
 def test_earlier_samples_and_the_same_question_before_and_after_are_shown(run: Run, open_page: Open) -> None:
