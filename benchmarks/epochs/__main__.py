@@ -1,7 +1,7 @@
 """Compares the recommended allocation with uniform sampling and with policy gvm, by training in the lab.
 
     python -m benchmarks.epochs [--parallel 2]      # what benchmarks/results/epochs.jsonl lacks, then the table
-    python -m benchmarks.epochs --tune              # every design at four learning rates, on the tuning set
+    python -m benchmarks.epochs --tune              # every design at five learning rates, on the tuning set
 
 A run takes 15 to 30 seconds of one core. Delete a design's records to run it again.
 """

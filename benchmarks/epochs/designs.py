@@ -11,7 +11,7 @@ NUM_ITERATIONS, NUM_SAMPLES = 40, 64
 RECOMMENDED = "gvm_select"
 TAUGHT, NUM_TAUGHT_ITERATIONS = "distillation", 12
 """In place of an algorithm: only a teacher counts. The product allows that with uniform sampling alone."""
-TRIED_RATES = (1.25e-4, 2.5e-4, 5e-4, 1e-3)
+TRIED_RATES = (1.25e-4, 2.5e-4, 5e-4, 1e-3, 2e-3)
 
 STUDY: tuple[tuple[str, str, str, float, int | None], ...] = (
     ("varied", "raftpp", RECOMMENDED, 5e-4, None),
@@ -26,7 +26,7 @@ STUDY: tuple[tuple[str, str, str, float, int | None], ...] = (
     ("varied", "grpo", "uniform-8", 1.25e-4, 0),
     ("alike", "raftpp", RECOMMENDED, 5e-4, None),
     ("alike", "raftpp", "uniform-1", 5e-4, 17),
-    ("alike", TAUGHT, RECOMMENDED, 1e-3, 0),
+    ("alike", TAUGHT, RECOMMENDED, 2e-3, 0),
     ("alike", TAUGHT, "uniform-1", 1e-3, 0),
     ("alike", TAUGHT, "twice", 1e-3, 0),
 )

@@ -71,10 +71,9 @@ async def draw_in_two_companies(url: str) -> tuple[list[list[int]], list[list[in
 def test_whether_a_sample_depends_on_its_batch(tmp_path: Path, name: str) -> None:
     """Steps are small, so that they are full in the large batch."""
     (port,), (option, value) = free_ports(1), OPTIONS[name]
-    url, sizes = f"http://127.0.0.1:{port}", ("--max-model-len", "112", "--max-num-batched-tokens", "128")
-    server = start_server(
-        POLICY, port, "gvm_http", tmp_path / "log", *sizes, "--max-num-seqs", "64", f"--{option}", value
-    )
+    url = f"http://127.0.0.1:{port}"
+    sizes = ("--max-model-len", "112", "--max-num-batched-tokens", "128", "--no-enable-chunked-prefill")
+    server = start_server(POLICY, port, "gvm_http", tmp_path / "log", *sizes, f"--{option}", value)
     try:
         together, apart = asyncio.run(draw_in_two_companies(url))
         shown = httpx.get(f"{url}/metrics", trust_env=False).text

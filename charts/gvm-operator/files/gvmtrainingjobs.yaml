@@ -310,7 +310,7 @@ spec:
                     default: true
                   maxImagePixels:
                     type: integer
-                    description: 'Larger images are scaled down to this many pixels. Unset: 1048576. One of more than 64 million is refused.'
+                    description: 'Larger images are scaled down to this many pixels. Unset: 524288. One of more than 64 million is refused.'
                     minimum: 1
                   imageHosts:
                     type: array
@@ -598,7 +598,7 @@ spec:
                   message: acceptBy is not the name of a part; write one of their names
               code:
                 type: object
-                description: 'Your own rewards, tools and agents, without building an image. Unset: modules are imported from the learner''s working directory and its PYTHONPATH.'
+                description: 'Your own rewards, losses, tools and agents, without building an image. Unset: modules are imported from the learner''s working directory and its PYTHONPATH.'
                 properties:
                   path:
                     type: string
@@ -792,13 +792,13 @@ spec:
                         maxLength: 253
                       weight:
                         type: number
-                        description: "Each token's advantage gains weight \xD7 (log \u03C0_teacher \u2212 log \u03C0)."
+                        description: "Factor of KL(\u03C0, \u03C0_teacher) in each token's loss."
                         minimum: 0
                         exclusiveMinimum: true
                         default: 1.0
                       clip:
                         type: number
-                        description: Limit on that difference, in nats and in both directions.
+                        description: "Limit on log \u03C0_teacher \u2212 log \u03C0 in the gradient, in nats and in both directions."
                         minimum: 0
                         exclusiveMinimum: true
                         default: 10.0
@@ -2602,7 +2602,8 @@ spec:
             - dataset
             x-kubernetes-validations:
             - rule: '!(has(self.environment) || has(self.algorithm.teacher)) || !((has(self.dataset.imageField) && self.dataset.imageField != '''') || self.dataset.sources.exists(s, (has(s.imageField) &&
-                s.imageField != '''')) || self.evaluation.datasets.exists(d, (has(d.imageField) && d.imageField != '''')) || has(self.dataset.maxImagePixels))'
+                s.imageField != '''')) || self.evaluation.datasets.exists(d, (has(d.imageField) && d.imageField != '''')) || has(self.dataset.maxImagePixels) || (has(self.dataset.imageHosts) && size(self.dataset.imageHosts)
+                > 0))'
               message: environment and algorithm.teacher do not work with images; remove them, or imageField and the fields for it
             - rule: self.dataset.sources.all(s, !has(s.rewards) || s.rewards.all(name, self.reward.parts.exists(part, part.name == name)))
               message: dataset.sources have rewards that are not in reward.parts; write names of parts
@@ -2633,7 +2634,8 @@ spec:
               message: 'algorithm.advantage is biased if a prompt''s results decide its number of samples; set allocation.policy: gvm_select or uniform, with schedule: sequential'
             - rule: self.algorithm.name in ['raft', 'raftpp'] || self.algorithm.baseline != 'group' || !(self.allocation.policy in ['gvm_paper', 'uniform']) || has(self.algorithm.advantage) || (has(self.algorithm.rewardWeight)
                 && self.algorithm.rewardWeight == 0.0) || !has(self.allocation.samplesPerPrompt) || self.allocation.samplesPerPrompt != 1.0
-              message: 'allocation.samplesPerPrompt 1 leaves this algorithm nothing to compare a sample with; set samplesPerPrompt: 2 or more, algorithm.baseline: weighted, or algorithm.name: raftpp'
+              message: 'allocation.samplesPerPrompt 1 leaves this algorithm nothing to compare a sample with; set samplesPerPrompt: 2 or more, algorithm.baseline: weighted, or algorithm.name: raftpp (with
+                a teacher, algorithm.rewardWeight: 0)'
             - rule: '!(self.algorithm.baseline != ''group'') || self.allocation.schedule == ''sequential'''
               message: 'algorithm.baseline weighted or token is biased with allocation.schedule two_stage, where the pilot''s own results decide its estimates and sizes; set schedule: sequential with policy
                 gvm or uniform, or baseline: group'

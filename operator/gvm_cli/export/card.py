@@ -29,11 +29,13 @@ def model_card(
     form: Format,
 ) -> str:
     """The text of README.md. `name` is that of the model: its repository, or its folder."""
+    algorithm = spec.algorithm
+    methods = [algorithm.name] * algorithm.trains_on_reward + ["distillation"] * (algorithm.teacher is not None)
     metadata = {
         "library_name": "peft" if form == "adapter" else "transformers",
         "pipeline_tag": "image-text-to-text" if spec.has_images else "text-generation",
         **({"base_model": base.path} if base.is_on_hub else {}),
-        "tags": ["gvm", "reinforcement-learning", spec.algorithm.name, *(["lora"] if spec.model.lora else [])],
+        "tags": ["gvm", "reinforcement-learning", *methods, *(["lora"] if spec.model.lora else [])],
     }
     origin = base.path if base.is_on_hub else Path(base.path).name
     revision = f" (revision `{base.revision}`)" if base.revision else ""
