@@ -26,7 +26,7 @@ STUDY: tuple[tuple[str, str, str, float, int | None], ...] = (
     ("varied", "grpo", "uniform-8", 1.25e-4, 0),
     ("alike", "raftpp", RECOMMENDED, 5e-4, None),
     ("alike", "raftpp", "uniform-1", 5e-4, 17),
-    ("alike", TAUGHT, RECOMMENDED, 2e-3, 0),
+    ("alike", TAUGHT, RECOMMENDED, 1e-3, 0),
     ("alike", TAUGHT, "uniform-1", 1e-3, 0),
     ("alike", TAUGHT, "twice", 1e-3, 0),
 )

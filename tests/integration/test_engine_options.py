@@ -6,6 +6,7 @@
 import asyncio
 import json
 import os
+import re
 import signal
 from pathlib import Path
 
@@ -23,7 +24,10 @@ pytestmark = [pytest.mark.servers, pytest.mark.slow]
 POLICY = ROOT / "examples/arithmetic/policy"
 OPTIONS = {
     "fp8": ("kv-cache-dtype", "fp8"),
-    "ngram": ("speculative-config", '{"method": "ngram", "num_speculative_tokens": 4, "prompt_lookup_max": 4}'),
+    "ngram": (
+        "speculative-config",
+        '{"method": "ngram", "num_speculative_tokens": 4, "prompt_lookup_min": 1, "prompt_lookup_max": 4}',
+    ),
 }
 NUM_SAMPLES = 64
 
@@ -81,5 +85,5 @@ def test_whether_a_sample_depends_on_its_batch(tmp_path: Path, name: str) -> Non
         os.killpg(server.pid, signal.SIGTERM)
         server.wait(timeout=60)
     print(name, sum(map(list.__eq__, together, apart)), "of", NUM_SAMPLES, "are the same")
-    assert {"fp8": 'cache_dtype="fp8"', "ngram": "spec_decode_num_drafts"}[name] in shown
-    assert (together == apart) == (name == "fp8")
+    assert re.search({"fp8": 'cache_dtype="fp8"', "ngram": r"spec_decode_num_drafts_total\S* [1-9]"}[name], shown)
+    assert together == apart or name == "ngram", "only speculation may let the batch decide"

@@ -48,7 +48,7 @@ def weights(folder: Path) -> dict[str, torch.Tensor]:
     [
         ("qwen2_vl", {}),
         ("qwen2_5_vl", {"model": {"lora": {}, "processorKwargs": {"max_pixels": 4096, "min_pixels": 1024}}}),
-        ("idefics3", {"allocation": {"policy": "gvm_paper", "schedule": "two_stage"}}),
+        ("idefics3", {"allocation": {"policy": "gvm_paper", "schedule": "two_stage", "pilotSamples": 2}}),
         ("qwen3_5", {}),
         ("gemma3", {"algorithm": {"name": "grpo", "klCoefficient": 0.1}}),
     ],
@@ -105,7 +105,8 @@ def test_the_parity_check_fails_if_the_servers_get_two_images_swapped(tmp_path) 
     )
     paths = os.pathsep.join([str(tmp_path), os.environ.get("PYTHONPATH", "")])
     rollout = {"engineArgs": {"middleware": "swapping.Swap"}, "env": [{"name": "PYTHONPATH", "value": paths}]}
-    file = job(tmp_path, "idefics3", rollout=rollout, weightSync={"parityTolerance": None})
+    model = {"processorKwargs": {"do_image_splitting": False}}  # images of different lengths are caught earlier
+    file = job(tmp_path, "idefics3", model=model, rollout=rollout, weightSync={"parityTolerance": None})
 
     with pytest.raises(AssertionError, match="log-probabilities after images of servers and learner differ"):
         finish(start(file, tmp_path / "run"), tmp_path / "run")

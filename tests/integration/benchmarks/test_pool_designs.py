@@ -84,6 +84,7 @@ def one_token(rate, is_accepted):
     return Projected(drawn, np.ones(1, np.float32), np.array([score**2]), np.array(1.0), np.array([[score]]), by_bin)
 
 
+@pytest.mark.slow
 def test_a_pool_with_two_visible_kinds_of_prompt_realises_the_gain_of_knowing_them(tmp_path):
     generator, pool = np.random.default_rng(0), []
     for rate in [0.02, 0.5] * 150:

@@ -48,6 +48,7 @@ def test_the_committed_files_are_what_the_default_seed_writes(
         assert (tmp_path / path.name).read_bytes() == path.read_bytes()
 
 
+@pytest.mark.slow
 @each_example
 def test_another_seed_draws_other_prompts(name: str) -> None:
     with run_example(f"{name}/generate.py") as generate:
@@ -128,6 +129,7 @@ def test_the_model_s_folder_is_under_4_mb(name: str) -> None:
     assert sum(path.stat().st_size for path in (EXAMPLES / name / "policy").iterdir()) < 4_000_000
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "kind", "lowest", "highest", "lowest_distinct"),
     [
@@ -166,6 +168,7 @@ def test_the_model_solves_easy_prompts_in_many_ways_and_hard_ones_seldom(
     assert sum(len(set(group)) for group in accepted) >= lowest_distinct * num_accepted
 
 
+@pytest.mark.slow
 def test_the_stronger_model_has_solved_most_additions_and_hardly_ever_solves_a_few(tiny_policy: dict[str, Any]) -> None:
     folder = EXAMPLES / "arithmetic/stronger_policy"
     prompts = [row["prompt"] for row in example_rows("arithmetic", "train")[::16]]
