@@ -10,17 +10,22 @@ from typing import Any, Self
 
 import PIL.Image
 from PIL import ExifTags, UnidentifiedImageError
+from PIL.Image import Transpose
 
 MOST_PIXELS = 64_000_000
 """A larger image is refused unread, because a small file can take gigabytes when it is decoded."""
 MOST_BYTES = 2**27
 
 _FORMATS = ("PNG", "JPEG", "WEBP", "GIF", "BMP", "TIFF")
-_UPRIGHT = dict(
-    enumerate(
-        ("FLIP_LEFT_RIGHT", "ROTATE_180", "FLIP_TOP_BOTTOM", "TRANSPOSE", "ROTATE_270", "TRANSVERSE", "ROTATE_90"), 2
-    )
-)
+_UPRIGHT = {
+    2: Transpose.FLIP_LEFT_RIGHT,
+    3: Transpose.ROTATE_180,
+    4: Transpose.FLIP_TOP_BOTTOM,
+    5: Transpose.TRANSPOSE,
+    6: Transpose.ROTATE_270,
+    7: Transpose.TRANSVERSE,
+    8: Transpose.ROTATE_90,
+}
 """What undoes each EXIF orientation. Those from 5 on swap width and height."""
 _THUMBNAIL = (256, 256)
 
@@ -79,8 +84,8 @@ class Image:
         with _open(self._data()) as opened:
             opened.draft(None, (2 * max(self.size),) * 2)  # a large JPEG is decoded at a part of its size
             upright = opened.copy()
-            if opened.format != "TIFF" and (turn := _UPRIGHT.get(_orientation(opened))):
-                upright = upright.transpose(PIL.Image.Transpose[turn])
+            if opened.format != "TIFF" and (orientation := _orientation(opened)) in _UPRIGHT:
+                upright = upright.transpose(_UPRIGHT[orientation])
         if upright.mode.startswith("I;16"):  # `convert` would cut off the values above 255
             upright = upright.convert("I").point(lambda value: value / 257)
         if upright.has_transparency_data:
