@@ -1,5 +1,6 @@
 """Checks from its configuration whether a model exists and can be used, before anything is loaded."""
 
+import logging
 import re
 
 from transformers import MODEL_FOR_CAUSAL_LM_MAPPING, AutoConfig, PretrainedConfig
@@ -22,6 +23,11 @@ _NOT_CAUSAL = re.compile(
     r"For(MaskedLM|PreTraining|SequenceClassification|TokenClassification|QuestionAnswering)$|(?<!Head)(?<!Heads)Model$"
 )
 """Architectures without a head that predicts the next token. With one they end in ForCausalLM or LMHeadModel."""
+
+# transformers warns about the pad token of its own defaults for SmolVLM. We never pad with a model's pad token.
+logging.getLogger("transformers.configuration_utils").addFilter(
+    lambda record: not record.getMessage().startswith("Model config: pad_token_id must be")
+)
 
 
 def check_model(spec: JobSpec, *, folder: str | None = None) -> None:
