@@ -1,5 +1,7 @@
 """The user's own loss: a function from padded tensors [responses, tokens], as in TRL and verl, to each token's loss."""
 
+from dataclasses import replace
+
 import numpy as np
 import torch
 from torch import Tensor
@@ -14,7 +16,7 @@ _OFFERED = ("logprobs", "old_logprobs", "rollout_logprobs", "advantages", "mask"
 
 
 def custom_loss(name: str) -> TokenLoss:
-    """Import the function, and try it on two made-up responses.
+    """Import the function, and try it on two made-up responses. It has a ratio if older samples change its gradient.
 
     Raises:
         ValueError: it cannot be imported, fails, or does not return a finite loss for each token.
@@ -29,11 +31,13 @@ def custom_loss(name: str) -> TokenLoss:
 
     batch = collate([_made_up(length=3, advantage=1.0), _made_up(length=4, advantage=-1.0)])
     logprobs = (batch.old_logprobs + 0.01).requires_grad_()
-    _check_gradient(function, _losses(function, logprobs, batch, Clip()), logprobs)
-    return TokenLoss(terms, has_ratio=not function.taken.isdisjoint({"old_logprobs", "rollout_logprobs"}))
+    older = replace(batch, old_logprobs=batch.old_logprobs - 0.05, rollout_logprobs=batch.rollout_logprobs - 0.05)
+    first, second = (_gradient(function, logprobs, each) for each in (batch, older))
+    return TokenLoss(terms, has_ratio=not torch.equal(first, second))
 
 
-def _check_gradient(function: UserFunction, losses: Tensor, logprobs: Tensor) -> None:
+def _gradient(function: UserFunction, logprobs: Tensor, batch: TrainingBatch) -> Tensor:
+    losses = _losses(function, logprobs, batch, Clip())
     try:
         gradient = torch.autograd.grad(losses.sum(), logprobs, allow_unused=True)[0] if losses.requires_grad else None
     except RuntimeError as error:
@@ -42,6 +46,7 @@ def _check_gradient(function: UserFunction, losses: Tensor, logprobs: Tensor) ->
         function.refuse("has no gradient; compute the loss from `logprobs` with torch, and do not detach all of it")
     if not (losses.isfinite().all() and gradient.isfinite().all()):
         function.refuse("has a value or a gradient that is NaN or infinite; mind negative advantages and the padding")
+    return gradient
 
 
 def _losses(function: UserFunction, logprobs: Tensor, batch: TrainingBatch, clip: Clip) -> Tensor:

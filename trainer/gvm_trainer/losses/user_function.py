@@ -25,12 +25,12 @@ class UserFunction:
         if unknown := [each.name for each in by_name if each.name not in offered and each.default is each.empty]:
             self.refuse(f"needs the argument {unknown[0]!r}; take any of {', '.join(offered)}")
         takes_all = any(each.kind is each.VAR_KEYWORD for each in parameters)
-        self.taken = set(offered) if takes_all else {each.name for each in by_name} & set(offered)
+        self._taken = set(offered) if takes_all else {each.name for each in by_name} & set(offered)
 
     def __call__(self, **arguments: Any) -> Any:
         """Its result. Raises InvalidInputError if it fails, unless memory ran out."""
         try:
-            return self._function(**{name: arguments[name] for name in self.taken})
+            return self._function(**{name: arguments[name] for name in self._taken})
         except (Exception, SystemExit) as error:
             if isinstance(error, MemoryError) or type(error).__name__ == "OutOfMemoryError":
                 raise

@@ -83,10 +83,16 @@ def test_rows_are_responses_so_that_a_loss_can_treat_them_as_a_whole(written):
     assert torch.allclose(own, built_in, atol=1e-6)
 
 
-def test_a_loss_without_a_ratio_is_corrected_for_the_sampling_policy(written):
-    plain = written("def own(logprobs, advantages):\n    return -advantages * logprobs")
+@pytest.mark.parametrize("unused", ["", ", old_logprobs", ", **others"])
+def test_a_loss_without_a_ratio_is_corrected_for_the_sampling_policy(written, unused):
+    plain = written(f"def own(logprobs, advantages{unused}):\n    return -advantages * logprobs")
     own = gradient(f"{plain}:own", old_logprobs="rollout", importance_cap=2)
     assert torch.allclose(own, gradient("cispo", old_logprobs="rollout", cispo_cap=2))
+
+
+def test_a_loss_with_a_ratio_is_not_corrected_twice(written):
+    own, built_in = (gradient(loss, old_logprobs="rollout") for loss in (f"{written(TUTORIAL)}:cispo", "cispo"))
+    assert torch.equal(own, built_in)
 
 
 def test_a_rank_without_samples_does_not_call_it(written):
