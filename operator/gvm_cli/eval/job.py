@@ -9,6 +9,8 @@ from gvm_api import names
 from gvm_api.load import InvalidJobError, validate_job
 from gvm_api.spec import GVMTrainingJob
 from gvm_host.model_folder import has_model_in_code
+from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL
+from gvm_operator.children.pods import is_for_one_node
 from gvm_operator.children.site import CODE_DIR, RUN_DIR
 
 Manifest = dict[str, Any]
@@ -79,12 +81,22 @@ def with_model(job: GVMTrainingJob, path: str, *, volume_of: str | None = None) 
             *mounts,
             {"name": "run", "mountPath": RUN_DIR, "readOnly": True},
         ]
+        if is_for_one_node(job):
+            _prefer_node_of(volume_of, spec.setdefault("learner", {}))
         may_be_adapter = job.spec.model.lora is not None and path.startswith(RUN_DIR)
         needs_upload = may_be_adapter and has_model_in_code(job.spec) and not job.spec.rollout.colocate
         if needs_upload and (volume := spec["code"].get("volume")):
             spec["rollout"].setdefault("volumes", []).append({"name": "gvm-base-model", **volume})
             spec["rollout"]["volumeMounts"].append({"name": "gvm-base-model", "mountPath": CODE_DIR, "readOnly": True})
     return validate_job(manifest)
+
+
+def _prefer_node_of(name: str, learner: Manifest) -> None:
+    """While the job `name` runs, its volume is attached to its node. The scheduler does not take that into account."""
+    pods = {"matchLabels": {JOB_LABEL: name, ROLE_LABEL: names.ALLOCATOR}}
+    term = {"weight": 100, "podAffinityTerm": {"topologyKey": "kubernetes.io/hostname", "labelSelector": pods}}
+    affinity = learner.setdefault("affinity", {}).setdefault("podAffinity", {})
+    affinity.setdefault("preferredDuringSchedulingIgnoredDuringExecution", []).append(term)
 
 
 def _manifest(part: Any, *only: str) -> Manifest:

@@ -52,6 +52,8 @@ _HINTS = {
     "operator reach the allocator",
     "UploadFailed": "training goes on and uploads are repeated, but the job only succeeds after the last one",
     "FailedMount": "create the ConfigMap, Secret or claim that the message names; the pod then starts by itself",
+    "FailedAttachVolume": "a ReadWriteOnce volume is attached to one node at a time; if another job uses it, wait for "
+    "its end or suspend it. Otherwise see " + _DESCRIBE,
     "Error": f"see why it failed: {_LOGS}",
     "OOMKilled": _OUT_OF_MEMORY,
     "Evicted": "its node ran out of memory or disk: raise spec.{role}.resources.requests",

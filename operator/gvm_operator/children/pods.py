@@ -107,7 +107,8 @@ def is_for_one_node(job: GVMTrainingJob) -> bool:
 def servers_follow_learner(job: GVMTrainingJob) -> bool:
     """Whether servers' pods mount such a claim too. `gvm upload` gives that of the code the same access modes."""
     reads_claim = "persistentVolumeClaim" in _code_volume(job, names.ROLLOUT)
-    reads_weights = job.spec.weight_sync.backend == "filesystem"
+    mounts_run = any(mount.get("name") == "run" for mount in job.spec.rollout.volume_mounts)
+    reads_weights = mounts_run or job.spec.weight_sync.backend == "filesystem"
     return is_for_one_node(job) and not job.spec.rollout.colocate and (reads_claim or reads_weights)
 
 

@@ -19,6 +19,7 @@ from gvm_cli.main import app
 from gvm_cli.records.recorded_job import with_changes
 from gvm_cli.trials.running import Outcome, trial_job
 from gvm_operator.children import manifests
+from gvm_operator.children.pods import followers
 from gvm_operator.children.site import Images, cluster_site
 
 HELD_OUT = {"name": "dev", "path": "org/dev", "promptField": "q", "holdOut": 5, "samples": 4, "temperature": 1.0}
@@ -110,6 +111,21 @@ def test_in_a_cluster_all_pods_mount_the_volume_of_the_run_whose_model_they_load
     for pod in pods:
         assert {"name": "run", "persistentVolumeClaim": {"claimName": "a-run"}} in pod["volumes"]
         assert "/gvm/run" in [mount["mountPath"] for mount in pod["containers"][0]["volumeMounts"]]
+
+
+def test_with_a_volume_for_one_node_the_evaluation_joins_the_job_that_may_still_use_it():
+    def templates(job):
+        children = manifests.children(job, cluster_site(job, Images()), token="t")
+        return [child["spec"]["template"] for child in children if child["kind"] in ("Deployment", "Job")]
+
+    training = with_changes(job_of(), ["storage.accessModes=[ReadWriteOnce]"])
+    job = trial_job(with_model(training, "/gvm/run/a/checkpoints/best", volume_of="a"), "eval", timeout=60)
+    (learner,) = [pod["spec"] for pod in templates(job) if pod["spec"].get("restartPolicy") == "Never"]
+    (term,) = learner["affinity"]["podAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"]
+    wanted = term["podAffinityTerm"]["labelSelector"]["matchLabels"].items()
+    (joined,) = [pod["spec"] for pod in templates(training) if wanted <= pod["metadata"]["labels"].items()]
+    assert {"name": "run", "persistentVolumeClaim": {"claimName": "a-run"}} in joined["volumes"]
+    assert followers(job) == ("allocator", "rollout")
 
 
 def test_a_job_in_a_cluster_is_evaluated_by_its_name_on_the_rows_that_its_run_held_out(monkeypatch):
