@@ -138,8 +138,9 @@ e2e: $(READY) ## the whole product on a cluster: images, chart, kubectl apply (C
 release-check: $(READY) ## build wheel, source, chart and bills of materials into dist/, and try each in an empty place, with a whole run
 	$(BIN)/python tests/release/run.py
 
-release-compare: $(READY) ## run every earlier release beside this checkout, on rewards, tool calls, rows and answers
+release-compare: $(READY) ## run every earlier release beside this checkout, on rewards, tool calls, rows, answers and commands
 	$(BIN)/python tests/release/differential/compare.py
+	$(BIN)/python tests/release/differential/commands.py
 
 release-golden: $(READY) ## record what this release leaves behind, for the upgrade tests of later ones
 	PYTHONPATH=$(CURDIR):$(CURDIR)/tests/support $(BIN)/python tests/release/golden.py

@@ -1,6 +1,6 @@
 """The release as its users get it: `make release-check`, or `python tests/release/run.py [FOLDER]`.
 
-First compares this checkout with every earlier release (differential/compare.py).
+First compares this checkout with every earlier release (differential/).
 
 Builds wheel, source distribution and chart package into dist/, with a bill of materials for each image and a list of
 checksums. Then unpacks the source distribution and builds the same wheel from it, installs the wheel with its pins into
@@ -37,7 +37,8 @@ def main() -> None:
     for old in dist.iterdir():
         old.unlink()
     version = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
-    print(run(sys.executable, ROOT / "tests/release/differential/compare.py"))
+    for script in ("compare.py", "commands.py"):
+        print(run(sys.executable, ROOT / "tests/release/differential" / script))
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         build(dist, ROOT)
