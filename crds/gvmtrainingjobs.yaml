@@ -875,8 +875,9 @@ spec:
                       responsesPerIteration:
                         type: integer
                         description: 'Stored responses to train on in each iteration, at most one for each prompt without a new accepted response. 0 turns replay off. Unset: with policy gvm_select, gvm
-                          or one of your own, twice the number of new samples, at most promptsPerIteration; but 0 with other policies, loss gspo or your own advantage. Stored responses cost no sampling,
-                          so with replay a small sampling budget teaches as much as a large one. Without it the model forgets prompts that gvm no longer samples because they are solved.'
+                          or one of your own, twice the number of new samples, at most promptsPerIteration; but 0 with other policies, loss gspo or your own advantage. With allocation.cost total, the run
+                          itself chooses how many to replay. Stored responses cost no sampling, so with replay a small sampling budget teaches as much as a large one. Without it the model forgets prompts
+                          that gvm no longer samples because they are solved.'
                         minimum: 0
                       maxAge:
                         type: integer
@@ -993,7 +994,7 @@ spec:
                     default: sequential
                   samplesPerPrompt:
                     type: number
-                    description: 'Average number of samples per considered prompt. Unset: 0.25 with policy gvm_select, 0.5 with gvm, otherwise 8. gvm_select does best if it can choose one prompt in eight:
+                    description: 'Average number of samples per considered prompt. Unset: 0.25 with policy gvm_select, 0.5 with gvm, otherwise 8. With gvm_select, we recommend choosing one prompt in eight:
                       0.125, or 0.5 with GRPO''s groups of 4. uniform and gvm_paper need a whole number, which includes the pilot.'
                     maximum: 4096
                     minimum: 0

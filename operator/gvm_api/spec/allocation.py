@@ -75,7 +75,7 @@ class AllocationSpec(SpecPart):
         default_factory=lambda earlier: usual_size(earlier.get("policy", ""))
     )
     """Average number of samples per considered prompt. Unset: 0.25 with policy gvm_select, 0.5 with gvm, otherwise
-    8. gvm_select does best if it can choose one prompt in eight: 0.125, or 0.5 with GRPO's groups of 4. uniform and
+    8. With gvm_select, we recommend choosing one prompt in eight: 0.125, or 0.5 with GRPO's groups of 4. uniform and
     gvm_paper need a whole number, which includes the pilot."""
 
     tokens_per_prompt: Learning[Annotated[float, Field(gt=0)] | None] = None

@@ -23,7 +23,8 @@ class ReplaySpec(SpecPart):
     responses_per_iteration: Annotated[int, Field(ge=0)] | None = None
     """Stored responses to train on in each iteration, at most one for each prompt without a new accepted response. 0
     turns replay off. Unset: with policy gvm_select, gvm or one of your own, twice the number of new samples, at most
-    promptsPerIteration; but 0 with other policies, loss gspo or your own advantage.
+    promptsPerIteration; but 0 with other policies, loss gspo or your own advantage. With allocation.cost total, the
+    run itself chooses how many to replay.
     Stored responses cost no sampling, so with replay a small sampling budget teaches as much as a large one. Without it
     the model forgets prompts that gvm no longer samples because they are solved."""
 
