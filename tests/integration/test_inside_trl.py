@@ -31,6 +31,7 @@ def train(folder, *, resume=None, order=range(NUM_ROWS), config=None, **options)
         return [1.0] * len(row)
 
     rows = Dataset.from_list([{"prompt": f"{n}+1=", "row": n, "rate": (0.5, 0.0, 1.0, 0.0)[n % 4]} for n in order])
+    rows = rows.add_column("empty", [None] * len(rows))
     sizes = {"per_device_train_batch_size": 12, "num_generations": GROUP, "max_completion_length": 1}
     args = GRPOConfig(
         str(folder), **SMALL | sizes | {"max_steps": 16, "save_steps": 10, "eval_steps": 1} | (config or {})
@@ -74,7 +75,7 @@ def test_estimates_are_not_applied_to_reordered_rows(run, tmp_path) -> None:
         train(tmp_path, resume=run[1], order=range(NUM_ROWS)[::-1])
 
 
-@pytest.mark.parametrize("option", [{"accept_by": ()}, {"known_rates": "rates"}, {"known_rates": "row"}])
+@pytest.mark.parametrize("option", [{"accept_by": ()}, *({"known_rates": each} for each in ("rates", "row", "empty"))])
 def test_an_unusable_option_is_named(option, tmp_path) -> None:
     with pytest.raises(ValueError, match=f"^{next(iter(option))}: "):
         train(tmp_path, **option)
@@ -84,6 +85,36 @@ def test_a_threshold_that_no_reward_reaches_gets_a_warning(tmp_path, caplog) -> 
     train(tmp_path, accept_threshold=2, config={"max_steps": 5})
 
     assert "2 does not separate the rewards so far, 0 to 1" in caplog.text
+
+
+def test_options_that_cannot_take_full_effect_are_named(run, tmp_path, caplog) -> None:
+    config = {"max_steps": 11, "shuffle_dataset": False}
+
+    train(tmp_path, resume=run[1], known_rates="rate", accept_threshold=0.5, config=config)
+
+    named = [each.message.partition(":")[0] for each in caplog.records if each.name.startswith("gvm_trl")]
+    assert named == ["shuffle_dataset", "accept_threshold", "known_rates"]
+
+
+@pytest.mark.parametrize(
+    ("accept_by", "code_rewards", "warning"),
+    [
+        (["math", "code"], (0, 1), None),
+        ("math", (0, 1), "math returned None for all samples of train_dataset[9]"),
+        (["math", "code"], (0, 0.9), "0 to 0.9 from code"),
+        (["math", "code"], (0, 0), "every reward from code so far was 0"),
+    ],
+)
+def test_a_task_that_would_not_be_chosen_gets_one_warning(accept_by, code_rewards, warning, caplog) -> None:
+    from gvm_trl.acceptance import Acceptance
+
+    acceptance = Acceptance(["math", "code"], accept_by, 1)
+    rewards = np.array([[0, np.nan], [1, np.nan], *([np.nan, each] for each in code_rewards)])
+
+    for _ in range(7):
+        acceptance.deciding_rewards(rewards, [4, 9])
+
+    assert [warning in message for message in caplog.messages] == ([True] if warning else [])
 
 
 @pytest.mark.slow

@@ -7,6 +7,7 @@ would be ahead of each checkpoint. The loader therefore only counts steps and ep
 import hashlib
 import json
 import logging
+import reprlib
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -20,15 +21,13 @@ from trl import GRPOTrainer
 
 from gvm_allocator.allocation.arrays import FloatArray
 from gvm_trainer.prompts.rate_cells import as_results
+from gvm_trl.acceptance import Acceptance
 from gvm_trl.selector import Selector
 
 logger = logging.getLogger(__name__)
 
 _STATE_FILE = "gvm_selection.json"
 _SAMPLES_OF_A_RATE = 8
-_ROUNDING = 1e-6
-"""TRL keeps rewards in float32, in which 0.9 is less than 0.9."""
-_CHECKED_BATCHES = 5
 
 
 class GVMTrainer(GRPOTrainer):  # type: ignore[misc]  # TRL has no type hints
@@ -52,25 +51,26 @@ class GVMTrainer(GRPOTrainer):  # type: ignore[misc]  # TRL has no type hints
         **kwargs: Any,
     ) -> None:
         super().__init__(*args, **kwargs)
-        dataset, names = self.train_dataset, self.reward_func_names
+        dataset = self.train_dataset
         self._num_groups = self.args.generation_batch_size // self.num_generations
-        if not isinstance(dataset, Dataset) or len(dataset) < self._num_groups:
-            raise ValueError(f"train_dataset: give a datasets.Dataset of {self._num_groups} rows or more, not a stream")
+        if not isinstance(dataset, Dataset):
+            raise ValueError(f"train_dataset: {type(dataset).__name__} is not supported; give a datasets.Dataset")
+        if len(dataset) < self._num_groups:
+            raise ValueError(
+                f"train_dataset: has {len(dataset)} rows, but a batch has {self._num_groups} prompts; add rows, or "
+                "lower the batch size"
+            )
         if candidates_per_prompt < 1:
             raise ValueError(f"candidates_per_prompt: {candidates_per_prompt} is not valid; give 1 or more")
-        deciding = [accept_by] if isinstance(accept_by, str) else accept_by or names
-        if (not accept_by and len(names) > 1) or any(names.count(name) != 1 for name in deciding):
-            raise ValueError(
-                f"accept_by: {accept_by or None!r} does not identify one of the rewards {', '.join(names)}; name the "
-                "one that says whether an answer is right"
-            )
-        self._deciding, self._accept_threshold = list(map(names.index, deciding)), accept_threshold - _ROUNDING
+        if not self.args.shuffle_dataset:
+            logger.warning("shuffle_dataset: False has no effect, because gvm_select decides the order of the prompts")
+        self._acceptance = Acceptance(self.reward_func_names, accept_by, accept_threshold)
+        self._known = _known(dataset, known_rates)
         self._num_candidates = round(candidates_per_prompt * self._num_groups)
-        self._selector = Selector(_known(dataset, known_rates), group_size=self.num_generations, seed=self.args.seed)
+        self._selector = Selector(self._known, group_size=self.num_generations, seed=self.args.seed)
         self._prompts_checksum = _checksum(dataset)
         self._selectable = self._remove_unused_columns(dataset, description="Training")
         self._chosen: list[int] = []
-        self._first_rewards: list[FloatArray] = []
 
     def _generate_and_score_completions(self, inputs: list[dict[str, Any]]) -> Any:
         if self.model.training:
@@ -84,29 +84,16 @@ class GVMTrainer(GRPOTrainer):  # type: ignore[misc]  # TRL has no type hints
     def _calculate_rewards(self, *args: Any, **kwargs: Any) -> torch.Tensor:
         gathered: torch.Tensor = super()._calculate_rewards(*args, **kwargs)
         if self.model.training and self.accelerator.is_main_process:
-            rewards = np.fmax.reduce(gathered[:, self._deciding].cpu().numpy(), axis=1)
-            self._selector.observe(self._chosen, rewards.reshape(self._num_groups, -1), self._accept_threshold)
-            if len(self._first_rewards) < _CHECKED_BATCHES:
-                self._check_threshold(rewards)
+            rewards = self._acceptance.deciding_rewards(gathered.cpu().numpy(), self._chosen)
+            self._selector.observe(self._chosen, rewards, self._acceptance.threshold)
         return gathered
-
-    def _check_threshold(self, rewards: FloatArray) -> None:
-        self._first_rewards.append(rewards[~np.isnan(rewards)])
-        values = np.unique(np.concatenate(self._first_rewards))
-        if len(self._first_rewards) == _CHECKED_BATCHES and len(set(values >= self._accept_threshold)) == 1:
-            logger.warning(
-                "accept_threshold: %.4g does not separate the rewards so far, %g to %g, so all prompts look alike; set "
-                "it to the lowest reward of a right answer",
-                self._accept_threshold,
-                values[0],
-                values[-1],
-            )
 
     def _save_checkpoint(self, model: Any, trial: Any) -> None:
         if self.accelerator.is_main_process:  # first, so that every complete checkpoint has the file
             folder = Path(self._get_output_dir(trial=trial), f"{PREFIX_CHECKPOINT_DIR}-{self.state.global_step}")
             folder.mkdir(parents=True, exist_ok=True)
-            (folder / _STATE_FILE).write_text(json.dumps({"prompts": self._prompts_checksum} | self._selector.state()))
+            state = {"prompts": self._prompts_checksum} | self._acceptance.options | self._selector.state()
+            (folder / _STATE_FILE).write_text(json.dumps(state))
         super()._save_checkpoint(model, trial)
 
     def _load_optimizer_and_scheduler(self, checkpoint: str | None) -> None:
@@ -122,18 +109,31 @@ class GVMTrainer(GRPOTrainer):  # type: ignore[misc]  # TRL has no type hints
                 f"train_dataset: its prompts or their order differ from those of {checkpoint}; restore them, or delete "
                 f"{file} to estimate their acceptance rates from the start"
             )
+        changed = [name for name, value in self._acceptance.options.items() if state.get(name, value) != value]
+        if not np.array_equal(state["known"], self._known):
+            changed.append("known_rates")
+        for name in changed:
+            logger.warning(
+                "%s: has changed, but the checkpoint's estimates are based on the earlier value; delete %s to estimate "
+                "acceptance rates from the start",
+                name,
+                file,
+            )
         self._selector.restore(state)
 
 
 def _known(dataset: Dataset, column: str | None) -> FloatArray:
     if column is not None and column not in dataset.column_names:
-        raise ValueError(f"known_rates: {column!r} is not a column; choose one of {', '.join(dataset.column_names)}")
+        choices = ", ".join(dataset.column_names)
+        raise ValueError(f"known_rates: {reprlib.repr(column)} is not a column; choose one of {choices}")
     results = np.zeros((len(dataset), 2))
     for index, cell in enumerate(dataset.with_format(None)[column][:] if column else ()):
         try:
             results[index] = as_results(cell, worth=_SAMPLES_OF_A_RATE)
         except ValueError as error:
             raise ValueError(f"known_rates: train_dataset[{index}][{column!r}] {error}") from error
+    if column and not results.any():
+        raise ValueError(f"known_rates: the column {column!r} has no rate in any row; fill it, or remove known_rates")
     return results
 
 
