@@ -3,6 +3,8 @@
 from collections.abc import Sequence
 from typing import Self
 
+NO_OPERATOR = "the cluster has no GVMTrainingJobs; install the operator (docs/install.md)"
+
 
 class SpecError(ValueError):
     """A setting cannot be used. Prints as "field: reason; fix", without the parts that are empty.

@@ -11,6 +11,7 @@ import urllib3
 from kubernetes import client
 
 from gvm_api import names
+from gvm_api.errors import NO_OPERATOR
 from gvm_api.load import one_line
 from gvm_api.spec import KIND, GVMTrainingJob
 from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL
@@ -111,7 +112,7 @@ def create_job(cluster: Cluster, manifest: Manifest, *, dry_run: bool = False) -
         return cluster.create(manifest, dry_run=dry_run)
     except ClusterError as error:
         if error.reason == "NotJson" and error.code == 404:  # a missing namespace is named in JSON
-            message = "the cluster has no GVMTrainingJobs; install the operator (docs/install.md)"
+            message = NO_OPERATOR
         elif unknown := _UNKNOWN.findall(str(error)):
             settings = ", ".join(field or f"{choice}: {value}" for field, choice, value in unknown)
             message = (

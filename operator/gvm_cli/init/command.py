@@ -89,4 +89,7 @@ def init(
     for note in (chosen.note, *plan.notes, *sizes):
         typer.echo(printable(note))
     typer.echo(f"Try it with gvm validate {file}, then run gvm run {file} or kubectl apply -f {file}")
+    if local := [path for path in (model, dataset) if Path(path).exists()]:
+        fix = "set spec.code and run gvm upload (docs/tutorials/cluster.md)"
+        typer.echo(printable(f"A cluster's pods cannot read {' and '.join(local)} from this machine; first {fix}"))
     typer.echo(f"Before a long run, gvm doctor {file} checks the machine, and gvm probe {file} suggests settings")

@@ -74,7 +74,7 @@ def _hints(fields: Fields) -> Iterator[tuple[str, str]]:
         yield "allocation", "    # knownRates: {column: pass_rate}  # or path: an earlier run of gvm, verl or TRL"
     if "learner.resources.limits" not in fields:
         example = "resources: {limits: {memory: 8Gi}}"
-        yield "learner", f"    # In a cluster, give rollout and learner the memory that gvm plan names: {example}"
+        yield "learner", f"    # In a cluster, gvm plan's peak memory is enough for each role: {example}"
     if "evaluation.datasets" not in fields:
         columns = {key: fields[f"dataset.{key}"] for key in ("promptField", "answerField")}
         example = _flow("", {"name": "heldout", "path": "eval.jsonl", **columns})

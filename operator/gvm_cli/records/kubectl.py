@@ -17,6 +17,7 @@ from typing import Any, Self
 import typer
 
 from gvm_api import names
+from gvm_api.errors import NO_OPERATOR
 from gvm_api.load import one_line
 from gvm_api.spec import API_VERSION, KIND
 from gvm_cli.terminal import exit_on_problems, printable
@@ -69,6 +70,8 @@ class Kubectl:
             )
         except subprocess.TimeoutExpired as error:
             raise ClusterFilesError(f"kubectl did not answer within {ANSWER_SECONDS:g} s") from error
+        if done.returncode and re.search(f'no matches for kind "{KIND}"|resource type "gvmtrainingjobs"', done.stderr):
+            raise ClusterFilesError(NO_OPERATOR)
         if done.returncode:
             raise ClusterFilesError(f"kubectl {arguments[0]} failed: {cause(done.stderr)}")
         return done.stdout

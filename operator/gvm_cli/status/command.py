@@ -14,6 +14,7 @@ import typer
 from rich.console import Console
 from rich.live import Live
 
+from gvm_api.errors import NO_OPERATOR
 from gvm_api.load import one_line
 from gvm_api.spec import KIND
 from gvm_cli.status.view import View, detail, table
@@ -112,7 +113,7 @@ def _one(source: "Cluster", namespace: str, name: str) -> View:
 
 def _explained(error: "ClusterError") -> str:
     if error.code == 404:
-        return "the cluster has no GVMTrainingJobs; install the operator (docs/install.md)"
+        return NO_OPERATOR
     if error.code == 401:
         return "access denied: the credentials in the kubeconfig are invalid or have expired"
     if error.code:
