@@ -11,7 +11,7 @@ import select
 import subprocess
 import tempfile
 from collections.abc import Callable, Iterable
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -24,6 +24,7 @@ from gvm_cli.records import reader_pod
 from gvm_cli.records.kubectl import ANSWER_SECONDS, ClusterFilesError, Kubectl, cause
 from gvm_cli.upload import receiver
 from gvm_cli.upload.folder import files_in, stream
+from gvm_cli.upload.waiting_job import suspended_during_upload
 from gvm_host.model_folder import ambiguous_model
 from gvm_operator.children.labels import common
 from gvm_operator.children.site import RUN_DIR
@@ -74,9 +75,11 @@ def upload_code(
             "spec.code.path", f"{str(folder)!r} has no files, or only hidden ones", "give the folder with yours"
         )
     own_namespace = job.metadata.namespace if "namespace" in job.metadata.model_fields_set else None
-    with Kubectl(namespace or own_namespace) as kubectl:
+    with Kubectl(namespace or own_namespace) as kubectl, ExitStack() as stack:
         images = reader_pod.default_images(job, kubectl)
-        if (claim := kubectl.get("persistentvolumeclaims", name)) is None:
+        claim = kubectl.get("persistentvolumeclaims", name)
+        stack.enter_context(suspended_during_upload(kubectl, job.metadata.name, claim=name, is_new=claim is None))
+        if claim is None:
             gibibytes = max(1, math.ceil(2 * sum(file.size for file in files) / 2**30))
             kubectl.create(_claim(job, name, size or f"{gibibytes}Gi"))
             claim = json.loads(kubectl.call("get", "persistentvolumeclaims", "-o", "json", "--", name))

@@ -26,6 +26,11 @@ if verb == "create":
     made["status"] |= {{"observedGeneration": 1, "allocatorImage": "team/allocator:2"}}
     (folder / f"{{KINDS[made['kind']]}}.{{made['metadata']['name']}}").write_text(json.dumps(made))
     (folder / f"last-{{made['kind']}}").write_text(json.dumps(made))
+elif verb == "patch":
+    path, patch = folder / ".".join(words[:2]), json.loads(words[-1])
+    job = json.loads(path.read_text())
+    job |= {{part: job[part] | changes for part, changes in patch.items()}}
+    path.write_text(json.dumps(job | {{"status": {{"phase": "Suspended" if job["spec"]["suspend"] else "Starting"}}}}))
 elif verb == "delete":
     (folder / ".".join(words[:2])).unlink()
 elif verb == "get" and "--selector" in words:
@@ -95,6 +100,18 @@ def test_an_upload_that_breaks_off_leaves_no_half_file_and_continues(cluster):
     Path("cut").unlink()
     assert gvm("upload", "job.yaml").stdout.endswith("; 2 unchanged\n")
     assert read(cluster / "volume") == FILES
+
+
+@pytest.mark.parametrize("suspend", [False, True])
+def test_a_job_that_was_applied_first_does_not_start_on_a_part_of_the_files(cluster, suspend):
+    stored = cluster / "gvmtrainingjobs.sums"
+    stored.write_text(json.dumps(JOB | {"spec": JOB["spec"] | {"suspend": suspend}}))
+    Path("cut").write_text("100000")
+    assert gvm("upload", "job.yaml").exit_code == 1
+    assert json.loads(stored.read_text())["spec"]["suspend"]
+    Path("cut").unlink()
+    assert gvm("upload", "job.yaml").exit_code == 0
+    assert json.loads(stored.read_text())["spec"]["suspend"] == suspend
 
 
 def test_changes_are_uploaded_and_other_files_are_only_deleted_on_request(cluster):
