@@ -10,6 +10,7 @@ import psutil
 import pytest
 from job_cases import ROOT
 from local_runs import wait_for
+from safetensors.numpy import load_file, save_file
 from tokenizers import Tokenizer, decoders, models, pre_tokenizers
 from typer.testing import CliRunner
 
@@ -94,6 +95,24 @@ def test_a_prompt_is_shown_as_its_tokens_spell_it_and_what_is_lost_is_named():
     assert "rows.csv: row 1, as the model reads it (5 tokens):\n  | <|user|>+4=<|assistant|>\n" in result.stderr
     assert "row 1: the chat template cuts or changes the column 'prompt'" in result.stderr
     assert "columns of rows.csv that the model does not see: hint\n" in result.stderr
+
+
+def test_a_policy_and_a_teacher_with_a_missing_weight_are_refused():
+    shutil.copytree(ROOT / "examples/arithmetic/policy", "model")
+    weights = load_file("model/model.safetensors")
+    del weights["model.norm.weight"]
+    save_file(weights, "model/model.safetensors")
+    result = gvm(
+        "validate",
+        model={"path": "model"},
+        dataset={"path": "rows.csv", "answerField": "label", "maxPromptTokens": 32},
+        rollout={"maxResponseTokens": 32},
+        algorithm={"name": "grpo", "promptsPerIteration": 1, "updatesPerIteration": 1, "teacher": {"path": "model"}},
+        allocation={"policy": "uniform", "samplesPerPrompt": 2},
+    )
+    assert result.exit_code != 0
+    for field in ("spec.model.path", "spec.algorithm.teacher.path"):
+        assert f"{field}: 'model' lacks 1 of" in result.stderr
 
 
 def test_a_teacher_with_other_tokens_and_a_faulty_advantage_are_refused():

@@ -12,6 +12,7 @@ from gvm_trainer.dry_run.objective import try_functions, try_teacher
 from gvm_trainer.dry_run.prompts import try_prompts
 from gvm_trainer.dry_run.rewards import try_rewards
 from gvm_trainer.dry_run.tokenizer import find_tokenizer
+from gvm_trainer.dry_run.weights import try_weights
 
 
 async def dry_run(request: Request, say: Callable[[Finding], None]) -> None:
@@ -20,6 +21,7 @@ async def dry_run(request: Request, say: Callable[[Finding], None]) -> None:
     examples = try_prompts(request, tokenizer, say)
     attempts = await try_episodes(request, tokenizer, examples, say)
     await try_rewards(request, attempts, say)
+    try_weights(request, say)
     if request.trains:
         await try_teacher(request, tokenizer, say)
         try_functions(request, say)

@@ -4,8 +4,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from gvm_api.spec import ModelSpec
-from gvm_api.spec.teacher import TEACHER, blaming_the_teacher
+from gvm_api.spec.teacher import TEACHER
 from gvm_host.model_folder import base_of, is_hub_id
 from gvm_trainer.dry_run.findings import STEP_SECONDS, Finding, Request, not_installed, of_loading
 from gvm_trainer.dry_run.tokenizer import DOWNLOAD_SECONDS, tokenizer_folder
@@ -58,20 +57,6 @@ def _compare_files(request: Request, tokenizer: "PreTrainedTokenizerBase", say: 
         return
     for warning in check_tokens(spec, tokenizer, theirs, folders=(own, folder)):
         say(Finding("warning", warning))
-    if Path(model.path, "config.json").is_file() and not (model.trust_remote_code or request.runs_here):
-        _check_weights(model, say)
-
-
-def _check_weights(teacher: ModelSpec, say: Callable[[Finding], None]) -> None:
-    try:
-        import torch
-
-        from gvm_trainer.engine.model.pretrained import load_pretrained
-
-        with blaming_the_teacher():
-            load_pretrained(teacher, teacher.path, dtype=torch.bfloat16, device="meta")
-    except ModuleNotFoundError as error:
-        say(Finding("warning", not_installed("the teacher's weights were", error.name)))
 
 
 def try_functions(request: Request, say: Callable[[Finding], None]) -> None:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from gvm_host.model_folder import base_of, has_tokenizer, is_hub_id
 from gvm_trainer.dry_run.findings import STEP_SECONDS, Finding, Request, not_installed
+from gvm_trainer.dry_run.weights import models_to_load
 from gvm_trainer.prompts.file_checks import is_here
 from gvm_trainer.prompts.files.formats import one_line
 
@@ -32,7 +33,7 @@ def find_tokenizer(request: Request, say: Callable[[Finding], None]) -> "PreTrai
     if not is_hub_id(model.path) and not Path(model.path).is_dir():
         say(Finding("untried", "the chat template, because the model is not on this machine"))
         return None
-    if not spec.has_images and spec.environment is None and not spec.algorithm.own_functions:
+    if not (spec.has_images or spec.environment or spec.algorithm.own_functions or models_to_load(request)):
         # Otherwise transformers imports it, which takes longer than all the rest. Workers are processes of their own.
         sys.modules.setdefault("torch", None)  # type: ignore[arg-type]  # None makes an import fail
     try:

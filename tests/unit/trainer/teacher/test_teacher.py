@@ -18,7 +18,7 @@ from transformers import AutoTokenizer
 from gvm_api.outages import policy
 from gvm_api.spec import JobSpec
 from gvm_trainer.dry_run.findings import Request
-from gvm_trainer.dry_run.objective import try_teacher
+from gvm_trainer.dry_run.weights import try_weights
 from gvm_trainer.engine.model.pretrained import load_pretrained
 from gvm_trainer.losses.distillation import divergence
 from gvm_trainer.process.termination import InvalidInputError
@@ -98,15 +98,15 @@ def test_end_tokens_of_base_and_chat_models(tmp_path, student, teacher, says):
         (lambda name: name.replace("model.norm", "other"), r"lacks 1 of .* such as model\.norm\.weight"),
     ],
 )
-def test_missing_weights_are_refused_by_the_learner_and_by_validate(tokenizer, tmp_path, rename, says):
+def test_missing_weights_are_refused_by_the_learner_and_by_validate(tmp_path, rename, says):
     spec, file, findings = edited(tmp_path, "config.json"), tmp_path / "teacher/model.safetensors", []
     request = Request(spec=spec, runs_here=False, has_code=True, calls_services=False, trains=True)
-    asyncio.run(try_teacher(request, tokenizer, findings.append))
-    assert [each.kind for each in findings] == ["step"]
+    try_weights(request, findings.append)
+    assert findings == []
     save_file({rename(name): weight.clone() for name, weight in load_file(file).items()}, file)
     with pytest.raises(ValueError, match=says):
         load_pretrained(spec.teacher_model, str(file.parent), dtype=torch.float32)
-    asyncio.run(try_teacher(request, tokenizer, findings.append))
+    try_weights(request, findings.append)
     assert findings[-1].kind == "problem"
     assert findings[-1].field == "spec.algorithm.teacher.path"
     assert re.search(says, findings[-1].text)
