@@ -20,6 +20,9 @@ from gvm_trainer.rewards.math import is_mathematics
 
 _IN_A_BOX = r"Please reason step by step, and put your final answer within \boxed{}."
 _LABEL = re.compile(r"[\w -]{1,30}")
+_UNIT_TEST = re.compile(
+    r"""(?m)(?:^|['"]|\\n|\\t)[ \t]*(?:(?:self\.|console\.)?assert[\w.!]* ?\(|assert .*[(=<>]|def test)"""
+)
 _MOST_LABELS = 12
 _OTHERWISE = "For another reward, give --reward math, exact or module:function. For a service, edit spec.reward."
 
@@ -35,9 +38,20 @@ def check_option(given: str) -> None:
 
 
 def choose_reward(given: str, data: DataPlan) -> RewardPlan:
-    """The reward that `--reward` names. Without it, math if most answers are mathematics, and otherwise exact."""
+    """The reward that `--reward` names. Without it, math if most answers are mathematics, and otherwise exact.
+
+    Raises:
+        ValueError: none is named, and the answers are unit tests.
+    """
     if ":" in given:
         return _function(given, data)
+    tests = [text for text in map(str, data.answers) if _UNIT_TEST.search(text)]
+    if not given and 2 * len(tests) >= len(data.answers) > 0:
+        raise ValueError(
+            f"--reward: column {data.answer!r} has unit tests, such as {tests[0][:40]!r}, and no built-in reward runs "
+            "code; start from examples/unit_tests, which runs them in a sandbox, or give --reward module:function. "
+            "If responses must equal this text, give --reward exact"
+        )
     are_objects = bool(data.answers) and all(isinstance(answer, dict) for answer in data.answers)
     return replace(_built_in(given, data), accepts=not are_objects)
 

@@ -384,3 +384,19 @@ def test_init_notices_partial_credit_for_a_nearly_correct_answer(tmp_path, monke
     (tmp_path / "digits.py").write_text(f"def score(completion, answer):\n    return {matching_digits}\n")
     spec, said = init_for(tmp_path, rows_with(*map(str, range(100, 110))), "--reward", "digits:score")
     assert (spec.algorithm.name, spec.evaluation.metric) == ("grpo", "reward"), said
+
+
+@pytest.mark.parametrize(
+    "tests", [["assert f(1) == 2"], '["assert f(1)"]', "def check(f):\n    assert f(1)", "self.assertEqual(f(1), 2)"]
+)
+def test_init_does_not_guess_a_reward_for_unit_tests(tmp_path: Path, tests: Any) -> None:
+    (data := tmp_path / "tests.jsonl").write_text(json.dumps(rows_with(tests)[0]))
+    code, said = init(tmp_path, "--dataset", str(data), "--model", "org/model", "--gpus", "0")
+    assert code != 0
+    assert "column 'label' has unit tests" in said
+    assert not (tmp_path / "job.yaml").exists()
+    assert init_for(tmp_path, rows_with(tests), "--reward", "exact")[0].reward.type == "exact"
+
+
+def test_init_does_not_take_the_word_assert_for_a_unit_test(tmp_path: Path) -> None:
+    assert init_for(tmp_path, rows_with("assert", "assert your rights"))[0].reward.type == "exact"
