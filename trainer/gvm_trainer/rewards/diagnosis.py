@@ -38,7 +38,7 @@ class JudgedResponse:
 
 
 def diagnose(responses: Iterable[JudgedResponse], reward: RewardSpec | RewardPart, run_dir: Path | str) -> str | None:
-    """A remark that names the likely causes with their shares, the largest first.
+    """A remark that names the likely causes with their shares of the rejected responses, the largest first.
 
     None if some responses are accepted, and no single cause rejects more than half of all.
     """
@@ -53,8 +53,9 @@ def diagnose(responses: Iterable[JudgedResponse], reward: RewardSpec | RewardPar
             num_containing += _contains_answer(response)
     if not rejected:
         return None
+    total = num_judged if len(rejected) == num_judged else f"these {len(rejected)}"
     found = [
-        f"{count} of {num_judged} ({100 * count / num_judged:.0f} %) {cause}"
+        f"{count} of {total} ({100 * count / len(rejected):.0f} %) {cause}"
         for cause, count in counts.most_common()
         if len(rejected) == num_judged or count > _MOST * num_judged
     ]

@@ -73,7 +73,7 @@ def test_rewards_that_all_stay_below_the_threshold_are_remarked_upon() -> None:
 def test_if_some_are_accepted_only_a_cause_that_rejects_most_is_named() -> None:
     said = ("So Ben buys 3 x 9 = 27 stickers, all of them new.", "He has 9 boxes.\nNow 27 are left.")
     responses = [*map(rejected, said), ACCEPTED]
-    assert str(diagnose(responses, MATH, "run")).startswith("2 of 3 responses were rejected. 2 of 3 (67 %) have no")
+    assert str(diagnose(responses, MATH, "run")).startswith("2 of 3 responses were rejected. 2 of these 2 (100 %) have")
     assert [MathReward(AnswerPattern(LAST_NUMBER))(text, "27") for text in said] == [1.0, 1.0]
     assert diagnose(responses[1:], MATH, "run") is None
     assert diagnose(responses, PYTHON, "run") is None
@@ -98,6 +98,11 @@ def test_the_last_number_is_taken_whole(completion: str, number: str) -> None:
 
 
 def test_rejections_for_unknown_words_are_counted_only_if_the_number_is_right() -> None:
-    rejected = [(rf"\boxed{{{number} \text{{ wild moose}}}}", "12") for number in (12, 12, 13)]
+    rejected = [(rf"\boxed{{{number} \text{{ Quokka}}}}", "12") for number in (12, 12, 13)]
     assert "math rejected 2 of" in unknown_words_remark(rejected, RewardSpec())
     assert unknown_words_remark(rejected[2:], RewardSpec()) is None
+
+
+def test_the_share_that_was_cut_off_is_one_of_the_rejected_responses() -> None:
+    responses = [*[rejected("First", is_cut_off=True)] * 4, rejected("#### 3"), replace(ACCEPTED, is_cut_off=True)]
+    assert "5 of 6 responses were rejected. 4 of these 5 (80 %) were cut off" in diagnose(responses, MATH, "run")
