@@ -77,6 +77,12 @@ def answers():
         yield boxed(f"2 {a} + {b}", f"{a} + 2 {b}", is_right=False)
         yield boxed(rf"\frac{{1}}{{2}} {a} {b}^2", rf"\frac{{{a}{b}^2}}{{2}}", is_right=True)
         yield boxed(rf"\frac{{1}}{{2}} {a} {b}^2", rf"\frac{{{b}{a}^2}}{{2}}", is_right=False)
+    closed_forms = {"k": "N(N+1)/2", "(2k-1)": "N^2", "2^k": "2^{N+1}-2", r"\frac{1}{k(k+1)}": r"\frac{N}{N+1}"}
+    for (term, closed_form), end in product(closed_forms.items(), ["n", "12"]):
+        total, value = rf"\sum_{{k=1}}^{{{end}}} {term}", closed_form.replace("N", end)
+        yield boxed(total, value, is_right=True)
+        yield boxed(total, f"{value} + 1", is_right=False)
+        yield boxed(value, f"{total} = {value}", is_right=True)
 
 
 def boxed(answer, given, *, is_right):

@@ -40,3 +40,10 @@ def test_no_sequence_of_signs_raises_an_error() -> None:
     for _ in range(3000):
         given, other = ("".join(chance.choices(PIECES, k=chance.randint(1, 7))) for _ in range(2))
         assert MathReward()(rf"\boxed{{{given}}}", chance.choice([other, *REFERENCES])) in (0.0, 1.0)
+
+
+@pytest.mark.parametrize(
+    "given", [r"\sum_{k=1}^{999}" * 20 + "k", r"\sum_{k=1}^{999} k^{-999}", r"\sum_{k=1}^{9^{99}} k"]
+)
+def test_a_sum_that_is_too_long_to_calculate_is_rejected(given: str) -> None:
+    assert MathReward()(rf"\boxed{{{given} = 5}}", "5") == 0.0

@@ -517,3 +517,9 @@ def test_words_and_codes_are_not_mathematics() -> None:
         "{" * 900,
     ]
     assert [answer for answer in [*mathematics, *others] if is_mathematics(answer)] == mathematics
+
+
+@pytest.mark.parametrize("form", ["@", "S = @", "@ = S", "@ = @", "1 * @", r"@ \text{ cm}", r"\{@\}"])
+def test_a_sum_may_repeat_the_question_so_it_does_not_replace_its_value(form: str) -> None:
+    for given, reward in (("55", 1.0), (r"\sum_{k=1}^{10} k", 0.0)):
+        assert MathReward()(rf"\boxed{{{form.replace('@', given)}}}", "55") == reward

@@ -9,7 +9,7 @@ from gvm_trainer.rewards.math.formulas import Formula
 from gvm_trainer.rewards.math.grammar import Node, parse, split_choice
 from gvm_trainer.rewards.math.intervals import is_same_set
 from gvm_trainer.rewards.math.letters import interpretations
-from gvm_trainer.rewards.math.values import is_proportional, is_same_number, real_number, variables
+from gvm_trainer.rewards.math.values import is_proportional, is_same_number, real_number, summation_limits, variables
 
 _OF_SETS = re.compile(r"[<>≤≥≠∪∩∖]|\\mathbb\{R\}")
 
@@ -40,9 +40,19 @@ def _is_same_reading(gold: str, given: str, require_order: bool) -> bool:
 
 
 def _is_question(gold: Node, given: Node) -> bool:
-    """48 + 24 is no answer to "What is 48 + 24?"."""
+    """48 + 24 is no answer to "What is 48 + 24?", and a sum in sigma notation is none if its value was asked for."""
+    if _has_unevaluated_sum(given):
+        return not _has_unevaluated_sum(gold)
     is_sum = re.fullmatch(r"(?:[a-zA-Z] ?= ?)?\(?[\d.]+(?: ?[-+] ?[\d.]+)+\)?", given.without_unit.text)
-    return isinstance(gold.without_unit.formula, Fraction) and is_sum is not None
+    return is_sum is not None and (isinstance(gold.without_unit.formula, Fraction) or _has_unevaluated_sum(gold))
+
+
+def _has_unevaluated_sum(node: Node) -> bool:
+    """Whether it has a finite sum, other than in an equation with that sum's value."""
+    sums = [part for part in node.parts if _has_unevaluated_sum(part)]
+    if sums and node.kind == "equation":
+        return not any(_is_same(sums[0], side) for side in node.parts if side not in sums)
+    return bool(sums or summation_limits(node.formula))
 
 
 def _spelling(text: str) -> str:

@@ -110,18 +110,24 @@ class _Parser:
             return ("/" if token == r"\frac" else "binom", self._atom(), self._atom())
         if token == r"\sqrt":
             return ("root", self._atom() if self._ahead[-1] == "[" else Fraction(2), self._atom())
-        if token == r"\sum":
-            index = self._expect("_", "{", self._ahead[-3] if len(self._ahead) > 3 else "", "=")[2]
-            start, _ = self.sum_until("}"), self._expect("^", "{")
-            is_infinite = self._skip(r"\infty") and self._expect("}")
-            end = [] if is_infinite else [self.sum_until("}")]
-            return ("series", index, start, self._product(), *end)
+        if token in (r"\sum", r"\prod"):
+            return self._series(is_product=token == r"\prod")
         if re.fullmatch(FUNCTIONS, token.lstrip("\\")):
             return self._function(token.lstrip("\\"))
         if token == r"\Gamma" and self._ahead[-1] == "(":
             return ("gamma", self._atom())
         is_variable = re.fullmatch(_VARIABLE, token) and not re.match("[A-Z]{4}", token)
         return token.replace(" ", "") if is_variable else _number(token)
+
+    def _series(self, *, is_product: bool) -> Formula:
+        """A sum, or a finite product as the exponential of a sum of logarithms."""
+        index = self._expect("_", "{", self._ahead[-3] if len(self._ahead) > 3 else "", "=")[2]
+        start, _ = self.sum_until("}"), self._expect("^", "{")
+        is_infinite = not is_product and self._skip(r"\infty") and self._expect("}")
+        end = [] if is_infinite else [self.sum_until("}")]
+        if is_product:
+            return ("exp", ("series", index, start, ("ln", self._product()), *end))
+        return ("series", index, start, self._product(), *end)
 
     def _function(self, name: str) -> Formula:
         if name in ("gcd", "lcm", "max", "min"):

@@ -7,10 +7,14 @@ from gvm_trainer.rewards.math.formulas import FUNCTIONS, IMPLICIT_TIMES, NAMED_S
 
 _LETTERS = re.compile(
     rf"{NAMED_SYMBOL}|(?:_|\\text|\\begin|\\end)\{{[^{{}}]*\}}|\\[a-zA-Z]+|\b(?:{FUNCTIONS}|and|or)\b|[A-Za-z]{{5,}}"
+    r"|(?:^\(?|, ?)[A-Z]{2,}(?=,)|, ?[A-Z]{2,}\)?$"  # a whole item of a list
     r"|\bd ?[A-Za-z](?= ?=)|(?P<factors>[A-Za-z](?: [A-Za-z]\b)+|[A-Za-z]{2,})"
 )
 _UPRIGHT_OPERAND = re.compile(r"(?<=[{+=-])\\text\{([A-Za-z]{1,2})\}")
 _OPERATION = re.compile(r"[*/^+]| - |^-|\\(?!text)[a-zA-Z]|\d [A-Za-z] [A-Za-z]\b")
+_ALGEBRA = re.compile(r"[*^=]|\\(?!text)[a-zA-Z]|\b\d+[A-Za-z]|\b[A-Za-z] [A-Za-z]\b")
+_ABBREVIATION = re.compile(r"(?:[A-Z][a-z]?){3}|\b(?:[A-Z][a-z]?){2} ?/ ?(?:[A-Z][a-z]?){2}")
+_CANCELLING_LETTER = re.compile(r"([A-Z])[A-Z]* ?/ ?[A-Z]*\1(?![_'])")
 _MATRIX_OPERATION = re.compile(r"[A-Z]\^\{-1\}|\^\{T\}|\bB[ *]*A\b")
 _CONSTANT_OF_INTEGRATION = re.compile(r"(?<=\+) ?C$|\bC(?=_\{\d\}|[ *]*[xt]? ?e\^)")
 
@@ -36,6 +40,8 @@ def _have_products(gold: str, given: str) -> bool:
     texts = (gold, given)
     if not any(map(_OPERATION.search, texts)) or any(map(_MATRIX_OPERATION.search, texts)):
         return False
+    if _has_abbreviations(gold, given):
+        return False
     names = [set(re.findall("[A-Z]{2,}", text)) for text in texts]
     unordered = [set(map(frozenset, each)) for each in names]
     if list(map(len, names)) != list(map(len, unordered)):  # XY - YX is not 0
@@ -44,6 +50,13 @@ def _have_products(gold: str, given: str) -> bool:
         return False
     capitals = [set(re.findall("[A-Z]", text.rpartition("=")[2])) for text in texts]
     return capitals[0] == capitals[1] or all("=" in text for text in texts)  # AB / AC is not B / C
+
+
+def _has_abbreviations(gold: str, given: str) -> bool:
+    """A slash or a sign alone does not make TCP/IP or UTC+2 a formula. Nor would a reference leave P/P uncancelled."""
+    if _ALGEBRA.search(gold) or not _ABBREVIATION.search(gold):
+        return False
+    return not _ALGEBRA.search(given) or bool(_CANCELLING_LETTER.search(gold))
 
 
 def _as_product(match: re.Match[str]) -> str:

@@ -16,7 +16,8 @@ GREEK = {
 }
 """By their names in TeX. µ is also a prefix of units, and stays a character."""
 
-_TOKEN = re.compile(r"\\[a-zA-Z]+|\\.|[<>]=|[a-zA-Z]+|\d+(?:\.\d+)?|\s+|.", re.DOTALL)
+_GREEK_WORD = "[Α-ώ]{0,20}[άέήίόύώ][Α-ώ]*"  # variables have no accents
+_TOKEN = re.compile(rf"\\[a-zA-Z]+|\\.|[<>]=|[a-zA-Z]+|{_GREEK_WORD}|\d+(?:\.\d+)?|\s+|.", re.DOTALL)
 _REWRITTEN: tuple[tuple[str, Any], ...] = (
     # \frac, \bar and the like in a text whose backslashes were read as escapes, e.g. in a JSON file written by hand.
     (r"\f(?=rac)|[\b](?=ar|inom)|\t(?=ext\{|imes|heta)|\r(?=ight|angle)", lambda m: json.dumps(m[0])[1:-1]),

@@ -5,9 +5,12 @@ import tomllib
 from functools import cache
 from pathlib import Path
 
+_PREPOSITION = re.compile(r"(?<=\w) (?:of|pro|am|im|de|di|al|par|por|в|за|на) (?=\w)")
+
 
 def is_unit_name(text: str) -> bool:
-    """Whether all of its words are in unit_names.toml."""
+    """Whether all of its words are in unit_names.toml, apart from prepositions as in "Stunden pro Tag"."""
+    text = _PREPOSITION.sub(" ", text)
     words = re.split(r"[\s./*-]+", re.sub(r"\^\{-?\d\}|[{}()]", " ", text).strip(" ."))
     is_multiple = len(words) > 1 and words[0] in ("M", "G")  # 5 M CHF
     return not is_multiple and all(map(_pattern().fullmatch, words))

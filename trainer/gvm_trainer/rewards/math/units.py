@@ -31,6 +31,7 @@ _UNITS_AFTER = (
     rf"(-?[\d.]+(?: ?\* ?10\^\{{-?\d+\}})?) ({_SYMBOLS})",  # "3 m" is three metres, and 3m a product
     rf"({_CONSTANT})(?:\s+|(?=\([a-z]{{4}}))[(\[] ?({_SYMBOLS}|°[CF]?|\\\$|%|{_NOUN}|) ?[)\]]",  # "9 (apples)"
 )
+_FOREIGN_WORDS = re.compile(rf"({_CONSTANT})\s+([A-Za-z]*[À-žά-ỿぁ-힣].*)")  # "12 Kühe" is no product
 _CURRENCY = re.compile(r"(-?)\s*(\\\$|[€£¥₹])\s*(?=[\d.\\-])")
 _ALTERNATIVE = re.compile(r"^[^(]*\band\b|\b(?:or|maybe|perhaps|if|most|least)\b|\(and |[万亿]")
 _SAME_UNIT = {
@@ -61,6 +62,7 @@ _NO_UNIT = (
     rf"(?:{'|'.join(_NUMBERS)}|quarter|score|negative|loss|grand|pi)(?:e?s)?|(?<!ordered )pairs(?! of)|fewer|less|short"
     # Multiples and fractions, which would otherwise pass as a plural or as part of a listed unit.
     r"|\w+illi(?:on|ard)(?:th|e)?s?|[mb]il(?:lon|hõ)es|milliers|centaines|cientos|douzaines|docenas|dúzias|tercios"
+    r"|\w*(?:déc|sép?t|és)im[ao]s|terços|moitiés|\w+lhões"
     r"|\w+ièmes|lacs|myriads|(?:k|[bm]l?n|[bm]il|mio|mrd)\.? (?:dollars?|euros?|pesos|reais|usd|eur)"
 )
 _KNOWN = re.compile(rf".*?(?<![\w'])(?:(?:{_LISTED})(?:e?s)?(?!\w).*|{_PLURAL}(?:[\W\d]*|\W+(?:{_AFTER_PLURAL})\b.*))")
@@ -73,6 +75,8 @@ def split_unit(text: str) -> tuple[str, str]:
     if currency := _CURRENCY.match(text):
         value, unit = split_unit(text[currency.end() :])
         return (text, "") if re.search(r"\b[KMB]\b", unit) else (currency[1] + value, f"{currency[2]} {unit}")
+    if (foreign := _FOREIGN_WORDS.fullmatch(text)) and is_unit_name(foreign[2]):
+        return foreign[1], foreign[2]
     found = next(filter(None, (re.fullmatch(pattern, text) for pattern in _UNITS_AFTER)), None)
     if not found or CHANGES_VALUE.search(text) or _ALTERNATIVE.search(text):
         return text, ""

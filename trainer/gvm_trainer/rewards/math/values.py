@@ -21,6 +21,8 @@ from gvm_trainer.rewards.math.grammar import Node
 
 _MOST_EXACT_BITS, _MOST_PRECISION, _LEAST_PRECISION = 50_000, 10_000, 256
 _MOST_WORK = 2e10  # squared bits, over all operations of a calculation
+_LEAST_WORK = 10**6  # of one operation, which limits their number in nested sums
+_MOST_TERMS = 2500
 _CONSTANTS = {r"\pi": mpmath.pi, "e": mpmath.e, "i": mpmath.j}
 _PLAIN: dict[str, Any] = {"+": add, "-": sub, "*": mul, "/": truediv, "abs": abs, "max": max, "min": min}
 _OF_INTEGERS: dict[str, Any] = {"factorial": math.factorial, "binom": math.comb, "gcd": math.gcd, "lcm": math.lcm}
@@ -88,19 +90,36 @@ def variables(formula: Formula) -> list[str]:
     return sorted({leaf for leaf in _leaves(formula) if isinstance(leaf, str)} - {"", *_CONSTANTS})
 
 
+def summation_limits(formula: Formula) -> list[Formula]:
+    """The lower and upper limits of all finite sums."""
+    match formula:
+        case ("series", _, start, term, end):
+            return [start, end, *summation_limits(term)]
+        case (_, *parts):
+            return [limit for part in parts for limit in summation_limits(part)]
+    return []
+
+
 def _leaves(formula: Formula) -> list[Formula]:
-    return [leaf for part in formula[1:] for leaf in _leaves(part)] if isinstance(formula, tuple) else [formula]
+    if not isinstance(formula, tuple):
+        return [formula]
+    if formula[0] == "series":
+        _, index, start, term, *end = formula
+        return [*_leaves(("limits", start, *end)), *(leaf for leaf in _leaves(term) if leaf != index)]
+    return [leaf for part in formula[1:] for leaf in _leaves(part)]
 
 
 def _points(formula: Formula) -> Iterator[dict[str, Fraction]]:
-    """Values from below 1 to beyond all numbers in the formula. Integers, if a function needs them."""
+    """Values from below 1 to beyond all numbers in the formula. Integers, if a function or a sum needs them."""
     names, draw = variables(formula), random.Random(0).randint
     is_whole = any(f"('{name}'" in str(formula) for name in _OF_INTEGERS)
+    counts = {name for limit in summation_limits(formula) for name in variables(limit)}
     far = 9 + 4 * math.ceil(max((leaf for leaf in _leaves(formula) if isinstance(leaf, Fraction)), default=0))
     for at, scale in enumerate((1, 4, 20, far, 1, 9, far, far) if names else [1]):
         sizes = (Fraction(draw(1, 9) + 3 * at) if is_whole else Fraction(draw(40, 96) * scale, 97) for _ in names)
         signs = (-1 if at > 3 and n % 4 == at % min(len(names), 4) else 1 for n in range(len(names)))
-        yield dict(zip(names, map(mul, signs, sizes), strict=True))
+        point = zip(names, map(mul, signs, sizes), strict=True)
+        yield {name: Fraction(math.ceil(abs(value)) + at) if name in counts else value for name, value in point}
 
 
 def _size(x: Any) -> int:
@@ -118,7 +137,10 @@ class _Calculation:
                 number = self._series(*parts) if name == "series" else self._apply(name, *map(self.value, parts))
             else:
                 number = +(_CONSTANTS | self._point)[formula] if isinstance(formula, str) else formula
-        self.size, self._work = max(self.size, _size(number)), self._work + _size(number) ** 2
+        return self._counted(number)
+
+    def _counted(self, number: Any) -> Any:
+        self.size, self._work = max(self.size, _size(number)), self._work + max(_size(number) ** 2, _LEAST_WORK)
         is_too_rough = self._precision > _MOST_PRECISION and not isinstance(number, Fraction)
         if is_too_rough or self.size > _MOST_EXACT_BITS or self._work > _MOST_WORK:
             raise OverflowError
@@ -147,15 +169,29 @@ class _Calculation:
         return getattr(mpmath, "power" if name == "^" else name.replace("arc", "a"))(*map(mpmath.mpmathify, numbers))
 
     def _series(self, index: str, start: Formula, term: Formula, end: Formula | None = None) -> Any:
-        """The sum of a rational geometric series. Any other sum gets a number that only stands for its terms."""
-        outside, first, terms = self._point, self.value(start), {}
-        for step in (0, 1, 2, 3, 10, 31):
-            self._point = outside | {index: first + step}
-            terms[step] = self.value(term)
-        self._point, ratio = outside, terms[1] / (terms[0] or 1)
+        """A finite sum, or a rational geometric series. Any other gets a number that only stands for its terms."""
+        first = self.value(start)
+        length = Fraction(1, 3) if end is None else self.value(end) - first + 1
+        if length < 0:
+            raise ValueError("the limits are reversed")
+        is_symbolic = any(name != index and index in re.sub(r"\\[a-zA-Z]+", "", name) for name in variables(term))
+        if length <= _MOST_TERMS and length == int(length) and not is_symbolic:
+            total = Fraction()
+            for step in range(int(length)):
+                total = self._counted(self._apply("+", total, self._term(term, index, first + step)))
+            return total
+        terms = {step: self._term(term, index, first + step) for step in (0, 1, 2, 3, 10, 31)}
+        ratio = terms[1] / (terms[0] or 1)
         if end is None and all(each == terms[0] * ratio**step for step, each in terms.items()):
             if abs(ratio) >= 1:
                 raise ValueError("the series diverges")
             return terms[0] / (1 - ratio)
-        length = Fraction(1, 3) if end is None else self.value(end) - first
-        return sum(each * (length + Fraction(1, 1009 + step)) for step, each in terms.items())
+        if end is not None:
+            terms[-1] = self._term(term, index, first + length - 1)
+        extent = length + first / 997 if is_symbolic else length  # a_k does not change with k here
+        return sum(each * (extent + Fraction(1, 1009 + step)) for step, each in terms.items())
+
+    def _term(self, term: Formula, index: str, at: Fraction) -> Any:
+        outside, self._point = self._point, self._point | {index: at}
+        number, self._point = self.value(term), outside
+        return number
