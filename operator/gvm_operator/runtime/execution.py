@@ -108,12 +108,17 @@ class Executor:
                 raise
             if kind == "Secret":  # cannot be read, but a job's token is always the same
                 return None
-            created = self._existing(kind, name, error)
+            created = self._existing(kind, name, error) or self._cluster.create(manifest)
         return None if kind == "Secret" else {**created, "kind": kind}
 
-    def _existing(self, kind: str, name: str, error: ClusterError) -> Manifest:
+    def _existing(self, kind: str, name: str, error: ClusterError) -> Manifest | None:
         """The existing object with that name if it belongs to this job. Another operator may have created it."""
-        found = self._cluster.get(kind, self._namespace, name)
+        try:
+            found = self._cluster.get(kind, self._namespace, name)
+        except ClusterError as lookup_error:
+            if lookup_error.code != 404:
+                raise
+            return None  # it belonged to an earlier job, and has just been deleted
         owners = found["metadata"].get("ownerReferences") or []
         if any(owner.get("uid") == self._job["metadata"]["uid"] for owner in owners):
             return found

@@ -72,6 +72,20 @@ def test_what_is_another_s_is_left_alone_and_told(cluster, job, owner: str | Non
     assert cluster.get("Service", "default", "a-rollout")["spec"] == {"theirs": True}
 
 
+def test_an_object_of_an_earlier_job_that_is_deleted_meanwhile_causes_no_refusal(cluster, job, monkeypatch) -> None:
+    earlier, get = cluster.create(service(owner="uid-of-another")), cluster.get
+
+    def get_after_deletion(*key):
+        monkeypatch.undo()
+        cluster.delete(*key, uid=earlier["metadata"]["uid"])
+        return get(*key)
+
+    monkeypatch.setattr(cluster, "get", get_after_deletion)
+    done = perform(cluster, job, Create(manifest=service(owner=job["metadata"]["uid"])))
+    assert done.refusals == []
+    assert get("Service", "default", "a-rollout")["metadata"]["ownerReferences"][0]["uid"] == job["metadata"]["uid"]
+
+
 def test_what_an_earlier_job_leaves_is_not_to_be_deleted_by_hand(cluster, job) -> None:
     left = service(owner="uid-of-another")
     cluster.create({**left, "metadata": {**left["metadata"], "deletionTimestamp": "2026-03-02T12:00:00Z"}})
