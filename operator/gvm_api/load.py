@@ -232,8 +232,11 @@ def one_line(text: str, limit: int = _MAX_LINE) -> str:
 
 
 def _suggestion(model: type[BaseModel], location: Sequence[str | int]) -> str:
-    known = _fields(_model_at(model, location[:-1]))
-    close = difflib.get_close_matches(str(location[-1]), known, n=1)
+    section, name = _model_at(model, location[:-1]), str(location[-1])
+    known = _fields(section)
+    subsections = {field.alias: section_of(field) for field in section.model_fields.values()}
+    deeper = [f"{alias}.{name}" for alias, each in subsections.items() if each and name in _fields(each)]
+    close = deeper if len(deeper) == 1 else difflib.get_close_matches(name, known, n=1)
     return f"did you mean {close[0]!r}?" if close else f"remove it, or use one of: {', '.join(sorted(known))}"
 
 

@@ -1,6 +1,7 @@
 """Collects the state of all parts of a run into a checkpoint, and gives it back to them when the run resumes."""
 
 import asyncio
+import logging
 import time
 from collections.abc import Sequence
 from concurrent.futures import Future
@@ -39,6 +40,8 @@ from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.run_directory import Records
 from gvm_trainer.records.startup import Startup
 from gvm_trainer.run_state import RunState
+
+logger = logging.getLogger(__name__)
 
 
 async def prepare(
@@ -198,6 +201,7 @@ class Checkpointer:
         return RunState(order=prompt_order(spec, self.training.sizes), started=self.started)
 
     async def _resume(self, found: Path) -> RunState:
+        logger.info("resuming from checkpoint %s", found)
         saved = await self._load(found)
         evaluations = [line for line in RunModels(RunDirectory(self.run_dir), self.spec).saved_lines if line.eval]
         evaluations = [line for line in evaluations if line.iteration <= saved.iteration]

@@ -25,7 +25,7 @@ RESULTS = (Affects.LIMITS, Affects.SCORING, Affects.INPUTS, Affects.LEARNING)
 SUSPEND_FIRST = "cannot be changed while the job runs; set suspend: true first"
 NEVER = (
     "cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and "
-    "create the job again"
+    "create the job again (gvm resume does this to train longer)"
 )
 
 

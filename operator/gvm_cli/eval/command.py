@@ -87,6 +87,8 @@ def evaluate(
     is_here, given, sets = not cluster and namespace is None, models or [], datasets or []
     # With --cluster, an argument that is not a file names a job.
     is_run = file.is_dir() or not (is_here or file.exists() or file.suffix)
+    if is_here and not (file.exists() or file.suffix):
+        raise InvalidJobError([f"{file}: is no run directory or job file; for a job in a cluster, add --cluster"])
     if is_run and run_dir is not None:
         raise InvalidJobError([f"--run-dir: has no effect, because {file} names the run; remove it"])
     with ExitStack() as stack:

@@ -51,7 +51,7 @@ def claim_trouble(claim: Manifest, events: Sequence[Manifest], pod: Manifest, no
 
 
 def _reason_and_remedy(claim: Manifest, reason: str, cause: str) -> tuple[str, str]:
-    again = "then delete the job and this claim, and create them again"
+    again = "then delete this claim and any job that uses it, and try again"
     is_shared = "ReadWriteMany" in claim["spec"]["accessModes"]
     if reason == "ExternalProvisioning":
         return reason, "if this lasts, check that the provisioner of its storage class is running"

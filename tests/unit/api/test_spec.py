@@ -391,6 +391,7 @@ UNKNOWN_KEYS = [
     ("specs", "specs", "did you mean 'spec'?"),
     ("spec/modell", "spec.modell", "did you mean 'model'?"),
     ("spec/weight_sync", "spec.weight_sync", "did you mean 'weightSync'?"),
+    ("spec/maxIterations", "spec.maxIterations", "did you mean 'algorithm.maxIterations'?"),
     ("spec/model/pth", "spec.model.pth", "did you mean 'path'?"),
     ("spec/algorithm/maxIteration", "spec.algorithm.maxIteration", "did you mean 'maxIterations'?"),
     ("spec/allocation/prior/acepted", "spec.allocation.prior.acepted", "did you mean 'accepted'?"),

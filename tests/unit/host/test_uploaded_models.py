@@ -8,7 +8,7 @@ from cluster_in_memory import new_job
 
 from gvm_api import env
 from gvm_api.load import validate_job
-from gvm_api.spec import ModelSpec
+from gvm_api.spec import DatasetSpec, ModelSpec
 from gvm_cli.eval.job import with_model
 from gvm_cli.job_checks import check_job
 from gvm_host import hub
@@ -17,6 +17,7 @@ from gvm_host.model_source import locate
 from gvm_operator.children import manifests
 from gvm_operator.children.pods import followers, is_beside_learner
 from gvm_operator.children.site import Images, cluster_site
+from gvm_trainer.prompts.rows import check_path
 
 CLAIM = {"persistentVolumeClaim": {"claimName": "own"}}
 
@@ -51,6 +52,11 @@ def test_a_missing_model_is_an_error_in_a_pod_and_on_a_laptop(mount, monkeypatch
     with pytest.raises(ValueError, match="'own/teacher' does not exist"):
         locate(ModelSpec(path="own/teacher"))
     assert is_hub_id("owner/teacher")
+
+
+def test_data_that_was_not_uploaded_is_an_error_that_names_the_command(mount):
+    with pytest.raises(ValueError, match="gvm upload"):
+        check_path(DatasetSpec(path="own/test.jsonl"), field="spec.dataset")
 
 
 def test_below_the_current_folder_only_what_exists_is_no_hub_id(mount, monkeypatch):

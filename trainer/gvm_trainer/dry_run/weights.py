@@ -68,6 +68,6 @@ def is_known_complete(folder: Path) -> bool:
         if not config.get("tie_word_embeddings"):
             missing.add("lm_head.weight")
         for file in folder.glob("model*.safetensors"):
-            missing -= set(safe_open(file, "numpy").keys())
+            missing -= set(safe_open(file, "numpy").keys())  # type: ignore[no-untyped-call]  # safetensors
         return not (missing or config.get("attention_bias") or config.get("mlp_bias"))
     return False

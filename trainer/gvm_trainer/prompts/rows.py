@@ -2,6 +2,7 @@
 
 import itertools
 import logging
+import os
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -11,9 +12,11 @@ from typing import Any, TypeVar
 import httpx
 import numpy as np
 
+from gvm_api import env
 from gvm_api.errors import SpecError, SpecWarning
 from gvm_api.spec import DatasetSpec, DataSpec, JobSpec
 from gvm_host.model_folder import is_hub_id
+from gvm_host.user_code import is_in_code
 from gvm_trainer.prompts.cells import Message, Row, as_question, as_text, folded, value_of
 from gvm_trainer.prompts.files.arrow import batch_rows, label_name
 from gvm_trainer.prompts.files.folders import Split, find_split, listed
@@ -215,10 +218,11 @@ def open_rows(data: DataSpec, *, field: str, columns: Collection[str] = ()) -> R
 def check_path(data: DataSpec, *, field: str) -> None:
     """Raise ValueError if the path does not exist here and cannot be a hub ID. `field` is as in `open_rows`."""
     if is_missing(data):
+        needs_upload = is_in_code(data.path) and env.CODE_DIR in os.environ
         raise SpecError(
             f"{field}.path",
             f"{data.path!r} does not exist (looked for {Path(data.path).expanduser().absolute()})",
-            "give a file, a directory or a hub ID",
+            "copy it to code.volume with gvm upload" if needs_upload else "give a file, a directory or a hub ID",
         )
 
 

@@ -128,6 +128,11 @@ def test_with_a_volume_for_one_node_the_evaluation_joins_the_job_that_may_still_
     assert followers(job) == ("allocator", "rollout")
 
 
+def test_a_name_without_the_option_for_a_cluster_is_refused_with_that_option():
+    result = CliRunner().invoke(app, ["eval", "sums"])
+    assert (result.exit_code, "add --cluster" in result.stderr) == (2, True)
+
+
 def test_a_job_in_a_cluster_is_evaluated_by_its_name_on_the_rows_that_its_run_held_out(monkeypatch):
     stored = job_of().model_dump(mode="json", exclude_none=True)
     stored["status"] = {"progress": {"bestIteration": 5, "bestCheckpoint": "checkpoints/best"}}
