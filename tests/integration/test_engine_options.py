@@ -12,6 +12,7 @@ from pathlib import Path
 
 import httpx
 import pytest
+import torch
 from real_runs import ROOT, finish, metrics, short_job, start
 from transformers import AutoTokenizer
 from vllm_servers import start_server
@@ -30,6 +31,12 @@ OPTIONS = {
     ),
 }
 NUM_SAMPLES = 64
+
+
+@pytest.fixture(autouse=True)
+def _supported_by_the_cpu(name):
+    if name == "fp8" and not torch.cpu._is_avx512_supported():
+        pytest.skip("no AVX-512, which vLLM needs for an FP8 cache on a CPU")
 
 
 @pytest.mark.parametrize(("name", "least", "most"), [("fp8", 1e-3, 0.5), ("ngram", 0, 1e-4)])
