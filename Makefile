@@ -75,7 +75,7 @@ test-component: $(READY) ## tests of larger parts: the trainer with torch, comma
 test-integration: $(READY) ## all other tests: real servers, a browser, a Kubernetes control plane, benchmarks and examples
 	$(BIN)/python -m pytest $(PARALLEL) -m "$(APART)" tests/cluster tests/integration
 
-test-slow: $(READY) $(MLFLOW) $(AGENTS) $(OPENENV) ## real architectures through a whole iteration, one at a time: an hour, and most of 24 GB of memory
+test-slow: $(READY) $(MLFLOW) $(AGENTS) $(OPENENV) ## real architectures through a whole iteration, one at a time: over an hour, and most of 24 GB of memory
 	GVM_TEST_MLFLOW=$(CURDIR)/$(MLFLOW) GVM_TEST_AGENTS=$(CURDIR)/$(AGENTS) GVM_TEST_OPENENV=$(CURDIR)/$(dir $(OPENENV))python $(BIN)/python -m pytest -m slow tests
 
 test-lowest: $(READY) ## tests and a real run with the lowest versions that pyproject.toml allows

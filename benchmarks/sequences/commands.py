@@ -94,7 +94,9 @@ def _execute(local: LocalRun, seen: Path, kill_at: int | None) -> JobStatus:
     learner = multiprocessing.get_context("fork").Process(target=_learn, args=(local, seen, log, kill_at))
     learner.start()
     learner.join(_SECONDS)
-    learner.kill()
+    if learner.is_alive():
+        learner.kill()
+        raise RunFailedError(f"the learner did not end within {_SECONDS} s")
     if learner.exitcode == _KILLED:
         raise KeyboardInterrupt
     refusal = seen / "refusal"

@@ -1,7 +1,10 @@
 """Commands in sequence on one project, with the real learner in the lab."""
 
 import json
+import os
 import shutil
+import subprocess
+import sys
 from functools import partial
 from pathlib import Path
 
@@ -9,7 +12,7 @@ import pytest
 from benchmarks.sequences import project
 from benchmarks.sequences.commands import gvm
 from benchmarks.sequences.machine import Machine
-from earlier_releases import ARCHIVES, release_of, unpack
+from earlier_releases import ARCHIVES, ROOT, release_of, unpack
 from typer.testing import CliRunner
 
 from gvm_api.run_directory import RunDirectory
@@ -202,11 +205,15 @@ def test_a_run_needs_neither_the_source_of_its_known_rates_nor_its_job_file():
 
 
 @pytest.mark.slow
-def test_a_run_that_is_restored_from_its_mirror_has_its_record_and_checks_its_teacher(tmp_path):
+def test_a_run_that_is_restored_from_its_mirror_has_its_record_and_checks_its_teacher():
+    """In a new interpreter, because obstore hangs in a fork of a process in which an earlier test has used it."""
+    environment = os.environ | {"PYTHONPATH": os.pathsep.join([str(ROOT), str(ROOT / "tests/support")])}
+    subprocess.run([sys.executable, __file__], env=environment, check=True, timeout=900)
+
+
+def restore_from_the_mirror(folder):
     project.write_model(Path("teacher"), seed=2)
-    trained = train(
-        {"algorithm.teacher": {"path": "./teacher"}, "storage.mirror": {"url": f"file://{tmp_path}/mirror"}}
-    )
+    trained = train({"algorithm.teacher": {"path": "./teacher"}, "storage.mirror": {"url": f"file://{folder}/mirror"}})
     project.write_model(Path("teacher"), seed=3)
     assert "teacher.path: './teacher' has other weights" in refusal("resume", RUN.path, LONGER)
     shutil.rmtree("runs")
@@ -240,3 +247,8 @@ def test_the_run_of_every_release_is_evaluated_and_resumed_by_its_directory(arch
     resumed = succeeds("resume", "project/run", "--set=algorithm.maxIterations=5")
     assert sorted(resumed.weights) == [4, 5]
     assert ["cannot be checked" in text for text in (evaluated.stderr, resumed.log)] == [not has_record] * 2
+
+
+if __name__ == "__main__":
+    project.warm_up()
+    restore_from_the_mirror(Path.cwd())
