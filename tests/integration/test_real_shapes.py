@@ -13,6 +13,7 @@ takes minutes and most of 24 GB of memory: `make test-slow`.
 """
 
 import json
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -55,6 +56,15 @@ RECIPES = {
     "7b/raftpp-gvm-paper": ("Qwen2.5-Math-7B", 16_000),  # with the whole vocabulary the learner alone takes 26 GB
 }
 """Job files in examples/paper, with the shape of their model and the size of the vocabulary."""
+
+
+@pytest.fixture(autouse=True)
+def _weights_deleted_afterwards(tmp_path):
+    """pytest keeps every test's folder, and together these cases would fill over 40 GB. The logs stay."""
+    yield
+    for folder in (tmp_path / "policy", tmp_path / "run/checkpoints"):
+        if folder.exists():
+            shutil.rmtree(folder)
 
 
 def write_job(folder: Path, name: str) -> Path:
