@@ -70,4 +70,6 @@ def rows(case, before, now):
 
 
 def answers(case, _before, now):
+    if "looks_like" in case and not now:
+        return f"accepting this response also accepted {case['looks_like']}"
     return "the verdict contradicted the response's label" if now == case["is_right"] else None

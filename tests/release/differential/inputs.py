@@ -8,6 +8,20 @@ from itertools import product
 from pathlib import Path
 
 LABELLED = Path(__file__).parents[2] / "unit/trainer/rewards"
+QUESTIONS = {
+    "Wie viele Nashörner sind es?": "Nashörner",
+    "Сколько носорогов?": "носорогов",
+    "Vifaru wangapi?": "vifaru",
+}
+AMBIGUOUS = [
+    ("12", r"12 \text{ vifaru}", r"12 \text{ elfu}, which is 12,000, if the question is unknown"),
+    ("PV/RT", "VP/RT", "IA/LM for AI/ML"),
+    ("55", r"\sum_{k=1}^{10} k", "a copy of the question"),
+    (r"\frac{1}{3}", r"\int_0^1 x^2 dx", "a copy of the question"),
+    (r"\frac{\pi^2}{6}", r"\sum_{n=1}^{\infty} \frac{1}{n^2}", "a copy of the question"),
+    (r"\sum_{n=0}^{\infty} \frac{x^n}{n!}", "e^x", "a copy of the question"),
+]
+"""A reference, a response that can be right, and the wrong response from which it cannot be told apart."""
 
 
 def signatures():
@@ -83,6 +97,11 @@ def answers():
         yield boxed(total, value, is_right=True)
         yield boxed(total, f"{value} + 1", is_right=False)
         yield boxed(value, f"{total} = {value}", is_right=True)
+    for question, noun in QUESTIONS.items():
+        yield boxed("12", rf"12 \text{{ {noun}}}", is_right=True) | {"question": question}
+        yield boxed("13", rf"12 \text{{ {noun}}}", is_right=False) | {"question": question}
+    for answer, given, wrong in AMBIGUOUS:
+        yield boxed(answer, given, is_right=True) | {"looks_like": wrong}
 
 
 def boxed(answer, given, *, is_right):

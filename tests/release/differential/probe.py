@@ -65,6 +65,8 @@ def rows(case):
 def answers(case):
     """Whether `math` accepts a response."""
     reward = math_reward()
+    if hasattr(reward, "asked"):
+        reward = reward.asked(case.get("question", ""))
     signal.setitimer(signal.ITIMER_VIRTUAL, CPU_SECONDS, 0.1)  # repeated, because a library may swallow TooSlow
     try:
         return {"value": bool(reward(case["response"], case["answer"]))}

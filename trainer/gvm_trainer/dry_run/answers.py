@@ -10,6 +10,7 @@ from gvm_trainer.prompts.problems import Problem, Problems
 from gvm_trainer.rewards.built_in import references
 from gvm_trainer.rewards.math import tex
 from gvm_trainer.rewards.math.answers import expected_answer
+from gvm_trainer.rewards.math.calculus import has_operation
 from gvm_trainer.rewards.math.formulas import FUNCTIONS
 from gvm_trainer.rewards.regex import PLACEHOLDER
 from gvm_trainer.rewards.worker import build_reward
@@ -31,6 +32,8 @@ def reward_warnings(part: RewardPart, problems: Problems, sample: Sequence[Probl
         return
     reward, formats = build_reward(part), _formats(part)
     sample = [row for row in sample if references(row.answer)]
+    if part.type == "math":  # SymPy would have no time limit here
+        sample = [row for row in sample if not any(has_operation(expected_answer(x)) for x in references(row.answer))]
     name = part.type + (f" with the pattern {part.pattern!r}" if part.pattern else "")
 
     def where(rows: Sequence[Problem]) -> str:

@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 from gvm_api.errors import SpecWarning
 from gvm_api.spec import RewardSpec
-from gvm_trainer.rewards.context import NO_CONTEXT, Context
+from gvm_trainer.rewards.context import Context
 from gvm_trainer.rewards.python import numeric_answer
 from gvm_trainer.rewards.score import MOST_METRICS, Score, as_score
 from gvm_trainer.rewards.signature import Occasion
@@ -90,7 +90,7 @@ class Part:
                         "got no reward from the environment; define get_reward, or let the agent return one"
                     )
                 return as_score(context.ending.reward)
-            shown = NO_CONTEXT if self.spec.is_built_in else context
+            shown = Context(question=context.question) if self.spec.is_built_in else context
             call = partial(self._pool.call, completion, answer, shown, seconds=self._seconds)
             score = Score(*await self._service.call(call, retries=self._retries))
         except CallError as error:

@@ -49,9 +49,10 @@ def load(part: RewardPart, field: str, has_threads: bool) -> tuple[Callable[...,
             return partial(_await_function, reward), info
         call = partial(_call_function, reward)
         return (partial(in_thread, call) if has_threads else call), info
+    resource.setrlimit(resource.RLIMIT_AS, (_MEMORY_BYTES, _MEMORY_BYTES))
     if isinstance(reward, MathReward):
         reward.load()
-    resource.setrlimit(resource.RLIMIT_AS, (_MEMORY_BYTES, _MEMORY_BYTES))
+        return partial(_call_math, reward), RewardInfo()
     return (lambda completion, answer, _: as_score(reward(completion, answer))), RewardInfo()
 
 
@@ -76,6 +77,10 @@ def build_reward(spec: Judge, field: str = "reward") -> Callable[..., object]:
             raise SpecError(
                 f"{field}.type", f"{spec.type} is no function of a response and its answer", "use a Verifier"
             )
+
+
+def _call_math(reward: MathReward, completion: str, answer: Any, context: Context) -> Score:
+    return as_score(reward.asked(context.question)(completion, answer))
 
 
 def _call_function(reward: PythonReward, completion: str, answer: Any, context: Context) -> Score:

@@ -75,3 +75,7 @@ def test_an_accepted_copy_of_the_question_gets_a_warning(warnings, reward, quest
 )
 def test_a_reward_that_fits_its_rows_gets_none(warnings, reward, question, answer):
     assert warnings(reward, question, answer) == []
+
+
+def test_a_reference_that_sympy_may_not_finish_is_not_tried(warnings):
+    assert warnings(MATH, r"Write \frac{1}{3} as an integral.", r"\int_0^1 x^2 dx") == []

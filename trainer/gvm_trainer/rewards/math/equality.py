@@ -9,9 +9,18 @@ from gvm_trainer.rewards.math.formulas import Formula
 from gvm_trainer.rewards.math.grammar import Node, parse, split_choice
 from gvm_trainer.rewards.math.intervals import is_same_set
 from gvm_trainer.rewards.math.letters import interpretations
-from gvm_trainer.rewards.math.values import is_proportional, is_same_number, real_number, summation_limits, variables
+from gvm_trainer.rewards.math.values import (
+    is_proportional,
+    is_same_number,
+    is_same_value,
+    real_number,
+    summation_limits,
+    variables,
+)
 
 _OF_SETS = re.compile(r"[<>≤≥≠∪∩∖]|\\mathbb\{R\}")
+_OF_A_MATRIX = re.compile(r"[A-Z]\^\{(?:-1|T|\d+)\}")
+_REVERSED = str.maketrans("<>≤≥", "><≥≤")
 
 
 def is_equal(reference: str, answer: str, *, require_order: bool = False) -> bool:
@@ -74,15 +83,25 @@ def _is_same(gold: Node, given: Node) -> bool:
     if kinds == {"ratio"} and not re.fullmatch(r"\d{1,2}:\d\d(?::\d\d)?", gold.text):  # 10:30 is not 5:15
         terms, others = ([part.formula for part in node.parts] for node in (gold, given))
         return is_proportional(terms, others) or _in_order(gold.parts, given.parts)
-    if kinds == {"inequality"} and gold.signs != given.signs:
-        flipped = "".join(given.signs[::-1]).translate(str.maketrans("<>≤≥", "><≥≤"))
-        given = given._replace(parts=given.parts[::-1], signs=tuple(flipped))
+    if kinds == {"inequality"}:
+        return _inequalities(gold, given)
     is_alike = gold.signs == given.signs or (kinds == {"tuple"} and (len(gold.parts) > 2 or not gold.signs))
     return len(kinds) == 1 and is_alike and _in_order(gold.parts, given.parts)
 
 
 def _in_order(golds: Sequence[Node], givens: Sequence[Node]) -> bool:
     return len(golds) == len(givens) and all(map(_is_same, golds, givens))
+
+
+def _inequalities(gold: Node, given: Node) -> bool:
+    """Terms may change sides if there are several variables. With one, x + 2 < 5 only asks for x < 3."""
+    if gold.signs != given.signs:
+        given = given._replace(parts=given.parts[::-1], signs=tuple("".join(given.signs[::-1]).translate(_REVERSED)))
+    if gold.signs != given.signs:
+        return False
+    first, second = (("-", *(side.formula for side in node.parts)) for node in (gold, given))
+    is_general = len(gold.parts) == 2 and len(variables(first)) > 1
+    return _in_order(gold.parts, given.parts) or (is_general and is_same_value(first, second))
 
 
 def _lists(gold: Node, given: Node) -> bool:
@@ -119,7 +138,8 @@ def _equations(gold: Node, given: Node) -> bool:
     if len(golds) == 1:  # "x = 5" and "2 + 3 = 5" give the value 5, but "x^2 = 5" does not
         return all(_is_same(gold, side) for side in [side for side in givens if not side.is_name] or givens[-1:])
     if len(givens) == 1:  # but a number is not the line x + y = 5
-        return golds[0].is_name and not re.search(r"x ?\+", golds[0].text) and _is_same(golds[-1], given)
+        is_named = golds[0].is_name or (given.kind == "matrix" and _OF_A_MATRIX.fullmatch(golds[0].text) is not None)
+        return is_named and not re.search(r"x ?\+", golds[0].text) and _is_same(golds[-1], given)
     if _spelling(golds[0].text) == _spelling(givens[0].text):
         return all(_is_same(golds[-1], side) for side in givens[1:]) or _in_order(golds[1:], givens[1:])
     if _in_order(golds, givens) or _in_order(golds, givens[::-1]):

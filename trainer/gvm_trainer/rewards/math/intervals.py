@@ -8,7 +8,7 @@ from itertools import pairwise
 from operator import ge, gt, le, lt, ne
 
 from gvm_trainer.rewards.math.formulas import NAMED_SYMBOL, Formula
-from gvm_trainer.rewards.math.grammar import Node
+from gvm_trainer.rewards.math.grammar import Node, parse
 from gvm_trainer.rewards.math.values import is_same_value, real_number, variables
 
 _HOLDS = {"<": lt, "(": lt, ")": lt, "≤": le, "[": le, "]": le, ">": gt, "≥": ge, "≠": ne}
@@ -16,6 +16,8 @@ _HOLDS = {"<": lt, "(": lt, ")": lt, "≤": le, "[": le, "]": le, ">": gt, "≥"
 
 def is_same_set(gold: Node, given: Node) -> bool:
     """Whether both contain the same end points, and the same numbers between them. False if one is no such set."""
+    if radius := re.fullmatch(r"\|([a-z])\| ?([<≤])([^<≤]+)", gold.text):
+        gold = parse(f"-({radius[3]}){radius[2]}{radius[1]}{radius[2]}{radius[3]}") or gold
     ends: dict[Formula, Fraction | None] = {}  # None for the variable
 
     def number(node: Node, x: Fraction) -> Fraction | float:

@@ -2,13 +2,16 @@
 
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from gvm_trainer.rewards import thinking
 from gvm_trainer.rewards.built_in import BuiltInReward, references
 from gvm_trainer.rewards.math import markdown, statements
 from gvm_trainer.rewards.math.answers import expected_answer, readings
+from gvm_trainer.rewards.math.calculus import closed_form
+from gvm_trainer.rewards.math.counted_nouns import Question, without_counted_noun
 
 if TYPE_CHECKING:
     from gvm_trainer.rewards.pattern import AnswerPattern
@@ -22,6 +25,11 @@ class MathReward(BuiltInReward):
 
     pattern: "AnswerPattern | None" = None
     require_order: bool = False
+    question: Question = ""
+
+    def asked(self, question: Question) -> "MathReward":
+        """The reward for responses to this question, which may name what they count."""
+        return replace(self, question=question)
 
     def __call__(self, completion: str, answer: Any) -> float:
         """Score one completion. If the order counts, an array of single values is one list, and no alternatives."""
@@ -42,7 +50,13 @@ class MathReward(BuiltInReward):
         longest = max(_LONGEST_ANSWER, 2 * len(expected))
         answers = [markdown.plain(given) for given in self._readings(text) if len(given) <= longest]
         with suppress(RecursionError):  # hundreds of brackets are no answer
-            return any(is_equal(expected, answer, require_order=self.require_order) for answer in answers)
+            answers += [each for answer in answers for each in without_counted_noun(answer, expected, self.question)]
+            matches = partial(is_equal, require_order=self.require_order)
+            if any(matches(expected, answer) for answer in answers):
+                return True
+            # A response's integral is only evaluated if the reference is one too. Otherwise it may be the question.
+            if answers and (value := closed_form(expected)):
+                return any(matches(value, closed_form(answer) or answer) for answer in answers)
         return False
 
     def _readings(self, text: str) -> list[str]:

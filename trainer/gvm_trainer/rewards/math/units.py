@@ -18,6 +18,7 @@ _SHORT = (
     r"[cmkdn]m|[km]g|m[lL]|ft|in|yd|mi|lbs?|oz|hrs?|[mk]ph|mmHg|rpm|sq|cu|cc|[aApP]\.?[mM]"
     r"|USD|EUR|pcs|[KMGT]B|km/h|m/s"
 )
+_PRIMES = r"'{1,2}|[\"′″]"  # feet and inches, or minutes and seconds
 _POWER = r"(?:\^\{-?\d\})?"
 _CONSTANT = r"(?:[-\d.,/:+*^{}\[\]\s]|\\(?:frac|sqrt|pi)(?![a-zA-Z]))*(?:[\d}]|\\pi)"
 _PHRASE = r"(?:[^\W\d_]|[&'’./ -])*"
@@ -28,6 +29,7 @@ _UNITS_AFTER = (
     rf"(.+?)\s*((?:(?:%|°(?: ?[CF]\b)?|\\text\{{(?:[^{{}}\d]|\^\{{-?\d\}})*\}}){_POWER}[\s/*]*)+)",
     rf"({_CONSTANT})\s+((?!(?:{FUNCTIONS})\b ?\S)(?:(?:{_SHORT}|per|[^\W\d_]-)\b|{WORD}|[À-ӿ]\w\w){_PHRASE}{_POWER})",
     rf"({_CONSTANT})\s*((?:{_SHORT}){_POWER}|[€£¥₹]|(?:千[米克]|[一-鿿](?<![万亿千百半多或]))[一-鿿]{{0,3}}(?<![上下多半]))",
+    rf"(-?[\d.,]*\d) ?(\\\$|{_PRIMES})",
     rf"(-?[\d.]+(?: ?\* ?10\^\{{-?\d+\}})?) ({_SYMBOLS})",  # "3 m" is three metres, and 3m a product
     rf"({_CONSTANT})(?:\s+|(?=\([a-z]{{4}}))[(\[] ?({_SYMBOLS}|°[CF]?|\\\$|%|{_NOUN}|) ?[)\]]",  # "9 (apples)"
 )
@@ -65,7 +67,10 @@ _NO_UNIT = (
     r"|\w*(?:déc|sép?t|és)im[ao]s|terços|moitiés|\w+lhões"
     r"|\w+ièmes|lacs|myriads|(?:k|[bm]l?n|[bm]il|mio|mrd)\.? (?:dollars?|euros?|pesos|reais|usd|eur)"
 )
-_KNOWN = re.compile(rf".*?(?<![\w'])(?:(?:{_LISTED})(?:e?s)?(?!\w).*|{_PLURAL}(?:[\W\d]*|\W+(?:{_AFTER_PLURAL})\b.*))")
+_NO_UNIT_WORD = re.compile(rf"(?i)\b(?:{_NO_UNIT})\b")
+_KNOWN = re.compile(
+    rf".*?(?<![\w'])(?:(?:{_LISTED})(?:e?s)?(?!\w).*|{_PLURAL}(?:[\W\d]*|/\w+\W*|\W+(?:{_AFTER_PLURAL})\b.*))|{_PRIMES}"
+)
 
 
 def split_unit(text: str) -> tuple[str, str]:
@@ -89,9 +94,12 @@ def is_known(unit: str, value: str) -> bool:
     is_spelt = (value, unit.strip("{( )}")) in ((str(number), word) for number, word in enumerate(_NUMBERS))
     if not unit or is_spelt:
         return True
-    if re.search(rf"(?i)\b(?:{_NO_UNIT})\b", unit):
-        return False
-    return bool(_KNOWN.fullmatch(unit)) or is_unit_name(unit)
+    return not _NO_UNIT_WORD.search(unit) and (bool(_KNOWN.fullmatch(unit)) or is_unit_name(unit))
+
+
+def may_change_value(word: str) -> bool:
+    """Whether a word is a known numeral, multiple or operation."""
+    return bool(CHANGES_VALUE.search(word) or _NO_UNIT_WORD.search(word))
 
 
 def is_same_unit(first: str, second: str) -> bool:

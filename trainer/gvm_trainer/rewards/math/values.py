@@ -31,10 +31,38 @@ _UNDEFINED = (ArithmeticError, ValueError, TypeError, AttributeError, KeyError) 
 
 def is_same_value(first: Formula, second: Formula) -> bool:
     """Whether two formulas are the same number, or the same function of their variables."""
-    if "" in _leaves(difference := ("-", first, second)):  # a part that is no formula
+    if "" in _leaves(("-", first, second)):  # a part that is no formula
         return False
+    return any(_agree(*pair) for pair in dict.fromkeys([(first, second), (_with_roots(first), _with_roots(second))]))
+
+
+def _with_roots(formula: Formula) -> Formula:
+    """With x^(2/3) as the square of a cube root, which is real for a negative x."""
+    if not isinstance(formula, tuple):
+        return formula
+    name, *parts = formula[0], *map(_with_roots, formula[1:])
+    exponent = _fraction(parts[1]) if name == "^" else None
+    if exponent and exponent.denominator > 1 and exponent.denominator % 2:
+        return ("^", ("root", Fraction(exponent.denominator), parts[0]), Fraction(exponent.numerator))
+    return (name, *parts)
+
+
+def _fraction(formula: Formula) -> Fraction | None:
+    """The value of p/q or -p/q, without calculating anything larger."""
+    match formula:
+        case Fraction():
+            return formula
+        case ("/", top, Fraction() as bottom) if bottom and (value := _fraction(top)):
+            return value / bottom
+        case ("-", 0, rest) if value := _fraction(rest):
+            return -value
+    return None
+
+
+def _agree(first: Formula, second: Formula) -> bool:
     if first == second:
         return True
+    difference = ("-", first, second)
     points, num_equal = list(_points(difference)), 0
     for point in points:
         with suppress(*_UNDEFINED):
@@ -61,11 +89,11 @@ def is_same_number(gold: Node, given: Node) -> bool:
 
 
 def _is_rounded(decimal: Node, exact: Node) -> bool:
-    places = re.fullmatch(r"-?\d*\.(\d{6,50})", decimal.text)
+    places = re.fullmatch(r"-?\d*\.(\d{6,50})(?: ?\* ?10\^\{(-?\d\d?)\})?", decimal.text)
     written, number = (real_number(node.formula) if places else None for node in (decimal, exact))
     if not places or not written or not number or abs(number - round(number, 60)) < abs(number) / 10**70:
         return False  # only a number whose digits never end is rounded
-    error = max(Fraction(1, 2 * 10 ** len(places[1])), abs(number) / 2**52)
+    error = max(Fraction(10) ** (int(places[2] or 0) - len(places[1])) / 2, abs(number) / 2**52)
     return abs(number - written) <= min(error, abs(number) / 10**5)
 
 
