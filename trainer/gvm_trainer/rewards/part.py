@@ -83,6 +83,10 @@ class Part:
             self._warn("number")
         if context.ending is not None:
             self._warn("episode")
+        for occasion in [*self._pending_warnings]:
+            column = occasion.removeprefix("column ")
+            if column != occasion and column in context.row and str(context.row[column]) != str(answer):
+                self._warn(occasion)
         try:
             if self._pool is None:
                 if context.ending is None or context.ending.reward is None:

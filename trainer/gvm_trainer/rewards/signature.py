@@ -5,7 +5,7 @@ import inspect
 import re
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Literal
+from typing import Any, Literal, TypeAlias
 
 from gvm_api.spec.reward import Signature
 
@@ -30,8 +30,11 @@ _SUGGESTS_ANSWER = re.compile(
 _SUGGESTS_RESPONSE = re.compile(r"(?<![a-z])(?:pred|hyp(?!er)|hat\b|cand|generated|guess|resp|(?:model|llm)_out)")
 _SUGGESTS_EITHER = re.compile(r"_?(?:answer|ans|label|solution|sol|actual|y)s?")
 
-Occasion = Literal["always", "number", "episode"]
-"""When a warning applies: to every call, if the row's `ground_truth` is a number, or to an episode."""
+_MAY_BE_RESPONSE = re.compile(r"(?:model_|llm_)?(?:output|text|reply|content)s?")
+
+Occasion: TypeAlias = str
+"""When a warning applies: "always", for an "episode", if the row's `ground_truth` is a "number", or if the row has a
+"column NAME" that is not its answer."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,7 +128,23 @@ class Parameters:
             )
         elif self.names[:1] == ["completions"]:
             warnings["always"] = f"gets one response and its answer; {setting} trl for lists, or plain to confirm that"
+        elif len(self.names) > 1:
+            warnings |= self._doubts_about_the_answer(field)
         return warnings
+
+    def _doubts_about_the_answer(self, field: str) -> dict[Occasion, str]:
+        """Every release passes the answer second, but that parameter may be meant for something else."""
+        first, second, *_ = self.names
+        said, confirm = f"gets the row's answer as {second}", f"set {field}.signature: plain to confirm that"
+        if second in _ROLES or _may_be_answer(second):
+            return {}
+        if self._is_setting(second):
+            return {
+                "always": f"{said}, in place of its default; {confirm}, or put * before {second} to keep the default"
+            }
+        if _may_be_answer(first) and _MAY_BE_RESPONSE.fullmatch(second):
+            return {"always": f"{said}, and the response as {first}; {confirm}, or exchange the two parameters"}
+        return {f"column {second}": f"{said}, and not that column; {confirm}, or use TRL's signature for columns"}
 
     def _asks_for_trl(self) -> bool:
         """Optional parameters with TRL's names do not count in f(completion, answer, prompts=None, **kwargs)."""

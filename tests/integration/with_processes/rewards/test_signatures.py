@@ -294,6 +294,24 @@ def test_where_releases_disagree_a_warning_names_the_setting_for_the_other_meani
             assert [advice in each for each in verifier.warnings] == warnings
 
 
+@pytest.mark.parametrize(
+    ("parameters", "words"),
+    [
+        ("completion, keyword='because'", "put * before keyword"),
+        ("answer, output", "exchange the two parameters"),
+        ("completion, choices", "and not that column"),
+        ("completion, right", None),
+        ("completion, anything", None),
+        ("completion, *, keyword='because'", None),
+    ],
+)
+def test_a_second_parameter_that_may_not_mean_the_answer_gets_a_warning(tmp_path, parameters, words):
+    (tmp_path / "second.py").write_text(f"def f({parameters}): return 1")
+    with Verifier(RewardSpec(type="python", function="second:f", workers=1)) as verifier:
+        assert verifier.submit("R", "B", Context(row={"choices": ["A", "B"], "right": "B"})).result().reward == 1
+        assert [words in each for each in verifier.warnings] == ([True] if words else [])
+
+
 @pytest.mark.parametrize("function", ["guarded", "guarded_later", "with_get", "reads_prompt"])
 def test_reading_messages_is_noticed_whatever_the_function_raises_or_catches(function):
     assert scored(function, "42", Context(question="plain text")).value == 1
