@@ -34,7 +34,7 @@ def simulate(
         Path | None,
         typer.Option(
             help="Simulate the job on a recorded run: verl's rollout_data_dir, TRL's completions folder, a gvm run "
-            "directory, or a table with the columns prompt, visit, samples and accepted.",
+            "directory, or a table with the columns prompt, samples and accepted.",
             rich_help_panel=_LOG,
         ),
     ] = None,

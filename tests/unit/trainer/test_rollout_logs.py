@@ -127,7 +127,8 @@ def test_ids_and_counts_that_only_look_different_are_the_same(tmp_path: Path) ->
 @pytest.mark.parametrize(
     ("content", "message"),
     [
-        (f"{HEADER}a,0,8,3\n\na,1,8,9\n".encode(), "line 4: accepted: '9' is not valid"),
+        (f"{HEADER}a,0,8,3\n\na,1,8,9\n".encode(), "line 4: accepted: 9 is more than its 8 samples"),
+        (b"prompt,pass_rate\na,0.5\n", "line 1: .* for allocation.knownRates.column"),
         (f"{HEADER}a,0,8,3\nb,0,8,1\nTotal,0,16,4\n".encode(), "line 4: 'Total' is the sum"),
         (f"{HEADER}a,0,8\n".encode(), "line 2: accepted: is missing"),
         (f"{HEADER}a,0,8,3\na,0,8,3\n".encode(), "line 3: repeats visit 0 of the prompt 'a'"),
@@ -197,6 +198,7 @@ def dump(folder: Path, change: Callable[[dict[str, Any], float], dict[str, Any]]
         (lambda _, other: {"acc": other}, "score is used instead", True),
         (lambda row, _: {"score": 0.1 * row["score"]}, "0.1 counts as accepted", True),
         (lambda row, other: {"acc": row["score"], "score": row["score"] + other / 9}, "other rewards", True),
+        (lambda row, _: {"accuracy": row["score"], "format": 1}, "by its name accuracy says", True),
         (lambda row, _: {"acc": 1 - row["score"]}, "acc disagrees with score", False),
         (lambda _, other: {"score": other}, "hardly depends on the prompt", False),
         (lambda row, _: {"input": f"Q{row['gts'] % 90}", "gts": None}, "groups have from 8 to 16", False),

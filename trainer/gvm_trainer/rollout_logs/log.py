@@ -2,8 +2,8 @@
 
 import hashlib
 import unicodedata
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any, Literal
 
@@ -53,6 +53,9 @@ class RolloutLog:
     ambiguous: frozenset[int] = frozenset()
     """Keys of the prompts whose text the log also has with another answer."""
 
+    answers: Mapping[int, str] = field(default_factory=dict)
+    """The correct answers of the first prompts, by their keys, if the log has them."""
+
     @cached_property
     def starts(self) -> NDArray[np.int64]:
         """Index of each prompt's first visit."""
@@ -94,6 +97,7 @@ class Tally:
         self.notes: list[str] = []
         self.warnings: list[str] = []
         self.ambiguous: set[int] = set()
+        self.answers: dict[int, str] = {}
 
     def add(
         self, key: int, step: int, samples: int, accepted: int, prompt_tokens: float, tokens: float, text: str = ""
@@ -127,6 +131,7 @@ class Tally:
             notes=tuple(self.notes),
             warnings=tuple(self.warnings),
             ambiguous=frozenset(self.ambiguous),
+            answers=self.answers,
         )
 
     def _close(self) -> None:

@@ -1,6 +1,7 @@
 """Finds a job's prompts in a log, by their text or their ID. A prompt without a certain match gets none."""
 
 import itertools
+import re
 from collections.abc import Iterator, Sequence
 from functools import cached_property
 
@@ -10,6 +11,7 @@ from gvm_trainer.rollout_logs.log import RolloutLog, key_of
 
 Keys = list[int | None]
 """For each problem, the key of its prompt in the log."""
+_ID_COLUMN = re.compile(r"(?i)(?:\w+[_ ])?(?:u?id|idx|index|number)")
 
 
 class OtherPromptsError(ValueError):
@@ -110,12 +112,27 @@ class LogMatcher:
             if key is not None and (key in log.ambiguous or level > min(rivals[key]) or len(rivals[key][level]) > 1):
                 keys[at] = None
                 num_ambiguous += 1
+        self._check_answers(keys, log)
         if num_ambiguous:
             self.warnings.append(
                 f"prompts that get no rate, because the logged text also fits a prompt with another answer, image or "
                 f"system message: {num_ambiguous:,}"
             )
         return keys
+
+    def _check_answers(self, keys: Keys, log: RolloutLog) -> None:
+        """Either answer may be a whole solution, so one only has to contain the other."""
+        pairs = [
+            (str(problem.answer), log.answers[key])
+            for problem, key in zip(self._problems(), keys, strict=True)
+            if key in log.answers and problem.answer
+        ]
+        others = [(own, logged) for own, logged in pairs if not (contains(own, [logged]) or contains(logged, [own]))]
+        if 2 * len(others) > len(pairs):
+            self.warnings.append(
+                f"{len(others):,} of {len(pairs):,} prompts compared had another answer (gts) in that run, first "
+                f"{others[0][1]!r:.40} for {others[0][0]!r:.40}; if its template changed the task, do not use this log"
+            )
 
     def _check_numbering(self, problems: Problems, log: RolloutLog, logged: set[int]) -> None:
         rows, data = problems.rows, problems.data
@@ -142,13 +159,29 @@ class LogMatcher:
                 f"it has the ID {max(foreign)}, but {rows.source} has {len(rows.rows):,} rows; {fix}"
             )
         last = f"{problems.source}/{len(rows.rows)}".removeprefix("/")
-        if log.kind == "table" and key_of(last) not in logged:
+        if log.kind == "table" and (column := _column_of_other_ids(problems, logged)):
+            self.warnings.append(
+                f"its IDs are taken for row numbers from 1, but the column {column!r} has the same IDs for other rows; "
+                f"if it means those, set dataset.idField: {column}"
+            )
+        elif log.kind == "table" and key_of(last) not in logged:
             self.warnings.append(f"its IDs are taken for row numbers from 1, but may count from 0; to be sure, {fix}")
         if log.kind == "gvm" and (problems.images or not self._is_same_question):
             self.warnings.append(
                 f"that run's {'images' if problems.images else 'questions'} cannot be compared with {rows.source}, so "
                 "its rates are only right if the rows are still in the same order"
             )
+
+
+def _column_of_other_ids(problems: Problems, logged: set[int]) -> str | None:
+    """A column that is named like IDs and has all the logged ones, but not in the rows with those numbers."""
+    rows = problems.rows
+    for column in filter(_ID_COLUMN.fullmatch, rows.columns):
+        ids = [str(row.get(column)) for row in rows.rows]
+        keys = {key_of(f"{problems.source}/{each}".removeprefix("/")) for each in ids}
+        if logged <= keys and ids != list(map(str, range(1, len(ids) + 1))):
+            return column
+    return None
 
 
 def _without_system(problem: Problem) -> Sequence[str]:

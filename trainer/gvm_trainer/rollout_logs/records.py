@@ -25,7 +25,7 @@ Skipped = Callable[[Collection[str]], Collection[str]]
 
 FORMS = (
     "give verl's rollout_data_dir, TRL's completions folder, a gvm run directory, or a table with the columns prompt, "
-    "visit, samples and accepted"
+    "samples and accepted"
 )
 
 TABLE_COLUMNS = frozenset({"prompt", "samples", "accepted"})
@@ -90,7 +90,9 @@ class Records:
         if re.match(r"\{|\[\s*[{\]]|$", start):
             return read_json(self._open, decoder=json.JSONDecoder(), errors=_UNDECODABLE, on_line=self._set_line)
         if sum(name in start.casefold() for name in TABLE_COLUMNS) < 2:
-            raise ValueError(f"line 1: {start.splitlines()[0][:60]!r} is not the beginning of a log; {FORMS}")
+            has_rates = re.search("(?i)rate", start.splitlines()[0])
+            rates = "; rates alone belong in the data set, for allocation.knownRates.column" if has_rates else ""
+            raise ValueError(f"line 1: {start.splitlines()[0][:60]!r} is not the beginning of a log; {FORMS}{rates}")
         return self._read_table()
 
     def _read_table(self) -> Iterator[Row]:

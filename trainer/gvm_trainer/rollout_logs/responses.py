@@ -35,6 +35,8 @@ _PLAIN_CORRECTNESS = re.compile(
 """Names without a word that could change their meaning, as in correct_spelling."""
 _MAX_ANSWERS = 2**19
 """Texts whose answer is remembered, about 50 MB."""
+_NUM_COMPARED = 1000
+"""Answers that are kept as text, to be compared with the job's."""
 _MAX_VALUES = 6
 _ROUNDING = 1e-6
 """Rewards are logged as float32, in which 0.1 + 0.9 may be less than 1."""
@@ -174,6 +176,8 @@ class ResponseReader:
         key = self._key(prompt)
         if answer is None or (len(self._answers) >= _MAX_ANSWERS and key not in self._answers):
             return key
+        if len(self._tally.answers) < _NUM_COMPARED and isinstance(answer, str | int):
+            self._tally.answers.setdefault(key, str(answer))
         if self._answers.setdefault(key, digest := hash(str(answer))) == digest:
             return key
         with_answer = self._key(f"{prompt}\0{answer}")
@@ -218,10 +222,17 @@ def _reward_column(kind: str, first: Row, acceptance: Acceptance, warnings: list
         return acceptance.column
     if named := [name for name in acceptance.names if name in columns]:
         return named[0]
-    if kind == "verl":
-        return "acc" if "acc" in first else "score"
+    if kind == "verl" and "acc" in first:
+        return "acc"
     rewards = [name for name in columns if first[name] is None or isinstance(first[name], int | float)]
     likely = [name for name in rewards if _CORRECTNESS.search(name) and not _NOT_CORRECTNESS.search(name)]
+    if kind == "verl":
+        if likely:
+            warnings.append(
+                f"score counts, although by its name {likely[0]} says whether an answer is right; "
+                + acceptance.column_fix
+            )
+        return "score"
     if len(rewards) == 1:
         if _NOT_CORRECTNESS.search(rewards[0]):
             warnings.append(f"by its name, its only reward {rewards[0]} does not say whether an answer is right")

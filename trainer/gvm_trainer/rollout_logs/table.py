@@ -29,7 +29,8 @@ class TableReader:
         for row in rows:
             self._num_rows += 1
             samples = whole_number(row, "samples", most=_MAX_SAMPLES)
-            accepted = whole_number(row, "accepted", most=samples)
+            if (accepted := whole_number(row, "accepted")) > samples:
+                raise ValueError(f"accepted: {accepted} is more than its {samples} samples; correct the line or header")
             step = whole_number(row, self._time) if self._time else self._num_rows
             lengths = _length(row, "prompt_tokens"), samples * _length(row, "response_tokens")
             name = _WHOLE.sub(r"\1", str(cell(row, "prompt")).strip())

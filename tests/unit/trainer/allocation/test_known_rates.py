@@ -27,7 +27,7 @@ def loaded(folder: Path, rows: list[dict[str, Any]], **known: Any) -> KnownRates
 
 
 def questions(numbers: range) -> list[dict[str, Any]]:
-    return [{"prompt": question(each)} for each in numbers]
+    return [{"prompt": question(each), "answer": each + 1} for each in numbers]
 
 
 @pytest.mark.parametrize(
@@ -159,3 +159,25 @@ def test_a_part_of_a_longer_question_is_no_match(logged, keys) -> None:
     for key, text in enumerate(logged):
         matcher.add(key, f"user {text} assistant")
     assert matcher.keys() == keys
+
+
+@pytest.mark.parametrize(
+    ("ids", "is_doubtful"), [(range(6, 0, -1), True), (range(1, 7), False), (range(11, 17), False)]
+)
+def test_row_numbers_get_a_warning_if_a_column_has_the_same_ids_for_other_rows(tmp_path, ids, is_doubtful) -> None:
+    rows = [row | {"id": each} for row, each in zip(questions(range(6)), ids, strict=True)]
+    warnings = loaded(tmp_path, rows, path=table(tmp_path, range(1, 7))).warnings
+    assert ["set dataset.idField: id" in each for each in warnings] == [True] * is_doubtful
+
+
+@pytest.mark.parametrize(("logged", "is_doubtful"), [("14", True), ("9", False), (9, False)])
+def test_a_log_with_other_answers_gets_a_warning(tmp_path, logged, is_doubtful) -> None:
+    responses = [
+        {"input": f"{question(number)} Add x.", "output": "", "gts": logged, "score": score, "step": 1}
+        for number in range(6)
+        for score in (0, 1)
+    ]
+    (tmp_path / "log.jsonl").write_text("\n".join(map(json.dumps, responses)))
+    rows = [row | {"answer": "3 * 3\n#### 9"} for row in questions(range(6))]
+    warnings = loaded(tmp_path, rows, path=str(tmp_path / "log.jsonl")).warnings
+    assert any("6 of 6 prompts compared had another answer" in each for each in warnings) == is_doubtful
