@@ -32,6 +32,8 @@ def override_warnings(overrides: Sequence[str]) -> Iterator[str]:
         path, _, text = override.partition("=")
         if second := _SECOND_CHANGE.search(text):
             yield f"--set {path}: {second[1]!r} is part of this value; give each change a --set of its own"
+        if text == "None":
+            yield f"--set {path}: None is taken as text; write null to unset the field"
         if escape := next(filter(None, map(_ESCAPE.search, _texts(path, text))), None):
             yield (
                 f"--set {path}: {escape[0]} stays a backslash and a letter; for the character itself, write "
@@ -106,8 +108,15 @@ def _value(text: str, types: Sequence[Any]) -> Any:
         (value,) = yaml_format.load_all(text) or [text]
     except ValueError as error:
         raise ValueError(
-            f"the value is not YAML ({error}); write a list as [a, b] and an object as {{a: 1}}"
+            f"the value is not YAML ({error}); write a list as [a, b] and an object as {{a: 1}}, and quote text with "
+            "signs in it, as in ['###']"
         ) from error
+    if (
+        isinstance(value, list)
+        and "{" not in text
+        and any(isinstance(each, dict) and None in each.values() for each in value)
+    ):
+        raise ValueError("YAML takes text before a colon for a key; quote it, as in ['Question:']")
     is_plain_text = isinstance(value, str) and not text.startswith(("'", '"'))
     return text if is_plain_text else value  # YAML would drop what follows a #
 

@@ -72,6 +72,8 @@ def test_a_field_gets_the_value(file: Path, override: str, place: str, value: ob
         ("model.path.x=1", "spec.model.path is 'org/model', which has no field x"),
         ("evaluation.datasets.dev.limit=1", "without an entry dev; use an index up to [1], or test"),
         ("model.lora.targetModules=[a", "the value is not YAML"),
+        ("rollout.stop=[###]", "quote text with signs in it"),
+        ("rollout.stop=[Question:]", "quote it, as in ['Question:']"),
     ],
 )
 def test_a_change_that_cannot_be_made_is_named(file: Path, override: str, message: str) -> None:
@@ -93,6 +95,7 @@ def test_commands_apply_changes_in_their_order(file: Path) -> None:
         ("dataset.systemPrompt=Be brief,algorithm.seed=2", "'algorithm.seed=2' is part of this value"),
         (r"rollout.stop=[\n\n]", r"\n stays a backslash"),
         (r"dataset.promptTemplate={prompt}\nanswer:", r"\n stays a backslash"),
+        ("dataset.systemPrompt=None", "write null to unset"),
         (r'rollout.stop=["\n\n"]', ""),
         (r"dataset.systemPrompt=If x=1,y=2, write \text{x \neq y} in \boxed{}", ""),
         (r"reward.pattern=\n(\d+)", ""),
