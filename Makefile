@@ -40,7 +40,7 @@ test -x $(1)/bin/python || $(PYTHON) -m venv --without-pip $(1)
 PYTHONPATH=operator $(1)/bin/python -m gvm_cli.setup --torch-index='$(TORCH_INDEX)' requirements $(2)
 $(1)/bin/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation --editable .
 endef
-USE_THE_IMAGE := Or use the image: docker build --target quickstart --tag gvm-quickstart . && docker run --rm --network host gvm-quickstart
+USE_THE_IMAGE := Or use the container image: docker build --target quickstart --tag gvm-quickstart . && docker run --rm --network host gvm-quickstart
 
 $(READY): $(addprefix requirements/,cpu.txt dev.txt torch-cpu.txt torch-cuda.txt) pyproject.toml
 	$(call environment,$(VENV),cpu dev)
@@ -55,7 +55,7 @@ OPERATOR_NAMESPACE ?= gvm-system
 DEPLOY = $(or $(PYTHON),python3) -m tools.deploy $@ --context='$(CONTEXT)' --release='$(RELEASE)' \
 	--operator-namespace='$(OPERATOR_NAMESPACE)'
 
-deploy: ## build the images, load them into kind, minikube or k3d or push them to REGISTRY=, and install the operator
+deploy: ## build the container images, load them into kind, minikube or k3d or push them to REGISTRY=, and install the operator
 	@$(DEPLOY) --namespace='$(NAMESPACE)' --registry='$(REGISTRY)' --cluster='$(CLUSTER)' --values='$(VALUES)' \
 		--cuda='$(CUDA)' --platform='$(PLATFORM)' --builder='$(BUILDER)' --build-flags='$(BUILD_FLAGS)' \
 		--torch-index='$(TORCH_INDEX)'
@@ -132,7 +132,7 @@ chaos: $(READY) ## kill and freeze processes of runs, interrupt judge and store,
 	$(BIN)/python -m benchmarks.chaos --outages
 	$(BIN)/python -m benchmarks.chaos --vllm
 
-e2e: $(READY) ## the whole product on a cluster: images, chart, kubectl apply (CLUSTER=folder of up, kubeconfig, build-image)
+e2e: $(READY) ## the whole product on a cluster: container images, chart, kubectl apply (CLUSTER=folder of up, kubeconfig, build-image)
 	$(BIN)/python tests/e2e/run.py
 
 release-check: $(READY) ## build wheel, source, chart and bills of materials into dist/, and try each in an empty place, with a whole run

@@ -1,7 +1,7 @@
 """What a prefilled and a trained token cost, in generated tokens. Pure.
 
-Prices follow from the job and the model's size and never from a clock, so a run that decides by them still depends only
-on its seed. They do not depend on the number of servers or learner processes either. On GPUs they are those of an
+Prices follow from the job and the model's size and never from a clock, so the machine's load does not
+change them. They do not depend on the number of servers or learner processes either. On GPUs they are those of an
 A100 with 80 GB, for one more token in a full batch, without attention. Runs resume with them, so they must not change.
 """
 

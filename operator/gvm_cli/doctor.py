@@ -119,7 +119,7 @@ def checks_of(outcome: Outcome) -> list[Check]:
         return [*checks, failure.failed("\n".join(filter(None, [failure.remedy, *outcome.hints])) or _READ_THE_LOGS)]
     if not outcome.failure and not is_complete:
         missing = Check(name="versions", found="the learner has not reported all checks")
-        return [*checks, missing.failed("use images of the same release as gvm")]
+        return [*checks, missing.failed("use container images of the same release as gvm")]
     if outcome.failure:
         return [c.failed("\n".join([c.remedy, *outcome.hints])) if c.result == "failed" else c for c in checks]
     return checks

@@ -1,6 +1,6 @@
 """Draws rollouts for all prompts in one stream. Each prompt follows its own rule and does not wait for others.
 
-What is drawn depends only on seeds, rules and results, and not on the order in which samples are sent, drawn or judged:
+Which samples are requested depends on seeds, rules and results, and not on the order in which they are drawn or judged:
 a round is decided when all samples of earlier rounds have been judged, and a sample that was started is never
 abandoned.
 
