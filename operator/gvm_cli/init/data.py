@@ -1,7 +1,6 @@
 """Reads a data set as the learner will, and decides how a new job uses it."""
 
 import math
-import re
 from collections.abc import Collection, Iterator
 from dataclasses import replace
 
@@ -18,13 +17,8 @@ from gvm_trainer.prompts.problems import TOOLS_COLUMN, VARIABLES_COLUMN, Problem
 from gvm_trainer.prompts.row_images import RowImages
 from gvm_trainer.prompts.rows import Rows, check_path, open_rows
 from gvm_trainer.prompts.template import find_placeholders
+from gvm_trainer.rewards.pattern import requested_pattern
 
-_FORMS = {
-    r"\\boxed\{\s*\}": r"\\boxed\{(?:\\text\{)?([^{}]*)\}",
-    '"####"': "#### (.+)",
-    r"Answer: \$Answer": "Answer: (.+)",
-}
-"""How a question asks for a form of the answer, and the pattern that finds such an answer."""
 _NUM_ANSWERS, _NUM_EXAMPLES = 1000, 3
 _MAX_HUB_ROWS = 40_000
 """More than an iteration considers."""
@@ -78,7 +72,7 @@ def plan_data(
     return replace(
         plan,
         has_tools=any(problem.tools for problem in spread),
-        answer_pattern=next((found for asked, found in _FORMS.items() if re.search(asked, " ".join(first.texts))), ""),
+        answer_pattern=requested_pattern(first.texts),
         answers=[problem.answer for problem in spread],
         examples=[training.prompt(problem, source="") for problem in spread[:_NUM_EXAMPLES]],
         num_prompts=len(plan.lengths) * (num_rows or len(rows.rows)) // len(numbers),
@@ -116,7 +110,10 @@ def _with_images(plan: DataPlan, training: Problems, data: DatasetSpec) -> tuple
     try:
         num_images = max(len(problem.images) for problem in seeing)
     except ValueError as error:
-        return replace(plan, images_per_prompt=1, notes=[f"{note}, once this is corrected: {error}."]), training
+        unchecked = replace(training, data=training.data.model_copy(update={"image_field": ""}))
+        return replace(plan, images_per_prompt=1, notes=[f"{note}, once this is corrected: {error}."]), unchecked
+    if len(training.rows.rows) > _MAX_IMAGE_ROWS:
+        note += f"; the first {_MAX_IMAGE_ROWS} rows were checked"
     return replace(plan, images_per_prompt=max(1, num_images), notes=[f"{note}."]), seeing
 
 

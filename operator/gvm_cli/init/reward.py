@@ -17,6 +17,7 @@ from gvm_trainer.dry_run.prompts import Example
 from gvm_trainer.rewards import Verdict, Verifier
 from gvm_trainer.rewards.built_in import references
 from gvm_trainer.rewards.math import is_mathematics
+from gvm_trainer.rewards.math.answers import inside_tags
 
 _IN_A_BOX = r"Please reason step by step, and put your final answer within \boxed{}."
 _LABEL = re.compile(r"[\w -]{1,30}")
@@ -112,6 +113,9 @@ def _built_in(given: str, data: DataPlan) -> RewardPlan:
     words = [answer for answer in data.answers if not is_mathematics(answer)]
     are_words = 2 * len(words) >= len(data.answers) > 0
     such_as = f"not numbers or formulas, such as {str(words[0])[:40]!r}" if words else ""
+    if given == "exact" and data.answer_pattern:
+        note = "The reward is exact, on the answer in the form that the questions ask for."
+        return RewardPlan(type="exact", pattern=data.answer_pattern, note=note)
     if given == "exact":
         return RewardPlan(type="exact", note="The reward is exact: the whole response must be the answer.")
     if given == "math" or not are_words:
@@ -135,7 +139,7 @@ def _note(what: str, instruction: str, given: str = "") -> str:
 def _instruction_for(answers: Sequence[Any]) -> str:
     """The labels are only listed if they recur, because the list would otherwise give the answers away."""
     with suppress(TypeError):  # objects, for which `gvm init` has a note of its own
-        labels = sorted({text.strip() for answer in answers for text in references(answer)[:1]})
+        labels = sorted({inside_tags(text).strip() for answer in answers for text in references(answer)[:1]})
         if 1 < len(labels) <= min(_MOST_LABELS, len(answers) / 2) and all(map(_LABEL.fullmatch, labels)):
             return f"Reply with exactly one of these, and nothing else: {', '.join(labels)}"
     return "Reply with the answer, and nothing else."

@@ -14,6 +14,7 @@ from gvm_api.load import load_job
 from gvm_api.spec import JobSpec
 from gvm_cli.main import app
 from gvm_trainer.prompts.file_checks import check_files
+from gvm_trainer.rewards.worker import build_reward
 
 
 @pytest.fixture(autouse=True)
@@ -296,6 +297,28 @@ def test_init_finds_words_in_the_form_that_the_questions_ask_for(tmp_path: Path)
     spec, _ = init_for(tmp_path, rows_with("Oslo", question=r"? Put it in \boxed{}."))
     assert (spec.reward.type, spec.dataset.system_prompt) == ("exact", None)
     assert re.findall(str(spec.reward.pattern), r"\boxed{Rome} \boxed{\text{Oslo}}") == ["Rome", "Oslo"]
+
+
+@pytest.mark.parametrize("options", [(), ("--reward", "exact")])
+def test_init_finds_words_in_the_tags_that_the_questions_ask_for(tmp_path: Path, options: tuple[str, ...]) -> None:
+    rows = rows_with("<answer> Oslo </answer>", question="? Put it in <answer></answer> tags.")
+    spec, _ = init_for(tmp_path, rows, *options)
+    responses = ["<think>Hm.</think>\n<answer>\nOslo\n</answer>", "<answer>Rome</answer>"]
+    assert [build_reward(spec.reward)(each, rows[0]["label"]) for each in responses] == [1, 0]
+
+
+@pytest.mark.parametrize(
+    ("row", "has_warning"),
+    [
+        ({"prompt": "<video>How many?"}, True),
+        ({"prompt": "How many?", "videos": ["clips/0.mp4"]}, True),
+        ({"prompt": "How large is clip.mp4", "video_games": 3}, False),
+    ],
+)
+def test_init_says_that_videos_are_not_supported(tmp_path: Path, row: dict[str, Any], has_warning: bool) -> None:
+    (data := tmp_path / "a.jsonl").write_text(json.dumps(row | {"answer": 1}))
+    code, said = init(tmp_path, "--dataset", str(data), "--model", "org/model", "--gpus", "0")
+    assert (code, "refers to video or audio" in said) == (0, has_warning)
 
 
 @pytest.mark.parametrize(("columns", "answer"), [({"label": "good"}, "label"), ({"A": "x", "B": "y"}, "")])

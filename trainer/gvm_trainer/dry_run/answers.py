@@ -8,10 +8,12 @@ from gvm_api.errors import SpecWarning
 from gvm_api.spec.reward import RewardPart
 from gvm_trainer.prompts.problems import Problem, Problems
 from gvm_trainer.rewards.built_in import references
+from gvm_trainer.rewards.exact import ExactReward
 from gvm_trainer.rewards.math import tex
 from gvm_trainer.rewards.math.answers import expected_answer
 from gvm_trainer.rewards.math.calculus import has_operation
 from gvm_trainer.rewards.math.formulas import FUNCTIONS
+from gvm_trainer.rewards.pattern import requested_pattern
 from gvm_trainer.rewards.regex import PLACEHOLDER
 from gvm_trainer.rewards.worker import build_reward
 
@@ -26,7 +28,9 @@ _CHANCE_MATCHES = 0.05
 """The share of questions in which a pattern may find the answer by chance, as their last number for example."""
 
 
-def reward_warnings(part: RewardPart, problems: Problems, sample: Sequence[Problem]) -> Iterator[str]:
+def reward_warnings(
+    part: RewardPart, problems: Problems, sample: Sequence[Problem], system_prompt: str = ""
+) -> Iterator[str]:
     """Warnings about the rows in `sample` that no response can get right, or that need no solving."""
     if not part.needs_answer or problems.first_object or (part.type == "math" and find_spec("mpmath") is None):
         return
@@ -47,6 +51,8 @@ def reward_warnings(part: RewardPart, problems: Problems, sample: Sequence[Probl
             f"keep only the final answer in the column {problems.data.answer_field!r}, or change the reward's pattern "
             "or type",
         )
+    if sample and part.type != "regex" and part.pattern is None:
+        yield from _format_warnings(part, problems, sample[0], system_prompt)
     copies = {row.number: text for row in sample for text in _copies(row, part, formats) if reward(text, row.answer)}
     copied = [row for row in sample if row.number in copies]
     if len(copied) > (_CHANCE_MATCHES * len(sample) if part.pattern else 0):
@@ -55,6 +61,29 @@ def reward_warnings(part: RewardPart, problems: Problems, sample: Sequence[Probl
             f"{name} accepts a copy of the question {where(copied)} ({copies[copied[0].number]!r:.60}), so the model "
             "can learn to repeat it",
             "use type exact with a pattern for a marked answer, or remove such rows",
+        )
+
+
+def _format_warnings(part: RewardPart, problems: Problems, row: Problem, system_prompt: str) -> Iterator[str]:
+    """If the form in which the prompt asks for the answer is not the form in which the reward needs it."""
+    texts = [*row.texts, problems.template, system_prompt]
+    reference = references(row.answer)[0].strip()
+    if part.type == "exact" and (pattern := requested_pattern(texts)):
+        example = next(each for each in _USUAL_FORMATS if re.search(pattern, each.replace(PLACEHOLDER, "A")))
+        if not ExactReward()(example.replace(PLACEHOLDER, expected_answer(reference)), row.answer):
+            yield SpecWarning(
+                "spec.reward",
+                f"the prompts ask for an answer such as {example.replace(PLACEHOLDER, 'A')}, but without a pattern, "
+                "exact compares the whole response",
+                f"set its pattern to '{pattern}'",
+            )
+    tag = re.search(r"</(\w+)>\Z", expected_answer(reference))
+    if tag and not any(f"<{tag[1]}>" in text for text in texts):
+        yield SpecWarning(
+            "spec.reward",
+            f"the answer in {problems.rows.where(row.number)} is inside <{tag[1]}> tags, which a response would have "
+            "to repeat, and the prompt does not ask for them",
+            f"remove them from the column {problems.data.answer_field!r}, or rename them to <answer>",
         )
 
 

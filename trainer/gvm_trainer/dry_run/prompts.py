@@ -158,7 +158,7 @@ def _remarks_on_answers(spec: JobSpec, problems: Problems) -> Iterator[str]:
     for part in spec.reward.resolved_parts:
         if problems.rewards and part.name not in problems.rewards:
             continue
-        yield from reward_warnings(part, problems, sample)
+        yield from reward_warnings(part, problems, sample, spec.dataset.system_prompt or "")
         if part.type != "math":
             continue
         yield from reference_remarks(answers, part)

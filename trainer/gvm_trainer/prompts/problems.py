@@ -21,7 +21,7 @@ from gvm_trainer.prompts.cells import (
     tool_name,
 )
 from gvm_trainer.prompts.damage import damaged_command
-from gvm_trainer.prompts.image_columns import unseen_images
+from gvm_trainer.prompts.image_columns import unseen_images, unseen_media
 from gvm_trainer.prompts.prefill import is_solution, without_prefill
 from gvm_trainer.prompts.row_images import RowImages, readable, without_bytes
 from gvm_trainer.prompts.rows import Rows
@@ -257,6 +257,7 @@ class Problems:
         if self.images is not None:
             yield from self.images.remarks(self.field_name)
         yield from unseen_images(self.rows, self.data, self.images, field_name=self.field_name)
+        yield from unseen_media(self.rows, self.data, field_name=self.field_name)
         if "enable_thinking" in self.rows.columns:
             yield SpecWarning(
                 f"{self.field_name}.path",

@@ -79,3 +79,18 @@ def test_a_reward_that_fits_its_rows_gets_none(warnings, reward, question, answe
 
 def test_a_reference_that_sympy_may_not_finish_is_not_tried(warnings):
     assert warnings(MATH, r"Write \frac{1}{3} as an integral.", r"\int_0^1 x^2 dx") == []
+
+
+@pytest.mark.parametrize("request_", ["Use <answer></answer> tags.", r"Put it in \boxed{}.", 'Write it after "####".'])
+def test_exact_gets_a_warning_until_it_has_a_pattern_for_the_form_that_is_asked_for(warnings, request_):
+    question = f"What is the capital? {request_}"
+    (warning,) = warnings({"type": "exact"}, question, "Paris")
+    pattern = warning.partition("set its pattern to ")[2].strip("'")
+    assert pattern
+    assert warnings(exact(pattern), question, "Paris") == []
+
+
+def test_unknown_tags_around_the_answer_get_a_warning_unless_the_prompt_asks_for_them(warnings):
+    (warning,) = warnings({"type": "exact"}, "What is it?", "<SOLUTION>8</SOLUTION>")
+    assert "is inside <SOLUTION> tags" in warning
+    assert warnings({"type": "exact"}, "What is it? Reply in <SOLUTION> tags.", "<SOLUTION>8</SOLUTION>") == []
