@@ -111,11 +111,7 @@ def _value(text: str, types: Sequence[Any]) -> Any:
             f"the value is not YAML ({error}); write a list as [a, b] and an object as {{a: 1}}, and quote text with "
             "signs in it, as in ['###']"
         ) from error
-    if (
-        isinstance(value, list)
-        and "{" not in text
-        and any(isinstance(each, dict) and None in each.values() for each in value)
-    ):
+    if isinstance(value, list) and re.search(r"^[^{'\"]*:\s*[,\]]", text):
         raise ValueError("YAML takes text before a colon for a key; quote it, as in ['Question:']")
     is_plain_text = isinstance(value, str) and not text.startswith(("'", '"'))
     return text if is_plain_text else value  # YAML would drop what follows a #

@@ -17,6 +17,13 @@ AMBIGUOUS = [
     ("12", r"12 \text{ vifaru}", r"12 \text{ elfu}, which is 12,000, if the question is unknown"),
     ("PV/RT", "VP/RT", "IA/LM for AI/ML"),
     ("55", r"\sum_{k=1}^{10} k", "a copy of the question"),
+    (
+        r"\begin{pmatrix}1\end{pmatrix}+\begin{pmatrix}2\end{pmatrix}",
+        r"\begin{pmatrix}3\end{pmatrix}",
+        "a copy of the question",
+    ),
+    ("y < 5 - x", "x + y < 5", "a copy of the question"),
+    (r"\int_0^1 x^2 dx", r"\int_0^1 t^2 dt", "a copy of the question"),
     (r"\frac{1}{3}", r"\int_0^1 x^2 dx", "a copy of the question"),
     (r"\frac{\pi^2}{6}", r"\sum_{n=1}^{\infty} \frac{1}{n^2}", "a copy of the question"),
     (r"\sum_{n=0}^{\infty} \frac{x^n}{n!}", "e^x", "a copy of the question"),

@@ -310,7 +310,7 @@ def test_init_finds_words_in_the_tags_that_the_questions_ask_for(tmp_path: Path,
 @pytest.mark.parametrize(
     ("row", "has_warning"),
     [
-        ({"prompt": "<video>How many?"}, True),
+        ({"prompt": "What makes a <video> element loop?"}, False),
         ({"prompt": "How many?", "videos": ["clips/0.mp4"]}, True),
         ({"prompt": "How large is clip.mp4", "video_games": 3}, False),
     ],

@@ -77,7 +77,7 @@ def _format_warnings(part: RewardPart, problems: Problems, row: Problem, system_
                 "exact compares the whole response",
                 f"set its pattern to '{pattern}'",
             )
-    tag = re.search(r"</(\w+)>\Z", expected_answer(reference))
+    tag = re.search(r"(?i)</(\w*(?:answer|solution|result|final)\w*)>\Z", expected_answer(reference))
     if tag and not any(f"<{tag[1]}>" in text for text in texts):
         yield SpecWarning(
             "spec.reward",

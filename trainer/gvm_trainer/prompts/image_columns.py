@@ -3,7 +3,6 @@
 import re
 from collections.abc import Iterator
 from contextlib import suppress
-from itertools import islice
 from typing import Any
 
 from gvm_api.errors import SpecWarning
@@ -16,7 +15,7 @@ from gvm_trainer.prompts.rows import Rows
 _NUM_SAMPLED = 400
 _SIGNATURE = re.compile(rb"\x89PNG|\xff\xd8\xff|GIF8|RIFF....WEBP|BM....\0\0\0\0|II\*\0|MM\0\*", re.DOTALL)
 _FILE_NAME = re.compile(r"[^\n]{1,2000}\.(png|jpe?g|webp|gif|bmp|tiff?)([?#]\S*)?", re.IGNORECASE)
-_OTHER_MEDIA = re.compile(r"<(?:video|audio)>|\w\.(?:mp4|mov|avi|mkv|webm|wav|mp3|flac)(?=['\"]|$)", re.IGNORECASE)
+_OTHER_MEDIA = re.compile(r"\w\.(?:mp4|mov|avi|mkv|webm|wav|mp3|flac)(?=['\"]|$)", re.IGNORECASE)
 _COLUMN_NAME = re.compile(r"image|img|picture|photo|figure|diagram|screenshot", re.IGNORECASE)
 
 
@@ -59,17 +58,11 @@ def unseen_images(rows: Rows, data: DataSpec, images: RowImages | None, *, field
         )
 
 
-def unseen_media(rows: Rows, data: DataSpec, *, field_name: str) -> Iterator[str]:
-    """A warning if the rows refer to videos or sound, which no job can show to the model."""
-    columns = [name for name in rows.columns if re.search("(?i)video|audio", name)]
-    found = (
-        column
-        for row in _sample(rows)
-        for column in (*columns, data.prompt_field)
-        if (match := _OTHER_MEDIA.search(str(value_of(row, column))[:2000]))
-        and (column in columns or match[0].startswith("<"))
-    )
-    for column in islice(found, 1):
+def unseen_media(rows: Rows, *, field_name: str) -> Iterator[str]:
+    """A warning if a column has videos or sound, which no job can show to the model."""
+    for column in (name for name in rows.columns if re.search("(?i)video|audio", name)):
+        if not any(_OTHER_MEDIA.search(str(value_of(row, column))[-2000:]) for row in _sample(rows)):
+            continue
         yield SpecWarning(
             f"{field_name}.path",
             f"the column {column!r} of {rows.source} refers to video or audio, which is not supported, so the model "

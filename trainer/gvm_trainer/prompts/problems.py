@@ -257,7 +257,7 @@ class Problems:
         if self.images is not None:
             yield from self.images.remarks(self.field_name)
         yield from unseen_images(self.rows, self.data, self.images, field_name=self.field_name)
-        yield from unseen_media(self.rows, self.data, field_name=self.field_name)
+        yield from unseen_media(self.rows, field_name=self.field_name)
         if "enable_thinking" in self.rows.columns:
             yield SpecWarning(
                 f"{self.field_name}.path",

@@ -10,7 +10,7 @@ from gvm_trainer.rewards.math.markdown import after_answer_hashes
 _HASHES_BEFORE_NUMBER = re.compile(r"^[ \t]*#{4,}[ \t]*(?=\d)", re.MULTILINE)
 _ASKS_FOR_HASHES = re.compile(r"####(?:[ *+?]|\\s)*(?:\{answer\}|\()")
 _FORMS = {
-    r"\\boxed\{\s*\}": r"\\boxed\{(?:\\text\{)?([^{}]*)\}",
+    r"\\boxed\{\s*\}": r"\\boxed\{(?:\\text\{)?((?:[^{}]|\{[^{}]*\})*)\}",
     '"####"': "#### (.+)",
     r"Answer: \$Answer": "Answer: (.+)",
     "<answer>": "(?s)<answer>(.*?)</answer>",

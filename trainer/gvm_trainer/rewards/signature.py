@@ -136,7 +136,7 @@ class Parameters:
         """Every release passes the answer second, but that parameter may be meant for something else."""
         first, second, *_ = self.names
         said, confirm = f"gets the row's answer as {second}", f"set {field}.signature: plain to confirm that"
-        if second in _ROLES or _may_be_answer(second):
+        if second in _ROLES or _may_be_answer(second) or self._all[second].kind is inspect.Parameter.KEYWORD_ONLY:
             return {}
         if self._is_setting(second):
             return {

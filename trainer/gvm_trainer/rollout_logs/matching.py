@@ -121,13 +121,12 @@ class LogMatcher:
         return keys
 
     def _check_answers(self, keys: Keys, log: RolloutLog) -> None:
-        """Either answer may be a whole solution, so one only has to contain the other."""
         pairs = [
             (str(problem.answer), log.answers[key])
             for problem, key in zip(self._problems(), keys, strict=True)
-            if key in log.answers and problem.answer
+            if key in log.answers and isinstance(problem.answer, str) and problem.answer
         ]
-        others = [(own, logged) for own, logged in pairs if not (contains(own, [logged]) or contains(logged, [own]))]
+        others = [(own, logged) for own, logged in pairs if not _may_be_same_answer(own, logged)]
         if 2 * len(others) > len(pairs):
             self.warnings.append(
                 f"{len(others):,} of {len(pairs):,} prompts compared had another answer (gts) in that run, first "
@@ -173,13 +172,19 @@ class LogMatcher:
             )
 
 
+def _may_be_same_answer(first: str, second: str) -> bool:
+    """Either may be a whole solution, or have commas in its thousands."""
+    first, second = (text.casefold().replace(",", "") for text in (first, second))
+    return contains(first, [second]) or contains(second, [first])
+
+
 def _column_of_other_ids(problems: Problems, logged: set[int]) -> str | None:
-    """A column that is named like IDs and has all the logged ones, but not in the rows with those numbers."""
-    rows = problems.rows
+    """A column that is named like IDs and has all the logged row numbers, but in other rows."""
+    rows, prefix = problems.rows, f"{problems.source}/".removeprefix("/")
+    numbers = {str(number) for number in range(1, len(rows.rows) + 1) if key_of(f"{prefix}{number}") in logged}
     for column in filter(_ID_COLUMN.fullmatch, rows.columns):
         ids = [str(row.get(column)) for row in rows.rows]
-        keys = {key_of(f"{problems.source}/{each}".removeprefix("/")) for each in ids}
-        if logged <= keys and ids != list(map(str, range(1, len(ids) + 1))):
+        if numbers <= set(ids) and any(ids[int(number) - 1] != number for number in numbers):
             return column
     return None
 

@@ -227,7 +227,7 @@ def _reward_column(kind: str, first: Row, acceptance: Acceptance, warnings: list
     rewards = [name for name in columns if first[name] is None or isinstance(first[name], int | float)]
     likely = [name for name in rewards if _CORRECTNESS.search(name) and not _NOT_CORRECTNESS.search(name)]
     if kind == "verl":
-        if likely:
+        if likely and _PLAIN_CORRECTNESS.fullmatch(likely[0]):
             warnings.append(
                 f"score counts, although by its name {likely[0]} says whether an answer is right; "
                 + acceptance.column_fix

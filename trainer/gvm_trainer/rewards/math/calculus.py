@@ -1,6 +1,7 @@
-"""Evaluates integrals, limits, derivatives, series, remainders and matrix expressions with SymPy.
+"""The value of a reference that is an integral, a limit, a derivative, a series, a remainder or a matrix's inverse.
 
-Unlike the rest of the reward, this may not finish, so it needs a worker with a time limit.
+SymPy calculates it. Unlike the rest of the reward, that may not finish, so it needs a worker with a time limit.
+Responses are never evaluated, because one in such a form may repeat the question.
 """
 
 import re
@@ -11,7 +12,8 @@ from typing import Any
 from gvm_trainer.rewards.math import tex
 
 _OPERATION = re.compile(
-    r"\\(?:int|lim|det|b?mod)(?![a-z])|\\frac\{d\}\{d ?[a-z]\}|\\(?:sum|prod)_.*\\infty|vmatrix|matrix\} ?[-+*^\\]"
+    r"\\(?:int|lim|det)(?![a-z])|\\frac\{d\}\{d ?[a-z]\}|\\(?:sum|prod)_.*\\infty|^\d+ ?\\mod ?\d+$|vmatrix"
+    r"|^(?!.*\\begin.*\\begin).*matrix\} ?\^"  # a product of matrices is a factorisation, and its value the question
 )
 _ONE_SIDED = re.compile(r"\^\{[-+]\}")
 
@@ -37,10 +39,26 @@ def closed_form(formula: str) -> str | None:
         exact = {number: sympy.Rational(str(number)) for number in parsed.atoms(sympy.Float)}
         if not _ONE_SIDED.search(text):  # the parser takes every limit from the right
             parsed = parsed.replace(sympy.Limit, lambda *parts: sympy.Limit(*parts[:3], "+-"))
-        value = parsed.xreplace(exact).doit()
+        if (number := _by_quadrature(parsed := parsed.xreplace(exact))) is not None:
+            return number
+        value = parsed.doit()
         if not value.has(sympy.nan, sympy.zoo, sympy.AccumBounds):
             explicit = value.as_explicit() if isinstance(value, sympy.MatrixExpr) else value
             return str(sympy.latex(explicit, ln_notation=True, inv_trig_style="full"))
+    return None
+
+
+def _by_quadrature(expression: Any) -> str | None:
+    """A definite integral to 30 digits. Looking for its antiderivative could take minutes."""
+    import sympy
+
+    if expression.has(sympy.Integral) and not expression.free_symbols:
+        with suppress(sympy.PrecisionExhausted):  # it diverges, or is 0
+            if (number := expression.evalf(30, strict=True)).is_Float:
+                near = sympy.Rational(number).limit_denominator(10**9)
+                return str(
+                    sympy.latex(near if abs(near - number) < abs(number) / 10**27 else number, mul_symbol="times")
+                )
     return None
 
 

@@ -1,39 +1,37 @@
-"""Recognises what a question counts, in any language: "12 Nashörner" answers "Wie viele Nashörner sind es?"."""
+"""Recognises what a question counts: "12 Nashörner" answers "Wie viele Nashörner sind es?"."""
 
 import re
 import unicodedata
 from collections.abc import Iterator
-from itertools import groupby, pairwise
 from typing import Any, TypeAlias
 
-from gvm_trainer.rewards.math import tex, units
-from gvm_trainer.rewards.math.formulas import FUNCTIONS, WORD
+from gvm_trainer.rewards.math import tex
+from gvm_trainer.rewards.math.formulas import WORD
 
 Question: TypeAlias = str | list[dict[str, Any]]
 
-_NUMBER = r"-?\d+(?:[,./]\d+)*"
-_COUNT = re.compile(rf"({_NUMBER})(?: | ?\\text\{{ ?)([^\s{{}}]{{2,}}) ?\}}?")
-_SENTENCE_END = re.compile(r"(?<=[.!?？؟。।\n])\s")
+_INTEGER = r"\d+(?:,\d{3})*"
+_COUNT = re.compile(rf"({_INTEGER})(?: | ?\\text\{{ ?)({WORD}|(?=[^ ]*[^ -~])[^\s\d{{}}]{{2,}}) ?\}}?")
+_HOW_MANY = (
+    "how many|wie ?viele|hoeveel|hur många|hvor mange|montako|kuinka monta|combien de|cuánt[oa]s|quant[oa]s|quant[ie]"
+    "|câte|câți|hány|ile|ilu|kolik|koľko|koliko|сколько|скільки|колко|πόσ(?:α|ες|οι|ους)|kaç|berapa|bao nhiêu"
+    "|कितन[ेी]|কয়টি|كم|כמה|چند"
+)
+_AFTER_THE_NOUN = "(?:wa|ma|mi|vi)?ngapi"
 
 
 def without_counted_noun(answer: str, reference: str, question: Question) -> Iterator[str]:
-    """The number of an answer, if the one word after it is in the sentence that asks, and the reference has no unit."""
+    """The number of an answer, if the question asks how many of its noun there are, and the reference has no unit."""
     found = _COUNT.fullmatch(tex.normalise(answer)) if question else None
-    if not found or not re.fullmatch(_NUMBER, tex.normalise(reference)):
-        return
-    number, noun = found.groups()
-    is_word = not noun.isascii() or (re.fullmatch(WORD, noun) and not re.fullmatch(FUNCTIONS, noun))
-    if is_word and not units.may_change_value(noun) and noun.casefold() in _asked_words(question):
-        yield number
+    if found and re.fullmatch(_INTEGER, tex.normalise(reference)):
+        noun = re.escape(found[2])
+        asking = rf"(?i)(?<!\w)(?:(?:(?:{_HOW_MANY})\s+|combien d['’]){noun}|{noun} {_AFTER_THE_NOUN})(?!\w)"
+        if re.search(asking, unicodedata.normalize("NFC", _text(question))):
+            yield found[1]
 
 
-def _asked_words(question: Question) -> set[str]:
-    """The words of the last sentence with a question mark, or else of the last one. Not the multiple in "3 Mio"."""
-    if not isinstance(question, str):
-        asked = [each.get("content") for each in question if isinstance(each, dict) and each.get("role") == "user"]
-        question = asked[-1] if asked and isinstance(asked[-1], str) else ""
-    sentences = _SENTENCE_END.split(unicodedata.normalize("NFC", question).strip())
-    sentence = next((each for each in reversed(sentences) if re.search("[?？؟]", each)), sentences[-1])
-    # Unlike \w, the categories L and M include the vowel signs of Indian scripts.
-    parts = ["".join(run) for _, run in groupby(sentence.casefold(), lambda c: unicodedata.category(c)[0] in "LM")]
-    return {*parts} - {word for before, word in pairwise(parts) if before.rstrip()[-1:].isdigit()}
+def _text(question: Question) -> str:
+    if isinstance(question, str):
+        return question
+    asked = [each.get("content") for each in question if isinstance(each, dict) and each.get("role") == "user"]
+    return asked[-1] if asked and isinstance(asked[-1], str) else ""

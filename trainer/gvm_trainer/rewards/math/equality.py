@@ -20,6 +20,7 @@ from gvm_trainer.rewards.math.values import (
 
 _OF_SETS = re.compile(r"[<>≤≥≠∪∩∖]|\\mathbb\{R\}")
 _OF_A_MATRIX = re.compile(r"[A-Z]\^\{(?:-1|T|\d+)\}")
+_RATIO_OF_QUANTITIES = re.compile(r"\\frac\{[a-w]\}\{[a-w]\}|[a-w] ?/ ?[a-w]")  # y/x = 2 is a line
 _REVERSED = str.maketrans("<>≤≥", "><≥≤")
 
 
@@ -94,13 +95,14 @@ def _in_order(golds: Sequence[Node], givens: Sequence[Node]) -> bool:
 
 
 def _inequalities(gold: Node, given: Node) -> bool:
-    """Terms may change sides if there are several variables. With one, x + 2 < 5 only asks for x < 3."""
+    """Terms may change sides, unless the reference is solved: x + y < 5 may be the question for y < 5 - x."""
     if gold.signs != given.signs:
         given = given._replace(parts=given.parts[::-1], signs=tuple("".join(given.signs[::-1]).translate(_REVERSED)))
     if gold.signs != given.signs:
         return False
     first, second = (("-", *(side.formula for side in node.parts)) for node in (gold, given))
     is_general = len(gold.parts) == 2 and len(variables(first)) > 1
+    is_general &= not any(isinstance(side.formula, str) for side in gold.parts)
     return _in_order(gold.parts, given.parts) or (is_general and is_same_value(first, second))
 
 
@@ -138,8 +140,7 @@ def _equations(gold: Node, given: Node) -> bool:
     if len(golds) == 1:  # "x = 5" and "2 + 3 = 5" give the value 5, but "x^2 = 5" does not
         return all(_is_same(gold, side) for side in [side for side in givens if not side.is_name] or givens[-1:])
     if len(givens) == 1:  # but a number is not the line x + y = 5
-        is_named = golds[0].is_name or (given.kind == "matrix" and _OF_A_MATRIX.fullmatch(golds[0].text) is not None)
-        return is_named and not re.search(r"x ?\+", golds[0].text) and _is_same(golds[-1], given)
+        return _names_a_value(golds[0], given) and _is_same(golds[-1], given)
     if _spelling(golds[0].text) == _spelling(givens[0].text):
         return all(_is_same(golds[-1], side) for side in givens[1:]) or _in_order(golds[1:], givens[1:])
     if _in_order(golds, givens) or _in_order(golds, givens[::-1]):
@@ -149,6 +150,15 @@ def _equations(gold: Node, given: Node) -> bool:
     is_solved = isinstance(golds[0].formula, str) and not variables(golds[1].formula)  # 2x = 10 only asks for x = 5
     is_general = len(golds) == len(givens) == 2 and bool(variables(first)) and not is_solved
     return is_general and is_proportional([first, _renamed(first)], [second, _renamed(second)])
+
+
+def _names_a_value(side: Node, value: Node) -> bool:
+    """Whether the left side of a reference only says which quantity its right side is."""
+    if value.kind == "matrix" and _OF_A_MATRIX.fullmatch(side.text):
+        return True
+    if _RATIO_OF_QUANTITIES.fullmatch(side.text):
+        return not variables(value.formula)
+    return side.is_name and not re.search(r"x ?\+", side.text)
 
 
 def _renamed(term: Formula) -> Formula:

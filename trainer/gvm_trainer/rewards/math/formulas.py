@@ -114,8 +114,8 @@ class _Parser:
             return self._series(is_product=token == r"\prod")
         if re.fullmatch(FUNCTIONS, token.lstrip("\\")):
             return self._function(token.lstrip("\\"))
-        if token == r"\Gamma" and self._ahead[-1] == "(":
-            return ("gamma", self._atom())
+        if token in (r"\Gamma", "floor", r"\floor", "ceil", r"\ceil") and self._ahead[-1] == "(":
+            return (token.lstrip("\\").lower(), self._atom())
         is_variable = re.fullmatch(_VARIABLE, token) and not re.match("[A-Z]{4}", token)
         return token.replace(" ", "") if is_variable else _number(token)
 

@@ -29,9 +29,9 @@ _CHOICE = re.compile(r"(?:\\text\{)?\(?(?:\\text\{)?([A-J])\}?[).:]\s*\}?\s*(?!.
 _NAME = re.compile(
     r"(?!.*\\(?:sqrt|frac|pi|infty|mathbb)(?![a-zA-Z]))(?:(?:[^\W\d_]|[\\|\s'+:]|\{[^{}\d]*\}|_\{\w+\})+"
     r"(?:\([^()]*\))?\|?|\([a-z](?:, ?(?:[a-z]|\\[a-z]+))+\))"
-    r"|(?:[a-zA-Z]\^\{-1\}|\([f-h] ?(?:[-+*/]|\\circ)? ?[f-h]\)) ?\([^()]+\)"  # inverse and combined functions
-    r"|[a-zA-Z] ?\([a-zA-Z](?:\^\{-1\})? ?\([^()]+\)\)|(?:E|\\mathbb\{E\}) ?\[[^][]+\]"  # f(g(x)) and E[X]
-    r"|(?:\\Delta ?)?[EGHS](?:_\{\w+\})?°|(?!.*[xy])(?:\\frac\{[a-z]\}\{[a-z]\}|[a-z] ?/ ?[a-z])"  # y/x = 2 is a line
+    r"|(?:[f-k]\^\{-1\}|\([f-k] ?(?:[-+*/]|\\circ)? ?[f-k]\)) ?\(-?[^-+()]+\)"  # inverse and combined functions
+    r"|[f-k] ?\([f-k](?:\^\{-1\})? ?\([^()]+\)\)|(?:E|\\mathbb\{E\}) ?\[[^][]+\]"  # f(g(x)) and E[X]
+    r"|(?:\\Delta ?)?[EGHS](?:_\{\w+\})?°"
 )
 
 

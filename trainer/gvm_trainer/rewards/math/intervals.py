@@ -16,7 +16,7 @@ _HOLDS = {"<": lt, "(": lt, ")": lt, "≤": le, "[": le, "]": le, ">": gt, "≥"
 
 def is_same_set(gold: Node, given: Node) -> bool:
     """Whether both contain the same end points, and the same numbers between them. False if one is no such set."""
-    if radius := re.fullmatch(r"\|([a-z])\| ?([<≤])([^<≤]+)", gold.text):
+    if radius := re.fullmatch(r"\|([a-vxy])\| ?([<≤])([^<≤]+)", gold.text):  # z and w are complex
         gold = parse(f"-({radius[3]}){radius[2]}{radius[1]}{radius[2]}{radius[3]}") or gold
     ends: dict[Formula, Fraction | None] = {}  # None for the variable
 

@@ -54,9 +54,8 @@ class MathReward(BuiltInReward):
             matches = partial(is_equal, require_order=self.require_order)
             if any(matches(expected, answer) for answer in answers):
                 return True
-            # A response's integral is only evaluated if the reference is one too. Otherwise it may be the question.
             if answers and (value := closed_form(expected)):
-                return any(matches(value, closed_form(answer) or answer) for answer in answers)
+                return any(matches(value, answer) for answer in answers)
         return False
 
     def _readings(self, text: str) -> list[str]:

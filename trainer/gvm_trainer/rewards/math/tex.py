@@ -24,8 +24,7 @@ _REWRITTEN: tuple[tuple[str, Any], ...] = (
     (r"\\(?:left|right)(?![a-z])\.?|\\[bB]igg?[lr]?(?![a-z])|\\(?:text)?color\{\w+\}|(?<=\\\\)\[\w+\]", ""),
     (r"(?<=\d)(?:\{,\}|,\\!|\\,) ?(?=\d{3}(?!\d))|\\!|\{([,:])\}|\\mathrm(\{[ei]\})", r"\1\2"),
     (r"\\operatorname\{([a-z]+)\}|\\([lgn]e)q?(?:slant)?(?![a-z])", r"\\\1\2 "),
-    (r"\\?\b(floor|ceil) ?\(([^()]+)\)", r"\\l\1 \2 \\r\1 "),
-    (r"\\ar?(?=(?:sin|cos|tan|cot)h?(?![a-z]))", r"\\arc"),  # SymPy's asin, and the standard's arsinh
+    (r"(?<!\\)\\ar?(?=(?:sin|cos|tan|cot)h?(?![a-z]))", r"\\arc"),  # SymPy's asin, and the standard's arsinh
     (r"(?<![\w\\])([a-zA-Z])\{(\([^{}()]*\))\}", r"\1\2"),  # f{(x)}, as SymPy writes it
     (r"\\(nabla|partial)\{([a-zA-Z])\}", r"\\\1 \2"),
     (r"\^\s*(?:\{\s*\\circ\s*\}|\\circ)|\\degrees?\b", "°"),

@@ -97,11 +97,6 @@ def is_known(unit: str, value: str) -> bool:
     return not _NO_UNIT_WORD.search(unit) and (bool(_KNOWN.fullmatch(unit)) or is_unit_name(unit))
 
 
-def may_change_value(word: str) -> bool:
-    """Whether a word is a known numeral, multiple or operation."""
-    return bool(CHANGES_VALUE.search(word) or _NO_UNIT_WORD.search(word))
-
-
 def is_same_unit(first: str, second: str) -> bool:
     """Whether units agree. One may say more, as "red apples" and "cm long" do, but measure nothing else."""
     shorter, longer = sorted((canonical(first), canonical(second)), key=len)

@@ -41,7 +41,7 @@ def _with_roots(formula: Formula) -> Formula:
     if not isinstance(formula, tuple):
         return formula
     name, *parts = formula[0], *map(_with_roots, formula[1:])
-    exponent = _fraction(parts[1]) if name == "^" else None
+    exponent = _fraction(parts[1]) if name == "^" and variables(parts[0]) else None
     if exponent and exponent.denominator > 1 and exponent.denominator % 2:
         return ("^", ("root", Fraction(exponent.denominator), parts[0]), Fraction(exponent.numerator))
     return (name, *parts)
@@ -91,9 +91,12 @@ def is_same_number(gold: Node, given: Node) -> bool:
 def _is_rounded(decimal: Node, exact: Node) -> bool:
     places = re.fullmatch(r"-?\d*\.(\d{6,50})(?: ?\* ?10\^\{(-?\d\d?)\})?", decimal.text)
     written, number = (real_number(node.formula) if places else None for node in (decimal, exact))
-    if not places or not written or not number or abs(number - round(number, 60)) < abs(number) / 10**70:
+    if not places or not written or not number:
+        return False
+    written, number = (each / Fraction(10) ** int(places[2] or 0) for each in (written, number))
+    if abs(number - round(number, 60)) < abs(number) / 10**70:
         return False  # only a number whose digits never end is rounded
-    error = max(Fraction(10) ** (int(places[2] or 0) - len(places[1])) / 2, abs(number) / 2**52)
+    error = max(Fraction(1, 2 * 10 ** len(places[1])), abs(number) / 2**52)
     return abs(number - written) <= min(error, abs(number) / 10**5)
 
 
