@@ -124,7 +124,7 @@ class LogMatcher:
         pairs = [
             (str(problem.answer), log.answers[key])
             for problem, key in zip(self._problems(), keys, strict=True)
-            if key in log.answers and isinstance(problem.answer, str) and problem.answer
+            if key is not None and key in log.answers and isinstance(problem.answer, str) and problem.answer
         ]
         others = [(own, logged) for own, logged in pairs if not _may_be_same_answer(own, logged)]
         if 2 * len(others) > len(pairs):
