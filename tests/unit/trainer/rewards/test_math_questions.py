@@ -74,3 +74,11 @@ def test_workers_get_the_question_and_can_evaluate_an_integral():
     with Verifier(RewardSpec(workers=1, timeout_seconds=120)) as verifier:
         lines = list(score_lines(map(json.dumps, rows), verifier))
     assert [json.loads(line)["outcome"] for line in lines] == ["accepted", "rejected", "accepted"]
+
+
+def test_a_reference_that_cannot_be_calculated_is_reported_once_and_accepted_in_its_own_form(caplog):
+    reference = r"\lim_{t \to 0} \frac{|t|}{7t}"
+    scores = [MathReward()(rf"\boxed{{{given}}}", reference) for given in ("1/7", "-1/7", reference)]
+    assert scores == [0.0, 0.0, 1.0]
+    (warning,) = caplog.messages
+    assert f"the reference {reference!r} cannot be calculated (ValueError: The limit does not exist" in warning

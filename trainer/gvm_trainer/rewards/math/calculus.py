@@ -4,12 +4,15 @@ SymPy calculates it. Unlike the rest of the reward, that may not finish, so it n
 Responses are never evaluated, because one in such a form may repeat the question.
 """
 
+import logging
 import re
 from contextlib import suppress
 from functools import lru_cache
 from typing import Any
 
 from gvm_trainer.rewards.math import tex
+
+logger = logging.getLogger(__name__)
 
 _OPERATION = re.compile(
     r"\\(?:int|lim|det)(?![a-z])|\\frac\{d\}\{d ?[a-z]\}|\\(?:sum|prod)_.*\\infty|^\d+ ?\\mod ?\d+$|vmatrix"
@@ -28,24 +31,37 @@ def closed_form(formula: str) -> str | None:
     """The value in TeX. None if the formula has no such operation, has words, or has no certain value."""
     if not has_operation(formula) or r"\text" in (text := _plain(formula)):
         return None
+    try:
+        return _calculate(text)
+    except Exception as error:  # noqa: BLE001 (the parser raises a plain Exception, and SymPy many kinds)
+        logger.warning(
+            "math: the value of the reference %.100r cannot be calculated (%s: %.100s), so responses must give it in "
+            "this form; put its value into the data set",
+            formula,
+            type(error).__name__,
+            " ".join(str(error).split()),
+        )
+        return None
+
+
+def _calculate(text: str) -> str | None:
     # These take a second to import, and few data sets need them.
     import sympy  # type: ignore[import-untyped]  # has no type hints
     from latex2sympy2_extended import latex2sympy2 as parser  # type: ignore[import-untyped]
 
-    with suppress(Exception):  # the parser raises a plain Exception for what it cannot read
-        parsed = parser.latex2sympy(text, conversion_config=parser.ConversionConfig(lowercase_symbols=False))
-        if not isinstance(parsed, sympy.Expr | sympy.MatrixBase) or _has_parameters(parsed):
-            return None
-        exact = {number: sympy.Rational(str(number)) for number in parsed.atoms(sympy.Float)}
-        if not _ONE_SIDED.search(text):  # the parser takes every limit from the right
-            parsed = parsed.replace(sympy.Limit, lambda *parts: sympy.Limit(*parts[:3], "+-"))
-        if (number := _by_quadrature(parsed := parsed.xreplace(exact))) is not None:
-            return number
-        value = parsed.doit()
-        if not value.has(sympy.nan, sympy.zoo, sympy.AccumBounds):
-            explicit = value.as_explicit() if isinstance(value, sympy.MatrixExpr) else value
-            return str(sympy.latex(explicit, ln_notation=True, inv_trig_style="full"))
-    return None
+    parsed = parser.latex2sympy(text, conversion_config=parser.ConversionConfig(lowercase_symbols=False))
+    if not isinstance(parsed, sympy.Expr | sympy.MatrixBase) or _has_parameters(parsed):
+        return None
+    exact = {number: sympy.Rational(str(number)) for number in parsed.atoms(sympy.Float)}
+    if not _ONE_SIDED.search(text):  # the parser takes every limit from the right
+        parsed = parsed.replace(sympy.Limit, lambda *parts: sympy.Limit(*parts[:3], "+-"))
+    if (number := _by_quadrature(parsed := parsed.xreplace(exact))) is not None:
+        return number
+    value = parsed.doit()
+    if value.has(sympy.nan, sympy.zoo, sympy.AccumBounds):
+        return None
+    explicit = value.as_explicit() if isinstance(value, sympy.MatrixExpr) else value
+    return str(sympy.latex(explicit, ln_notation=True, inv_trig_style="full"))
 
 
 def _by_quadrature(expression: Any) -> str | None:
