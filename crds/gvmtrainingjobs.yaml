@@ -611,7 +611,7 @@ spec:
                   message: acceptBy is not the name of a part; write one of their names
               code:
                 type: object
-                description: 'Your own rewards, losses, tools and agents, without building an image. Unset: modules are imported from the learner''s working directory and its PYTHONPATH.'
+                description: 'Your own rewards, losses, tools and agents, without building a container image. Unset: modules are imported from the learner''s working directory and its PYTHONPATH.'
                 properties:
                   path:
                     type: string
@@ -980,7 +980,7 @@ spec:
                     description: "gvm_select, which is recommended: choose the prompts that are worth most, and sample each a few times, in one round. gvm: sample in rounds, for as long as one more response\
                       \ is worth its cost. uniform: the same number for every prompt, the baseline. gvm_paper: the allocation of arXiv 2505.02391, n \u221D G/\u221A(p + \u03B1/p^(\u03B2\u22121)); needs\
                       \ schedule two_stage. Also built in, from other papers: first_accept, dapo_filter, greso, cures, bernoulli, knapsack and pilot_commit. The name of a policy installed in the allocator's\
-                      \ image works too (entry point group gvm.policies)."
+                      \ container image works too (entry point group gvm.policies)."
                     pattern: ^[A-Za-z][A-Za-z0-9_.-]*$
                     maxLength: 63
                     default: gvm
@@ -1274,18 +1274,18 @@ spec:
                 properties:
                   image:
                     type: string
-                    description: 'Container image. Unset: the operator''s default image for this role.'
+                    description: 'Container image. Unset: the operator''s default for this role.'
                     maxLength: 1024
                   imagePullPolicy:
                     type: string
-                    description: 'When to pull the image. Unset: Kubernetes'' default.'
+                    description: 'When to pull the container image. Unset: Kubernetes'' default.'
                     enum:
                     - Always
                     - IfNotPresent
                     - Never
                   imagePullSecrets:
                     type: array
-                    description: Secrets for pulling images, in addition to the operator's own.
+                    description: Secrets for pulling container images, in addition to the operator's own.
                     maxItems: 16
                     default: []
                     items:
@@ -1619,18 +1619,18 @@ spec:
                 properties:
                   image:
                     type: string
-                    description: 'Container image. Unset: the operator''s default image for this role.'
+                    description: 'Container image. Unset: the operator''s default for this role.'
                     maxLength: 1024
                   imagePullPolicy:
                     type: string
-                    description: 'When to pull the image. Unset: Kubernetes'' default.'
+                    description: 'When to pull the container image. Unset: Kubernetes'' default.'
                     enum:
                     - Always
                     - IfNotPresent
                     - Never
                   imagePullSecrets:
                     type: array
-                    description: Secrets for pulling images, in addition to the operator's own.
+                    description: Secrets for pulling container images, in addition to the operator's own.
                     maxItems: 16
                     default: []
                     items:
@@ -1993,18 +1993,18 @@ spec:
                 properties:
                   image:
                     type: string
-                    description: 'Container image. Unset: the operator''s default image for this role.'
+                    description: 'Container image. Unset: the operator''s default for this role.'
                     maxLength: 1024
                   imagePullPolicy:
                     type: string
-                    description: 'When to pull the image. Unset: Kubernetes'' default.'
+                    description: 'When to pull the container image. Unset: Kubernetes'' default.'
                     enum:
                     - Always
                     - IfNotPresent
                     - Never
                   imagePullSecrets:
                     type: array
-                    description: Secrets for pulling images, in addition to the operator's own.
+                    description: Secrets for pulling container images, in addition to the operator's own.
                     maxItems: 16
                     default: []
                     items:
@@ -2237,7 +2237,8 @@ spec:
                 properties:
                   backend:
                     type: string
-                    description: 'http: two servers download them from the learner, and pass them on. filesystem: through the shared volume. nccl: from GPU to GPU; both images need the same version of NCCL.'
+                    description: 'http: two servers download them from the learner, and pass them on. filesystem: through the shared volume. nccl: from GPU to GPU; both container images need the same version
+                      of NCCL.'
                     enum:
                     - http
                     - filesystem
@@ -2552,8 +2553,8 @@ spec:
                     minimum: 1
                   startupDeadlineSeconds:
                     type: integer
-                    description: Seconds the job may spend without training (waiting for a node, pulling images, loading the model) before it fails. Progress, e.g. of a restore, renews it. Time in a Kueue
-                      queue or waiting for a lost node does not count.
+                    description: Seconds the job may spend without training (waiting for a node, pulling container images, loading the model) before it fails. Progress, e.g. of a restore, renews it. Time
+                      in a Kueue queue or waiting for a lost node does not count.
                     minimum: 1
                     default: 1800
                   outageDeadlineSeconds:
@@ -2945,10 +2946,10 @@ spec:
                 - since
               allocatorImage:
                 type: string
-                description: The allocator's image, with which `gvm report` reads the volume after the job has ended.
+                description: The allocator's container image, with which `gvm report` reads the volume after the job has ended.
               pullSecrets:
                 type: array
-                description: The operator's Secrets for pulling that image.
+                description: The operator's Secrets for pulling that container image.
                 items:
                   type: string
                 x-kubernetes-list-type: atomic

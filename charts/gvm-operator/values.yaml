@@ -12,8 +12,8 @@ crds:
   # Keep the CustomResourceDefinition, and with it all jobs, when the release is uninstalled.
   keep: true
 
-# Secrets for pulling images: [{name: registry}]. The operator's pod and the jobs' pods use them, so they must exist in
-# all of these namespaces.
+# Secrets for pulling container images: [{name: registry}]. The operator's pod and the jobs' pods use them, so they
+# must exist in all of these namespaces.
 imagePullSecrets: []
 
 images:
@@ -29,7 +29,8 @@ images:
     digest: ""
     # Empty: images.pullPolicy.
     pullPolicy: ""
-  # Default images of jobs. A job can choose others in spec.allocator.image, spec.learner.image and spec.rollout.image.
+  # Default container images of jobs. A job can choose others in spec.allocator.image, spec.learner.image and
+  # spec.rollout.image.
   allocator:
     repository: gvm-allocator
     tag: ""

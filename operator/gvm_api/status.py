@@ -223,10 +223,10 @@ class JobStatus(Contract):
     """In a cluster, the last progress of a learner that does not train yet."""
 
     allocator_image: str = ""
-    """The allocator's image, with which `gvm report` reads the volume after the job has ended."""
+    """The allocator's container image, with which `gvm report` reads the volume after the job has ended."""
 
     pull_secrets: tuple[str, ...] = ()
-    """The operator's Secrets for pulling that image."""
+    """The operator's Secrets for pulling that container image."""
 
     checkpoints: str = ""
     """Where to find the checkpoints: the volume and the directory on it."""

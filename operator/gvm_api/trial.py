@@ -148,7 +148,9 @@ def read_findings(log: str, kind: type[Finding]) -> list[Finding]:
     try:
         return [kind.model_validate_json(text, extra="ignore") for _, prefix, text in parts if prefix]
     except ValidationError as error:
-        raise ValueError("the learner's findings cannot be read; use images of the same release as gvm") from error
+        raise ValueError(
+            "the learner's findings cannot be read; use container images of the same release as gvm"
+        ) from error
 
 
 def _prefix(kind: type[Contract]) -> str:

@@ -35,19 +35,19 @@ class Settings(Contract):
     """The Secret with the token key. Empty: as for the service account."""
 
     rollout_image: str = Images().rollout
-    """Default image of vLLM servers."""
+    """Default container image of vLLM servers."""
 
     allocator_image: str = Images().allocator
-    """Default image of allocators."""
+    """Default container image of allocators."""
 
     learner_image: str = Images().learner
-    """Default image of learners."""
+    """Default container image of learners."""
 
     rollout_cuda_image: str = ""
-    """Default image of servers with GPUs. Empty: the rollout image if that is set, or else gvm-cuda."""
+    """Default container image of servers with GPUs. Empty: the rollout image if that is set, or else gvm-cuda."""
 
     learner_cuda_image: str = ""
-    """Default image of learners with GPUs. Empty: the learner image if that is set, or else gvm-cuda."""
+    """Default container image of learners with GPUs. Empty: the learner image if that is set, or else gvm-cuda."""
 
     set_user_id: bool = True
     """Run the jobs' pods as user and group 1000. Turn it off where the cluster assigns them, as OpenShift does."""
@@ -56,7 +56,7 @@ class Settings(Contract):
     """Default pull policy of jobs. Empty: Kubernetes' default."""
 
     image_pull_secrets: tuple[str, ...] = ()
-    """Secrets for pulling images, comma-separated. They must exist in the jobs' namespaces."""
+    """Secrets for pulling container images, comma-separated. They must exist in the jobs' namespaces."""
 
     token_key_file: Path = Path("/var/run/gvm-operator/token-key")
     """File with the key from which the jobs' bearer tokens are derived."""

@@ -64,8 +64,8 @@ class AllocationSpec(SpecPart):
     round. gvm: sample in rounds, for as long as one more response is worth its cost. uniform: the
     same number for every prompt, the baseline. gvm_paper: the allocation of arXiv 2505.02391, n ∝ G/√(p + α/p^(β−1));
     needs schedule two_stage. Also built in, from other papers: first_accept, dapo_filter, greso, cures, bernoulli,
-    knapsack and pilot_commit. The name of a policy installed in the allocator's image works too (entry point group
-    gvm.policies)."""
+    knapsack and pilot_commit. The name of a policy installed in the allocator's container image works too (entry point
+    group gvm.policies)."""
 
     schedule: Learning[Literal["sequential", "two_stage"]] = "sequential"
     """sequential: one stream of samples, in which each prompt stops as soon as its results so far say so. two_stage: a

@@ -13,7 +13,8 @@ _OBJECT_NAME = Field(max_length=253, pattern=r"^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$"
 
 
 class CodeSpec(SpecPart):
-    """A folder with your own files, and where the learner's pods find it. Packages that they import need an image."""
+    """A folder with your own files, and where the learner's pods find it. Packages that they import must be in the
+    container image."""
 
     rules = CODE
 

@@ -42,8 +42,8 @@ class JobSpec(SpecPart):
     """How responses are judged."""
 
     code: Pods[CodeSpec | None] = None
-    """Your own rewards, losses, tools and agents, without building an image. Unset: modules are imported from the
-    learner's working directory and its PYTHONPATH."""
+    """Your own rewards, losses, tools and agents, without building a container image. Unset: modules are imported
+    from the learner's working directory and its PYTHONPATH."""
 
     environment: EnvironmentSpec | None = None
     """Tools or an agent, for episodes of several turns. Unset: the model answers once."""

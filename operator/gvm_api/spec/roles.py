@@ -105,13 +105,13 @@ class PodSpec(SpecPart):
     rules = POD
 
     image: Pods[Annotated[str, Field(max_length=1024)] | None] = None
-    """Container image. Unset: the operator's default image for this role."""
+    """Container image. Unset: the operator's default for this role."""
 
     image_pull_policy: Pods[Literal["Always", "IfNotPresent", "Never"] | None] = None
-    """When to pull the image. Unset: Kubernetes' default."""
+    """When to pull the container image. Unset: Kubernetes' default."""
 
     image_pull_secrets: Pods[Annotated[tuple[KubernetesObject, ...], Field(max_length=16)]] = ()
-    """Secrets for pulling images, in addition to the operator's own."""
+    """Secrets for pulling container images, in addition to the operator's own."""
 
     resources: Pods[ResourcesSpec] = ResourcesSpec()
     """CPU, memory and GPUs of the main container."""

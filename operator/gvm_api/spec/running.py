@@ -21,7 +21,7 @@ class WeightSyncSpec(SpecPart):
 
     backend: Pods[Literal["http", "filesystem", "nccl"]] = "http"
     """http: two servers download them from the learner, and pass them on. filesystem: through the shared volume. nccl:
-    from GPU to GPU; both images need the same version of NCCL."""
+    from GPU to GPU; both container images need the same version of NCCL."""
 
     medium: Pods[Literal["Disk", "Memory"]] = "Disk"
     """http: where pods keep the weights during a sync. Memory spares the nodes' disks, but counts towards memory
@@ -101,8 +101,9 @@ class RunPolicySpec(SpecPart):
     """Seconds after which a job that is still running fails. Unset: no limit."""
 
     startup_deadline_seconds: Seconds = 1800
-    """Seconds the job may spend without training (waiting for a node, pulling images, loading the model) before it
-    fails. Progress, e.g. of a restore, renews it. Time in a Kueue queue or waiting for a lost node does not count."""
+    """Seconds the job may spend without training (waiting for a node, pulling container images, loading the model)
+    before it fails. Progress, e.g. of a restore, renews it. Time in a Kueue queue or waiting for a lost node does
+    not count."""
 
     outage_deadline_seconds: Seconds | None = UNSET
     """Seconds for which the learner waits for a judge, a tool, the mirror or the hub that has stopped working, before

@@ -220,8 +220,8 @@ class JobFiles:
             images = reader_pod.images_of(self._owner) or reader_pod.images_in(self._children("jobs", names.LEARNER))
         if images is None:
             raise ClusterFilesError(
-                f"job {self.name} does not say which image can read its volume; set {reader_pod.IMAGE} to the "
-                "allocator's image"
+                f"job {self.name} does not say which container image can read its volume; set {reader_pod.IMAGE} to "
+                "that of the allocator"
             )
         self._is_reader = True
         pod = partial(reader_pod.manifest, self.job, images, owner=self._owner)

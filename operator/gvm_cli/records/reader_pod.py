@@ -49,8 +49,8 @@ def default_images(job: GVMTrainingJob, kubectl: Kubectl) -> Images:
         return Images(allocator=image)
     if (answer := kubectl.operator_defaults()) is None or (images := images_of(answer)) is None:
         raise ClusterFilesError(
-            f"no operator of release 0.5.0 or later has named its image in that namespace; set {IMAGE} to the "
-            "allocator's image"
+            f"no operator of release 0.5.0 or later has named its container image in that namespace; set {IMAGE} to "
+            "that of the allocator"
         )
     return images
 

@@ -15,8 +15,8 @@ DRIVER = "580"
 """The oldest NVIDIA driver that runs CUDA 13, for which PyPI's torch and vLLM are built."""
 
 _IMAGE = (
-    "Use the image instead; in a clone of the repository: docker build --target quickstart --tag gvm-quickstart . && "
-    "docker run --rm --network host gvm-quickstart"
+    "Use the container image instead; in a clone of the repository: "
+    "docker build --target quickstart --tag gvm-quickstart . && docker run --rm --network host gvm-quickstart"
 )
 
 

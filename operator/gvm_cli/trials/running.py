@@ -60,7 +60,9 @@ def finding_of(outcome: Outcome, kind: type[Finding], what: str) -> Finding:
     with exit_on_problems():
         found = read_findings(outcome.log, kind)
     if not found:
-        failure = outcome.failure or f"the learner has not reported {what}; use images of the same release as gvm"
+        failure = outcome.failure or (
+            f"the learner has not reported {what}; use container images of the same release as gvm"
+        )
         typer.echo(printable("\n".join([f"gvm: {failure}", *outcome.hints])), err=True)
         raise typer.Exit(1)
     return found[-1]
