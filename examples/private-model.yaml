@@ -32,7 +32,7 @@ spec:
     knownRates: {column: pass_rate}         # remove it if your data has no such column
   rollout:
     replicas: 1
-    image: registry.example.com/gvm-cuda:0.6.0
+    image: registry.example.com/gvm-cuda:0.7.0
     imagePullSecrets:
     - name: images
     resources:
@@ -48,7 +48,7 @@ spec:
   learner:
     warmupSteps: 10
     adamEpsilon: 1.0e-15
-    image: registry.example.com/gvm-cuda:0.6.0
+    image: registry.example.com/gvm-cuda:0.7.0
     imagePullSecrets:
     - name: images
     resources:

@@ -549,7 +549,7 @@ spec:
     spec:
       containers:
       - name: allocator
-        image: gvm-allocator:0.6.0
+        image: gvm-allocator:0.7.0
         command:
         - python
         - -m
@@ -857,7 +857,7 @@ spec:
     spec:
       containers:
       - name: learner
-        image: gvm-cuda:0.6.0
+        image: gvm-cuda:0.7.0
         command:
         - python
         - -m
@@ -897,7 +897,7 @@ spec:
             fieldRef:
               fieldPath: metadata.uid
         - name: GVM_GPU_IMAGE
-          value: gvm-cuda:0.6.0
+          value: gvm-cuda:0.7.0
         resources:
           limits:
             nvidia.com/gpu: 8
