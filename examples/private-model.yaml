@@ -30,6 +30,7 @@ spec:
     cost: total                             # count prefill and training too
     samplesPerPrompt: 0.5                   # a group of four for one prompt in eight: 2,048 samples
     knownRates: {column: pass_rate}         # remove it if your data has no such column
+    measureVariance: false                  # saves time; gvm_select does not use it
   rollout:
     replicas: 1
     image: registry.example.com/gvm-cuda:0.7.0

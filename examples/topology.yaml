@@ -27,6 +27,7 @@ spec:
     cost: total                             # count prefill and training too
     samplesPerPrompt: 0.5                   # a group of four for one prompt in eight: 12,288 samples
     knownRates: {column: llama8b_solve_rate}
+    measureVariance: false                  # saves time; gvm_select does not use it
   rollout:
     replicas: 8
     resources:

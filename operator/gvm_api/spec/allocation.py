@@ -149,9 +149,9 @@ class AllocationSpec(SpecPart):
     """The gradient norm G that policy gvm_paper allocates by."""
 
     measure_variance: Learning[bool] = True
-    """Measure the variance of the gradient, and what it would be if all prompts got the same number of samples. With
-    schedule sequential the measurement also improves the allocation. With two_stage, turning it off saves GPU memory on
-    the learner."""
+    """Measure the variance of the gradient, and what it would be if all prompts got the same number of samples. Policy
+    gvm allocates by it. With gvm_select it only provides metrics, and turning it off shortens the updates. With
+    two_stage, turning it off saves GPU memory on the learner."""
 
     parity: Learning[Literal["none", "reference"]] = "none"
     """reference: reproduce the plans of the paper's code exactly (no prior, no minimum, its rounding). For comparisons

@@ -19,6 +19,7 @@ _COMMENTS = {
     "allocation.policy": "the baseline is uniform, with the same samples and replay",
     "allocation.cost": "count prefill and training too",
     "allocation.samplesPerPrompt": "on average",
+    "allocation.measureVariance": "saves time; set it to true with policy gvm, which uses it",
     "rollout.replicas": "vLLM servers",
     "rollout.colocate": "servers and learner use the same GPUs",
     "rollout.engineArgs": "lets the samples of short prompts share a prefill",

@@ -52,6 +52,7 @@ def recipe_fields(recipe: Recipe, num_gpus: int) -> Fields:
         "allocation.cost": "total",
         **_budget(recipe, num_gpus, prompt_tokens),
         "allocation.knownRates": {"column": recipe.data.rates} if recipe.data.rates else None,
+        "allocation.measureVariance": False,
         "rollout.replicas": 1,
         "rollout.maxResponseTokens": response_tokens,
         "rollout.engineArgs": None if num_gpus else {"block-size": 32},

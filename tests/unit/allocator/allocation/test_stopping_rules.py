@@ -403,3 +403,14 @@ def test_prompts_that_cannot_be_judged_are_soon_left_alone() -> None:
         results = seen({}, version=iteration).model_copy(update={"outcomes": tuple(outcomes)})
         posterior.observe(results, spec)
     assert np.mean(shares[4:]) < 0.12
+
+
+@pytest.mark.parametrize("family", ["raft", "rloo"])
+def test_gvm_select_chooses_the_same_prompts_without_measured_gradients(family: str) -> None:
+    spec, posterior = AllocationSpec(policy="gvm_select"), Posterior()
+    posterior.observe(seen({f"p{i}": (4, i % 5) for i in range(400)}), spec)
+    unmeasured = rules_after(posterior, spec.model_copy(update={"measure_variance": False}), family=family)
+    posterior.observe_gradients(pairs(400, noise=5.0), spec)
+    measured = rules_after(posterior, spec, family=family)
+    assert (unmeasured.gradient_noise, measured.gradient_noise > 1) == (None, True)
+    assert measured.first_rounds == unmeasured.first_rounds
