@@ -1195,8 +1195,8 @@ spec:
                         default: 0.5
                   measureVariance:
                     type: boolean
-                    description: Measure the variance of the gradient, and what it would be if all prompts got the same number of samples. With schedule sequential the measurement also improves the allocation.
-                      With two_stage, turning it off saves GPU memory on the learner.
+                    description: Measure the variance of the gradient, and what it would be if all prompts got the same number of samples. Policy gvm allocates by it. With gvm_select it only provides metrics,
+                      and turning it off shortens the updates. With two_stage, turning it off saves GPU memory on the learner.
                     default: true
                   parity:
                     type: string
