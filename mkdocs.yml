@@ -70,6 +70,7 @@ nav:
   - Security: security.md
 - Examples:
   - examples/README.md
+  - Reverse: examples/reverse/README.md
   - Arithmetic: examples/arithmetic/README.md
   - Sorting: examples/sorting/README.md
   - Countdown: examples/countdown/README.md

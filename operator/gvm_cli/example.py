@@ -15,6 +15,7 @@ EXAMPLES = {
     "calculator": "a tiny model learns to use a tool over several turns",
     "countdown": "a tiny model learns to reach a target number, with a reward in Python",
     "distillation": "a tiny model learns to add numbers from a stronger one",
+    "reverse": "SmolLM2-135M, downloaded from the Hugging Face hub, learns to reverse words with the recommended job",
     "shapes": "SmolVLM-256M, downloaded from the Hugging Face hub, learns to count shapes in pictures",
     "skills": "a tiny model learns when to use which of five operations",
     "sorting": "a tiny model learns to sort by swapping, with a reward in Python",
@@ -22,7 +23,8 @@ EXAMPLES = {
 }
 """The examples that run on one machine. pyproject.toml lists their files for the wheel."""
 _SERVER_LIMITS = re.compile(r"(\n  rollout:\n(?:    .*\n)*?    resources: .*limits: \{)(.*)")
-_ON_A_GPU = r"\1nvidia.com/gpu: 1, \2  # the installed vLLM only runs on GPUs"
+_SERVER_IN_ONE_LINE = re.compile(r"(\n  rollout: \{)(.*)")
+_WHY_A_GPU = "  # the installed vLLM only runs on GPUs"
 
 
 @exit_on_problems()
@@ -59,12 +61,13 @@ def example_files(name: str, *, on_a_gpu: bool) -> dict[Path, bytes]:
     """What the job names and, last, the job itself. The paths are those in the repository, so the job is the same."""
     folder = bundled("examples")
     job = (folder / f"{name}.yaml").read_text(encoding="utf-8")
-    named = re.findall(r": examples/(\S+)", job)
+    named = re.findall(r": examples/([^\s,}]+)", job)
     named += [f"{module.replace('.', '/')}.py" for module in re.findall(r": examples\.([\w.]+):", job)]
     sources = [file for each in named for file in sorted((folder / each).glob("*")) or [folder / each]]
     job = job.replace(f"examples/{name}.yaml", f"{name}.yaml").replace("the repository's root", "this folder")
     if on_a_gpu:
-        job = _SERVER_LIMITS.sub(_ON_A_GPU, job)
+        job = _SERVER_LIMITS.sub(r"\1nvidia.com/gpu: 1, \2" + _WHY_A_GPU, job)
+        job = _SERVER_IN_ONE_LINE.sub(r"\1resources: {limits: {nvidia.com/gpu: 1}}, \2" + _WHY_A_GPU, job)
     files = {"examples" / source.relative_to(folder): source.read_bytes() for source in sources}
     return files | {Path(f"{name}.yaml"): job.encode()}
 

@@ -52,7 +52,7 @@ def test_beside_a_vllm_for_gpus_the_server_requests_one(name: str) -> None:
     job.write_bytes(example_files(name, on_a_gpu=True)[job])
     spec, original = load_job(job).spec, load_job(ROOT / "examples" / job).spec
     assert (spec.rollout.resources.num_gpus, spec.learner.resources.num_gpus) == (1, 0)
-    assert spec.rollout.resources.limits["memory"] == original.rollout.resources.limits["memory"]
+    assert spec.rollout.resources.limits == original.rollout.resources.limits | {"nvidia.com/gpu": 1}
 
 
 def test_a_second_call_only_adds_what_is_missing() -> None:

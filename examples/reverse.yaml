@@ -1,0 +1,17 @@
+# The recommended job on a CPU: SmolLM2-135M, downloaded from the Hugging Face hub, learns to reverse a list of words.
+# Run it from the repository's root: gvm run examples/reverse.yaml.
+apiVersion: gvm.rlhflow.dev/v1alpha1
+kind: GVMTrainingJob
+metadata: {name: reverse}
+spec:
+  model: {path: HuggingFaceTB/SmolLM2-135M-Instruct, lora: {rank: 16}}
+  dataset:
+    path: examples/reverse/train.jsonl
+    useChatTemplate: false
+    promptTemplate: "Reverse the words.\npen hill cup => cup hill pen\nsea fox => fox sea\nant bell car day => day car bell ant\n{prompt} =>"
+  reward: {type: exact}
+  algorithm: {name: grpo, maxIterations: 32, promptsPerIteration: 128, updatesPerIteration: 1, replay: {responsesPerIteration: 0}}
+  allocation: {policy: gvm_select, samplesPerPrompt: 0.5}   # four samples each for 16 of the 128 prompts
+  rollout: {maxResponseTokens: 8, stop: ["\n"]}
+  learner: {learningRate: 2.0e-4, adamEpsilon: 1.0e-15}
+  evaluation: {everyIterations: 16, datasets: [{name: heldout, path: examples/reverse/eval.jsonl, temperature: 1.0, samples: 2}]}
