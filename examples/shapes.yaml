@@ -33,7 +33,6 @@ spec:
     resources: {requests: {cpu: 500m, memory: 4Gi}, limits: {memory: 8Gi}}
     maxResponseTokens: 4                    # enough for "There are 3", although that counts as cut off
     stop: ["."]
-    engineArgs: {block-size: 32}            # with the CPU default of 128, no two samples would share a prefill
   learner:
     resources: {requests: {cpu: 500m, memory: 8Gi}, limits: {memory: 12Gi}}
     learningRate: 2.0e-5

@@ -28,7 +28,6 @@ spec:
   rollout:
     resources: {requests: {cpu: 500m, memory: 4Gi}, limits: {memory: 8Gi}}
     maxResponseTokens: 96
-    engineArgs: {block-size: 32}            # with the CPU default of 128, no two samples would share a prefill
   learner:
     resources: {requests: {cpu: 500m, memory: 8Gi}, limits: {memory: 12Gi}}
     learningRate: 2.0e-5

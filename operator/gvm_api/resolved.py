@@ -6,6 +6,10 @@ from gvm_api.spec import LearnerSpec, ModelSpec
 
 Dtype = Literal["float32", "bfloat16"]
 
+CPU_BLOCK_SIZE = 32
+"""Tokens per block of a CPU server's prefix cache, which shares only whole blocks. It is the smallest size that vLLM
+supports there; with vLLM's default of 128, the samples of a short prompt would never share a prefill."""
+
 
 def dtype(model: ModelSpec, *, on_gpu: bool) -> Dtype:
     """`model.dtype` with auto resolved."""

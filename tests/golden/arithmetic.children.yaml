@@ -659,6 +659,8 @@ spec:
         - --uvicorn-log-level
         - warning
         - --enforce-eager
+        - --block-size
+        - '32'
         - --distributed-executor-backend
         - vllm.v1.executor.uniproc_executor.UniProcExecutor
         - --enable-scale-out

@@ -46,6 +46,7 @@ def rollout(job: GVMTrainingJob, site: Site) -> dict[str, Any]:
         "scheduling-policy": "priority",  # later rounds go first
         "uvicorn-log-level": "warning",
         "enforce-eager": True if not on_gpu else None,
+        "block-size": None if on_gpu else resolved.CPU_BLOCK_SIZE,
         "enable-sleep-mode": spec.rollout.sleeps or None,
         "distributed-executor-backend": None if on_gpu or _is_split(spec.rollout.engine_args) else _IN_ENGINE,
         "enable-scale-out": True,  # /inference/v1/generate: token ids in, token ids out

@@ -8,8 +8,6 @@ from gvm_api.spec import JobSpec
 from gvm_trainer.allocation.tuning.cost_model import STRENGTH, CostModel
 from gvm_trainer.allocation.tuning.width import choose_width, information
 
-SMALL_BLOCKS = {"block-size": 32}
-
 
 @pytest.mark.parametrize("width", [1, 2, 8])
 @pytest.mark.parametrize("common", [0.15, 1.0])
@@ -27,9 +25,7 @@ def test_information_is_that_of_simulated_gradients(width, common, estimator) ->
     assert information(predicted, width, common, estimator) == pytest.approx(drawn, rel=0.04)
 
 
-def chosen(
-    *, rate=0.1, prompt=60, response=50, p_duplicate=0.0, most=64, num_samples=256, engine=SMALL_BLOCKS, kept=0.0
-):
+def chosen(*, rate=0.1, prompt=60, response=50, p_duplicate=0.0, most=64, num_samples=256, engine=None, kept=0.0):
     model = CostModel(
         rates=np.full(1024, rate),
         prompt_tokens=np.resize(prompt, 1024).astype(float),
@@ -41,7 +37,7 @@ def chosen(
         prices=GPU_LIKE,
     )
     parts = {"algorithm": {"updatesPerIteration": 4}, "allocation": {"maxSamples": most}}
-    spec = {"model": {"path": "m"}, "dataset": {"path": "d"}, "rollout": {"engineArgs": engine}, **parts}
+    spec = {"model": {"path": "m"}, "dataset": {"path": "d"}, "rollout": {"engineArgs": engine or {}}, **parts}
     return choose_width(model.chosen(), JobSpec.model_validate(spec), p_duplicate=p_duplicate)
 
 
@@ -78,7 +74,9 @@ def test_max_samples_and_small_updates_limit_the_width(limit, width) -> None:
     assert chosen(**limit).value == width
 
 
-@pytest.mark.parametrize("engine", [{}, SMALL_BLOCKS | {"enable-prefix-caching": False}], ids=["blocks of 128", "off"])
+@pytest.mark.parametrize(
+    "engine", [{"block-size": 128}, {"enable-prefix-caching": False}], ids=["blocks of 128", "off"]
+)
 def test_there_are_no_groups_if_the_servers_would_not_share_their_prefill(engine) -> None:
     decision = chosen(engine=engine)
     assert (decision.value, "prefix cache" in decision.reason) == (1, True)

@@ -11,6 +11,7 @@ from math import comb
 import numpy as np
 
 from gvm_api.iteration import Decision
+from gvm_api.resolved import CPU_BLOCK_SIZE
 from gvm_api.spec import JobSpec
 from gvm_api.spec.policies import EstimatorKind
 from gvm_api.spec.roles import RolloutSpec
@@ -56,12 +57,12 @@ def _saving(model: CostModel, width: int, p_duplicate: float) -> float:
 
 
 def _cached_share(prompt_tokens: FloatArray, rollout: RolloutSpec) -> float:
-    """vLLM caches whole blocks, by default of 16 tokens on a GPU and of 128 on a CPU."""
+    """vLLM caches whole blocks, by default of 16 tokens on a GPU."""
     args = {name: str(value).lower() for name, value in rollout.engine_args.items()}
     if args.get("enable-prefix-caching") == "false" or args.get("no-enable-prefix-caching") == "true":
         return 0.0
     given = args.get("block-size", "")
-    block = max(int(given), 1) if given.isdecimal() else 16 if rollout.resources.num_gpus else 128
+    block = max(int(given), 1) if given.isdecimal() else 16 if rollout.resources.num_gpus else CPU_BLOCK_SIZE
     return float((prompt_tokens // block * block).sum() / prompt_tokens.sum())
 
 
