@@ -32,8 +32,8 @@ class DataSpec(SpecPart):
 
     answer_field: Learning[Name] = "answer"
     """Column with the correct answer, which is passed to the reward. `a.b` is the entry b of the objects in column a,
-    such as reward_model.ground_truth. Rows with an empty answer are left out. "": the rows have no answers, and the
-    reward needs none."""
+    such as reward_model.ground_truth, and `a.items` reads a text such as ["4", "four"] as a list. Rows with an empty
+    answer are left out. "": the rows have no answers, and the reward needs none."""
 
     id_field: Learning[Name | None] = None
     """Column with a unique ID for each row. Set it if rows may be added or reordered between runs. Unset: rows are

@@ -16,6 +16,7 @@ Label = Annotated[str, Field(min_length=1, max_length=40, pattern=r"^[a-z0-9]([a
 Seconds = Annotated[float, Field(gt=0)]
 Concurrency = Annotated[int, Field(ge=1, le=4096)]
 Signature = Literal["plain", "trl", "trl_chat", "verl"]
+Difference = Literal["case", "fullStop"]
 
 
 class Judge(SpecPart):
@@ -65,6 +66,10 @@ class Judge(SpecPart):
     require_order: Learning[bool | None] = UNSET
     """For the type math: whether the items of a list, such as `1, 2, 3`, must be in the answer's order. If so, an
     answer that is an array is one list, and not a choice of correct answers. Unset: no, with a warning about lists."""
+
+    ignore: Learning[Annotated[tuple[Difference, ...], Field(max_length=2)] | None] = UNSET
+    """Differences from the answer that do not count. exact: `case`, and `fullStop` at the end. math: the `case` of an
+    answer that is a single letter, such as that of a choice. Unset: none."""
 
     @property
     def is_built_in(self) -> bool:

@@ -25,6 +25,7 @@ ELSEWHERE = {
     "environment.agent",
     *("evaluation.metric", "evaluation.stop.atReward"),
     "reward.function",
+    "reward.ignore",
     "reward.requireOrder",
     "reward.signature",
     "storage.volume",

@@ -27,6 +27,8 @@ Tool = dict[str, Any]
 
 IMAGE_MARK = "\ue002\ue003"
 """Stands for an image in a text. Its characters are from the private use area."""
+ITEMS = ".items"
+"""After a column's name, it reads the column's texts as lists."""
 _IMAGE_KEYS = ("image", "image_url")
 _SHAREGPT_ROLES = {"human": "user", "gpt": "assistant"}
 
@@ -65,10 +67,13 @@ def value_of(row: Row, column: str) -> Any:
     """A cell, or None. `reward_model.ground_truth` is the entry `ground_truth` of the object in `reward_model`.
 
     A conversation that ends with an assistant message has the entries `prompt` and `answer`: the messages before that
-    one, and its text. Letter case only matters if it tells two columns apart.
+    one, and its text. A text that contains a list has it as the entry `items`. Letter case only matters if it tells two
+    columns apart.
     """
     if column in row:
         return row[column]
+    if column.endswith(ITEMS) and not isinstance(whole := value_of(row, column.removesuffix(ITEMS)), dict | None):
+        return as_listed(whole)
     name, _, entry = column.partition(".")
     inner = value_of(row, name) if entry else None
     if entries := inner if isinstance(inner, dict) else _split_conversation(as_listed(inner)):

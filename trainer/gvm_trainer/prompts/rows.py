@@ -80,7 +80,8 @@ class Rows:
         """Whether any row has this column, or this entry of an object."""
         if column in self.columns:
             return True
-        is_possible = {folded(column), folded(column.partition(".")[0])}.intersection(map(folded, self.columns))
+        names = {folded(name) for name in (column, column.partition(".")[0], column.rpartition(".")[0])}
+        is_possible = names.intersection(map(folded, self.columns))
         return bool(is_possible) and any(value_of(row, column) is not None for row in self.rows)
 
     def require(self, column: str, *, field: str, hint: str = "") -> None:

@@ -1,8 +1,10 @@
 """The `exact` reward: the final answer equals the expected one as text, so "1/2" and "0.5" differ."""
 
 import unicodedata
+from collections.abc import Collection
 from dataclasses import dataclass
 
+from gvm_api.spec.reward import Difference
 from gvm_trainer.rewards.built_in import BuiltInReward
 from gvm_trainer.rewards.math.answers import after_hashes, inside_tags
 from gvm_trainer.rewards.pattern import AnswerPattern
@@ -19,11 +21,20 @@ class ExactReward(BuiltInReward):
     """
 
     pattern: AnswerPattern | None = None
+    ignore: Collection[Difference] = ()
 
     def accepts(self, text: str, reference: str) -> bool:
         """Whether the text gives this answer."""
         found = text if self.pattern is None else self.pattern.find(text)
-        return found is not None and as_text(found) in expected_texts(reference)
+        expected = {comparable(answer, self.ignore) for answer in expected_texts(reference)}
+        return found is not None and comparable(as_text(found), self.ignore) in expected
+
+
+def comparable(text: str, ignore: Collection[Difference]) -> str:
+    """The text without the differences that do not count."""
+    if "fullStop" in ignore and len(text) > 1 and text.endswith((".", "。", "।")):
+        text = text[:-1]
+    return text.casefold() if "case" in ignore else text
 
 
 def expected_texts(reference: str) -> set[str]:

@@ -66,9 +66,12 @@ def build_reward(spec: Judge, field: str = "reward") -> Callable[..., object]:
     include_thinking = thinking.is_included(spec)
     match spec.type:
         case "math":
-            return MathReward(pattern, bool(spec.require_order), include_thinking=include_thinking)
+            ignores_case = "case" in (spec.ignore or ())
+            return MathReward(
+                pattern, bool(spec.require_order), ignores_case=ignores_case, include_thinking=include_thinking
+            )
         case "exact":
-            return ExactReward(pattern, include_thinking=include_thinking)
+            return ExactReward(pattern, spec.ignore or (), include_thinking=include_thinking)
         case "regex":
             return RegexReward(spec.pattern, include_thinking=include_thinking)
         case "python":

@@ -309,3 +309,28 @@ def test_a_pattern_for_the_hashes_of_gsm8k_skips_numbered_headings() -> None:
     reward = ExactReward(AnswerPattern(r"####\s*(\d+)"))
     response = "#### 1. Add\n9 + 8 = 17\n#### 17\n#### 2. Check\n17 - 8 = 9"
     assert [reward(response, answer) for answer in ("17", "1", "2")] == [1.0, 0.0, 0.0]
+
+
+@pytest.mark.parametrize(
+    ("ignore", "rewards"),
+    [
+        (None, [1, 0, 0, 0, 0]),
+        (["case"], [1, 1, 0, 0, 0]),
+        (["fullStop"], [1, 0, 1, 0, 0]),
+        (["case", "fullStop"], [1, 1, 1, 1, 0]),
+    ],
+)
+def test_exact_ignores_only_the_differences_that_the_job_names(ignore, rewards) -> None:
+    reward = build_reward(RewardSpec(type="exact", ignore=ignore))
+    assert [reward(text, "billing") for text in ("billing", "Billing", "billing.", "BILLING.", "billings")] == rewards
+
+
+def test_math_ignores_only_the_case_of_a_single_letter() -> None:
+    reward = build_reward(RewardSpec(ignore=["case"]))
+    assert [reward(text, "(b)") for text in ("B", r"\boxed{b}", "The answer is (B).", "C")] == [1, 1, 1, 0]
+    assert (reward("2r", "2R"), build_reward(RewardSpec())("b", "B")) == (0, 0)
+
+
+@pytest.mark.parametrize("answer", ["<answer> The answer is 0. </answer>", "We subtract.\nThe answer is: 0"])
+def test_math_reads_a_solution_that_ends_by_stating_its_answer(answer) -> None:
+    assert [build_reward(RewardSpec())(f"<answer>{number}</answer>", answer) for number in (0, 1)] == [1, 0]

@@ -33,6 +33,7 @@ _CLOSING_ANSWER = re.compile(
     r"(?i)\banswer\b(?![^.\n:]{0,60}\b(?:because|since|we|need|note|first|let)\b)[^.\n:=]{0,60}?(?:\bis\b|(?P<label>:))"
     r"(?=\s*+(?:[^.\n]|\.\d){1,100}+[.\s]*+\Z)"
 )
+_STATED_AT_THE_END = re.compile(r"(?:^|[.!] +)The (?:final |correct )?answer is:? (\S.{0,100}?)\.?\Z", re.MULTILINE)
 _BEFORE_VALUE = re.compile(r"(?:[:：\s*}]|(?:\$\$|\\\[|```\w*)[ \t]*\n)*")
 # "If the answer is 5" and "a common wrong answer is 5" declare nothing, and nor does "Check the answer: 17 - 8 = 9".
 _SUPPOSED = re.compile(
@@ -72,10 +73,19 @@ def readings(reply: str) -> list[str]:
 
 
 def expected_answer(answer: str) -> str:
-    """The answer in a data set's answer field, which may contain a whole solution ("... #### 42")."""
+    """The answer in a data set's answer field, which may contain a whole solution ("... The answer is 42.")."""
     answer = inside_tags(answer)
     boxes = last_boxes(answer)
-    return boxes.readings[0] if boxes and boxes.readings else after_hashes(answer)
+    if boxes and boxes.readings:
+        return boxes.readings[0]
+    answer = after_hashes(answer)
+    return stated[1] if (stated := _STATED_AT_THE_END.search(answer.rstrip())) else answer
+
+
+def single_letter(answer: str) -> str:
+    """The capital letter of an answer such as "B" or "(b)". Empty for any other answer."""
+    letter = re.fullmatch(r"\(?([A-Za-z])[).]?", answer.strip())
+    return letter[1].upper() if letter else ""
 
 
 def inside_tags(answer: str) -> str:

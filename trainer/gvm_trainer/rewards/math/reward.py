@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from gvm_trainer.rewards import thinking
 from gvm_trainer.rewards.built_in import BuiltInReward, references
 from gvm_trainer.rewards.math import markdown, statements
-from gvm_trainer.rewards.math.answers import expected_answer, readings
+from gvm_trainer.rewards.math.answers import expected_answer, readings, single_letter
 from gvm_trainer.rewards.math.calculus import closed_form
 from gvm_trainer.rewards.math.counted_nouns import Question, without_counted_noun
 
@@ -26,6 +26,8 @@ class MathReward(BuiltInReward):
     pattern: "AnswerPattern | None" = None
     require_order: bool = False
     question: Question = ""
+    ignores_case: bool = False
+    """Only that of an answer that is a single letter. In a formula, R and r stay different."""
 
     def asked(self, question: Question) -> "MathReward":
         """The reward for responses to this question, which may name what they count."""
@@ -47,6 +49,8 @@ class MathReward(BuiltInReward):
     def accepts(self, text: str, reference: str) -> bool:
         """Whether the text gives this answer."""
         is_equal, expected = self.load(), markdown.plain(expected_answer(reference))
+        if self.ignores_case and (letter := single_letter(expected)):
+            return any(replace(self, ignores_case=False).accepts(text, case) for case in (letter, letter.lower()))
         longest = max(_LONGEST_ANSWER, 2 * len(expected))
         answers = [markdown.plain(given) for given in self._readings(text) if len(given) <= longest]
         with suppress(RecursionError):  # hundreds of brackets are no answer
