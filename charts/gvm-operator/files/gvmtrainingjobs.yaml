@@ -193,8 +193,8 @@ spec:
                     default: prompt
                   answerField:
                     type: string
-                    description: 'Column with the correct answer, which is passed to the reward. `a.b` is the entry b of the objects in column a, such as reward_model.ground_truth. Rows with an empty answer
-                      are left out. "": the rows have no answers, and the reward needs none.'
+                    description: 'Column with the correct answer, which is passed to the reward. `a.b` is the entry b of the objects in column a, such as reward_model.ground_truth, and `a.items` reads a
+                      text such as ["4", "four"] as a list. Rows with an empty answer are left out. "": the rows have no answers, and the reward needs none.'
                     maxLength: 253
                     default: answer
                   idField:
@@ -419,6 +419,17 @@ spec:
                     type: boolean
                     description: 'For the type math: whether the items of a list, such as `1, 2, 3`, must be in the answer''s order. If so, an answer that is an array is one list, and not a choice of correct
                       answers. Unset: no, with a warning about lists.'
+                  ignore:
+                    type: array
+                    description: 'Differences from the answer that do not count. exact: `case`, and `fullStop` at the end. math: the `case` of an answer that is a single letter, such as that of a choice.
+                      Unset: none.'
+                    maxItems: 2
+                    items:
+                      type: string
+                      enum:
+                      - case
+                      - fullStop
+                    x-kubernetes-list-type: atomic
                   parts:
                     type: array
                     description: Several rewards in place of `type`. A response gets their weighted sum, and is not judged if one of them fails. A function for TRL that returns None is left out of the sum.
@@ -488,6 +499,17 @@ spec:
                           type: boolean
                           description: 'For the type math: whether the items of a list, such as `1, 2, 3`, must be in the answer''s order. If so, an answer that is an array is one list, and not a choice
                             of correct answers. Unset: no, with a warning about lists.'
+                        ignore:
+                          type: array
+                          description: 'Differences from the answer that do not count. exact: `case`, and `fullStop` at the end. math: the `case` of an answer that is a single letter, such as that of a
+                            choice. Unset: none.'
+                          maxItems: 2
+                          items:
+                            type: string
+                            enum:
+                            - case
+                            - fullStop
+                          x-kubernetes-list-type: atomic
                         name:
                           type: string
                           description: Name of the part in `acceptBy`, metrics and reports.
@@ -2315,8 +2337,8 @@ spec:
                           maxLength: 253
                         answerField:
                           type: string
-                          description: 'Column with the correct answer, which is passed to the reward. `a.b` is the entry b of the objects in column a, such as reward_model.ground_truth. Rows with an empty
-                            answer are left out. "": the rows have no answers, and the reward needs none.'
+                          description: 'Column with the correct answer, which is passed to the reward. `a.b` is the entry b of the objects in column a, such as reward_model.ground_truth, and `a.items` reads
+                            a text such as ["4", "four"] as a list. Rows with an empty answer are left out. "": the rows have no answers, and the reward needs none.'
                           maxLength: 253
                         idField:
                           type: string
@@ -3084,6 +3106,9 @@ spec:
             == oldSelf.spec.reward.requireOrder))'
           message: 'spec.reward.requireOrder cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again (gvm resume does this to train
             longer)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (has(self.spec.reward.ignore) == has(oldSelf.spec.reward.ignore) && (!has(self.spec.reward.ignore) || self.spec.reward.ignore ==
+            oldSelf.spec.reward.ignore))'
+          message: 'spec.reward.ignore cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again (gvm resume does this to train longer)'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.reward.parts.all(a, oldSelf.spec.reward.parts.all(b, a.name != b.name || has(a.type) == has(b.type) && (!has(a.type)
             || a.type == b.type))))'
           message: 'spec.reward.parts[].type cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again (gvm resume does this to train
@@ -3121,6 +3146,10 @@ spec:
             && (!has(a.requireOrder) || a.requireOrder == b.requireOrder))))'
           message: 'spec.reward.parts[].requireOrder cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again (gvm resume does this
             to train longer)'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.reward.parts.all(a, oldSelf.spec.reward.parts.all(b, a.name != b.name || has(a.ignore) == has(b.ignore) && (!has(a.ignore)
+            || a.ignore == b.ignore))))'
+          message: 'spec.reward.parts[].ignore cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again (gvm resume does this to
+            train longer)'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.reward.parts.map(e, e.name) == oldSelf.spec.reward.parts.map(e, e.name))'
           message: 'spec.reward.parts[].name cannot be changed after the job has started; change it back, or set storage.claimRetentionPolicy: Retain and create the job again (gvm resume does this to train
             longer)'
