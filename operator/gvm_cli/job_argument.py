@@ -11,6 +11,7 @@ from gvm_api.errors import SpecError
 from gvm_api.load import InvalidJobError, load_with_warnings
 from gvm_api.spec import GVMTrainingJob
 from gvm_host.user_code import declare_code
+from gvm_operator.children.unknown_keys import refuse_unknown_keys
 
 JobFile = Annotated[Path, typer.Argument(help="A job file, e.g. arithmetic.yaml.")]
 Overrides = Annotated[
@@ -23,13 +24,19 @@ Overrides = Annotated[
 ]
 
 
-def read_here(file: Path, overrides: Sequence[str] | None = None) -> tuple[GVMTrainingJob, list[str]]:
+def read_here(
+    file: Path, overrides: Sequence[str] | None = None, *, may_have_run: bool = False
+) -> tuple[GVMTrainingJob, list[str]]:
     """Read a job and the warnings about its file, and check that its policy is installed on this machine.
+
+    With `may_have_run`, unknown keys in its Kubernetes objects are left to the caller.
 
     Raises:
         InvalidJobError: the job is invalid.
     """
     job, warnings = load_with_warnings(file, overrides or ())
+    if not may_have_run:
+        refuse_unknown_keys(job)
     declare_code(job.spec)
     try:
         check_policy(job.spec.allocation, job.spec.algorithm.family)

@@ -14,6 +14,7 @@ from gvm_cli.records.job_files import ClusterFilesError, JobFiles
 from gvm_cli.status.view import read_status
 from gvm_cli.terminal import printable
 from gvm_client.job import Job, JobError
+from gvm_operator.children.unknown_keys import refuse_unknown_keys, unknown_keys
 from gvm_operator.clients.cluster import ClusterError
 from gvm_operator.decision import claims
 
@@ -32,6 +33,8 @@ class JobInCluster(Job):
     def create(cls, job: GVMTrainingJob, namespace: str | None) -> Self:
         """Create the job. One of the same name is never replaced."""
         with _as_job_error():
+            if not (unknown_keys(job) and _resumes(job, namespace)):
+                refuse_unknown_keys(job)
             return cls(ClusterJob.create(job, namespace))
 
     @classmethod
@@ -80,6 +83,13 @@ class JobInCluster(Job):
         with _as_job_error(), JobFiles(self.name, namespace=self.namespace) as files:
             if files.has_started:
                 files.download(folder, [path], on_progress)
+
+
+def _resumes(job: GVMTrainingJob, namespace: str | None) -> bool:
+    """Whether the job continues on a claim that an earlier one has left. The operator then only warns of its keys."""
+    in_file = job.metadata.namespace if "namespace" in job.metadata.model_fields_set else None
+    storage, resource = job.spec.storage, ClusterJob.named(job.metadata.name, namespace or in_file)
+    return not (storage.volume or storage.existing_claim) and resource.has_claim()
 
 
 @contextmanager

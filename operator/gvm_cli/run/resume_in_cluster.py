@@ -22,6 +22,7 @@ from gvm_cli.records.run_directory import changes
 from gvm_cli.run.resuming import STOP_AGAIN, check_longer, is_path_of_input, schedule_warnings
 from gvm_cli.status.view import read_status
 from gvm_cli.terminal import exit_on_problems, printable
+from gvm_operator.children.unknown_keys import refuse_unknown_keys, without_ignored_keys
 from gvm_operator.clients.cluster import Cluster, ClusterError, Manifest, connect_as_user
 
 _WAIT_SECONDS = 60.0
@@ -80,12 +81,14 @@ def _successor(old: Manifest, overrides: list[str]) -> tuple[Manifest, GVMTraini
     kept = ("name", "namespace", "labels", "annotations", "ownerReferences")
     metadata = {key: value for key, value in old["metadata"].items() if key in kept}
     same = {"apiVersion": old["apiVersion"], "kind": KIND, "metadata": metadata, "spec": old["spec"]}
+    same, warnings = without_ignored_keys(same, validate_job(same, is_recorded=True))
     before = validate_job(same, is_recorded=True)
     retained = ["storage.claimRetentionPolicy=Retain"] if _has_own_claim(before) else []
     new = with_overrides(same, [*overrides, *retained])
     job, status = validate_job(new), read_status(old)
+    refuse_unknown_keys(job)
     _check(job, before, status)
-    warn(schedule_warnings(job.spec, before.spec, iteration=status.progress.iteration))
+    warn([*warnings, *schedule_warnings(job.spec, before.spec, iteration=status.progress.iteration)])
     return new, job
 
 

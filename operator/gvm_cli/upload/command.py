@@ -10,6 +10,7 @@ from gvm_cli.job_argument import JobFile, Overrides
 from gvm_cli.records.kubectl import exit_on_transfer_errors
 from gvm_cli.terminal import printable, progress
 from gvm_cli.upload.copying import extra_warning, upload_code
+from gvm_operator.children.unknown_keys import refuse_unknown_keys
 
 
 def upload(
@@ -32,6 +33,7 @@ def upload(
     Example: gvm upload job.yaml -n research
     """
     job, _ = load_with_warnings(file, overrides or ())
+    refuse_unknown_keys(job)
     with exit_on_transfer_errors(), progress("uploading") as on_progress:
         done = upload_code(job, namespace, size=size, deletes=delete, on_progress=on_progress)
     deleted = f", {len(done.deleted)} deleted" if done.deleted else ""

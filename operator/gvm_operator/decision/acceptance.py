@@ -15,6 +15,7 @@ from gvm_api.load import InvalidJobError, job_warnings, one_line, parse_job, val
 from gvm_api.spec import OPERATOR, GVMTrainingJob
 from gvm_api.spec.affects import Affects
 from gvm_operator.children.site import JOB_FILE_NAME
+from gvm_operator.children.unknown_keys import UnknownKey, unknown_keys
 from gvm_operator.decision.observed import Manifest, Observed
 
 VALID = "the spec is valid"
@@ -53,6 +54,11 @@ def accept(observed: Observed) -> Acceptance:
             spec = started.spec.model_copy(update={"suspend": _is_suspended(manifest["spec"])})
             started = started.model_copy(update={"spec": spec})
         return Acceptance(job=started, reason=INVALID_SPEC, message=one_line("; ".join(error.problems), 1000))
+    if refused := _refused_keys(observed, wanted, started):
+        if started is not None:
+            started = started.model_copy(update={"spec": changes.with_live_changes(started.spec, wanted.spec)})
+        message = one_line("; ".join(str(key.error) for key in refused), 1000)
+        return Acceptance(job=started, reason=INVALID_SPEC, message=message)
     if started is None:
         return _accepted(wanted, manifest)
     wanted = recorded.resuming(wanted, started)
@@ -65,12 +71,24 @@ def accept(observed: Observed) -> Acceptance:
     return Acceptance(job=effective, reason=IMMUTABLE_FIELD, message=one_line(f"{worst.field}: {refusal}", 1000))
 
 
+def _refused_keys(observed: Observed, wanted: GVMTrainingJob, started: GVMTrainingJob | None) -> list[UnknownKey]:
+    """The job's unknown keys, except those with which it may already have run under an earlier release."""
+    keys = unknown_keys(wanted)
+    if keys and started is not None:
+        tolerated = {key.location for key in unknown_keys(started)}
+        return [key for key in keys if key.location not in tolerated]
+    has_claim = observed.child("PersistentVolumeClaim", names.run_claim(wanted.metadata.name)) is not None
+    resumes = has_claim and not (wanted.spec.storage.volume or wanted.spec.storage.existing_claim)
+    return [] if resumes or observed.status.start_time else keys
+
+
 def _is_suspended(spec: Manifest) -> bool:
     return any(isinstance(part, dict) and part.get("suspend") is True for part in (spec, spec.get("runPolicy")))
 
 
 def _accepted(job: GVMTrainingJob, manifest: Manifest) -> Acceptance:
-    warnings = job_warnings(job, manifest, written=_last_applied(manifest))
+    warnings: list[str] = [key.warning for key in unknown_keys(job)]
+    warnings += job_warnings(job, manifest, written=_last_applied(manifest))
     return Acceptance(job=job, message=one_line(f"{VALID}, but {'. '.join(warnings)}", 1000) if warnings else VALID)
 
 

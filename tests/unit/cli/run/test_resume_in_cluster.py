@@ -96,3 +96,13 @@ def test_without_an_operator_to_release_the_claim_nothing_is_deleted(ended, monk
 def test_only_a_job_that_stopped_early_needs_another_stop(ended, code):
     result = resume("algorithm.maxIterations=4")
     assert (result.exit_code, "spec.evaluation.stop" in result.stderr) == (code, bool(code)), result.stderr
+
+
+def test_a_key_that_kubernetes_ignored_is_dropped_with_a_warning_but_a_new_one_is_refused(ended):
+    cluster, _ = ended
+    cluster.job()["spec"]["learner"] = {"affinity": {"nodeAfinity": {}}}
+    refused = resume("algorithm.maxIterations=4", "rollout.securityContext={runAsUsr: 1}")
+    assert (refused.exit_code, "securityContext.runAsUsr: unknown field" in refused.stderr) == (2, True)
+    result = resume("algorithm.maxIterations=4")
+    assert (result.exit_code, "affinity.nodeAfinity: unknown field" in result.stderr) == (0, True)
+    assert cluster.job()["spec"]["learner"] == {"affinity": {}}
