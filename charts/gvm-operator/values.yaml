@@ -50,6 +50,20 @@ images:
     tag: ""
     digest: ""
 
+# Settings for all pods of all jobs, written as in a job. A job's own settings win. A running job keeps the defaults
+# with which it started until it is suspended. Preview them with: gvm render job.yaml --values THIS_FILE
+jobDefaults:
+  tolerations: []
+  nodeSelector: {}
+  # The account, and Secrets, ConfigMaps and claims named below, must exist in the jobs' namespaces.
+  serviceAccountName: ""
+  env: []
+  envFrom: []
+  volumes: []
+  volumeMounts: []
+  # For the claims of the run directory and of gvm upload. Empty: the cluster's default.
+  storageClassName: ""
+
 # Namespaces whose jobs the operator runs. They must exist. Empty: the release's own, unless rbac.clusterWide is set.
 # Prefer another: in the release's own, jobs that could reach the operator's account or token key are rejected.
 watchNamespaces: []

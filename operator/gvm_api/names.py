@@ -48,6 +48,11 @@ def config(job: str) -> str:
     return f"{job}-job"
 
 
+def defaults(job: str) -> str:
+    """Name of the ConfigMap with the administrator's defaults for the job."""
+    return f"{job}-defaults"
+
+
 def workload(job: str) -> str:
     """Name of the job's Workload in Kueue, in the format that Kueue uses for other kinds."""
     return f"gvmtrainingjob-{job}"

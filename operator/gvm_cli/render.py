@@ -1,19 +1,23 @@
 """`gvm render`: print the Kubernetes objects of a job."""
 
 from dataclasses import replace
+from pathlib import Path
 from typing import Annotated
 
 import typer
+import yaml
 
 from gvm_api import yaml_format
-from gvm_api.load import InvalidJobError, load_with_warnings
+from gvm_api.load import InvalidJobError, load_with_warnings, one_line
 from gvm_cli.job_argument import JobFile, Overrides
 from gvm_cli.job_checks import warn
 from gvm_operator.children import manifests
+from gvm_operator.children.defaults import JobDefaults, config_map
 from gvm_operator.children.site import cluster_site
+from gvm_operator.children.unknown_keys import refuse_unknown_keys
 from gvm_operator.children.workload import workload
 from gvm_operator.decision.queueing import queue_of
-from gvm_operator.settings import read_settings
+from gvm_operator.settings import read_job_defaults, read_settings
 
 
 def render(
@@ -21,6 +25,9 @@ def render(
     rollout_image: Annotated[str | None, typer.Option(help="Default container image for the servers.")] = None,
     allocator_image: Annotated[str | None, typer.Option(help="Default container image for the allocator.")] = None,
     learner_image: Annotated[str | None, typer.Option(help="Default container image for the learner.")] = None,
+    values: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="A file of chart values, whose jobDefaults are applied.")
+    ] = None,
     overrides: Overrides = None,
 ) -> None:
     """Print the Kubernetes objects of a job.
@@ -30,11 +37,15 @@ def render(
     the Secret is a placeholder, because only the cluster knows them.
 
     Example: gvm render arithmetic.yaml
+
+    Example: gvm render job.yaml --values <(helm get values gvm-operator -n gvm-system)
     """
     job, warnings = load_with_warnings(file, overrides or ())
+    refuse_unknown_keys(job)
     warn(warnings)
     try:
         settings = read_settings()
+        defaults = _defaults_in(values) if values else settings.job_defaults
     except ValueError as error:
         raise InvalidJobError([str(error)]) from error
     images = replace(
@@ -46,7 +57,22 @@ def render(
         learner_cuda=learner_image or settings.images.learner_cuda,
     )
     site = cluster_site(job, images, sets_user_id=settings.set_user_id)
-    children = manifests.children(job, site, token="<generated>", neighbours=settings.neighbours)
+    children = manifests.children(job, site, token="<generated>", neighbours=settings.neighbours, defaults=defaults)
+    if defaults != JobDefaults():
+        children.insert(0, config_map(job, defaults))
     if queue := queue_of({"metadata": job.metadata.model_dump()}):
         children.insert(0, workload(job, children, queue=queue))
     typer.echo(yaml_format.dump(*children), nl=False)
+
+
+def _defaults_in(file: Path) -> JobDefaults:
+    """The `jobDefaults` in the values of the chart, or in those of a chart that has it as a subchart."""
+    try:
+        values = yaml.safe_load(file.read_bytes())
+    except (OSError, yaml.YAMLError) as error:
+        raise ValueError(one_line(f"--values: {file} cannot be read ({error}); give a file of chart values")) from error
+    for section in (values, *values.values()) if isinstance(values, dict) else ():
+        if isinstance(section, dict) and "jobDefaults" in section:
+            return read_job_defaults(section["jobDefaults"] or {})
+    warn([f"--values: {file} has no jobDefaults"])
+    return JobDefaults()

@@ -54,6 +54,7 @@ def main() -> None:
             requires_queue=settings.require_queue,
             sets_user_id=settings.set_user_id,
             lost_node_seconds=settings.lost_node_seconds,
+            job_defaults=settings.job_defaults,
         ),
         token_key=key,
         progress=ProgressReader(settings.allocator_url),

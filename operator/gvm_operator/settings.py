@@ -1,15 +1,18 @@
 """The operator's settings, read from environment variables GVM_OPERATOR_*."""
 
+import json
 import os
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Literal
+from typing import Any, Literal
 from urllib.parse import urlsplit
 
 from pydantic import Field, ValidationError, field_validator
 
 from gvm_api.base import Contract, field_docstrings
-from gvm_api.load import one_line
+from gvm_api.errors import SpecError
+from gvm_api.load import one_line, spec_error
+from gvm_operator.children.defaults import JobDefaults
 from gvm_operator.children.network import Neighbours
 from gvm_operator.children.site import Images
 
@@ -58,6 +61,9 @@ class Settings(Contract):
     image_pull_secrets: tuple[str, ...] = ()
     """Secrets for pulling container images, comma-separated. They must exist in the jobs' namespaces."""
 
+    job_defaults: JobDefaults = JobDefaults()
+    """The chart's jobDefaults, as JSON."""
+
     token_key_file: Path = Path("/var/run/gvm-operator/token-key")
     """File with the key from which the jobs' bearer tokens are derived."""
 
@@ -102,6 +108,11 @@ class Settings(Contract):
     log_level: Literal["DEBUG", "INFO", "WARNING", "ERROR"] = "INFO"
     """Lowest level to log."""
 
+    @field_validator("job_defaults", mode="before")
+    @classmethod
+    def _is_json(cls, given: Any) -> Any:
+        return read_job_defaults(json.loads(given)) if isinstance(given, str) else given
+
     @field_validator("allocator_url")
     @classmethod
     def _is_a_pattern(cls, url: str) -> str:
@@ -145,11 +156,26 @@ class Settings(Contract):
         )
 
 
+def read_job_defaults(value: object) -> JobDefaults:
+    """Validate the chart's `jobDefaults`. As in Helm, a key whose value is null is unset.
+
+    Raises:
+        ValueError: they are invalid. The message names the field.
+    """
+    given = {key: inner for key, inner in value.items() if inner is not None} if isinstance(value, dict) else value
+    try:
+        return JobDefaults.model_validate(given, by_alias=True, by_name=False)
+    except ValidationError as error:
+        problem = spec_error(JobDefaults, error.errors()[0])
+        raise problem.at(f"jobDefaults.{problem.field}".rstrip(".")) from error
+
+
 def describe_settings() -> str:
     """Every variable with its meaning and default, for --help."""
+    defaults = Settings().model_dump(by_alias=False, exclude={"job_defaults"})
     return "\n".join(
-        f"  {PREFIX}{name.upper()}\n      {field_docstrings(Settings)[name]} Default: {field.get_default() or 'none'}"
-        for name, field in Settings.model_fields.items()
+        f"  {PREFIX}{name.upper()}\n      {field_docstrings(Settings)[name]} Default: {defaults.get(name) or 'none'}"
+        for name in Settings.model_fields
     )
 
 
@@ -174,6 +200,8 @@ def read_settings(environment: Mapping[str, str] = os.environ) -> Settings:
     except ValidationError as error:
         first = error.errors(include_url=False)[0]
         name = PREFIX + str(first["loc"][0]).upper()
+        if isinstance(cause := first.get("ctx", {}).get("error"), SpecError):
+            raise ValueError(f"{name}: {cause}") from error
         known = (
             ""
             if first["type"] != "extra_forbidden"

@@ -97,6 +97,8 @@ spec:
           value: "registry,mirror"
         - name: GVM_OPERATOR_IMAGE_PULL_POLICY
           value: "IfNotPresent"
+        - name: GVM_OPERATOR_JOB_DEFAULTS
+          value: "{\"env\":[{\"name\":\"HF_HOME\",\"value\":\"\\u0024(HOME)/models\"}],\"storageClassName\":\"fast\"}"
         - name: GVM_OPERATOR_TOKEN_KEY_FILE
           value: /var/run/gvm-operator/token-key
         - name: GVM_OPERATOR_ALLOCATOR_URL

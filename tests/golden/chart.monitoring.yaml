@@ -155,6 +155,8 @@ spec:
           value: ""
         - name: GVM_OPERATOR_IMAGE_PULL_POLICY
           value: ""
+        - name: GVM_OPERATOR_JOB_DEFAULTS
+          value: ""
         - name: GVM_OPERATOR_TOKEN_KEY_FILE
           value: /var/run/gvm-operator/token-key
         - name: GVM_OPERATOR_ALLOCATOR_URL

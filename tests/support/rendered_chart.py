@@ -30,6 +30,7 @@ EVERYTHING: dict[str, Any] = {
         "operator": {"digest": "sha256:" + "0" * 64, "pullPolicy": "Always"},
         "rollout": {"repository": "vllm-gvm", "tag": "1.2"},
     },
+    "jobDefaults": {"env": [{"name": "HF_HOME", "value": "$(HOME)/models"}], "storageClassName": "fast"},
     "watchNamespaces": ["red", "blue"],
     "rbac": {"aggregate": False},
     "serviceAccount": {"name": "trainer", "annotations": {"example/role": "gvm"}},

@@ -40,13 +40,23 @@ app.kubernetes.io/component: operator
 {{- default (printf "%s-token-key" (include "gvm-operator.fullname" .)) .Values.tokenKey.existingSecret -}}
 {{- end -}}
 
-{{/* The reference of one image. Takes a list: the root context and the role. */}}
+{{/*
+The reference of one image. Takes a list: the root context and the role.
+A published chart has the file digests.yaml, which pins only the images that it names, and so none of the user's.
+*/}}
 {{- define "gvm-operator.image" -}}
 {{- $root := index . 0 -}}
 {{- $image := index $root.Values.images (index . 1) -}}
-{{- with $root.Values.images.registry }}{{ trimSuffix "/" . }}/{{ end -}}
-{{- $image.repository -}}
-{{- if $image.digest }}@{{ $image.digest }}{{ else }}:{{ default $root.Chart.AppVersion $image.tag }}{{ end -}}
+{{- $published := $root.Files.Get "digests.yaml" | fromYaml -}}
+{{- $registry := $root.Values.images.registry | default "" | trimSuffix "/" -}}
+{{- $has_host := regexMatch "^(localhost|[^/]*[.:][^/]*)/" $image.repository -}}
+{{- $name := $image.repository -}}
+{{- if and $registry (not (and $has_host (eq $registry (get $published "registry")))) -}}
+{{- $name = printf "%s/%s" $registry $name -}}
+{{- end -}}
+{{- $tag := default $root.Chart.AppVersion $image.tag -}}
+{{- $digest := $image.digest | default (ternary (get $published $name) "" (eq $tag $root.Chart.AppVersion)) -}}
+{{- $name }}{{ if $digest }}@{{ $digest }}{{ else }}:{{ $tag }}{{ end -}}
 {{- end -}}
 
 {{/* The image of a role with GPUs. Whoever has chosen one for the role, and none for CUDA, has built it for GPUs. */}}
@@ -59,6 +69,13 @@ app.kubernetes.io/component: operator
 {{- $is_cuda_chosen := or $cuda.tag (ne (toString $cuda.repository) "gvm-cuda") -}}
 {{- $keeps_own := or (not $cuda) (and $is_own_chosen (not $is_cuda_chosen)) -}}
 {{- include "gvm-operator.image" (list $root (ternary $role "cuda" (not (not $keeps_own)))) -}}
+{{- end -}}
+
+{{/* jobDefaults as JSON; empty if none is set. Kubernetes would expand $(NAME) in the operator's variable. */}}
+{{- define "gvm-operator.jobDefaults" -}}
+{{- $given := dict -}}
+{{- range $name, $value := .Values.jobDefaults }}{{ if $value }}{{ $_ := set $given $name $value }}{{ end }}{{ end -}}
+{{- if $given }}{{ toJson $given | replace "$" "\\u0024" }}{{ end -}}
 {{- end -}}
 
 {{/* The watched namespaces, comma-separated; empty for all. */}}

@@ -68,6 +68,8 @@ spec:
           value: "{{ range $i, $secret := .Values.imagePullSecrets }}{{ if $i }},{{ end }}{{ $secret.name }}{{ end }}"
         - name: GVM_OPERATOR_IMAGE_PULL_POLICY
           value: {{ .Values.images.pullPolicy | quote }}
+        - name: GVM_OPERATOR_JOB_DEFAULTS
+          value: {{ include "gvm-operator.jobDefaults" . | quote }}
         - name: GVM_OPERATOR_TOKEN_KEY_FILE
           value: /var/run/gvm-operator/token-key
         {{- if include "gvm-operator.guardsOwnNamespace" . }}

@@ -209,22 +209,28 @@ class JobFiles:
         items: list[dict[str, Any]] = json.loads(listing)["items"]
         return items
 
+    def _job_and_images(self) -> tuple[GVMTrainingJob, Images | None]:
+        """The job with the operator's defaults, and the image that can read its volume."""
+        if not self.is_deleted:
+            images = reader_pod.images_of(self._owner) or reader_pod.images_in(self._children("jobs", names.LEARNER))
+            return reader_pod.with_defaults_of(self.name, self.job, self._kubectl), images
+        if image := self.job.spec.allocator.image:  # a retained claim has recorded both, so no operator is needed
+            return self.job, Images(allocator=os.environ.get(reader_pod.IMAGE) or image)
+        return reader_pod.as_operator_would_run(self.job, self._kubectl)
+
     def _start_reader(self) -> str:
         if not self.has_started:
             raise ClusterFilesError(
                 f"job {self.name} has not started, so it has no files ({self.state}); {self.see_status}"
             )
-        if self.is_deleted:
-            images: Images | None = reader_pod.default_images(self.job, self._kubectl)
-        else:
-            images = reader_pod.images_of(self._owner) or reader_pod.images_in(self._children("jobs", names.LEARNER))
+        job, images = self._job_and_images()
         if images is None:
             raise ClusterFilesError(
                 f"job {self.name} does not say which container image can read its volume; set {reader_pod.IMAGE} to "
                 "that of the allocator"
             )
         self._is_reader = True
-        pod = partial(reader_pod.manifest, self.job, images, owner=self._owner)
+        pod = partial(reader_pod.manifest, job, images, owner=self._owner)
         try:
             return self._kubectl.start(lambda sets: pod(sets_user_id=sets), f"reads the volume of job {self.name}")
         except ClusterFilesError as error:

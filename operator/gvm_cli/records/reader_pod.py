@@ -6,13 +6,16 @@ Each is the allocator's pod with another command, so whatever that needed to be 
 import json
 import os
 import secrets
+import sys
 from collections.abc import Mapping, Sequence
 from typing import Any
 
 from gvm_api import names
+from gvm_api.load import one_line
 from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob
 from gvm_cli.records.kubectl import ClusterFilesError, Kubectl
 from gvm_operator.children import containers
+from gvm_operator.children.defaults import recorded_in
 from gvm_operator.children.labels import READER_ANNOTATION, ROLE_LABEL, labels
 from gvm_operator.children.pods import Manifest, pod_template
 from gvm_operator.children.site import RUN_DIR, Images, cluster_site
@@ -39,26 +42,43 @@ def job_of_claim(name: str, claim: Manifest) -> GVMTrainingJob:
     return job_of({"metadata": {"name": name, "namespace": claim["metadata"]["namespace"]}, "spec": spec})
 
 
-def default_images(job: GVMTrainingJob, kubectl: Kubectl) -> Images:
-    """The allocator's image for a job that does not exist in the cluster.
+def as_operator_would_run(job: GVMTrainingJob, kubectl: Kubectl) -> tuple[GVMTrainingJob, Images]:
+    """A job that need not exist in the cluster with the operator's defaults, and its allocator's image.
 
     Raises:
-        ClusterFilesError: neither the caller's environment, nor the job, nor an operator names it.
+        ClusterFilesError: neither the caller's environment, nor the job, nor an operator names the image.
     """
-    if image := os.environ.get(IMAGE) or job.spec.allocator.image:
-        return Images(allocator=image)
-    if (answer := kubectl.operator_defaults()) is None or (images := images_of(answer)) is None:
+    if image := os.environ.get(IMAGE):
+        return job, Images(allocator=image)
+    try:
+        answer = kubectl.operator_defaults()
+    except ClusterFilesError:
+        if not job.spec.allocator.image:
+            raise
+        answer = None  # with its own image, it needs neither the operator nor access to jobs
+    images = Images(allocator=job.spec.allocator.image) if job.spec.allocator.image else images_of(answer or {})
+    if images is None:
         raise ClusterFilesError(
             f"no operator of release 0.5.0 or later has named its container image in that namespace; set {IMAGE} to "
             "that of the allocator"
         )
-    return images
+    return (with_defaults_of(answer["metadata"]["name"], job, kubectl) if answer else job), images
+
+
+def with_defaults_of(name: str, job: GVMTrainingJob, kubectl: Kubectl) -> GVMTrainingJob:
+    """`job` with the defaults that the operator has recorded for the job `name`, such as tolerations."""
+    try:
+        return recorded_in(kubectl.get("configmaps", names.defaults(name))).applied_to(job)
+    except (ClusterFilesError, ValueError) as error:  # reading files needs no permission to read ConfigMaps
+        sys.stderr.write(f"gvm: continuing without the operator's jobDefaults: {one_line(str(error))}\n")
+        return job
 
 
 def images_of(resource: Mapping[str, Any]) -> Images | None:
     """The allocator's image, if the caller's environment or the job's resource names it."""
     status = resource.get("status") or {}
-    image = os.environ.get(IMAGE) or status.get("allocatorImage") or resource["spec"].get("allocator", {}).get("image")
+    allocator = resource.get("spec", {}).get("allocator", {})
+    image = os.environ.get(IMAGE) or status.get("allocatorImage") or allocator.get("image")
     return Images(allocator=image, pull_secrets=tuple(status.get("pullSecrets") or ())) if image else None
 
 

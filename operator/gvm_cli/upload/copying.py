@@ -76,7 +76,7 @@ def upload_code(
         )
     own_namespace = job.metadata.namespace if "namespace" in job.metadata.model_fields_set else None
     with Kubectl(namespace or own_namespace) as kubectl, ExitStack() as stack:
-        images = reader_pod.default_images(job, kubectl)
+        job, images = reader_pod.as_operator_would_run(job, kubectl)
         claim = kubectl.get("persistentvolumeclaims", name)
         stack.enter_context(suspended_during_upload(kubectl, job.metadata.name, claim=name, is_new=claim is None))
         if claim is None:

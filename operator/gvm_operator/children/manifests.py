@@ -9,6 +9,7 @@ from typing import Any
 from gvm_api import names, yaml_format
 from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob, PodSpec
 from gvm_operator.children import colocation, containers, network
+from gvm_operator.children.defaults import JobDefaults
 from gvm_operator.children.labels import ATTEMPT_LABEL, INSTANCE_LABEL, READER_ANNOTATION, ROLE_LABEL, labels, metadata
 from gvm_operator.children.pods import pod_template
 from gvm_operator.children.site import JOB_FILE_NAME, PORT, RENDEZVOUS_PORT, WEIGHTS_PORT, Site
@@ -23,7 +24,13 @@ WORKLOADS = ("Deployment", "Job")
 
 
 def children(
-    job: GVMTrainingJob, site: Site, *, token: str, attempt: int = 0, neighbours: network.Neighbours | None = None
+    job: GVMTrainingJob,
+    site: Site,
+    *,
+    token: str,
+    attempt: int = 0,
+    neighbours: network.Neighbours | None = None,
+    defaults: JobDefaults | None = None,
 ) -> list[Manifest]:
     """All objects of a job, in the order in which they must be created.
 
@@ -33,10 +40,13 @@ def children(
         token: bearer token between the job's own pods.
         attempt: number of the learner's gang, from 0.
         neighbours: who may connect to the pods. If None, no NetworkPolicies are created.
+        defaults: the administrator's settings. The job file goes without them, because it is compared with the job.
     """
+    config = _config(job)
+    job = defaults.applied_to(job) if defaults else job
     policies = network.policies(job, neighbours) if neighbours is not None else []
     objects = [
-        _config(job),
+        config,
         _secret(job, token),
         *_claims(job, site),
         *policies,

@@ -16,18 +16,19 @@ from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import TERMINAL, JobStatus
 from gvm_host import gpus
 from gvm_operator.children import manifests
+from gvm_operator.children.defaults import JobDefaults
 from gvm_operator.children.labels import ATTEMPT_LABEL, INSTANCE_LABEL, UID_LABEL
 from gvm_operator.children.network import Neighbours
 from gvm_operator.children.pods import followers
 from gvm_operator.children.site import JOB_FILE_NAME, Images, cluster_site
 from gvm_operator.children.workload import KUEUE_WORKLOAD
-from gvm_operator.decision import adoption, conditions, failures, job_status, nodes, queueing
+from gvm_operator.decision import adoption, conditions, failures, job_defaults, job_status, nodes, queueing
 from gvm_operator.decision.acceptance import OPERATOR_NAMESPACE, Acceptance, accept, job_in
 from gvm_operator.decision.actions import Action, Create, Delete, DeleteJob, Patch
 from gvm_operator.decision.deadlines import deadlines
 from gvm_operator.decision.gang import Gang, gang, stop
 from gvm_operator.decision.health import with_health
-from gvm_operator.decision.observed import Manifest, Observed, is_active, is_finished, role_of, time_of
+from gvm_operator.decision.observed import Manifest, Observed, is_active, is_finished, is_leaving, role_of, time_of
 from gvm_operator.decision.own_namespace import Credentials, objection
 from gvm_operator.decision.reasons import claim_due
 
@@ -57,6 +58,7 @@ class Operator:
     """See `Site.sets_user_id`."""
     lost_node_seconds: int = 300
     """How long to wait for a node that does not respond before its pods are force-deleted. 0: for ever."""
+    job_defaults: JobDefaults = field(default_factory=JobDefaults)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -77,27 +79,30 @@ def desired(observed: Observed, *, operator: Operator, token: str) -> ReconcileR
         token: bearer token between the job's pods.
     """
     acceptance = accept(observed)
+    operator = replace(operator, job_defaults=job_defaults.in_effect(observed, operator.job_defaults))
     decision = _decide(observed, acceptance, operator, token)
-    retention = _retention(observed, acceptance.job, operator.images) if acceptance.job is not None else []
+    retention = _retention(observed, acceptance.job, operator) if acceptance.job is not None else []
     removals, next_removal = nodes.removals(observed, operator.lost_node_seconds)
     status, job = with_health(observed, decision.status), acceptance.job
     if job is not None and job.spec.suspend and not status.allocator_image:  # `gvm upload` asks for it in this way
         status = status.model_copy(update=_for_readers(job, operator.images))
+    is_over = status.phase in TERMINAL or is_leaving(observed.job)
+    recording = [] if job is None or is_over else job_defaults.recording(observed, job, operator.job_defaults)
     return ReconcileResult(
-        actions=(*retention, *adoption.adoptions(observed), *removals, *decision.actions),
+        actions=(*retention, *adoption.adoptions(observed), *removals, *recording, *decision.actions),
         status=status,
         requeue_at=_earliest(decision.requeue_at, next_removal),
     )
 
 
-def _retention(observed: Observed, job: GVMTrainingJob, images: Images) -> list[Action]:
+def _retention(observed: Observed, job: GVMTrainingJob, operator: Operator) -> list[Action]:
     """Make the claim's owner follow claimRetentionPolicy, in any phase.
 
     A claim without an owner never gets one: it may be from an earlier job, or the user has taken it away.
     """
     if (owners := _owners_after_retaining(observed, job)) is None:
         return []
-    annotations = manifests.reader_annotation(job, cluster_site(job, images))
+    annotations = manifests.reader_annotation(operator.job_defaults.applied_to(job), cluster_site(job, operator.images))
     metadata = {"ownerReferences": owners or None, "labels": {INSTANCE_LABEL: None}, "annotations": annotations}
     return [Patch(kind="PersistentVolumeClaim", name=names.run_claim(job.metadata.name), change={"metadata": metadata})]
 
@@ -122,7 +127,7 @@ def _decide(observed: Observed, acceptance: Acceptance, operator: Operator, toke
     if metadata["namespace"] == operator.guarded_namespace:  # running jobs too: nothing shows who started them
         if acceptance.job is None:
             return _refuse(observed, acceptance)
-        if message := objection(acceptance.job, operator.credentials):
+        if message := objection(operator.job_defaults.applied_to(acceptance.job), operator.credentials):
             return _refuse(observed, Acceptance(job=None, reason=OPERATOR_NAMESPACE, message=message))
     if operator.requires_queue and (unqueued := queueing.unqueued(observed)) is not None:
         return _refuse(observed, unqueued)
@@ -181,7 +186,7 @@ def _live(
         return _end(observed, job, "InvalidInput", servers.message)
     site = cluster_site(job, operator.images, attempt=learner.attempt, sets_user_id=operator.sets_user_id)
     wanted: Sequence[Manifest] = manifests.children(
-        job, site, token=token, attempt=learner.attempt, neighbours=operator.neighbours
+        job, site, token=token, attempt=learner.attempt, neighbours=operator.neighbours, defaults=operator.job_defaults
     )
     if is_queued:
         request = _owned(queueing.request(observed, job, wanted), observed.job, job)
@@ -347,7 +352,8 @@ def _cleanup(observed: Observed, job: GVMTrainingJob) -> list[Action]:
         return _deletions(_unfinished_jobs(observed))
     if job.spec.run_policy.cleanup_policy == "Running":  # finished learner pods are kept for debugging
         return _deletions(observed.of_kind("Deployment", "PodDisruptionBudget") + _unfinished_jobs(observed))
-    config = observed.of_kind("ConfigMap")
+    job_file = observed.child("ConfigMap", names.config(job.metadata.name))
+    config = [job_file] if job_file else []  # the defaults stay, for the pods that read the volume
     # The Secret cannot be read. The ConfigMap is deleted last, and shows whether the Secret is gone.
     token = [Delete(kind="Secret", name=names.token_secret(job.metadata.name))] if config else []
     others = ("Deployment", "PodDisruptionBudget", "Job", "Service", "NetworkPolicy")

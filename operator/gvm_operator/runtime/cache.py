@@ -145,7 +145,7 @@ def _is_generated(child: Manifest) -> bool:
     """Whether an object has the labels and the name that the operator gives, unlike a user's object for the job."""
     labels = child["metadata"]["labels"]
     job = labels[JOB_LABEL]
-    own = [names.config(job), names.workload(job), names.learner_attempt(job, attempt_of(child))]
+    own = [names.config(job), names.defaults(job), names.workload(job), names.learner_attempt(job, attempt_of(child))]
     own += [names.child(job, role) for role in names.ROLES]
     return MANAGED_BY.items() <= labels.items() and child["metadata"]["name"] in own
 

@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from gvm_operator.children.defaults import JobDefaults
 from gvm_operator.children.network import Neighbours
 from gvm_operator.children.site import Images
 from gvm_operator.settings import Settings, read_settings
@@ -39,6 +40,7 @@ GIVEN: dict[str, tuple[str, Any]] = {
     "REQUIRE_QUEUE": ("true", True),
     "IMAGE_PULL_POLICY": ("IfNotPresent", "IfNotPresent"),
     "IMAGE_PULL_SECRETS": ("one,two", ("one", "two")),
+    "JOB_DEFAULTS": ('{"storageClassName": "fast", "env": null}', JobDefaults(storage_class_name="fast")),
     "TOKEN_KEY_FILE": ("/run/key", Path("/run/key")),
     "ALLOCATOR_URL": ("http://127.0.0.1:8001/{namespace}/{name}", "http://127.0.0.1:8001/{namespace}/{name}"),
     "SERVE_OWN_NAMESPACE": ("true", True),

@@ -33,6 +33,8 @@ if words[:2] == ["get", "gvmtrainingjobs"]:
 elif words[:2] == ["get", "pods"]:
     has_one = state["allocator"] and not (folder / "ended").exists()
     print(json.dumps({{"items": [{{"metadata": {{"name": "sums-allocator-1"}}, "status": running}}] * has_one}}))
+elif words[:2] == ["get", "configmaps"] and words[-1] == "sums-defaults" and "defaults" in state:
+    print(json.dumps({{"data": {{"defaults.json": json.dumps(state["defaults"])}}}}))
 elif words[:2] == ["get", "jobs"]:
     print(json.dumps({{"items": state.get("learners", [])}}))
 elif words[:2] == ["get", "pod"]:
@@ -126,6 +128,15 @@ def test_a_job_that_has_ended_is_read_in_a_pod_that_the_operator_ignores_and_tha
     assert (container["image"], spec["imagePullSecrets"]) == ("team/allocator:1", [{"name": "pull"}])
     assert {"name": "run", "mountPath": "/gvm/run", "readOnly": True} in container["volumeMounts"]
     assert "env" not in container
+
+
+def test_a_reader_gets_the_defaults_that_the_job_had(cluster):
+    cluster.set(defaults={"tolerations": [{"key": "training"}], "serviceAccountName": "trainer"})
+    download("job.yaml")
+    assert (cluster.pod["spec"]["tolerations"], cluster.pod["spec"]["serviceAccountName"]) == (
+        [{"key": "training"}],
+        "trainer",
+    )
 
 
 def test_a_cluster_that_assigns_users_gets_a_reader_without_one(cluster):

@@ -104,3 +104,8 @@ def test_the_operator_leaves_a_dead_node_after_30_seconds_unless_the_values_say_
     assert seconds({"key": "system", "operator": "Exists"}) == [None, 30, 30]
     assert seconds({"key": "node.kubernetes.io/unreachable", "effect": "NoExecute", "tolerationSeconds": 9}) == [9, 30]
     assert seconds({"operator": "Exists"}) == [None]
+
+
+def test_references_to_variables_in_job_defaults_are_left_for_the_jobs_to_expand() -> None:
+    assert "$" not in environment(objects(EVERYTHING))["GVM_OPERATOR_JOB_DEFAULTS"]
+    assert settings(EVERYTHING).job_defaults.env == ({"name": "HF_HOME", "value": "$(HOME)/models"},)

@@ -27,6 +27,7 @@ from rendered_chart import CHART, KEY, objects, of_kind, pod, refusal, settings,
         ({"images": {"trainer": {"repository": ""}}}, "/images/trainer/repository"),
         ({"images": {"operator": {"digest": "1234"}}}, "/images/operator/digest"),
         ({"imagePullSecrets": ["registry"]}, "/imagePullSecrets/0"),
+        ({"jobDefaults": {"tolerations": [{"efect": "NoSchedule"}]}}, "efect"),
         ({"watchNamespaces": ["Red"]}, "/watchNamespaces/0"),
         ({"watchNamespaces": ["red", "red"]}, "/watchNamespaces"),
         ({"tokenKey": {"value": "short"}}, "/tokenKey/value"),
@@ -56,7 +57,8 @@ def compare(schema: dict[str, Any], values: Any, path: str = "values") -> None:
     if "properties" not in schema:
         return
     assert schema["additionalProperties"] is False, path
-    assert schema["properties"].keys() - {"global"} == values.keys(), path
+    of_parent_charts = {"global", "enabled"} if path == "values" else set()
+    assert schema["properties"].keys() - of_parent_charts == values.keys(), path
     for name in values:
         compare(schema["properties"][name], values[name], f"{path}.{name}")
 

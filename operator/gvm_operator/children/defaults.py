@@ -1,0 +1,95 @@
+"""The settings that an administrator gives all jobs, and how they are merged under a job's own. Pure."""
+
+from collections.abc import Sequence
+from typing import Any, Self
+
+from pydantic import Field, ValidationError, model_validator
+
+from gvm_api import names
+from gvm_api.base import Contract
+from gvm_api.errors import SpecError
+from gvm_api.load import spec_error
+from gvm_api.spec import GVMTrainingJob, PodSpec
+from gvm_operator.children.labels import metadata
+from gvm_operator.children.unknown_keys import POD_FIELDS, unknown_keys_in
+
+Manifest = dict[str, Any]
+
+_FILE_NAME = "defaults.json"
+
+
+class JobDefaults(Contract):
+    """The chart's `jobDefaults`. The fields for pods apply to all three roles, and mean the same as in a job."""
+
+    tolerations: tuple[Manifest, ...] = ()
+    node_selector: dict[str, str] = Field(default={})
+    service_account_name: str = ""
+    env: tuple[Manifest, ...] = ()
+    env_from: tuple[Manifest, ...] = ()
+    volumes: tuple[Manifest, ...] = ()
+    volume_mounts: tuple[Manifest, ...] = ()
+    storage_class_name: str = ""
+
+    @model_validator(mode="after")
+    def _is_valid_in_a_job(self) -> Self:
+        for_pods = self.model_dump(mode="json", exclude={"service_account_name", "storage_class_name"})
+        try:
+            PodSpec.model_validate(for_pods)
+        except ValidationError as error:
+            raise spec_error(PodSpec, error.errors()[0]) from error
+        for key in unknown_keys_in(for_pods, POD_FIELDS, ()):
+            raise key.error
+        volumes = {volume["name"] for volume in self.volumes}
+        for name in (mount["name"] for mount in self.volume_mounts):
+            if name not in volumes:
+                raise SpecError("volumeMounts", f"there is no volume {name!r}", "add it to volumes")
+        return self
+
+    def applied_to(self, job: GVMTrainingJob) -> GVMTrainingJob:
+        """The job with these defaults wherever it has no setting of its own."""
+        sections = {role: self._applied_to_role(getattr(job.spec, role)) for role in names.ROLES}
+        storage = job.spec.storage
+        if self.storage_class_name and storage.storage_class_name is None:
+            storage = storage.model_copy(update={"storage_class_name": self.storage_class_name})
+        return job.model_copy(update={"spec": job.spec.model_copy(update={**sections, "storage": storage})})
+
+    def _applied_to_role(self, role: PodSpec) -> PodSpec:
+        template, pod = role.pod_template, role.pod_template.get("spec", {})
+        if self.service_account_name and not (pod.get("serviceAccountName") or pod.get("serviceAccount")):
+            template = {**template, "spec": {**pod, "serviceAccountName": self.service_account_name}}
+        merged = {
+            "tolerations": _merged(self.tolerations, role.tolerations, "key", "effect"),
+            "node_selector": {**self.node_selector, **role.node_selector},
+            "env": _merged(self.env, role.env, "name"),
+            "env_from": (*self.env_from, *role.env_from),  # the last source of a variable wins
+            "volumes": _merged(self.volumes, role.volumes, "name"),
+            "volume_mounts": _merged(self.volume_mounts, role.volume_mounts, "mountPath"),
+            "pod_template": template,
+        }
+        return role.model_copy(update=merged)
+
+
+def _merged(defaults: Sequence[Manifest], entries: Sequence[Manifest], *keys: str) -> tuple[Manifest, ...]:
+    """The defaults that no entry replaces by having the same values for `keys`, followed by the entries."""
+    replaced = [[entry.get(key) for key in keys] for entry in entries]
+    return (*(default for default in defaults if [default.get(key) for key in keys] not in replaced), *entries)
+
+
+def config_map(job: GVMTrainingJob, defaults: JobDefaults) -> Manifest:
+    """The ConfigMap that records a job's defaults, for its later pods and for those that `gvm` starts."""
+    return {
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "metadata": metadata(job, names.defaults(job.metadata.name), "config"),
+        "data": {_FILE_NAME: defaults.model_dump_json(exclude_defaults=True)},
+    }
+
+
+def recorded_in(config: Manifest | None) -> JobDefaults:
+    """The defaults in a job's `config_map`. A job without one has none.
+
+    Raises:
+        ValueError: somebody has edited it, and it is no longer valid.
+    """
+    text = ((config or {}).get("data") or {}).get(_FILE_NAME)
+    return JobDefaults.model_validate_json(text or "{}", extra="ignore")

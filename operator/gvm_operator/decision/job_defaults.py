@@ -1,0 +1,44 @@
+"""Which defaults a job gets. Pure.
+
+A job keeps the defaults with which it started until it is suspended. Otherwise a restarted learner could get other
+nodes or credentials than its servers have, or than its queue has admitted.
+"""
+
+from gvm_api import names
+from gvm_api.spec import GVMTrainingJob
+from gvm_api.status import TERMINAL
+from gvm_operator.children.defaults import JobDefaults, config_map, recorded_in
+from gvm_operator.decision.actions import Action, Create, Patch
+from gvm_operator.decision.adoption import owner_reference
+from gvm_operator.decision.observed import Manifest, Observed, is_leaving
+
+
+def in_effect(observed: Observed, current: JobDefaults) -> JobDefaults:
+    """The recorded defaults of a job that runs or has ended, and otherwise the operator's `current` ones."""
+    if _is_open_to_changes(observed):
+        return current
+    try:
+        return recorded_in(_record(observed))
+    except ValueError:  # edited by hand; `recording` repairs it
+        return current
+
+
+def recording(observed: Observed, job: GVMTrainingJob, defaults: JobDefaults) -> list[Action]:
+    """Record the defaults that are in effect. A job that never had any needs no record."""
+    wanted, record = config_map(job, defaults), _record(observed)
+    if record is not None:
+        change = {"data": wanted["data"]}
+        is_current = record.get("data", {}).items() >= wanted["data"].items()
+        return [] if is_current else [Patch(kind="ConfigMap", name=wanted["metadata"]["name"], change=change)]
+    if defaults == JobDefaults():
+        return []
+    wanted["metadata"]["ownerReferences"] = [owner_reference(observed.job)]
+    return [Create(manifest=wanted)]
+
+
+def _is_open_to_changes(observed: Observed) -> bool:
+    return not (observed.makers or observed.status.phase in TERMINAL or is_leaving(observed.job))
+
+
+def _record(observed: Observed) -> Manifest | None:
+    return observed.child("ConfigMap", names.defaults(observed.job["metadata"]["name"]))
