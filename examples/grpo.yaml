@@ -60,5 +60,6 @@ spec:
   storage:
     size: 120Gi
     accessModes: [ReadWriteOnce]
+    claimRetentionPolicy: Retain            # the checkpoints outlive the job
   runPolicy:
     restartAfterSilenceSeconds: 600         # restarts a frozen learner

@@ -59,6 +59,7 @@ spec:
   storage:
     size: 120Gi
     accessModes: [ReadWriteOnce]
+    claimRetentionPolicy: Retain            # the checkpoints outlive the job
     checkpointEveryIterations: 2            # limits what is lost when the job makes room
   runPolicy:
     restartAfterSilenceSeconds: 600         # restarts a frozen learner

@@ -64,7 +64,7 @@ spec:
   storage:
     size: 120Gi                             # a checkpoint with the optimiser's state takes 22 GB
     accessModes: [ReadWriteOnce]
+    claimRetentionPolicy: Retain            # the checkpoints outlive the job
   runPolicy:
     restartAfterSilenceSeconds: 600         # restarts a frozen learner
     backoffLimit: 5
-    ttlSecondsAfterFinished: 604800         # a week; this also deletes the claim, so copy the model first

@@ -66,6 +66,7 @@ spec:
   storage:
     size: 120Gi
     accessModes: [ReadWriteMany]            # the allocator is on another node than the learner
+    claimRetentionPolicy: Retain            # the checkpoints outlive the job
     checkpointEveryIterations: 1
     keepLast: 2
   runPolicy:

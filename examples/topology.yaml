@@ -70,6 +70,7 @@ spec:
   storage:
     size: 1Ti
     accessModes: [ReadWriteMany]
+    claimRetentionPolicy: Retain            # the checkpoints outlive the job
     checkpointEveryIterations: 5
   runPolicy:
     restartAfterSilenceSeconds: 600         # restarts a frozen learner

@@ -62,6 +62,7 @@ def recipe_fields(recipe: Recipe, num_gpus: int) -> Fields:
         "learner.microBatchTokens": max(8192, prompt_tokens + response_tokens),
         **_evaluation(recipe, num_gpus),
         "storage.accessModes": ["ReadWriteOnce"],
+        "storage.claimRetentionPolicy": "Retain",
         "storage.checkpointEveryIterations": 5,
         "runPolicy.restartAfterSilenceSeconds": 600,
     }

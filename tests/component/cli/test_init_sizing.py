@@ -91,6 +91,7 @@ def test_each_job_passes_without_a_warning_or_init_says_what_would_fit(tmp_path,
     assert spec.algorithm.updates_per_iteration <= 2
     assert spec.learner.learning_rate == (1e-5 if spec.model.lora else 1e-6)
     assert ("ReadWriteMany" in spec.storage.access_modes) == (spec.learner.replicas > 1)
+    assert spec.storage.claim_retention_policy == "Retain"
     assert (spec.rollout.max_response_tokens >= 8192) == name.startswith("Qwen3")
 
 

@@ -147,6 +147,13 @@ def test_an_example_with_gpus_restarts_a_frozen_learner(path: Path) -> None:
     assert spec.run_policy.restart_after_silence_seconds == 600 or not spec.learner.resources.num_gpus
 
 
+@pytest.mark.parametrize("path", EXAMPLES, ids=NAMES)
+def test_an_example_with_gpus_keeps_its_checkpoints_when_it_is_deleted(path: Path) -> None:
+    spec = load_job(path).spec
+    is_kept = spec.storage.claim_retention_policy == "Retain" or spec.storage.existing_claim
+    assert is_kept or not spec.learner.resources.num_gpus
+
+
 def test_the_spot_example_loses_little_and_goes_on() -> None:
     spec = spec_of("spot")
     assert spec.storage.checkpoint_every_iterations == 1
