@@ -475,7 +475,8 @@ class Updated(Figures):
     """Learning rate of the last update."""
 
     kl: float | None = None
-    """KL(π_old, π), in nats per token."""
+    """KL(π_old, π) before each optimiser step, in nats per token. With one update on fresh samples it is only rounding
+    noise."""
 
     reference_kl: float | None = None
     """KL(π, π_ref), in nats per token. Only measured if algorithm.klCoefficient is above 0; otherwise 0, or null in
@@ -542,6 +543,9 @@ class IterationRecord(Synced, Resent, Updated, Replayed, Planned, Sampled, Place
 
     num_prompts_dropped: int | None = None
     """Prompts of the data set that are longer than maxPromptTokens."""
+
+    num_with_gradient: int | None = None
+    """Sampled prompts that contributed a gradient, apart from a KL penalty's. Null in runs of releases before 0.7.0."""
 
     zero_gradient_fraction: float | None = None
     """Share of the sampled prompts that contributed no gradient."""

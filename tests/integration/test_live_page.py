@@ -11,6 +11,7 @@ trusts      no text of a model
 import base64
 import itertools
 import json
+import re
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -19,7 +20,7 @@ import pytest
 from featured_records import MESSAGES, featured
 from graded_runs import graded_results
 from image_models import encoded, picture
-from live_run import TOKEN, Learner, Run, metrics_line, plan, sample
+from live_run import JOB, TOKEN, Learner, Run, metrics_line, plan, sample
 from needed import CHROMIUM, NO_CHROMIUM, NO_PLAYWRIGHT
 
 from gvm_api.figures.transcript import transcript
@@ -118,7 +119,14 @@ def test_a_run_is_shown_and_a_new_iteration_appears_by_itself(run: Run, open_pag
         expect(page, "#name", "arithmetic")
         expect(page, "#facts", "model tiny · raftpp · allocation gvm_paper · 4 samples per prompt")
         expect(page, "#numbers", "50.0 %95 % interval 43.9 % to 56.1 %")
-        names = ["Accuracy, heldout", "Reward", "Response length", "Entropy", "KL to old policy"]
+        names = [
+            "Accuracy, heldout",
+            "Groups with a gradient",
+            "Reward",
+            "Response length",
+            "Entropy",
+            "KL to old policy",
+        ]
         assert page.locator("#numbers dt").all_inner_texts() == names
         expect(page, "#speed-numbers", "40K")
         for chart in ("accuracy", "acceptance", "variance", "sizes", "histogram", "stages", "loss", "length"):
@@ -250,18 +258,21 @@ def test_a_run_that_ends_without_an_update_does_not_promise_a_trained_model(run:
         expect(open_page(), "#stage-help", "no update was made; the model is unchanged")
 
 
-def priced_line(iteration: int) -> dict[str, Any]:
-    """Of a run under schedule sequential: no pilot, no gradient norms, no realised variance."""
+def selected_line(iteration: int) -> dict[str, Any]:
+    """Of a run under schedule sequential: no pilot, no gradient norms, no realised variance, one update."""
     line = metrics_line(iteration)
     line["seconds"] |= {"pilot": 0.0, "grad_norms": 0.0, "score": 0.0}
     if iteration == 0:
         return line
     shares = {"num_sampled": 32, "num_explored": 4, "num_replayed": 60, "replay_size": 90, "replay_age_mean": 2.0}
-    return line | {"price": 0.03, "realised_variance": None, "realised_variance_uniform": None} | shares
+    return (
+        line | {"price": 0.0, "step": iteration, "realised_variance": None, "realised_variance_uniform": None} | shares
+    )
 
 
-def test_a_run_under_a_price_shows_whom_it_left_out_and_nothing_that_it_has_not(run: Run, open_page: Open) -> None:
-    (run.folder / "metrics.jsonl").write_text("".join(json.dumps(priced_line(i)) + "\n" for i in range(3)))
+def test_a_run_of_gvm_select_shows_whom_it_left_out_and_nothing_that_it_has_not(run: Run, open_page: Open) -> None:
+    (run.folder / "job.yaml").write_text(re.sub(r"allocation: .*", "allocation: {policy: gvm_select}", JOB))
+    (run.folder / "metrics.jsonl").write_text("".join(json.dumps(selected_line(i)) + "\n" for i in range(3)))
     sizes = {"pilot_sizes": [0] * 128, "sample_sizes": [0] * 96 + [1] * 30 + [2, 8], "grad_norms": [1.0] * 128}
     opened = {"first_judged": [0] * 96 + [1] * 32, "first_accepted": [0] * 112 + [1] * 16, "accept_rates": [0.45] * 128}
     (run.folder / "plans/000002.json").write_text(json.dumps(plan(2) | sizes | opened))
@@ -286,6 +297,8 @@ def test_a_run_under_a_price_shows_whom_it_left_out_and_nothing_that_it_has_not(
         ]
         assert ["45.0 %", "50.0 %", "–"] in table_of(page, "reliability")
         assert table_of(page, "replay")[-1] == ["2", "60"]
+        assert table_of(page, "gradient-share")[-1] == ["2", "80.0 %"]
+        assert "KL" not in page.locator("main").inner_text()
         assert table_of(page, "histogram")[1:4] == [["0", "96"], ["1", "30"], ["2", "1"]]
         assert {"pilot sampling", "gradient norms", "scoring"}.isdisjoint(table_of(page, "stages")[0])
         assert "NaN" not in page.locator("main").inner_text()

@@ -20,7 +20,7 @@ from gvm_trainer.estimator.weighting import Estimator, to_replay, training_sampl
 from gvm_trainer.process.termination import InvalidInputError
 from gvm_trainer.records.iteration_metrics import Trained, replay_metrics, update_metrics
 from gvm_trainer.records.reporter import Reporter
-from gvm_trainer.records.work import training_work
+from gvm_trainer.records.work import num_with_gradient, training_work
 from gvm_trainer.samples import Group, PlanFigures, SampledBatch, TrainingSample
 from gvm_trainer.teacher.noise import noise_warning
 from gvm_trainer.teacher.server import TeacherServer
@@ -75,7 +75,7 @@ class Updater:
             ),
             replayed=replay_metrics(replayed, iteration=batch.iteration, replay_size=len(self.replay)),
             realised=batch.realised or realised,
-            num_with_gradient=len({s.key[0] for samples, _ in done for s in samples if not s.is_replayed}),
+            num_with_gradient=num_with_gradient(done, has_teacher=self._teacher_size > 0),
             work=training_work(
                 groups,
                 done,

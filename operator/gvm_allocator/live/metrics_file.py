@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from gvm_allocator.live.views import Derived
+from gvm_api.figures.derived import chart_values
 from gvm_api.figures.intervals import score_estimate
 from gvm_api.figures.summary import RECENT_ITERATIONS, VARIANCES, variance_ratio
 from gvm_api.iteration import IterationRecord, read_record
@@ -113,6 +114,7 @@ def _line(recent: Sequence[IterationRecord]) -> Line:
     derived = Derived(
         variance_ratios={kind: variance_ratio(recent, kind) for kind in VARIANCES},
         accuracy_intervals={name: (each.low, each.high) for name, each in estimates.items() if each},
+        values=chart_values(record),
     )
     content = json.dumps(record.figures(), ensure_ascii=False, separators=(",", ":"))
     return Line(iteration=record.iteration, is_evaluated=bool(record.eval), text=content, derived=derived)

@@ -18,6 +18,7 @@ from gvm_allocator.live.views import EvaluationsView, RunFacts, SamplesView, Set
 from gvm_api.figures.before_and_after import BeforeAndAfter, before_and_after
 from gvm_api.figures.evaluations import superseded
 from gvm_api.figures.summary import RECENT_ITERATIONS, decision_text, variance_verdict
+from gvm_api.figures.traits import policy_traits
 from gvm_api.iteration import read_object
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
@@ -77,6 +78,7 @@ class RunRecord:
             model=job.spec.model.path,
             algorithm=algorithm.name,
             policy=allocation.policy,
+            traits=policy_traits(allocation),
             samples_per_prompt=allocation.samples_per_prompt,
             prompts_per_iteration=algorithm.prompts_per_iteration,
             max_iterations=algorithm.max_iterations,

@@ -11,6 +11,7 @@ from gvm_allocator.live.run_record import Excerpt, RunRecord
 from gvm_allocator.live.views import EvaluationsView, JobList, PlanView, RunFacts, RunView, SamplesView
 from gvm_allocator.service.bearer import Bearer
 from gvm_allocator.service.jobs import Jobs, NotFoundError
+from gvm_api.figures.traits import policy_traits
 from gvm_api.wire import Progress
 
 _NOTHING = Excerpt(
@@ -134,4 +135,6 @@ class _Reader:
         allocation = self._jobs.allocation(job)
         if facts.policy is not None or allocation is None:
             return facts
-        return RunFacts(policy=allocation.policy, samples_per_prompt=allocation.samples_per_prompt)
+        return RunFacts(
+            policy=allocation.policy, traits=policy_traits(allocation), samples_per_prompt=allocation.samples_per_prompt
+        )

@@ -6,6 +6,7 @@ from pydantic import Field
 
 from gvm_api.base import Contract
 from gvm_api.figures.histogram import SizeBin
+from gvm_api.figures.traits import Trait
 from gvm_api.iteration import VarianceKind
 from gvm_api.wire import Count, Progress
 
@@ -28,6 +29,9 @@ class RunFacts(Contract):
     policy: str | None = None
     """The allocation policy."""
 
+    traits: tuple[Trait, ...] = ()
+    """What that policy does, which decides the page's charts."""
+
     samples_per_prompt: float | None = None
     prompts_per_iteration: int | None = None
     max_iterations: int | None = None
@@ -43,6 +47,9 @@ class Derived(Contract):
 
     accuracy_intervals: dict[str, tuple[float, float]]
     """95 % interval by evaluation set."""
+
+    values: dict[str, float | None] = Field(default={})
+    """See `gvm_api.figures.derived.chart_values`."""
 
 
 class RunView(Contract):

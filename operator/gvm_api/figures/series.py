@@ -1,6 +1,6 @@
-"""The charts that draw fields of an iteration's record as they are. The live page and the report both read this table.
+"""The charts that draw figures of each iteration. The live page and the report both read this table.
 
-To show another field of `IterationRecord`, add a chart here. Charts that compute their values are in
+To show another field of `IterationRecord` or of `derived.chart_values`, add a chart here. Charts of other forms are in
 `gvm_allocator/live/page/series.js` and `gvm_cli/report/plots*.py`.
 """
 
@@ -9,6 +9,7 @@ from dataclasses import KW_ONLY, dataclass
 from typing import Any, Literal
 
 from gvm_api.figures.spending import PARTS
+from gvm_api.figures.traits import Trait
 
 Section = Literal["convergence", "task", "health", "allocation", "cost", "time"]
 Scale = Literal["free", "from zero", "count", "share", "whole"]
@@ -21,7 +22,8 @@ class Series:
     """One line of a chart. It is left out if it has no value in any iteration."""
 
     key: str
-    """A field of `IterationRecord`, or a path into one. A * stands for each name there, and gives a line for each."""
+    """A field of `IterationRecord`, a path into one, or derived.values.NAME. A * stands for each name there, and gives
+    a line for each."""
 
     label: str
     """Each {} is replaced by the name for a *."""
@@ -51,6 +53,9 @@ class Chart:
     scale: Scale = "from zero"
     is_stacked: bool = False
     """Whether the series are parts of a whole. On the scale `whole` they are divided by their sum."""
+
+    needs: Trait | None = None
+    """It is only shown for policies with this trait."""
 
     series: tuple[Series, ...]
 
@@ -84,14 +89,25 @@ CHARTS = (
         on_page="reward",
         in_report="reward",
         title="Reward",
-        caption="Of the training samples. It should rise, but sampling harder prompts lowers it even while accuracy "
-        "rises.",
+        caption="Mean reward of the training samples. It should rise, but sampling harder prompts lowers it even while "
+        "accuracy rises.",
         unit="reward",
         scale="free",
         series=(
             Series("reward_mean", "mean"),
             Series("reward_std", "standard deviation", remark="Without spread there is little to learn from."),
         ),
+    ),
+    Chart(
+        section="convergence",
+        on_page="gradient-share",
+        in_report="groups_with_gradient",
+        title="Groups with a gradient",
+        caption="Sampled prompts that the model learned from: under GRPO their rewards must differ, and under RAFT a "
+        "sample must be accepted. It falls once most prompts are solved or hopeless.",
+        unit="share of the sampled groups",
+        scale="whole",
+        series=(Series("derived.values.gradient_share", "with a gradient"),),
     ),
     Chart(
         section="convergence",
@@ -116,11 +132,15 @@ CHARTS = (
         on_page="kl",
         in_report="kl",
         title="KL divergence",
-        caption="The KL to the old policy is how far an iteration’s updates move it. It should be small and steady.",
+        caption="How far the model is from another one.",
         unit="nats / token",
         scale="free",
         series=(
-            Series("kl", "to old policy"),
+            Series(
+                "derived.values.old_policy_kl",
+                "to old policy",
+                remark="The old policy drew the samples; the KL to it should be small and steady.",
+            ),
             # It is 0 if it was not measured.
             Series(
                 "reference_kl",
@@ -136,14 +156,10 @@ CHARTS = (
         on_page="acceptance",
         in_report="accept_rate",
         title="Accepted samples",
-        caption="Training samples that the reward accepted as correct, and sampled prompts that contributed no "
-        "gradient.",
+        caption="Training samples that the reward accepted as correct.",
         unit="share",
         scale="whole",
-        series=(
-            Series("accept_rate", "samples accepted"),
-            Series("zero_gradient_fraction", "prompts without gradient"),
-        ),
+        series=(Series("accept_rate", "samples accepted"),),
     ),
     Chart(
         section="convergence",
@@ -269,6 +285,47 @@ CHARTS = (
     ),
     Chart(
         section="allocation",
+        on_page="coverage",
+        in_report="prompts_sampled",
+        title="Sampled prompts",
+        caption="Share of an iteration’s prompts that got a sample, and of those that got one only for exploration.",
+        unit="share of the prompts",
+        scale="share",
+        needs="skips_prompts",
+        series=(
+            Series("derived.values.sampled_share", "sampled"),
+            Series("derived.values.explored_share", "for exploration"),
+        ),
+    ),
+    Chart(
+        section="allocation",
+        in_report="price",
+        title="Threshold for drawing a sample",
+        caption="Smallest expected benefit per unit of cost for which a sample is drawn. Chosen so that the budget is "
+        "met.",
+        unit="benefit / cost",
+        needs="has_price",
+        series=(Series("price", "price", needs_nonzero=True),),
+    ),
+    Chart(
+        section="allocation",
+        in_report="gini",
+        title="Inequality of the budget",
+        caption="Gini coefficient: 0 if all prompts get equally many samples, near 1 if one gets them all.",
+        unit="Gini coefficient",
+        needs="varies_sizes",
+        series=(Series("sample_size_gini", "Gini coefficient"),),
+    ),
+    Chart(
+        section="allocation",
+        in_report="belief_log_loss",
+        title="Log loss of the estimates",
+        caption="How well acceptance rates were estimated before sampling. Lower is better; a coin toss has 0.69.",
+        unit="nats per sample",
+        series=(Series("belief_log_loss", "log loss"),),
+    ),
+    Chart(
+        section="allocation",
         on_page="replay",
         in_report="replayed_responses",
         title="Replayed responses",
@@ -328,12 +385,11 @@ CHARTS = (
         section="health",
         on_page="shares",
         title="Lost signal",
-        caption="Sampled prompts without a gradient, samples cut off at maxResponseTokens, clipped tokens, and any "
-        "responses masked as too far off policy. Lower is better.",
+        caption="Samples cut off at maxResponseTokens, clipped tokens, and any responses masked as too far off policy. "
+        "Lower is better.",
         unit="share",
         scale="share",
         series=(
-            Series("zero_gradient_fraction", "no gradient"),
             Series("truncated_fraction", "cut off"),
             Series("clip_fraction", "clipped"),
             Series("masked_fraction", "masked"),

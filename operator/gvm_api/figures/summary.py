@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 from operator import attrgetter
 from typing import get_args
 
+from gvm_api.figures.derived import gradient_share, has_moved_since_sampling
 from gvm_api.figures.intervals import score_text
 from gvm_api.figures.spending import PARTS, spending
 from gvm_api.iteration import Decision, IterationRecord, VarianceKind
@@ -22,7 +23,7 @@ NOT_READY = "waiting for "
 """Begins a line of the learner's log while it waits for the servers, during which it reports no stage."""
 LEGEND = (
     "accuracy is measured on held-out prompts; reward, len (tokens) and entropy are\n"
-    "means over the training samples; the old policy is the one that drew them"
+    "means over the training samples; gradient: share of sampled groups that gave one"
 )
 _DECISION_NAMES = {
     "predictor": "prompts read to predict their difficulty",
@@ -98,21 +99,23 @@ def summary_line(line: IterationRecord, max_iterations: int, *, width: int | Non
     `remarks` has the rest.
 
     Example:
-        iteration  4/20  accuracy 0.807  reward 0.677  len   48  entropy 0.033   6.1 s  KL to old policy 0.005
-          accepted 0.677  loss -0.395  19.2k tokens     91 samples/s  (sampling 2.9, training 2.7)
+        iteration  4/20  accuracy 0.807  reward 0.677  len   48  gradient  44 %   6.1 s  entropy 0.033
+          KL to old policy 0.005  accepted 0.677  loss -0.395  19.2k tokens     91 samples/s  (sampling 2.9)
     """
     accuracy, length = next(iter(_accuracies(line).values()), None), _finite(line.response_tokens_mean)
     seconds = f"{_seconds(_finite(line.stage_seconds('total'))):>6}"
+    with_gradient = _finite(gradient_share([line]))
     columns = [
         f"iteration {line.iteration:>{len(str(max_iterations))}}/{max_iterations}".ljust(len(_BEFORE)),
         f"accuracy {_padded(accuracy, '.3f', 5)}",
         f"reward {_fitted(line.reward_mean, 5)}",
         f"len {_MISSING if length is None else _length(length):>4}",
         *([f"KL to teacher {_fitted(line.teacher_kl, 5)}"] if line.teacher_kl is not None else []),
+        f"gradient {_MISSING if with_gradient is None else f'{100 * with_gradient:.0f} %':>5}",
+        seconds,
         *([f"KL to reference {_fitted(line.reference_kl, 5)}"] if line.reference_kl else []),  # 0 if not measured
         f"entropy {_fitted(line.entropy, 5)}",
-        seconds,
-        f"KL to old policy {_fitted(line.kl, 5)}",
+        *([f"KL to old policy {_fitted(line.kl, 5)}"] if has_moved_since_sampling(line) else []),
         f"accepted {_padded(_finite(line.accept_rate), '.3f', 5)}",
         f"loss {_fitted(line.loss, 6, sign='+')}",
         f"{compact(_generated_tokens(line)):>5} tokens",

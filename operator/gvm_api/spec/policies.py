@@ -1,4 +1,4 @@
-"""The built-in allocation policies, as far as the validation of job files needs them.
+"""The built-in allocation policies, as far as the validation of job files and the displays need them.
 
 Only names and facts. The policies themselves are in `gvm_allocator.allocation.policies`. Policies of installed packages
 are unknown here; the allocator checks them.
@@ -29,7 +29,7 @@ def estimator_kind(family: Family, *, fits_baseline: bool) -> EstimatorKind:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PolicyFacts:
-    """What validation needs to know about a policy."""
+    """What validation and the displays need to know about a policy."""
 
     families: tuple[Family, ...] = BOTH
     """Families of algorithms for which it is sound."""
@@ -62,23 +62,36 @@ class PolicyFacts:
     uses_rates: bool = True
     """Whether it uses estimated acceptance rates."""
 
+    has_price: bool = False
+    """Whether it draws a sample only if its expected benefit exceeds a price."""
+
+    has_one_width: bool = False
+    """Whether all prompts that an iteration samples get the same number of samples."""
+
 
 _ONE_VERDICT = "after a first round with equal results, all further samples would have weight 0"
 _CONTRAST = "it is designed for algorithms that compare accepted with rejected samples"
 
 BUILT_IN: Final[Mapping[str, PolicyFacts]] = MappingProxyType(
     {
-        "gvm_select": PolicyFacts(is_settled=True, counts_tokens=False),
-        "gvm": PolicyFacts(),
+        "gvm_select": PolicyFacts(is_settled=True, counts_tokens=False, has_one_width=True),
+        "gvm": PolicyFacts(has_price=True),
         "gvm_paper": PolicyFacts(
             is_two_stage=True, is_sequential=False, counts_tokens=False, gives_all_alike=True, uses_rates=False
         ),
         "uniform": PolicyFacts(
-            is_two_stage=True, counts_tokens=False, gives_all_alike=True, is_settled=True, uses_rates=False
+            is_two_stage=True,
+            counts_tokens=False,
+            gives_all_alike=True,
+            is_settled=True,
+            uses_rates=False,
+            has_one_width=True,
         ),
         "first_accept": PolicyFacts(families=("raft",), why_not=_ONE_VERDICT),
-        "dapo_filter": PolicyFacts(is_settled=True, has_group=True, fills_groups=True, uses_rates=False),
-        "greso": PolicyFacts(is_settled=True, has_group=True, fills_groups=True, uses_rates=False),
+        "dapo_filter": PolicyFacts(
+            is_settled=True, has_group=True, fills_groups=True, uses_rates=False, has_one_width=True
+        ),
+        "greso": PolicyFacts(is_settled=True, has_group=True, fills_groups=True, uses_rates=False, has_one_width=True),
         "cures": PolicyFacts(
             families=("rloo",), why_not=_CONTRAST, is_settled=True, has_group=True, counts_tokens=False
         ),

@@ -20,11 +20,6 @@ def has_pilot(lines: Sequence[IterationRecord]) -> bool:
     return total(lines, lambda line: line.num_samples_pilot) > 0
 
 
-def is_priced(lines: Sequence[IterationRecord]) -> bool:
-    """Whether samples had a price."""
-    return total(lines, lambda line: line.price) > 0
-
-
 def is_estimated_low(run: Run) -> bool:
     """Whether the realised variance is the estimate with random signs that runs with a pilot record."""
     return has_pilot(run.trained) or run.job.spec.allocation.schedule == "two_stage"

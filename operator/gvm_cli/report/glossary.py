@@ -1,6 +1,9 @@
-"""Explanations of the terms in a report, for readers who did not run the job. Data only."""
+"""Explanations of the terms in a report, for readers who did not run the job."""
 
-TERMS = (
+from gvm_api.figures.traits import Trait, policy_traits
+from gvm_api.spec import AllocationSpec
+
+_TERMS = (
     (
         "accuracy",
         "Share of accepted responses on a held-out set. Responses that could not be judged count as wrong. Measured "
@@ -10,6 +13,11 @@ TERMS = (
         "mean reward",
         "The mean over a held-out set. It is shown unless it equals the accuracy, as it does if all rewards are 0 or "
         "1. A response that could not be judged counts as 0, or as the lowest reward if that is negative.",
+    ),
+    (
+        "groups with a gradient",
+        "A group is all samples of one prompt in an iteration. It gives no gradient if none was accepted (RAFT) or if "
+        "all had the same reward (GRPO). A KL penalty does not count.",
     ),
     (
         "cost",
@@ -22,17 +30,6 @@ TERMS = (
         "Generated tokens of responses that moved no weight: not judged, rejected under RAFT, with an advantage of 0 "
         "as in a GRPO group with equal rewards, masked, or in a skipped update. With a fitted baseline nearly every "
         "response has some gradient, however small, and is paid for in training instead.",
-    ),
-    (
-        "pilot, main",
-        "Stages of sampling. Under schedule sequential there is only main. Under two_stage the pilot draws a few "
-        "samples of new prompts to estimate their difficulty, and main is the rest of the budget. Samples and "
-        "tokens count both stages unless stated otherwise.",
-    ),
-    (
-        "threshold for drawing a sample",
-        "Under schedule sequential a prompt is sampled as long as the next sample is expected to reduce the gradient's "
-        "error enough for its cost. A few others are sampled at random, for exploration.",
     ),
     (
         "replayed responses",
@@ -61,15 +58,10 @@ TERMS = (
         "low: uniform sampling itself measures 0.8 to 0.9, and less on hard prompts.",
     ),
     (
-        "prompts without gradient",
-        "Sampled prompts that contribute nothing to training, because no sample was accepted or, with GRPO, all "
-        "samples had the same reward.",
+        "KL to old policy",
+        "How far the model had moved from the policy that drew the samples when it trained on them, in nats per token. "
+        "With one update per iteration on fresh samples it is only rounding noise, and is not shown.",
     ),
-    (
-        "Gini coefficient",
-        "0 if all prompts get equally many samples, near 1 if one gets them all.",
-    ),
-    ("KL to old policy", "How far an iteration's updates moved the policy that drew its samples, in nats per token."),
     ("KL to reference", "The divergence from the initial model, which TRL logs as kl. It needs a klCoefficient."),
     ("entropy", "How undecided the policy is about the next token, in nats. Near 0 it stops exploring."),
     ("clip fraction", "Share of tokens whose importance ratio left the clip range, so that they are not trained on."),
@@ -83,3 +75,28 @@ TERMS = (
     ),
 )
 """Pairs of a term and its explanation."""
+
+_TERMS_BY_TRAIT: dict[Trait, tuple[str, str]] = {
+    "skips_prompts": (
+        "considered and sampled prompts",
+        "Each iteration considers many prompts, and the allocation policy decides which of them to sample. "
+        "Exploration samples a few that it would otherwise skip.",
+    ),
+    "has_price": (
+        "threshold for drawing a sample",
+        "A prompt is sampled as long as the next sample is expected to reduce the gradient's error enough for its "
+        "cost.",
+    ),
+    "varies_sizes": ("Gini coefficient", "0 if all prompts get equally many samples, near 1 if one gets them all."),
+    "has_pilot": (
+        "pilot, main",
+        "Stages of sampling. The pilot draws a few samples of new prompts to estimate their difficulty, and main is "
+        "the rest of the budget. Samples and tokens count both stages unless stated otherwise.",
+    ),
+}
+
+
+def glossary(allocation: AllocationSpec) -> list[tuple[str, str]]:
+    """The terms that the report of a job with this allocation uses, with their explanations, in alphabetical order."""
+    terms = [*_TERMS, *(_TERMS_BY_TRAIT[trait] for trait in policy_traits(allocation))]
+    return sorted(terms, key=lambda pair: pair[0].lower())

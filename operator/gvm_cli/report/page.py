@@ -25,7 +25,7 @@ from gvm_cli.records import allocation
 from gvm_cli.records.run import Run
 from gvm_cli.records.sample_query import Row
 from gvm_cli.report import balance, cost, spending, summary
-from gvm_cli.report.glossary import TERMS
+from gvm_cli.report.glossary import glossary
 from gvm_cli.report.job import job_yaml, operator_version
 from gvm_cli.report.samples import before_and_after_cards, sample_card, varied
 
@@ -48,7 +48,7 @@ def render(
         "Time by stage": [beside(table(cost.stage_table(run), kind="numbers"), plots(drawn["time"]))],
         "Failures": [table(cost.problem_table(run), has_header=False), plots(drawn["problems"])],
         "How to reproduce": _reproduction(run),
-        "Glossary": [definitions(TERMS)],
+        "Glossary": [definitions(glossary(run.job.spec.allocation))],
     }
     shown = {heading: section(heading, *parts) for heading, parts in sections.items()}
     return page(

@@ -7,8 +7,10 @@ import numpy as np
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
+from gvm_api.figures.derived import chart_values
 from gvm_api.figures.intervals import score_estimate
-from gvm_api.figures.series import CHARTS, Chart, Scale, Section, values
+from gvm_api.figures.series import CHARTS, Chart, Section, values
+from gvm_api.figures.traits import policy_traits
 from gvm_api.iteration import Metric
 from gvm_cli.drawing.charts import MOST_DOTS, in_percent, in_short, line_chart, stacked_chart, whole_numbers
 from gvm_cli.drawing.plots import SERIES, Plot, Size, add_legend, finished, new_figure
@@ -60,13 +62,16 @@ def cost_plots(run: Run) -> list[Plot]:
 
 
 def series_plots(run: Run, section: Section, size: Size = "normal") -> list[Plot]:
-    """The charts of a section of `gvm_api.figures.series`."""
-    records, plots = {line.iteration: line.figures() for line in run.lines}, []
-    for chart in (chart for chart in CHARTS if chart.section == section and chart.in_report):
+    """The charts of a section of `gvm_api.figures.series` that suit the run's policy."""
+    records = {line.iteration: line.figures() | {"derived": {"values": chart_values(line)}} for line in run.lines}
+    traits, plots = policy_traits(run.job.spec.allocation), []
+    for chart in CHARTS:
+        if chart.section != section or not chart.in_report or chart.needs not in (None, *traits):
+            continue
         lines = run.evaluated if chart.is_of_evaluations else run.trained
-        found = {each: values(each, [records[line.iteration] for line in lines]) for each in chart.series}
-        series = {label: list(map(or_nan, own)) for each in found.values() for label, own in each.items()}
-        caption = " ".join([chart.caption, *(each.remark for each in found if each.remark and found[each])])
+        curves = {series: values(series, [records[line.iteration] for line in lines]) for series in chart.series}
+        series = {label: list(map(or_nan, ys)) for by_label in curves.values() for label, ys in by_label.items()}
+        caption = " ".join([chart.caption, *(drawn.remark for drawn in curves if drawn.remark and curves[drawn])])
         figure = _chart(chart, [line.iteration for line in lines], series, size)
         plots += finished((chart.in_report, chart.title, caption, figure))
     return plots
@@ -100,13 +105,6 @@ def failure_plots(run: Run) -> list[Plot]:
     figure = line_chart(_iterations(run), series, y="count", scale="from zero")
     caption = "Samples that could not be judged, and repeated requests, per iteration."
     return finished(("failures", "Failures and retries", caption, figure))
-
-
-def by_iteration(
-    run: Run, reads: Mapping[str, Read], *, y: str, scale: Scale = "free", size: Size = "normal"
-) -> Figure | None:
-    """One line for each label in `reads`. A single one needs no label."""
-    return line_chart(_iterations(run), _series(run, reads), y=y, scale=scale, size=size)
 
 
 def _evaluations(run: Run, metric: Metric, *, by_tokens: bool) -> Figure | None:

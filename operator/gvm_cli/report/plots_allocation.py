@@ -11,13 +11,14 @@ from matplotlib.ticker import FixedLocator, FuncFormatter, MaxNLocator, NullLoca
 
 from gvm_api.figures.histogram import histogram
 from gvm_api.figures.summary import RECENT_ITERATIONS, VARIANCE_CAVEAT, VARIANCES, variance_ratio
+from gvm_api.figures.traits import policy_traits
 from gvm_api.iteration import IterationRecord
 from gvm_cli.drawing.charts import bar_edges, in_percent, line_chart, scale_axes, stacked_chart, whole_numbers
 from gvm_cli.drawing.plots import CLASSES, INK, MUTED, SERIES, Plot, add_legend, finished, new_figure
 from gvm_cli.records.allocation import class_name, reliability, share_at, shares_by_difficulty
-from gvm_cli.records.figures import READ_AGAINST, is_estimated_low, is_priced, is_uniform, skips_prompts
-from gvm_cli.records.run import Read, RecordedPlan, Run, or_nan
-from gvm_cli.report.plots import by_iteration, series_plots
+from gvm_cli.records.figures import READ_AGAINST, is_estimated_low, is_uniform, skips_prompts
+from gvm_cli.records.run import RecordedPlan, Run
+from gvm_cli.report.plots import series_plots
 
 _LARGEST_DOT = 90.0
 """Area of the dot for the largest number of samples, in points²."""
@@ -32,50 +33,40 @@ def allocation_plots(run: Run) -> list[Plot]:
     last, iterations = run.plans[-1], [plan.iteration for plan in run.plans]
     shares = [shares_by_difficulty(plan).samples for plan in run.plans]
     by_class = {class_name(place): [each[place] for each in shares] for place in range(len(CLASSES))}
-    return (
-        finished(
-            (
-                "sample_sizes",
-                "Samples per prompt",
-                "Including prompts without a sample. The bands contain the middle 50 % and 80 % of the prompts.",
-                _sample_sizes(run.plans),
-            ),
-            (
-                "budget_by_difficulty",
-                "Share of the budget by difficulty",
-                "Share of an iteration's samples by the prompts' estimated acceptance rate.",
-                stacked_chart(iterations, by_class, y="share of the samples", scale="whole", colours=CLASSES),
-            ),
-            (
-                "sample_size_by_accept_rate",
-                f"Samples by difficulty, iteration {last.iteration}",
-                "Last iteration. The area of a bubble is its number of prompts.",
-                _sizes_by_accept_rate(last),
-            ),
-            (
-                "sample_size_histogram",
-                f"Prompts by their samples, iteration {last.iteration}",
-                "Last iteration; 0 are prompts that were skipped.",
-                _histogram(last),
-            ),
-            (
-                "gini",
-                "Inequality of the budget",
-                "Gini coefficient: 0 if all prompts get equally many samples, near 1 if one gets them all.",
-                by_iteration(run, {"": lambda line: line.sample_size_gini}, y="Gini coefficient", scale="from zero"),
-            ),
-        )
-        + (_price_plots(run) if is_priced(run.trained) else _bound_plots(run))
-        + _belief_plots(run)
-        + series_plots(run, "allocation")
+    traits = policy_traits(run.job.spec.allocation)
+    sizes = finished(
+        (
+            "sample_sizes",
+            "Samples per prompt",
+            "Including prompts without a sample. The bands contain the middle 50 % and 80 % of the prompts.",
+            _sample_sizes(run.plans) if "varies_sizes" in traits else None,
+        ),
+        (
+            "budget_by_difficulty",
+            "Share of the budget by difficulty",
+            "Share of an iteration's samples by the prompts' estimated acceptance rate.",
+            stacked_chart(iterations, by_class, y="share of the samples", scale="whole", colours=CLASSES),
+        ),
+        (
+            "sample_size_by_accept_rate",
+            f"Samples by difficulty, iteration {last.iteration}",
+            "Last iteration. The area of a bubble is its number of prompts.",
+            _sizes_by_accept_rate(last),
+        ),
+        (
+            "sample_size_histogram",
+            f"Prompts by their samples, iteration {last.iteration}",
+            "Last iteration; 0 are prompts that were skipped.",
+            _histogram(last),
+        ),
     )
+    bounds = _bound_plots(run) if "has_pilot" in traits and "varies_sizes" in traits else []
+    return series_plots(run, "allocation") + sizes + bounds + _belief_plots(run)
 
 
 def _bound_plots(run: Run) -> list[Plot]:
-    """Prompts at the size limits of plans. None if prompts stop one by one, or all get the same number."""
+    """Prompts at the size limits of two-stage plans."""
     spec = run.job.spec.allocation
-    if is_uniform(run):
-        return []
     bounds = {
         "at minSamples": share_at(run.plans, spec.min_samples),
         "at maxSamples": share_at(run.plans, spec.max_samples),
@@ -86,29 +77,6 @@ def _bound_plots(run: Run) -> list[Plot]:
             "Prompts at the limits",
             f"Share of prompts that got minSamples ({spec.min_samples}) or maxSamples ({spec.max_samples}).",
             line_chart([plan.iteration for plan in run.plans], bounds, y="share of the prompts", scale="share"),
-        ),
-    )
-
-
-def _price_plots(run: Run) -> list[Plot]:
-    """Prompts that were not worth the price."""
-    counts: dict[str, Read] = {"sampled": lambda line: line.num_sampled, "explored": lambda line: line.num_explored}
-    shares = {
-        label: [or_nan(read(line)) / max(or_nan(line.num_prompts), 1) for line in run.trained]
-        for label, read in counts.items()
-    }
-    return finished(
-        (
-            "prompts_sampled",
-            "Prompts sampled",
-            "Share of an iteration's prompts that got a sample, and of those that got one only for exploration.",
-            line_chart([line.iteration for line in run.trained], shares, y="share of the prompts", scale="share"),
-        ),
-        (
-            "price",
-            "Threshold for drawing a sample",
-            "Smallest expected benefit per unit of cost for which a sample is drawn. Chosen so that the budget is met.",
-            by_iteration(run, {"": lambda line: line.price}, y="benefit / cost", scale="from zero"),
         ),
     )
 
@@ -126,12 +94,6 @@ def _belief_plots(run: Run) -> list[Plot]:
             "rounds, with 95 % intervals over prompts. The area of a dot is the number of "
             "samples. On the dashed line the estimates are right.",
             _reliability(plans),
-        ),
-        (
-            "belief_log_loss",
-            "Log loss of the estimates",
-            "Of the acceptance rates estimated before sampling. Lower is better; a coin toss has 0.69.",
-            by_iteration(run, {"": lambda line: line.belief_log_loss}, y="nats per sample", scale="from zero"),
         ),
     )
 

@@ -5,6 +5,7 @@ from collections.abc import Mapping, Sequence
 from types import MappingProxyType
 
 from gvm_api.figures.before_and_after import BeforeAndAfter
+from gvm_api.figures.derived import gradient_share, has_moved_since_sampling
 from gvm_api.figures.evaluations import scores_of
 from gvm_api.figures.intervals import score_estimate
 from gvm_api.figures.summary import (
@@ -44,14 +45,14 @@ _TRAINING: dict[str, tuple[Read, str]] = {
     "reward": (lambda line: line.reward_mean, "mean of the training samples"),
     "response length": (lambda line: line.response_tokens_mean, "tokens"),
     "entropy": (lambda line: line.entropy, "nats per token"),
-    "KL to old policy": (lambda line: line.kl, "how far an iteration moved the model"),
+    "KL to old policy": (lambda line: line.kl if has_moved_since_sampling(line) else None, "nats per token"),
 }
 _MOST_EVALUATIONS = 24
 """Number of rows in the table of evaluations. If there are more evaluations, evenly spaced ones are shown."""
 
 
 def headline(run: Run, compared: Compared = NONE) -> str:
-    """What the run achieved. Without an update, a change of accuracy is chance, and so it is not told."""
+    """What the run achieved. Without an update, a change of accuracy is noise, so we omit it."""
     if unchanged := unchanged_message(run.lines):
         return f"{unchanged[0].upper()}{unchanged[1:]}. The run took {_cost(run.lines[-1])}."
     cost = _cost(run.lines[-1])
@@ -86,6 +87,8 @@ def tiles(run: Run, compared: Compared = NONE) -> list[tuple[str, str, str]]:
         before, *later = (FORMATS[metric].value(value) for _, _, value in scored)
         remark = _change(compared.get(name), metric) if later else "measured once"
         shown.append((f"{scored[-1][1].label(metric)}, {name}", " → ".join([before, *later[-1:]]), remark))
+    if (with_gradient := gradient_share(run.trained)) is not None:
+        shown.append(("groups with a gradient", percent(with_gradient), "of all sampled groups"))
     for name, (read, remark) in _TRAINING.items():
         if values := [_short(own) for line in run.trained if (own := read(line)) is not None]:
             shown.append((name, f"{values[0]} → {values[-1]}" if len(values) > 1 else values[0], remark))

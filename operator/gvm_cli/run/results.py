@@ -5,6 +5,7 @@ from collections.abc import Mapping, Sequence
 from rich.table import Table
 from rich.text import Text
 
+from gvm_api.figures.derived import gradient_share
 from gvm_api.figures.evaluations import change, scores_of, values_of
 from gvm_api.figures.intervals import score_text
 from gvm_api.figures.summary import counted, largest_stages, percent
@@ -75,6 +76,8 @@ def _training(lines: Sequence[IterationRecord]) -> dict[str, str]:
     num_samples = last.samples_total or total(lines, lambda line: line.num_samples)
     num_tokens = last.tokens_total or total(lines, lambda line: line.tokens_generated)
     said = [counted(num_samples, "response") + (f" with {counted(num_tokens, 'token')}" if num_tokens else "")]
+    if (with_gradient := gradient_share(lines)) is not None:
+        said.append(f"{percent(with_gradient)} of the sampled groups gave a gradient")
     if len(rewards := [line.reward_mean for line in lines if line.reward_mean is not None]) > 1:
         said.append(f"mean reward {rewards[0]:.3f} at first, {rewards[-1]:.3f} at the end")
     return {

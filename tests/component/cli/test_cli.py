@@ -418,7 +418,7 @@ def test_a_run_on_a_terminal_draws_a_bar_and_leaves_the_iteration_in_one_line(tm
     assert re.search(LIVE_PAGE, text)
     (iteration,) = re.findall(r"iteration   1/100  accuracy 0\.500[^\r\n]*", text)
     assert 80 <= len(re.sub(r"\x1b\[[\d;]*m", "", iteration)) <= 100
-    assert iteration.endswith(" 2.0 s")
+    assert iteration.endswith(" 2.0 s  entropy –")
     assert "━" in text
 
 

@@ -9,6 +9,8 @@ from tools.dashboards.promql import ONE_JOB as JOB
 
 _QUANTILES = ((0.1, "p10"), (0.5, "p50"), (0.9, "p90"), (0.99, "p99"))
 _PLANNED = JOB.increase("gvm_allocation_sample_size_count")
+_IF_TWO_STAGES = f"and on () {JOB.newest('gvm_predicted_variance')}"
+"""Only schedule two_stage predicts a variance."""
 
 
 def rows() -> tuple[Row, Row]:
@@ -24,8 +26,9 @@ def _sizes() -> tuple[panels.Buckets, panels.Lines]:
         buckets(
             Frame(
                 "Samples per prompt (n_i)",
-                "How many prompts got how many samples, over time. Uniform sampling is a single bright line. gvm "
-                "gives none or one to solved and hopeless prompts, and more to those in between.",
+                "How many prompts got how many samples, over time. Uniform sampling is a single bright line, and "
+                "gvm_select has two: 0 and its width. gvm gives none or one to solved and hopeless prompts, and more "
+                "to those in between.",
                 "none",
                 width=12,
             ),
@@ -34,8 +37,8 @@ def _sizes() -> tuple[panels.Buckets, panels.Lines]:
         lines(
             Frame(
                 "Quantiles of n_i",
-                "The same as approximate quantiles, including skipped prompts. Normal: p99 is well above p50; "
-                "otherwise the allocation has nothing to choose between.",
+                "The same as approximate quantiles, including skipped prompts. Normal: p50 is 0 if the policy samples "
+                "fewer than half of the prompts.",
                 panels.SAMPLES,
                 width=12,
             ),
@@ -52,8 +55,8 @@ def _priced() -> tuple[panels.Lines, ...]:
             Frame(
                 "Price of a sample",
                 "Smallest expected benefit per unit of cost for which a sample is drawn. It is chosen so that the "
-                "budget is met, and rises with the value of the prompts. Normal: no jumps. 0 for policies without a "
-                "price, absent under two_stage.",
+                "budget is met, and rises with the value of the prompts. Normal: no jumps. Among the built-in "
+                "policies, only gvm has a price.",
                 "sci",
                 none="no price",
                 width=6,
@@ -193,23 +196,24 @@ def _bounds() -> tuple[panels.Lines | panels.Number, ...]:
         lines(
             small(
                 "Prompts at minSamples and maxSamples",
-                "With schedule two_stage, share of prompts that got minSamples or maxSamples; 0 with sequential. Many "
-                "at maxSamples: raise it or lower the budget. All at minSamples: the budget is too small.",
+                "With schedule two_stage, share of prompts that got minSamples or maxSamples. Many at maxSamples: "
+                "raise it or lower the budget. All at minSamples: the budget is too small.",
                 panels.SHARE,
+                none="only under two_stage",
             ),
-            Query(f"{JOB.increase('gvm_allocation_floor_hits_total')} / {_PLANNED}", "minSamples"),
-            Query(f"{JOB.increase('gvm_allocation_cap_hits_total')} / {_PLANNED}", "maxSamples"),
+            Query(f"{JOB.increase('gvm_allocation_floor_hits_total')} / {_PLANNED} {_IF_TWO_STAGES}", "minSamples"),
+            Query(f"{JOB.increase('gvm_allocation_cap_hits_total')} / {_PLANNED} {_IF_TWO_STAGES}", "maxSamples"),
             low=0,
             high=1,
         ),
         lines(
             small(
-                "Prompts without a gradient",
-                "Share of the sampled prompts that contributed nothing, because no sample was accepted (RAFT) or all "
-                "rewards were equal (GRPO). Normal: it falls.",
+                "Groups with a gradient over time",
+                "Share of the sampled prompts that the model learned from: under GRPO their rewards must differ, and "
+                "under RAFT a sample must be accepted. Normal: well above 0, until most prompts are solved.",
                 panels.SHARE,
             ),
-            Query(JOB.newest("gvm_zero_gradient_fraction"), "without a gradient"),
+            Query(f"1 - {JOB.newest('gvm_zero_gradient_fraction')}", "with a gradient"),
             low=0,
             high=1,
         ),

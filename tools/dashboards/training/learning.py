@@ -10,7 +10,12 @@ from tools.dashboards.promql import WINDOW, last_known, last_series, or_word
 
 _ITERATIONS_LEFT = f"({JOB.newest('gvm_max_iterations')} - {JOB.newest('gvm_iteration')})"
 _REWARD, _LENGTH = JOB.newest("gvm_reward_mean"), JOB.mean("gvm_response_tokens")
-_ENTROPY, _KL = JOB.newest("gvm_entropy_nats"), JOB.newest("gvm_policy_kl_nats")
+_ENTROPY, _WITH_GRADIENT = JOB.newest("gvm_entropy_nats"), f"1 - {JOB.newest('gvm_zero_gradient_fraction')}"
+_KL = (
+    f"{JOB.newest('gvm_policy_kl_nats')} and on () ({JOB.newest('gvm_step')} > {JOB.newest('gvm_iteration')} "
+    f"or {JOB.newest('gvm_sample_staleness_iterations')} > 0)"
+)
+"""Absent with one update per iteration on fresh samples, where it is only rounding noise."""
 _IN_STATUS = "first set, in the job's status"
 _QUANTILES = ((0.5, "p50"), (0.9, "p90"), (0.99, "p99"))
 
@@ -100,10 +105,15 @@ def _standing() -> tuple[panels.Number, ...]:
         *(
             number(small(title, says, unit, width=6, height=3), Query(query), steps=((None, "text"),))
             for title, says, unit, query in (
+                (
+                    "Groups with a gradient",
+                    "Share of the sampled groups. Normal: well above 0.",
+                    panels.SHARE,
+                    _WITH_GRADIENT,
+                ),
                 ("Training reward", "Mean of the last scraped iteration's samples. Normal: it rises.", "none", _REWARD),
                 ("Length", "Mean tokens of a training sample. Normal: no sudden growth.", panels.TOKENS, _LENGTH),
                 ("Entropy now", "Nats per token. Normal: it falls slowly, and stays above 0.", panels.NATS, _ENTROPY),
-                ("KL to old policy", "How far an iteration moved the policy. Normal: below 0.1.", panels.NATS, _KL),
             )
         ),
     )
@@ -139,7 +149,7 @@ def _outcomes() -> tuple[panels.Lines, ...]:
         lines(
             Frame(
                 "Mean reward",
-                "Of the judged training samples. With gvm it is lower than with uniform sampling, because hard "
+                "Of the judged training samples. It can be lower than with uniform sampling, because hard "
                 "prompts get more samples. Compare runs by accuracy instead.",
                 "none",
             ),
@@ -174,9 +184,11 @@ def _updates() -> tuple[panels.Lines, ...]:
         lines(
             quarter(
                 "KL divergence",
-                "Nats per token: how far an iteration's updates moved the policy from the one that sampled, and how "
-                "far it is from the reference (measured if klCoefficient is above 0). Normal: the first is below 0.1.",
+                "Nats per token: how far the policy was from the one that sampled when it trained, and how far it is "
+                "from the reference (measured if klCoefficient is above 0). Normal: the first is below 0.1. It is "
+                "absent with one update per iteration on fresh samples, where it is only rounding noise.",
                 panels.NATS,
+                none="not measured",
             ),
             Query(_KL, "to old policy"),
             # Learners before 0.3.0 expose 0 if they do not measure it.

@@ -33,7 +33,7 @@ def training_work(
         teacher_size: the teacher's active parameters divided by the policy's; 0 without a teacher.
     """
     samples = [sample for own, _ in updates for sample in own]
-    useful = {key for own, stats in updates for key in _with_gradient(own, stats, has_teacher=teacher_size > 0)}
+    useful = {s.key for batch, stats in updates for s in _with_gradient(batch, stats, has_teacher=teacher_size > 0)}
     again = _tokens(groups, lambda r: measures_grad_norms and r.stage == "pilot" and r.is_accepted)
     trained = sum(sum(sample.part_lengths) for sample in samples if not sample.is_replayed)
     return Work(
@@ -47,12 +47,20 @@ def training_work(
     )
 
 
-def _with_gradient(samples: Sequence[TrainingSample], stats: UpdateStats, *, has_teacher: bool) -> list[object]:
+def num_with_gradient(updates: Updates, *, has_teacher: bool) -> int:
+    """Number of prompts of which at least one new rollout gave a gradient."""
+    useful = (
+        sample for samples, stats in updates for sample in _with_gradient(samples, stats, has_teacher=has_teacher)
+    )
+    return len({sample.key[0] for sample in useful if not sample.is_replayed})
+
+
+def _with_gradient(samples: Sequence[TrainingSample], stats: UpdateStats, *, has_teacher: bool) -> list[TrainingSample]:
     """A sample that is only kept for the KL penalty does not count, because its reward taught nothing."""
     if stats.is_skipped:
         return []
     kept = samples if stats.masked is None else compress(samples, ~stats.masked)
-    return [sample.key for sample in kept if sample.weight and (has_teacher or _has_advantage(sample))]
+    return [sample for sample in kept if sample.weight and (has_teacher or _has_advantage(sample))]
 
 
 def _has_advantage(sample: TrainingSample) -> bool:

@@ -1,5 +1,5 @@
 /* Every chart of the page, in order: its section, its words, and what of the run it reads. A caption says what good
-   looks like. Those that draw recorded fields as they are come from SERIES_CHARTS, the table in gvm_api/figures/series.py. */
+   looks like. Those that draw a figure by iteration come from SERIES_CHARTS, the table in gvm_api/figures/series.py. */
 
 const fromTable = (section) =>
   SERIES_CHARTS.filter((chart) => chart.section === section).map((chart) => ({
@@ -26,6 +26,7 @@ const CHARTS = [
   ...fromTable("convergence"),
   ...fromTable("task"),
   ...fromTable("health"),
+  ...fromTable("allocation"),
   {
     id: "variance",
     section: "allocation",
@@ -52,15 +53,6 @@ const CHARTS = [
     read: sizeHistogram,
   },
   {
-    id: "coverage",
-    section: "allocation",
-    title: "Sampled prompts",
-    caption:
-      "Share of the iteration’s prompts that got a sample, and of those that got one only for " +
-      "exploration.",
-    read: coverage,
-  },
-  {
     id: "reliability",
     section: "allocation",
     title: "Estimated and actual acceptance",
@@ -69,7 +61,6 @@ const CHARTS = [
       "It should be near the dashed line. Below it, prompts are harder than estimated.",
     read: reliability,
   },
-  ...fromTable("allocation"),
   ...fromTable("cost"),
   ...fromTable("time"),
   {

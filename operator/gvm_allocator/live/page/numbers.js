@@ -3,7 +3,7 @@
 function showNumbers(state) {
   const lines = trained(state);
   showCards("numbers", numbers(state));
-  showCards("allocation-numbers", lines.length ? [ratioNumber(lines, state.varianceText), noGradientNumber(lines)] : []);
+  showCards("allocation-numbers", lines.length ? [ratioNumber(lines, state.varianceText, state.facts.traits), noGradientNumber(lines)] : []);
   showCards("speed-numbers", lines.length ? speedNumbers(lines) : []);
 }
 
@@ -29,17 +29,18 @@ function numbers(state) {
     .slice(0, 2)
     .flatMap((name) => [accuracyNumber(state, name), ...(isGraded(state, name) ? [rewardNumber(state, name)] : [])]);
   if (!lines.length) return results;
-  return [...results, ...TRAINING_NUMBERS.map(([name, field, more]) => trainingNumber(lines, name, field, more))];
+  const cards = [
+    trainingNumber(lines, "Groups with a gradient", derivedValue("gradient_share"), "of those sampled in the last iteration", percent),
+    trainingNumber(lines, "Reward", key("reward_mean"), "mean of the last iteration"),
+    trainingNumber(lines, "Response length", key("response_tokens_mean"), "tokens"),
+    trainingNumber(lines, "Entropy", key("entropy"), "nats per token"),
+  ];
+  const kl = trainingNumber(lines, "KL to old policy", derivedValue("old_policy_kl"), "nats per token");
+  return [...results, ...cards, ...(kl.curve.some(isNumber) ? [kl] : [])];
 }
 
-const TRAINING_NUMBERS = [
-  ["Reward", "reward_mean", "mean of the last iteration"],
-  ["Response length", "response_tokens_mean", "tokens"],
-  ["Entropy", "entropy", "nats per token"],
-  ["KL to old policy", "kl", "how far the last iteration moved the model"],
-];
-
-const trainingNumber = (lines, name, field, more) => ({ name, value: short(last(lines)[field]), more, curve: lines.map(key(field)) });
+const derivedValue = (name) => (line) => line.derived.values[name];
+const trainingNumber = (lines, name, read, more, write = short) => ({ name, value: write(read(last(lines))), more, curve: lines.map(read) });
 
 const signed = (change) => points(change).replace(" points", "");
 
@@ -75,14 +76,13 @@ function rewardNumber(state, name) {
 }
 
 /** As realised. A prediction is only a remark, also where nothing was measured. */
-function ratioNumber(lines, verdict) {
+function ratioNumber(lines, verdict, traits) {
   const curve = lines.map(ratioOf("realised"));
   const [realised, predicted] = [curve.at(-1), ratioOf("predicted")(last(lines))];
   const of = lines.length > 1 ? `last ${Math.min(RECENT, lines.length)} iterations` : "last iteration";
   const foretold = isNumber(predicted) ? `; predicted ${predicted.toFixed(2)}` : "";
   const skips = lines.some((line) => isNumber(line.num_sampled) && line.num_sampled < line.num_prompts);
-  // Two stages have no price, and their estimate is biased low.
-  const bias = isNumber(last(lines).price) ? "" : "Uniform sampling itself measures 0.8 to 0.9, or less.";
+  const bias = traits.includes("has_pilot") ? "Uniform sampling itself measures 0.8 to 0.9, or less." : "";
   if (!isNumber(realised)) return { name: "Variance ratio", value: DASH, more: `not measured${foretold}` };
   return {
     name: "Variance ratio",

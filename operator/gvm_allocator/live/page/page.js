@@ -4,7 +4,7 @@ const state = {
   token: "",
   job: "",
   by: "iteration",
-  facts: { evaluationSets: [] },
+  facts: { evaluationSets: [], traits: [] },
   progress: null,
   lines: [],
   revision: "",

@@ -119,18 +119,6 @@ function sizeHistogram(state) {
   };
 }
 
-const isSequential = (line) => isNumber(line.price) && line.price > 0;
-
-/** Which prompts a price leaves out; a plan of two stages leaves out none. */
-function coverage(state) {
-  const lines = trained(state).filter(isSequential);
-  const keys = [
-    { name: "sampled", colour: 0, read: (line) => divided(line.num_sampled, line.num_prompts) },
-    { name: "for exploration", colour: 1, dash: "dot", read: (line) => divided(line.num_explored, line.num_prompts) },
-  ];
-  return curves(lines, BY.iteration, keys, { title: "share of the prompts", kind: "percent", range: [0, 1] });
-}
-
 /** Believed against realised acceptance; a plan of two stages has seen the pilot, and shows none. */
 function reliability(state) {
   const bins = state.plan?.reliability ?? [];
@@ -221,7 +209,8 @@ function seriesTraces({ key: path, label, needs_nonzero: needsNonzero, remark },
 }
 
 /** A chart of gvm_api/figures/series.py. Those on learning and health follow their values, so that changes can be seen. */
-function plain({ section, unit, scale, is_stacked: isStacked, is_of_evaluations: isOfEvaluations, series }, state) {
+function plain({ section, unit, scale, needs, is_stacked: isStacked, is_of_evaluations: isOfEvaluations, series }, state) {
+  if (needs && !state.facts.traits.includes(needs)) return null;
   const lines = isOfEvaluations ? evaluated(state) : trained(state);
   const by = section === "convergence" ? BY[state.by] : BY.iteration;
   const x = lines.map(by.read);

@@ -197,7 +197,8 @@ def sample(prompt: str, outcome: str, rate: float | None, **changes: Any) -> dic
 def whole(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The directory of a run of today with its report."""
     lines = [each | TODAY if each["iteration"] else each for each in WHOLE]
-    run_dir = write_run(tmp_path_factory.mktemp("whole") / "run", lines)
+    manifest = job("gvm_paper", allocation={"schedule": "two_stage"})
+    run_dir = write_run(tmp_path_factory.mktemp("whole") / "run", lines, manifest=manifest)
     samples = [sample("7", "accepted", 0.5), sample("8", "rejected", 0.1), sample("9", "timeout", None)]
     (run_dir / "latest_samples.json").write_text(json.dumps({"iteration": 6, "samples": samples}))
     write_report(run_dir)
@@ -442,6 +443,22 @@ def test_the_interval_knows_that_samples_of_one_prompt_go_together() -> None:
     (found,) = reliability([recorded_plan(np.full(100, 0.55), np.full(100, 4), accepted)])
     assert found.accepted == 0.5
     assert found.error == pytest.approx(0.05, rel=0.01)
+
+
+@pytest.mark.usefixtures("no_drawing")
+def test_the_recommended_job_shows_what_its_policy_does_and_no_rounding_noise(tmp_path: Path) -> None:
+    selected = TODAY | STREAM | {"price": 0.0, "num_replayed": 0, "kl": 2e-10, "reference_kl": 0.0}
+    lines = [line(iteration, **selected | {"step": iteration}) for iteration in (1, 2, 3)]
+    run_dir = write_run(tmp_path / "run", lines, manifest=job("gvm_select", algorithm={"name": "grpo"}))
+    written = {path.stem for path in write_plots(run_dir)}
+    assert {"groups_with_gradient", "prompts_sampled"} <= written
+    assert written.isdisjoint({"floor_and_cap", "price", "gini", "sample_sizes", "kl"})
+    shown = {name: value for name, value, _ in tiles(read_run(run_dir))}
+    assert shown["groups with a gradient"] == "60 %"
+    assert "KL to old policy" not in shown
+    glossary = html_of(run_dir).partition("Glossary</h2>")[2]
+    assert "considered and sampled prompts" in glossary
+    assert "threshold for drawing a sample" not in glossary
 
 
 @pytest.mark.usefixtures("no_drawing")

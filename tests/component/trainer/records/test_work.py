@@ -12,7 +12,7 @@ from gvm_trainer.engine.engine import UpdateStats
 from gvm_trainer.estimator.algorithms import ALGORITHMS
 from gvm_trainer.estimator.weighting import Estimator, training_samples
 from gvm_trainer.records.iteration_metrics import sample_metrics, update_metrics
-from gvm_trainer.records.work import sampling_work, training_work
+from gvm_trainer.records.work import num_with_gradient, sampling_work, training_work
 from gvm_trainer.samples import EpisodeRecord, Group, Prompt, SequenceScore, TokenBaseline
 
 MEANS = dict.fromkeys(
@@ -71,6 +71,21 @@ def test_tokens_give_a_gradient_only_with_an_advantage_but_cost_whenever_they_ar
     assert (work.trained, work.without_gradient, work.replayed) == (trained, 127 - useful, 0)
 
 
+@pytest.mark.parametrize(
+    ("algorithm", "options", "step", "num_groups"),
+    [
+        ("raftpp", {}, STEP, 2),
+        ("grpo", {}, STEP, 1),
+        ("grpo", {"keeps_zero_advantage": True}, STEP, 1),
+        ("raftpp", {}, replace(STEP, masked=np.array([True, True, False])), 1),
+        ("grpo", {}, replace(STEP, loss=math.nan), 0),
+    ],
+    ids=["raft", "grpo", "kl penalty", "masked", "skipped update"],
+)
+def test_a_group_gives_a_gradient_only_if_its_rewards_moved_the_weights(algorithm, options, step, num_groups):
+    assert num_with_gradient([(samples_of(algorithm, **options), step)], has_teacher=False) == num_groups
+
+
 def test_a_token_baseline_gives_a_gradient_without_an_advantage():
     zero = [replace(sample, advantages=0 * sample.advantages) for sample in samples_of("raftpp")]
     fitted = [
@@ -92,6 +107,7 @@ def test_masked_responses_and_skipped_updates_cost_and_give_nothing():
 def test_stored_responses_are_counted_apart_and_redeem_no_new_ones():
     stored = [replace(sample, key=(sample.key[0], "replay", sample.key[2])) for sample in samples_of("raftpp")]
     assert work_of((stored, STEP)) == Work(replayed=34, without_gradient=127)
+    assert num_with_gradient([(stored, STEP)], has_teacher=False) == 0
 
 
 def test_passes_for_log_probabilities_and_gradient_norms_count():

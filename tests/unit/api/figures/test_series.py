@@ -2,6 +2,7 @@
 
 from typing import get_args, get_origin
 
+from gvm_api.figures.derived import chart_values
 from gvm_api.figures.series import CHARTS, Series, values
 from gvm_api.iteration import IterationRecord
 
@@ -22,7 +23,8 @@ def numbers(kind, path=()):
 
 def test_every_series_is_a_number_of_the_record() -> None:
     """The live page would take a misspelt key for a value that was not measured."""
-    assert {series.key for chart in CHARTS for series in chart.series} - set(numbers(IterationRecord)) == set()
+    derived = {f"derived.values.{name}" for name in chart_values(IterationRecord(iteration=1))}
+    assert {series.key for chart in CHARTS for series in chart.series} - {*numbers(IterationRecord), *derived} == set()
 
 
 def test_a_star_gives_a_line_for_each_name_with_gaps_where_it_is_missing() -> None:

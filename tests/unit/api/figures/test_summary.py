@@ -50,13 +50,16 @@ BEFORE = IterationRecord(
 )
 
 
-def test_a_line_leads_with_accuracy_reward_length_entropy_and_kl() -> None:
-    assert summary_line(line(4, eval={"held-out": {"accuracy": 0.8071}}), 20) == (
-        "iteration  4/20  accuracy 0.807  reward 0.400  len   48  entropy 0.033   8.0 s  KL to old policy 0.005  "
-        "accepted 0.250  loss -0.500  19.1k tokens    412 samples/s  (training 4.0, sampling 2.5, pilot sampling 1.0)"
+def test_a_line_leads_with_accuracy_reward_length_and_the_groups_with_a_gradient() -> None:
+    groups = {"num_sampled": 16, "num_with_gradient": 7, "zero_gradient_fraction": 9 / 16}
+    assert summary_line(line(4, eval={"held-out": {"accuracy": 0.8071}}, **groups), 20) == (
+        "iteration  4/20  accuracy 0.807  reward 0.400  len   48  gradient  44 %   8.0 s  entropy 0.033  "
+        "KL to old policy 0.005  accepted 0.250  loss -0.500  19.1k tokens    412 samples/s  "
+        "(training 4.0, sampling 2.5, pilot sampling 1.0)"
     )
     assert summary_line(BEFORE, 20) == "before training  accuracy 0.125   1.0 s  (weight sync 0.2)"
     assert "  KL to reference 0.120  " in summary_line(line(4, reference_kl=0.12), 20)
+    assert "KL" not in summary_line(line(4, step=4, kl=2e-10), 20), "with one update it is rounding noise"
 
 
 @pytest.mark.parametrize("value", [0.0, 3e-5, -0.396, 9.9996, -123.456, 99_999.7])

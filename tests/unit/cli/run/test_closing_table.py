@@ -37,6 +37,12 @@ def test_what_was_not_recorded_has_no_row(tmp_path):
     assert rows["training samples"] == "7 responses"
 
 
+def test_it_says_how_many_of_the_sampled_groups_gave_a_gradient(tmp_path):
+    line = IterationRecord(iteration=1, num_samples_main=64, num_sampled=16, zero_gradient_fraction=0.75)
+    rows = rows_of(write_graded_run(tmp_path, [-8, -6]), [line])
+    assert rows["training samples"] == "64 responses\n25 % of the sampled groups gave a gradient"
+
+
 def test_the_mean_reward_chooses_the_best_checkpoint(tmp_path):
     rows = rows_of(write_graded_run(tmp_path, [-8, -7, -4, -6]))
     assert "iteration 2, mean reward -4.000 on test" in rows["best checkpoint"]

@@ -1,0 +1,51 @@
+"""Figures that follow from the fields of an iteration's record, computed once for the terminal and both pages."""
+
+from collections.abc import Iterable
+
+from gvm_api.iteration import IterationRecord
+
+
+def chart_values(line: IterationRecord) -> dict[str, float | None]:
+    """The figures that a chart in `gvm_api.figures.series` can read as derived.values.NAME."""
+    return {
+        "gradient_share": gradient_share([line]),
+        "sampled_share": _share(line.num_sampled, line.num_prompts),
+        "explored_share": _share(line.num_explored, line.num_prompts),
+        "old_policy_kl": line.kl if has_moved_since_sampling(line) else None,
+    }
+
+
+def gradient_share(lines: Iterable[IterationRecord]) -> float | None:
+    """Share of the sampled groups that gave a gradient, over these iterations. None if that was not recorded.
+
+    A group is all samples of one prompt. Under RAFT it needs an accepted sample, and under GRPO different rewards.
+    """
+    counts = [count for line in lines if (count := _count_groups(line))]
+    return _share(sum(num_useful for num_useful, _ in counts), sum(num_sampled for _, num_sampled in counts))
+
+
+def has_moved_since_sampling(line: IterationRecord) -> bool:
+    """Whether any update of the iteration began at other weights than the old policy's.
+
+    The KL to the old policy is measured before each optimiser step. With one update per iteration it is therefore only
+    rounding noise, unless the samples are stale and the old log-probabilities are the servers'.
+    """
+    is_scored_by_learner = line.work is not None and line.work.scored > 0
+    return line.step is None or line.step > line.iteration or (bool(line.staleness) and not is_scored_by_learner)
+
+
+def _count_groups(line: IterationRecord) -> tuple[float, int] | None:
+    """The numbers of groups with a gradient and of all sampled groups."""
+    num_sampled = line.num_prompts if line.num_sampled is None else line.num_sampled  # 0.1.0 sampled every prompt
+    if not num_sampled or line.zero_gradient_fraction is None:
+        return None
+    if line.num_with_gradient is not None:
+        return line.num_with_gradient, num_sampled
+    # With a KL penalty, releases before 0.7.0 counted every group. That KL is still 0 at the first optimiser step.
+    if line.reference_kl or (line.step == 1 and line.zero_gradient_fraction == 0):
+        return None
+    return (1 - line.zero_gradient_fraction) * num_sampled, num_sampled
+
+
+def _share(part: float | None, whole: int | None) -> float | None:
+    return part / whole if part is not None and whole else None

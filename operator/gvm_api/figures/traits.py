@@ -1,0 +1,21 @@
+"""What a job's allocation policy does, as far as that decides which charts and terms are worth showing."""
+
+from typing import Literal
+
+from gvm_api.spec import BUILT_IN, AllocationSpec, PolicyFacts
+
+Trait = Literal["skips_prompts", "has_price", "varies_sizes", "has_pilot"]
+"""skips_prompts: a considered prompt may get no sample. has_price: a sample is drawn only if it is worth a price.
+varies_sizes: sampled prompts may get different numbers of samples. has_pilot: it plans in two stages."""
+
+
+def policy_traits(allocation: AllocationSpec) -> tuple[Trait, ...]:
+    """The traits of a job's policy. A user's own policy has all that its schedule allows."""
+    facts = BUILT_IN.get(allocation.policy, PolicyFacts(has_price=True))
+    traits: dict[Trait, bool] = {
+        "skips_prompts": allocation.schedule == "sequential" and not facts.gives_all_alike,
+        "has_price": allocation.schedule == "sequential" and facts.has_price,
+        "varies_sizes": not facts.has_one_width,
+        "has_pilot": allocation.schedule == "two_stage",
+    }
+    return tuple(trait for trait, is_present in traits.items() if is_present)
