@@ -1,7 +1,6 @@
 """Build this clone's images and install its chart, or remove the operator. docs/install.md describes the options."""
 
 import argparse
-import json
 import re
 import shlex
 import sys
@@ -10,7 +9,7 @@ from pathlib import Path
 
 from tools.deploy import images
 from tools.deploy.images import Images, Node
-from tools.deploy.programs import DeployError, require, say
+from tools.deploy.programs import LOG, DeployError, require, say, start_log
 from tools.deploy.release import Release
 
 _OPTIONS = (
@@ -57,17 +56,18 @@ def _deploy(release: Release, options: argparse.Namespace) -> None:
     if not re.fullmatch(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?", namespace):
         raise DeployError(f"NAMESPACE={namespace} is not a valid name; use lower-case letters, digits and '-'")
     needs_nodes = not (options.registry and options.platform and options.cuda)
-    nodes = json.loads(release.kubectl("get", "nodes", "--output=json"))["items"] if needs_nodes else []
+    nodes = release.nodes() if needs_nodes else []
     build = _images(options, nodes)
     has_cuda = options.cuda == "1" if options.cuda else images.has_gpus(nodes)
     targets = (*images.CPU_TARGETS, "cuda") if has_cuda else images.CPU_TARGETS
-    values = release.values_for(build.values(), namespace)
+    values = release.values_for(build, namespace)
     files = [str(Path(options.values).expanduser())] if options.values else []
     release.upgrade(values, files, dry_run=True)  # so that Helm does not refuse only after the build
 
     say(f"images {build.registry}/gvm-{{{','.join(targets)}}}:{build.tag}, for jobs in namespace {namespace}")
-    for target in () if options.no_build else targets:
-        build.deliver(target)
+    start_log()
+    if not options.no_build:
+        _deliver(build, targets, release)
     release.create_namespace(namespace)
     release.upgrade(values, files)
     release.wait()
@@ -80,6 +80,15 @@ def _deploy(release: Release, options: argparse.Namespace) -> None:
         f"    {kubectl} apply -n {namespace} -f examples/arithmetic.yaml\n"
         f"    {kubectl} get gvmjobs -n {namespace} --watch\n"
     )
+
+
+def _deliver(build: Images, targets: Sequence[str], release: Release) -> None:
+    in_builder, on_node = (25, 45) if "cuda" in targets else (5, 10)
+    say(f"They need about {in_builder} GB of disk in the builder, and {on_node} GB on each node. Output goes to {LOG}")
+    for number, target in enumerate(targets, start=1):
+        build.deliver(target, position=f"[{number}/{len(targets)}]")
+    if build.is_loaded:
+        images.check_arrival([build.name(target) for target in targets], release.nodes)
 
 
 def _images(options: argparse.Namespace, nodes: Sequence[Node]) -> Images:

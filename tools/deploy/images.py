@@ -4,17 +4,24 @@ import hashlib
 import re
 import shutil
 import tempfile
-from collections.abc import Sequence
+import time
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from tools.deploy.programs import CHART, ROOT, DeployError, output, run
+from tools.deploy.programs import CHART, LOG, ROOT, DeployError, output, run, say
 
 CPU_TARGETS = ("operator", "allocator", "trainer", "rollout")
 BUILDERS = ("docker", "podman", "buildah")
 LOCAL = "localhost"
 """The registry in the names of loaded images. Podman adds it to a bare name, and Docker would add docker.io."""
+
+_GENERATED_TAG = re.compile(r"\d+\.\d+\.\d+\S*-[0-9a-f]{10}")
+_REPORT_SECONDS = 120
+"""How long the nodes may take to list a new image. A kubelet refreshes its list every 30 s."""
+_MAX_LISTED = 50
+"""By default, a node lists only its largest images, up to this number."""
 
 Node = dict[str, Any]
 
@@ -31,34 +38,88 @@ class Images:
     loader: tuple[str, ...] = ()
     """The command that loads an archive into the nodes. Without one, images are pushed."""
 
-    def deliver(self, target: str) -> None:
-        """Build one stage of the Dockerfile, and push or load it."""
-        image = f"{self.registry}/gvm-{target}:{self.tag}"
+    def name(self, target: str) -> str:
+        """The full name of one image."""
+        return f"{self.registry}/gvm-{target}:{self.tag}"
+
+    @property
+    def is_loaded(self) -> bool:
+        """Whether the images are loaded into the nodes, and not pushed to a registry."""
+        return bool(self.loader) or self.builder not in BUILDERS
+
+    def deliver(self, target: str, *, position: str) -> None:
+        """Build one stage of the Dockerfile, and push or load it. `position`, such as [1/4], starts its messages."""
+        image = self.name(target)
         build = ("--target", target, *self.flags, str(ROOT))
         if self.builder not in BUILDERS:
-            run(self.builder, image, *build)
+            run(f"{position} building and loading gvm-{target}", self.builder, image, *build)
             return
-        run(self.builder, "build", *(["--layers"] if self.builder == "buildah" else []), "--tag", image, *build)
+        layers = ["--layers"] if self.builder == "buildah" else []
+        run(f"{position} building gvm-{target}", self.builder, "build", *layers, "--tag", image, *build)
         if self.loader:
-            self._load(image)
+            self._load(target, position)
         else:
-            host = self.registry.partition("/")[0]
-            run(self.builder, "push", image, remedy=f"check REGISTRY, and log in with {self.builder} login {host}")
+            remedy = f"check REGISTRY, and log in with {self.builder} login {self.registry.partition('/')[0]}"
+            run(f"{position} pushing gvm-{target}", self.builder, "push", image, remedy=remedy)
 
-    def values(self) -> dict[str, Any]:
-        """The chart's `images`. They always name cuda, or jobs with GPUs would get the images for CPUs."""
-        images = {name: {"repository": f"gvm-{name}", "tag": self.tag, "digest": ""} for name in (*CPU_TARGETS, "cuda")}
-        return {"registry": self.registry, "pullPolicy": "IfNotPresent", **images}
+    def values(self, installed: dict[str, Any]) -> dict[str, Any]:
+        """The chart's `images`, in which the user's own among the `installed` ones stay.
 
-    def _load(self, image: str) -> None:
-        (ROOT / "build").mkdir(exist_ok=True)  # /tmp may be in memory, and an archive has several GB
-        with tempfile.TemporaryDirectory(dir=ROOT / "build") as folder:
+        They always name cuda, or jobs with GPUs would get the images for CPUs.
+        """
+        pull_policy = "IfNotPresent" if self.is_loaded else installed.get("pullPolicy") or "IfNotPresent"
+        values: dict[str, Any] = {"registry": self.registry, "pullPolicy": pull_policy}
+        for target in (*CPU_TARGETS, "cuda"):
+            built, before = {"repository": f"gvm-{target}", "tag": self.tag, "digest": ""}, installed.get(target) or {}
+            values[target] = built | before if _is_chosen_by_user(target, before) else built
+            if values[target] != built:
+                self._report_kept(target, values[target], installed.get("registry") or "")
+        return values
+
+    def _report_kept(self, target: str, image: dict[str, str], old_registry: str) -> None:
+        version = f"@{image['digest']}" if image["digest"] else f":{image['tag']}"
+        moved = f", but in {self.registry} instead of {old_registry or 'no registry'}"
+        say(
+            f"images.{target} stays your {image['repository']}{version}{moved * (old_registry != self.registry)}, "
+            f'unless VALUES changes it. The built one is {{repository: gvm-{target}, tag: {self.tag}, digest: ""}}'
+        )
+
+    def _load(self, target: str, position: str) -> None:
+        image = self.name(target)
+        with tempfile.TemporaryDirectory(dir=LOG.parent) as folder:  # /tmp may be in memory, and too small
             archive = f"{folder}/image.tar"
             if self.builder == "buildah":
-                run(self.builder, "push", image, f"docker-archive:{archive}:{image}")
+                saving: tuple[str, ...] = ("push", image, f"docker-archive:{archive}:{image}")
             else:
-                run(self.builder, "save", "--output", archive, image)
-            run(*self.loader, archive)
+                saving = ("save", "--output", archive, image)
+            run(f"{position} saving gvm-{target}", self.builder, *saving)
+            run(f"{position} loading gvm-{target} into the nodes", *self.loader, archive)
+
+
+def _is_chosen_by_user(target: str, image: dict[str, str]) -> bool:
+    has_other_tag = bool(image.get("tag")) and not _GENERATED_TAG.fullmatch(image["tag"])
+    return has_other_tag or bool(image.get("digest")) or image.get("repository", f"gvm-{target}") != f"gvm-{target}"
+
+
+def check_arrival(names: Sequence[str], read_nodes: Callable[[], Sequence[Node]]) -> None:
+    """Raise DeployError unless the nodes come to list these images. Some loaders exit with 0 after a failure."""
+    say("checking that the nodes have the images")
+    deadline = time.monotonic() + _REPORT_SECONDS
+    while missing := [(node, name) for node in read_nodes() for name in names if _lacks(node, name)]:
+        if time.monotonic() >= deadline:
+            break
+        time.sleep(3)
+    for node, name in missing:
+        problem = f"node {node['metadata']['name']} does not list the image {name}"
+        if len(node["status"].get("images") or ()) < _MAX_LISTED:
+            raise DeployError(f"{problem}; check that it has enough free disk, and see the loader's output in {LOG}")
+        say(f"{problem}, perhaps because it lists only its {_MAX_LISTED} largest")
+
+
+def _lacks(node: Node, name: str) -> bool:
+    status = node["status"]
+    is_down = any(each["type"] == "Ready" and each["status"] != "True" for each in status.get("conditions", ()))
+    return not is_down and not any(name in (image.get("names") or ()) for image in status.get("images") or ())
 
 
 def content_tag(flags: Sequence[str], root: Path = ROOT) -> str:

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from tools.deploy.images import Images, Node
 from tools.deploy.programs import CHART, DeployError, output, require, run, say
 
 _OLDEST_HELM = (3, 14)
@@ -41,14 +42,19 @@ class Release:
         """The output of kubectl."""
         return output("kubectl", f"--context={self.context}", *arguments)
 
-    def values_for(self, images: dict[str, Any], job_namespace: str) -> dict[str, Any]:
+    def nodes(self) -> list[Node]:
+        """The cluster's nodes."""
+        nodes: list[Node] = json.loads(self.kubectl("get", "nodes", "--output=json"))["items"]
+        return nodes
+
+    def values_for(self, images: Images, job_namespace: str) -> dict[str, Any]:
         """The installed release's settings with new images. It goes on serving the namespaces that it has served."""
         is_installed = self._is_installed()
         values = self._values() if is_installed else {}
         if not values.get("rbac", {}).get("clusterWide"):
             served = (values.get("watchNamespaces") or [self.namespace]) if is_installed else []
             values["watchNamespaces"] = sorted({*filter(self._has_namespace, served), job_namespace})
-        return values | {"images": images}
+        return values | {"images": images.values(values.get("images") or {})}
 
     def create_namespace(self, name: str) -> None:
         """Create a namespace unless it exists."""
@@ -72,7 +78,8 @@ class Release:
             f"the operator is not ready: see kubectl {' '.join(scope)} describe pods. A private registry needs "
             "imagePullSecrets in a file for VALUES="
         )
-        run("kubectl", *scope, "rollout", "status", "deployment", selector, "--timeout=5m", remedy=remedy)
+        command = ("kubectl", *scope, "rollout", "status", "deployment", selector, "--timeout=5m")
+        run("waiting for the operator", *command, remedy=remedy)
 
     def uninstall(self) -> None:
         """Remove the operator, but no job, claim or namespace."""

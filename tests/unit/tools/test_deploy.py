@@ -7,7 +7,7 @@ import sys
 
 import pytest
 import yaml
-from tools.deploy import images
+from tools.deploy import images, programs
 from tools.deploy.__main__ import main
 from tools.deploy.programs import CHART, ROOT
 
@@ -15,7 +15,8 @@ PROGRAM = f"""#!/bin/sh
 call="${{0##*/}} $*"
 echo "$call" >> "${{0%/*}}/calls"
 case "$call" in
-  $FAILING) exit 1;;
+  $FAILING) echo "no space left"; exit 1;;
+  *" build "*) echo "a line of the builder";;
   "helm version"*) echo "${{HELM:-v3.14.0}}";;
   *current-context*) echo mine;;
   *"get nodes"*) echo "$NODES";;
@@ -27,10 +28,14 @@ esac
 """
 
 
-def node(name="one", architecture="arm64", labels=(), gpus="0", **spec):
+LOADED = [f"localhost/gvm-{target}:1-abc" for target in images.CPU_TARGETS]
+
+
+def node(name="one", architecture="arm64", labels=(), gpus="0", has=LOADED, **spec):
     status = {
         "nodeInfo": {"operatingSystem": "linux", "architecture": architecture},
         "capacity": {"nvidia.com/gpu": gpus},
+        "images": [{"names": [image]} for image in has],
     }
     return {"metadata": {"name": name, "labels": dict(labels)}, "spec": spec, "status": status}
 
@@ -44,6 +49,9 @@ def make(tmp_path, monkeypatch):
         (tmp_path / name).write_text(PROGRAM)
         (tmp_path / name).chmod(0o755)
     monkeypatch.setattr(images, "content_tag", lambda _: "1-abc")
+    monkeypatch.setattr(images, "_REPORT_SECONDS", 0)
+    monkeypatch.setattr(programs, "LOG", tmp_path / "deploy.log")
+    monkeypatch.setattr(images, "LOG", tmp_path / "deploy.log")
 
     def run(arguments="deploy", nodes=(KIND,), **variables):
         for name, value in {"PATH": str(tmp_path), "NODES": json.dumps({"items": nodes}), **variables}.items():
@@ -95,11 +103,44 @@ def test_a_problem_is_named_before_anything_is_built_or_changed(make, capsys, gi
 
 
 def test_an_upgrade_keeps_the_settings_and_the_namespaces_that_still_exist(make, tmp_path):
-    installed = {"watchNamespaces": ["red", "gone"], "settings": {"kueue": True}, "images": {"cuda": {"digest": "old"}}}
+    built = {"cuda": {"repository": "gvm-cuda", "tag": "0.6.0-0123456789", "digest": ""}}
+    installed = {"watchNamespaces": ["red", "gone"], "settings": {"kueue": True}, "images": built}
     make("deploy --namespace=blue", INSTALLED=json.dumps(installed))
     values = json.loads((tmp_path / "values").read_text())
     assert (values["watchNamespaces"], values["settings"]) == (["blue", "red"], {"kueue": True})
     assert values["images"]["cuda"] == {"repository": "gvm-cuda", "tag": "1-abc", "digest": ""}
+
+
+@pytest.mark.parametrize("cuda", [{"repository": "team-cuda-efa", "tag": "v3"}, {"tag": "efa"}, {"digest": "sha256:1"}])
+def test_an_upgrade_keeps_the_user_s_own_image_and_says_so(make, tmp_path, capsys, cuda):
+    make(INSTALLED=json.dumps({"images": {"registry": "example.com", "cuda": cuda}}))
+    values = json.loads((tmp_path / "values").read_text())["images"]
+    assert (values["cuda"].items() >= cuda.items(), values["trainer"]["tag"]) == (True, "1-abc")
+    (notice,) = (line for line in capsys.readouterr().err.splitlines() if "stays your" in line)
+    assert notice.startswith("images.cuda ")
+    assert "in localhost instead of example.com" in notice
+
+
+def test_an_image_that_a_loader_has_lost_is_an_error_before_the_release_changes(make, capsys):
+    code, calls = make(nodes=[KIND, node("two", has=LOADED[:3])])
+    assert (code, "--create-namespace" in calls) == (1, False)
+    assert "node two does not list the image localhost/gvm-rollout:1-abc; check" in capsys.readouterr().err
+
+
+def test_a_node_whose_list_of_images_is_cut_off_only_gets_a_warning(make, capsys):
+    code, _ = make(nodes=[KIND, node("two", has=[f"large:{number}" for number in range(50)])])
+    assert (code, "lists only its 50 largest" in capsys.readouterr().err) == (0, True)
+
+
+def test_the_builder_s_output_goes_to_a_log_and_is_shown_after_a_failure(make, tmp_path, capfd):
+    assert make()[0] == 0
+    printed = capfd.readouterr().err
+    assert "[4/4] building gvm-rollout" in printed
+    assert "10 GB on each node" in printed
+    assert "a line of the builder" not in printed
+    assert (tmp_path / "deploy.log").read_text().count("a line of the builder") == 4
+    assert make(FAILING="kind load*")[0] == 1
+    assert "no space left\nmake deploy: kind failed" in capfd.readouterr().err
 
 
 def test_the_tag_changes_only_with_what_goes_into_the_images(tmp_path):
