@@ -41,6 +41,8 @@ INVALID_INPUT = "InvalidInput: "
 """Start of the final message of a learner that cannot use its input. A restart would not help."""
 STORAGE_UNUSABLE = "StorageUnusable: "
 """Start of the final message of a learner that cannot write to its run directory. A restart would not help either."""
+SERVER_ERROR = "ServerError: "
+"""Start of the final message of a learner that has given up on its servers. Its own node may be healthy."""
 SUCCEEDED = "Succeeded: "
 """Start of the final message of a learner that has finished. Its last `wire.Progress` follows as JSON."""
 

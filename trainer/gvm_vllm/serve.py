@@ -7,6 +7,7 @@ import argparse
 import logging
 import os
 import sys
+import traceback
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -24,7 +25,11 @@ _SERVER = "vllm.entrypoints.launchers.api_server.entry"
 def main() -> None:
     """Replace this process by vLLM."""
     logging.basicConfig(level=logging.WARNING)
-    check_gpus()
+    try:
+        check_gpus()
+    except gpus.CpuBuildError as error:
+        traceback.print_exc()
+        sys.exit(error.exit_code)
     command = [sys.executable, "-m", _SERVER, *serve_arguments(sys.argv[1:])]
     os.execv(command[0], command)
 
@@ -40,15 +45,11 @@ def check_gpus() -> None:
     import torch
     from vllm.platforms import current_platform
 
+    problem = f"spec.rollout.resources gives this server GPUs, but {gpus.software()} cannot use them"
     if current_platform.is_cpu():
-        reason = f"{gpus.BUILT_FOR_CPUS}; set spec.rollout.image to an image for CUDA"
-    elif current_platform.is_unspecified() or (current_platform.is_cuda_alike() and not torch.cuda.is_available()):
-        reason = "vLLM finds none; check the node's driver, and that the image is built for it"
-    else:
-        return
-    raise RuntimeError(
-        f"spec.rollout.resources gives this server GPUs, but {gpus.software()} cannot use them: {reason}"
-    )
+        raise gpus.CpuBuildError(f"{problem}: {gpus.BUILT_FOR_CPUS}; set spec.rollout.image to an image for CUDA")
+    if current_platform.is_unspecified() or (current_platform.is_cuda_alike() and not torch.cuda.is_available()):
+        raise RuntimeError(f"{problem}: vLLM finds none; check the node's driver, and that the image is built for it")
 
 
 def serve_arguments(arguments: Sequence[str]) -> list[str]:

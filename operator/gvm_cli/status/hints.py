@@ -58,6 +58,7 @@ _HINTS = {
     "OOMKilled": _OUT_OF_MEMORY,
     "Evicted": "its node ran out of memory or disk: raise spec.{role}.resources.requests",
     "NodeNotReady": "if the node does not return, the job goes on elsewhere, by default after 5 minutes",
+    "ServersCrashing": "the learner restarts by itself, and takes its servers to another node if there is one",
     "Deleted": "the learner restarts by itself",
     "DisruptionTarget": "the learner restarts when its old pods have stopped. If their node is off and the "
     "operator does not remove them (settings.lostNodeSeconds): kubectl delete pods -n {namespace} -l "

@@ -9,7 +9,7 @@ from datetime import datetime, timedelta
 
 from gvm_api.load import one_line
 from gvm_operator.decision.observed import Manifest, phase_of, time_of, with_condition
-from gvm_operator.decision.reasons import Trouble, unscheduled
+from gvm_operator.decision.reasons import Trouble, scheduler_message
 
 _EVENTS = ("ProvisioningFailed", "FailedBinding", "ExternalProvisioning")
 """Reasons of a claim's Events, the most informative first. The last only says that no provisioner has answered."""
@@ -34,8 +34,8 @@ def claim_names(pod: Manifest) -> list[str]:
 def claim_trouble(claim: Manifest, events: Sequence[Manifest], pod: Manifest, now: datetime) -> Trouble | None:
     """Cause and remedy, given a claim's Events and a pod that mounts it. None if nothing is wrong yet."""
     latest = {event["reason"]: event for event in sorted(events, key=lambda event: event.get("lastTimestamp") or "")}
-    if (waiting := unscheduled(pod)) and re.search(_NO_VOLUME, waiting.message):
-        latest["FailedBinding"] = {"message": waiting.message.partition(": ")[2]}
+    if re.search(_NO_VOLUME, scheduler_message(pod)):
+        latest["FailedBinding"] = {"message": scheduler_message(pod)}
     reason = next((reason for reason in _EVENTS if reason in latest), None)
     if reason is None or phase_of(claim) != "Pending":
         return None

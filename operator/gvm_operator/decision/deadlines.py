@@ -8,7 +8,7 @@ from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import JobStatus, Startup
 from gvm_operator.decision import conditions, nodes
 from gvm_operator.decision.gang import Gang
-from gvm_operator.decision.observed import Observed, stamp, time_of
+from gvm_operator.decision.observed import Observed, is_leaving, stamp, time_of
 
 _WAITING_FOR_NODE = "waiting for a lost node"
 _STARTING = "starting"
@@ -25,7 +25,9 @@ class Deadline(NamedTuple):
 def startup(observed: Observed, learner: Gang) -> Startup | None:
     """The last sign of progress of a learner that does not train yet. None if there has been none."""
     known, progress = observed.status.startup, observed.report_of(learner.attempt)
-    if nodes.lost(observed, names.LEARNER, names.ALLOCATOR):
+    # A server is replaced as soon as its pod is being deleted. Learner and allocator wait until theirs is gone.
+    awaits_server = not all(map(is_leaving, nodes.lost(observed, names.ROLLOUT)))
+    if awaits_server or nodes.lost(observed, names.LEARNER, names.ALLOCATOR):
         stage = _WAITING_FOR_NODE
     elif progress is not None and progress.phase == "Starting" and progress.stage:
         fraction = progress.stage_fraction

@@ -11,6 +11,7 @@ from typing import Any
 from gvm_api import env, names
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import LearnerFailure
+from gvm_operator.children.pods import servers_follow_learner
 from gvm_operator.decision import conditions, nodes
 from gvm_operator.decision.observed import (
     Manifest,
@@ -29,6 +30,7 @@ from gvm_operator.decision.observed import (
 from gvm_operator.decision.reasons import (
     NODE_NOT_READY,
     REMOVED,
+    SERVERS_CRASHING,
     SILENT,
     Trouble,
     failure,
@@ -39,13 +41,13 @@ from gvm_operator.decision.reasons import (
 )
 
 _DELETED = "Deleted"
-DISRUPTIONS = (REMOVED, NODE_NOT_READY, _DELETED)
+DISRUPTIONS = (REMOVED, NODE_NOT_READY, _DELETED, SERVERS_CRASHING)
 """Reasons for which a learner that ran has ended through no fault of its own."""
 FATAL = {prefix.partition(":")[0]: prefix for prefix in (env.INVALID_INPUT, env.STORAGE_UNUSABLE)}
 """Reasons for which a restart cannot help, and how the learner's final message starts then."""
 _MAX_FAILED_NODES = 16
-_SERVER_ERROR = re.compile(r"\b(Rollout|ServerGone|WeightSync|Unreachable|Timeout)Error\b")
-"""Exceptions with which a learner gives up on its servers."""
+_EARLIER_SERVER_ERROR = re.compile(r"\b(Rollout|ServerGone|WeightSync|Unreachable|Timeout)Error\b")
+"""How learners of releases before 0.7.0 say that they have given up on their servers."""
 
 
 def failure_of(observed: Observed, attempt: int) -> LearnerFailure | None:
@@ -95,7 +97,7 @@ def _cause(observed: Observed, attempt: int) -> Trouble | None:
     if found := removal(pods) or lost or _reported(observed):
         return found
     if found := failure(staying):
-        return replace(found, node="") if _lacked_servers(observed, found) else found
+        return replace(found, node="") if _lacked_servers(observed, found, staying) else found
     assert condition is not None
     if condition.get("reason") == "BackoffLimitExceeded" and not staying:  # those that fail by themselves stay
         return Trouble(reason=_DELETED, message="a learner pod was deleted")
@@ -106,7 +108,7 @@ def _cause(observed: Observed, attempt: int) -> Trouble | None:
     return failure(pods) or Trouble(reason="Failed", message=message)
 
 
-def _lacked_servers(observed: Observed, failed: Trouble) -> bool:
+def _lacked_servers(observed: Observed, failed: Trouble, learners: list[Manifest]) -> bool:
     """Whether a learner has failed because of its servers' pods, so that its own node is not to blame."""
     servers = [pod for pod in observed.pods_of(names.ROLLOUT) if is_active(pod)]
     if not servers or failed.reason != "Error" or nodes.HARDWARE_FAULT.search(failed.message):
@@ -114,7 +116,8 @@ def _lacked_servers(observed: Observed, failed: Trouble) -> bool:
     if failed.node in nodes.of_crashing_servers(observed):
         return False
     are_down = not any(map(is_ready, servers)) and trouble(servers) is not None
-    return are_down or (not all(map(is_ready, servers)) and _SERVER_ERROR.search(failed.message) is not None)
+    gave_up = termination_message(learners, env.SERVER_ERROR) or _EARLIER_SERVER_ERROR.search(failed.message)
+    return are_down or (bool(gave_up) and not all(map(is_ready, servers)))
 
 
 def _reported(observed: Observed) -> Trouble | None:
@@ -161,6 +164,31 @@ def with_silence(observed: Observed, job: GVMTrainingJob) -> Observed:
         attempt=attempt, time=stamp(observed.now), reason=SILENT, message=message, node=found[1].node
     )
     return replace(observed, status=observed.status.model_copy(update={"last_failure": failed}))
+
+
+def with_crashing_servers(observed: Observed, job: GVMTrainingJob) -> Observed:
+    """The state in which a learner is recorded as disrupted if it waits for servers that crash on its own node.
+
+    Servers that share its claim cannot leave the node without it. Each node costs one restart at most.
+    """
+    attempt, status = observed.attempt, observed.status
+    is_training = conditions.is_true(status.conditions, conditions.LEARNER_RUNNING)
+    if is_training or not servers_follow_learner(job) or len(status.failed_nodes) >= _MAX_FAILED_NODES:
+        return observed
+    learners = filter(is_active, observed.pods_of(names.LEARNER, attempt=attempt))
+    faulty = {*map(node_of, learners)}.intersection(nodes.of_crashing_servers(observed)).difference(status.failed_nodes)
+    crash = trouble([pod for pod in observed.pods_of(names.ROLLOUT) if node_of(pod) in faulty and is_active(pod)])
+    if crash is None or failure_of(observed, attempt) is not None:
+        return observed
+    failed = LearnerFailure(
+        attempt=attempt,
+        time=stamp(observed.now),
+        reason=SERVERS_CRASHING,
+        message=crash.message,
+        node=min(faulty),
+        disruption=True,
+    )
+    return replace(observed, status=status.model_copy(update={"last_failure": failed}))
 
 
 def history(observed: Observed, attempt: int) -> dict[str, Any]:

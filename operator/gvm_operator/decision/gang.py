@@ -27,7 +27,7 @@ from gvm_operator.decision.observed import (
     role_of,
     time_of,
 )
-from gvm_operator.decision.reasons import RESTARTS, SILENT, stopping
+from gvm_operator.decision.reasons import RESTARTS, SERVERS_CRASHING, SILENT, stopping
 
 _BACKOFF_SECONDS, _MAX_BACKOFF_SECONDS = 10.0, 300.0
 
@@ -62,7 +62,7 @@ def gang(observed: Observed, job: GVMTrainingJob) -> Gang:
     beside = any(map(is_running, observed.learners_of(attempt)))
     if (failed or beside) and (success := _success(observed, job, attempt)):
         return success
-    if why is not None and (failed or why.reason == SILENT):
+    if why is not None and (failed or why.reason in (SILENT, SERVERS_CRASHING)):
         return _after_failure(observed, job, why, failed or {})
     if why is not None and (ended := _failure_beside_others(observed, attempt)):
         return _after_failure(observed, job, why, {"lastTransitionTime": ended.get("finishedAt")})

@@ -7,6 +7,7 @@ from datetime import datetime, timedelta
 from typing import Any
 
 from gvm_api.load import one_line
+from gvm_host import gpus
 from gvm_host.last_error import last_error
 from gvm_host.root_cause import is_consequence, is_error, root_cause
 from gvm_operator.decision.observed import condition_of, is_active, is_out_of_reach, node_of, phase_of, time_of
@@ -24,6 +25,8 @@ REMOVED = "DisruptionTarget"
 """Reason of a learner of which Kubernetes removed a pod from its node."""
 NODE_NOT_READY = "NodeNotReady"
 SILENT = "Silent"
+SERVERS_CRASHING = "ServersCrashing"
+"""Reason of a learner that the operator restarts, because its servers can only leave a faulty node together with it."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -49,8 +52,21 @@ def trouble(pods: Sequence[Manifest], now: datetime | None = None) -> Trouble | 
 
 def claim_due(pod: Manifest) -> datetime | None:
     """If a pod waits for a claim to be bound: when that stops being normal."""
-    found, born = unscheduled(pod), time_of(pod["metadata"].get("creationTimestamp"))
-    return born + _BINDING if born and found and "unbound immediate PersistentVolumeClaims" in found.message else None
+    born = time_of(pod["metadata"].get("creationTimestamp"))
+    return born + _BINDING if born and "unbound immediate PersistentVolumeClaims" in scheduler_message(pod) else None
+
+
+def cpu_build(servers: Sequence[Manifest]) -> Trouble | None:
+    """The trouble of a server that has GPUs but a vLLM for CPUs, which no restart can fix."""
+    for pod in servers:
+        for container in _containers(pod):
+            end = (container.get("state") or {}).get("terminated") or (container.get("lastState") or {}).get(
+                "terminated"
+            )
+            exit_code = end.get("exitCode") if end and container["name"] == "vllm" else None
+            if end and gpus.ended_as_cpu_build(exit_code, end.get("message") or ""):
+                return _terminated(pod, end)
+    return None
 
 
 def uncreated(deployments: Sequence[Manifest]) -> Trouble | None:
@@ -184,13 +200,23 @@ def _waiting(name: str, container: Manifest, waiting: Manifest) -> Trouble | Non
 
 def unscheduled(pod: Manifest) -> Trouble | None:
     """Why the scheduler has found no node for a pod."""
-    conditions = (pod.get("status") or {}).get("conditions") or ()
-    found = next((c for c in conditions if c["type"] == "PodScheduled" and c["status"] == "False"), None)
-    if found is None or condition_of(pod, "PodScheduled") is not None or phase_of(pod) != "Pending":
+    if (refusal := _scheduler_refusal(pod)) is None:
         return None
-    reason = found.get("reason") or "Unschedulable"
-    message = _ABOUT_PREEMPTION.sub("", found.get("message") or reason)
-    return Trouble(reason=reason, message=one_line(f"pod {pod['metadata']['name']}: {message}", _LAST_ERROR_LIMIT))
+    reason = refusal.get("reason") or "Unschedulable"
+    message = f"pod {pod['metadata']['name']}: {scheduler_message(pod) or reason}"
+    return Trouble(reason=reason, message=one_line(message, _LAST_ERROR_LIMIT))
+
+
+def scheduler_message(pod: Manifest) -> str:
+    """The scheduler's own words for a pod without a node. Empty for other pods."""
+    return _ABOUT_PREEMPTION.sub("", (_scheduler_refusal(pod) or {}).get("message") or "")
+
+
+def _scheduler_refusal(pod: Manifest) -> Manifest | None:
+    if condition_of(pod, "PodScheduled") is not None or phase_of(pod) != "Pending":
+        return None
+    conditions = (pod.get("status") or {}).get("conditions") or ()
+    return next((c for c in conditions if c["type"] == "PodScheduled" and c["status"] == "False"), None)
 
 
 def _terminated(pod: Manifest, end: Manifest) -> Trouble:

@@ -14,7 +14,6 @@ from datetime import datetime, timedelta
 from gvm_api import names
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import TERMINAL, JobStatus
-from gvm_host import gpus
 from gvm_operator.children import manifests
 from gvm_operator.children.defaults import JobDefaults
 from gvm_operator.children.labels import ATTEMPT_LABEL, INSTANCE_LABEL, UID_LABEL
@@ -22,7 +21,7 @@ from gvm_operator.children.network import Neighbours
 from gvm_operator.children.pods import followers
 from gvm_operator.children.site import JOB_FILE_NAME, Images, cluster_site
 from gvm_operator.children.workload import KUEUE_WORKLOAD
-from gvm_operator.decision import adoption, conditions, failures, job_defaults, job_status, nodes, queueing
+from gvm_operator.decision import adoption, failures, job_defaults, job_status, nodes, queueing
 from gvm_operator.decision.acceptance import OPERATOR_NAMESPACE, Acceptance, accept, job_in
 from gvm_operator.decision.actions import Action, Create, Delete, DeleteJob, Patch
 from gvm_operator.decision.deadlines import deadlines
@@ -30,7 +29,7 @@ from gvm_operator.decision.gang import Gang, gang, stop
 from gvm_operator.decision.health import with_health
 from gvm_operator.decision.observed import Manifest, Observed, is_active, is_finished, is_leaving, role_of, time_of
 from gvm_operator.decision.own_namespace import Credentials, objection
-from gvm_operator.decision.reasons import claim_due
+from gvm_operator.decision.reasons import claim_due, cpu_build
 
 _FINAL_PROGRESS = timedelta(seconds=30)
 """How long a finished run waits for the learner's last report."""
@@ -168,7 +167,7 @@ def _live(
     *,
     is_queued: bool,
 ) -> ReconcileResult:
-    observed = failures.with_silence(observed, job)
+    observed = failures.with_crashing_servers(failures.with_silence(observed, job), job)
     learner = gang(observed, job)
     if learner.state == "complete" and _is_last_report_due(observed, learner):
         return ReconcileResult(status=job_status.live(observed, acceptance, learner), requeue_at=observed.now + _SETTLE)
@@ -181,9 +180,8 @@ def _live(
         return _end(observed, job, min(passed).reason, min(passed).message)
     if job.spec.suspend:
         return _suspend(observed, acceptance, then=_deletions(observed.of_kind(KUEUE_WORKLOAD)))
-    servers = conditions.find(running.conditions, conditions.ROLLOUT_READY)
-    if servers is not None and gpus.BUILT_FOR_CPUS in servers.message:  # the other pods would hold GPUs for nothing
-        return _end(observed, job, "InvalidInput", servers.message)
+    if wrong_image := cpu_build(observed.pods_of(names.ROLLOUT)):  # the other pods would hold GPUs for nothing
+        return _end(observed, job, "InvalidInput", wrong_image.message)
     site = cluster_site(job, operator.images, attempt=learner.attempt, sets_user_id=operator.sets_user_id)
     wanted: Sequence[Manifest] = manifests.children(
         job, site, token=token, attempt=learner.attempt, neighbours=operator.neighbours, defaults=operator.job_defaults

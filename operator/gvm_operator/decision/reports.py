@@ -57,6 +57,7 @@ def result(status: JobStatus, report: Progress | None) -> str:
     if not _is_final(known, report):
         return "the learner has finished, but its final figures are unknown; metrics.jsonl on the volume has them"
     if report is not None and report.phase == "Succeeded" and known.iteration and not known.step:
+        # A learner of an earlier release may end with an unrelated warning instead.
         return report.message if report.message.startswith(UNCHANGED) else UNCHANGED
     if report is not None and report.has_stopped_early and report.message:
         return report.message

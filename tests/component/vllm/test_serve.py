@@ -7,9 +7,10 @@ import pytest
 from cluster_in_memory import new_job
 
 from gvm_api.spec import GVMTrainingJob
+from gvm_host import gpus
 from gvm_operator.children import containers
 from gvm_operator.children.site import Images, cluster_site
-from gvm_vllm.serve import check_gpus, serve_arguments
+from gvm_vllm.serve import check_gpus, main, serve_arguments
 
 POLICY = str(Path(__file__).parents[3] / "examples/arithmetic/policy")
 
@@ -29,6 +30,9 @@ def test_a_server_with_gpus_and_a_vllm_for_cpus_fails_and_names_its_image(monkey
         RuntimeError, match=r"the image example\.org/rollout:1 cannot use them: its vLLM is built for CPUs"
     ):
         check_gpus()
+    with pytest.raises(SystemExit) as ended:
+        main()
+    assert gpus.ended_as_cpu_build(ended.value.code, "")
 
 
 def test_a_server_loads_the_model_of_an_adapter_with_room_for_its_rank(tmp_path: Path) -> None:

@@ -26,6 +26,10 @@ class InvalidInputError(SpecError):
     """The run's input cannot be used: model, data, reward, or the checkpoint to resume from."""
 
 
+class ServerError(RuntimeError):
+    """An error between the learner and a rollout server. Names the server and the cause."""
+
+
 class StorageError(OSError):
     """The run directory is not writable. The message names the file, the cause and the fix."""
 
@@ -88,6 +92,8 @@ def _message(error: Exception) -> str:
     text = " ".join(str(error).split())
     if isinstance(error, InvalidInputError):
         return f"{env.INVALID_INPUT}{text}"
+    if isinstance(error, ServerError):
+        return f"{env.SERVER_ERROR}{text}"
     if isinstance(error, StorageError):
         return f"{env.STORAGE_UNUSABLE}{text}" if error.is_lasting else text
     return f"{type(error).__name__}: {text}" if text else type(error).__name__

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 import httpx
 
 from gvm_trainer.process.tasks import in_background
+from gvm_trainer.process.termination import ServerError as ServerError
 
 DNS_PREFIX = "dns+"
 LOOKUP_SECONDS = 3.0
@@ -24,10 +25,6 @@ MAX_COOL_DOWN_SECONDS = 15.0
 """Longest time for which a failed server is avoided. A restart takes about half a minute."""
 BUSY_SECONDS = 1.0
 """Time after which a request checks for a free place, even if nothing announced one."""
-
-
-class ServerError(RuntimeError):
-    """An error between the learner and a rollout server. Names the server and the cause."""
 
 
 class RolloutError(ServerError):

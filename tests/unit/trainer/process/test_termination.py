@@ -10,6 +10,7 @@ from huggingface_hub.errors import OfflineModeIsEnabled
 
 from gvm_api import env
 from gvm_trainer.process.termination import InvalidInputError, StorageError, as_invalid_input, termination_message
+from gvm_trainer.rollouts.servers import ServerGoneError
 
 
 @pytest.fixture
@@ -34,6 +35,11 @@ def test_another_error_is_told_by_its_type_and_its_own_words(log: Path) -> None:
     with pytest.raises(RuntimeError), termination_message(), as_invalid_input():
         raise RuntimeError("CUDA out of memory:\n tried to allocate 2 GiB")
     assert log.read_text() == "RuntimeError: CUDA out of memory: tried to allocate 2 GiB"
+
+
+def test_every_error_of_the_servers_starts_alike(log: Path) -> None:
+    end_by(ServerGoneError("http://server: no answer"))
+    assert log.read_text() == f"{env.SERVER_ERROR}http://server: no answer"
 
 
 def test_a_long_message_is_cut_at_its_end(log: Path) -> None:

@@ -168,7 +168,7 @@ def test_a_crashing_server_is_moved_once_unless_its_settings_may_be_the_cause(
 
 
 @pytest.mark.parametrize(
-    ("message", "blamed"), [("RolloutError: no answer", ["n2"]), ("CUDA error: uncorrectable ECC error", ["n2", "n1"])]
+    ("message", "blamed"), [("ServerError: no answer", ["n2"]), ("CUDA error: uncorrectable ECC error", ["n2", "n1"])]
 )
 def test_a_learner_that_lacks_servers_does_not_blame_its_node(cluster, operator, make_job, message, blamed):
     start(cluster, operator, make_job)
@@ -205,3 +205,88 @@ def test_working_servers_stay_on_a_node_on_which_the_learner_has_failed(cluster,
     operator.run(15)
     assert cluster.status()["failedNodes"] == ["n1"]
     assert "patch Deployment a-rollout" not in cluster.log
+
+
+@pytest.mark.parametrize(
+    ("message", "blamed"),
+    [("ServerError: no answer", []), ("RolloutError: as in release 0.6.0", []), ("KeyError: 'a'", ["n1"])],
+)
+def test_while_some_servers_work_the_learner_says_whether_it_lacked_one(cluster, operator, make_job, message, blamed):
+    start(cluster, operator, make_job, rollout={"replicas": 2})
+    cluster.end("learner", 1, message=message)
+    cluster.step(2)
+    cluster.set_status(cluster.pods("rollout")[0], new_pod("rollout", phase="Pending")["status"])
+    operator.refresh().look()
+    assert [node for node in [cluster.status()["lastFailure"].get("node")] if node] == blamed
+
+
+UPLOADED = {
+    "code": {"path": "own", "volume": {"persistentVolumeClaim": {"claimName": "own"}}},
+    "model": {"path": "own/policy"},
+    "storage": {"accessModes": ["ReadWriteOnce"]},
+    "runPolicy": {"backoffLimit": 0, "startupDeadlineSeconds": 120},
+}
+
+
+def test_servers_on_a_gpu_that_is_faulty_from_the_start_take_the_learner_to_another_node(cluster, operator, make_job):
+    crash_servers(cluster, "CUDA error: uncorrectable ECC error encountered")
+    start(cluster, operator, make_job, until="Starting", **UPLOADED)
+    assert cluster.condition("LearnerRunning")["reason"] == "ServersCrashing"
+    assert "uncorrectable ECC error" in cluster.status()["message"]
+    operator.run(3)
+    cluster.stuck.clear()
+    operator.progress = WORKING
+    live(cluster, operator, 200)
+    assert [cluster.status()[key] for key in ("phase", "restarts", "disruptions")] == ["Running", 1, 1]
+    assert nodes_of(cluster, "learner") == ["n2"]
+
+
+def test_without_another_node_they_cost_one_restart_and_the_deadline_ends_the_job(cluster, operator, make_job):
+    cluster.nodes = ["n1"]
+    crash_servers(cluster, "CUDA error: uncorrectable ECC error encountered")
+    start(cluster, operator, make_job, until="Starting", **UPLOADED)
+    live(cluster, operator, 300)
+    assert (cluster.condition("Failed")["reason"], cluster.status()["restarts"]) == ("StartupDeadlineExceeded", 1)
+
+
+@pytest.mark.parametrize(("replacement_starts", "phase"), [(True, "Running"), (False, "Failed")])
+def test_a_server_on_a_dead_node_pauses_the_startup_deadline_until_it_is_replaced(
+    cluster, make_job, replacement_starts, phase
+):
+    operator = FakeOperator(cluster, lost_node_seconds=0)
+    cluster.stuck["rollout"] = new_pod("rollout", phase="Pending")["status"]
+    start(cluster, operator, make_job, until="Starting", runPolicy={"startupDeadlineSeconds": 120})
+    cluster.pods("rollout")[0]["spec"]["nodeName"] = "n3"
+    cluster.lose_node("n3")
+    live(cluster, operator, 290)
+    assert (cluster.status()["phase"], cluster.status()["startup"]["stage"]) == ("Starting", "waiting for a lost node")
+    if replacement_starts:
+        cluster.stuck.clear()
+    live(cluster, operator, 200)
+    assert cluster.status()["phase"] == phase
+
+
+def test_an_allocator_on_a_dead_node_is_not_replaced_while_it_may_still_write(cluster, operator, make_job):
+    start(cluster, operator, make_job)
+    cluster.pods("allocator")[0]["spec"]["nodeName"] = "n3"
+    cluster.lose_node("n3", evicts_after=60)
+    live(cluster, operator, 200)
+    assert cluster.get("Deployment", "default", "a-allocator")["spec"]["replicas"] == 0
+    assert nodes_of(cluster, "allocator") == ["n3"]
+    live(cluster, operator, 200)
+    assert (nodes_of(cluster, "allocator"), cluster.status()["phase"]) == (["n1"], "Running")
+
+
+@pytest.mark.parametrize(
+    ("exit_code", "output", "phase"),
+    [
+        (78, "CpuBuildError: in any words", "Failed"),
+        (1, "RuntimeError: its vLLM is built for CPUs; as in release 0.6.0", "Failed"),
+        (1, "RuntimeError: anything else", "Starting"),
+    ],
+)
+def test_a_server_with_gpus_and_a_vllm_for_cpus_ends_the_job(cluster, operator, make_job, exit_code, output, phase):
+    status = new_pod("vllm", waiting={"reason": "CrashLoopBackOff"}, last={"exitCode": exit_code, "message": output})
+    cluster.stuck["rollout"] = status["status"]
+    start(cluster, operator, make_job, until="Starting")
+    assert (cluster.status()["phase"], output in cluster.status()["message"]) == (phase, True)
