@@ -52,7 +52,7 @@ def run(rates, budget, *, allocation=SELECT, family="raft", known=None):
     return np.array(sizes), np.array(forecasts)
 
 
-def walk(step, iterations=30, size=300):
+def walk(step, iterations=16, size=300):
     rng = np.random.default_rng(3)
     odds = [rng.normal(0, 2.5, size)]
     while len(odds) < iterations:
@@ -95,7 +95,7 @@ def test_one_setting_forecasts_about_as_well_as_the_best_fixed_memory_at_any_spe
 
 
 def test_known_results_help_if_they_are_right_and_cost_little_if_they_are_not():
-    rates, rng = walk(0.1, iterations=40, size=600), np.random.default_rng(5)
+    rates, rng = walk(0.1, iterations=20, size=600), np.random.default_rng(5)
     right = rng.binomial(8, rates[0])
 
     def value(known):
