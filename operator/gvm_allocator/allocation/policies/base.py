@@ -13,7 +13,7 @@ import numpy as np
 from gvm_allocator.allocation.arrays import BoolArray, FloatArray, IntArray
 from gvm_allocator.allocation.lengths import Lengths
 from gvm_api.rounds import largest_size
-from gvm_api.spec import AllocationSpec, Family
+from gvm_api.spec import BUILT_IN, AllocationSpec, Family
 from gvm_api.wire import SampleCosts
 
 
@@ -213,3 +213,11 @@ class Policy(ABC):
         Raises:
             ValueError: these prompts cannot be decided on.
         """
+
+
+class BuiltInPolicy(Policy):
+    """A policy whose attributes come from its entry in `BUILT_IN`, which the validation of jobs reads too."""
+
+    def __init_subclass__(cls) -> None:
+        if (facts := BUILT_IN.get(vars(cls).get("name", ""))) is not None:  # a user's subclass inherits them instead
+            cls.families, cls.is_settled, cls.counts_tokens = facts.families, facts.is_settled, facts.counts_tokens

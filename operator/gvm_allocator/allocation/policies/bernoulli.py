@@ -17,18 +17,15 @@ numbers.
 import numpy as np
 
 from gvm_allocator.allocation.apportion import apportion
-from gvm_allocator.allocation.policies.base import Block, Decision, Policy
+from gvm_allocator.allocation.policies.base import Block, BuiltInPolicy, Decision
 from gvm_allocator.allocation.policies.lots import groups
 from gvm_allocator.allocation.policies.shares import FLOOR, decided, spread
 
 
-class Bernoulli(Policy):
+class Bernoulli(BuiltInPolicy):
     """Minimises the variance of the results."""
 
     name = "bernoulli"
-    families = ("rloo",)
-    is_settled = True
-    counts_tokens = False
 
     def decide(self, block: Block) -> Decision:
         """The integer optimum for the chosen prompts."""

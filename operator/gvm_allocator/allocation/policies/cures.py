@@ -20,20 +20,17 @@ depend only on earlier visits and random numbers. grpo's objective changes with 
 import numpy as np
 
 from gvm_allocator.allocation.apportion import apportion
-from gvm_allocator.allocation.policies.base import Block, Decision, Policy
+from gvm_allocator.allocation.policies.base import Block, BuiltInPolicy, Decision
 from gvm_allocator.allocation.policies.lots import groups
 from gvm_allocator.allocation.policies.shares import FLOOR, decided, spread
 
 TEMPERATURE = 0.2
 
 
-class Cures(Policy):
+class Cures(BuiltInPolicy):
     """Both parts of CurES: the choice of prompts, and their numbers of samples."""
 
     name = "cures"
-    families = ("rloo",)
-    is_settled = True
-    counts_tokens = False
 
     def decide(self, block: Block) -> Decision:
         """The integer optimum for the chosen prompts."""

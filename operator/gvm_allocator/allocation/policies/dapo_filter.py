@@ -16,17 +16,14 @@ all their samples are accepted. Predicted and realised errors refer to all group
 
 import numpy as np
 
-from gvm_allocator.allocation.policies.base import Block, Decision, Policy
+from gvm_allocator.allocation.policies.base import Block, BuiltInPolicy, Decision
 from gvm_allocator.allocation.policies.lots import drawn
-from gvm_api.spec.policies import BOTH
 
 
-class DapoFilter(Policy):
+class DapoFilter(BuiltInPolicy):
     """Samples groups, then filters them."""
 
     name = "dapo_filter"
-    families = BOTH
-    is_settled = True
     needs_both_verdicts = True
 
     def decide(self, block: Block) -> Decision:

@@ -15,16 +15,15 @@ all further samples is 0, so they would be paid for in vain.
 
 import numpy as np
 
-from gvm_allocator.allocation.policies.base import Block, Decision, Policy
+from gvm_allocator.allocation.policies.base import Block, BuiltInPolicy, Decision
 from gvm_allocator.allocation.policies.lots import drawn
 from gvm_allocator.allocation.sequential.rules import expected
 
 
-class FirstAccept(Policy):
+class FirstAccept(BuiltInPolicy):
     """Samples until the first success."""
 
     name = "first_accept"
-    families = ("raft",)
 
     def decide(self, block: Block) -> Decision:
         """limits = (cap,) for randomly chosen prompts."""

@@ -19,9 +19,8 @@ prompt counts.
 import numpy as np
 
 from gvm_allocator.allocation.arrays import FloatArray, IntArray
-from gvm_allocator.allocation.policies.base import Block, Decision, Policy
+from gvm_allocator.allocation.policies.base import Block, BuiltInPolicy, Decision
 from gvm_allocator.allocation.policies.lots import drawn
-from gvm_api.spec.policies import BOTH
 
 START = 0.5
 STEP = 0.01
@@ -36,12 +35,10 @@ _KEEPING = 1
 """Separates the random numbers for skipping from those for drawing."""
 
 
-class Greso(Policy):
+class Greso(BuiltInPolicy):
     """Skips prompts whose results were always the same."""
 
     name = "greso"
-    families = BOTH
-    is_settled = True
 
     def decide(self, block: Block) -> Decision:
         """groupSize for randomly chosen prompts among those that are kept."""

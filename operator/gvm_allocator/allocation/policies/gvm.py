@@ -17,13 +17,13 @@ import numpy as np
 
 from gvm_allocator.allocation.arrays import IntArray
 from gvm_allocator.allocation.lengths import Lengths
-from gvm_allocator.allocation.policies.base import Block, Decision, Policy
+from gvm_allocator.allocation.policies.base import Block, BuiltInPolicy, Decision
 from gvm_allocator.allocation.sequential.comparing import drawn_twice, share_of_budget, with_comparisons
 from gvm_allocator.allocation.sequential.price import solve
 from gvm_allocator.allocation.sequential.rules import MAX_LEVELS, Worth, settled_worth, worth
 from gvm_allocator.allocation.sequential.total_cost import total_cost
 from gvm_api.rounds import FEW, first_size, growing
-from gvm_api.spec.policies import BOTH, EstimatorKind, estimator_kind
+from gvm_api.spec.policies import EstimatorKind, estimator_kind
 
 LEAST_NOISE = 0.1
 """Smallest σ²/‖δ‖² to assume if first accepted responses cannot use up the budget, so that later ones have some
@@ -36,11 +36,10 @@ _COMPARING = 1
 """Separates the random numbers for comparisons from those for prices."""
 
 
-class Gvm(Policy):
+class Gvm(BuiltInPolicy):
     """Sampling at a price."""
 
     name = "gvm"
-    families = BOTH
 
     def decide(self, block: Block) -> Decision:
         """The rules at the price that meets the budget."""

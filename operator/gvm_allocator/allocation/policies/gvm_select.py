@@ -15,21 +15,18 @@ import math
 import numpy as np
 
 from gvm_allocator.allocation.arrays import BoolArray, FloatArray
-from gvm_allocator.allocation.policies.base import Block, Decision, Policy
+from gvm_allocator.allocation.policies.base import Block, BuiltInPolicy, Decision
 from gvm_api.rounds import selected_width
-from gvm_api.spec.policies import BOTH, REJECTED_NOISE, estimator_kind
+from gvm_api.spec.policies import REJECTED_NOISE, estimator_kind
 
 DIMINISHING = 2 / 3
 """Exponent with which a prompt's earlier samples lower its priority."""
 
 
-class GvmSelect(Policy):
+class GvmSelect(BuiltInPolicy):
     """Chooses prompts by their estimated acceptance rates."""
 
     name = "gvm_select"
-    families = BOTH
-    is_settled = True
-    counts_tokens = False
 
     def decide(self, block: Block) -> Decision:
         """The same number of samples for as many prompts as the budget pays for."""

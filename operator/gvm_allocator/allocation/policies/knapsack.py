@@ -16,18 +16,15 @@ visits and random numbers.
 import numpy as np
 
 from gvm_allocator.allocation.arrays import FloatArray
-from gvm_allocator.allocation.policies.base import Block, Decision, Policy
+from gvm_allocator.allocation.policies.base import Block, BuiltInPolicy, Decision
 from gvm_allocator.allocation.policies.lots import groups
 from gvm_allocator.allocation.policies.shares import FLOOR, by_gains, decided
 
 
-class Knapsack(Policy):
+class Knapsack(BuiltInPolicy):
     """Maximises the total value of all groups."""
 
     name = "knapsack"
-    families = ("rloo",)
-    is_settled = True
-    counts_tokens = False
 
     def decide(self, block: Block) -> Decision:
         """The integer optimum for the chosen prompts."""

@@ -13,20 +13,18 @@ Sound for both families: continuing depends only on the prompt's own results in 
 
 import numpy as np
 
-from gvm_allocator.allocation.policies.base import Block, Decision, Policy
+from gvm_allocator.allocation.policies.base import Block, BuiltInPolicy, Decision
 from gvm_allocator.allocation.policies.lots import drawn
 from gvm_allocator.allocation.sequential.rules import expected
-from gvm_api.spec.policies import BOTH
 
 LOWEST, HIGHEST = 0.125, 0.75
 """Shares of accepted pilot samples between which a prompt continues."""
 
 
-class PilotCommit(Policy):
+class PilotCommit(BuiltInPolicy):
     """Samples a pilot first, and the rest of the group only if it is promising."""
 
     name = "pilot_commit"
-    families = BOTH
 
     def decide(self, block: Block) -> Decision:
         """Two rounds for randomly chosen prompts."""

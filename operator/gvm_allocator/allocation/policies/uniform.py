@@ -8,17 +8,13 @@ number of samples depends on nothing.
 
 import numpy as np
 
-from gvm_allocator.allocation.policies.base import Block, Decision, Policy
-from gvm_api.spec.policies import BOTH
+from gvm_allocator.allocation.policies.base import Block, BuiltInPolicy, Decision
 
 
-class Uniform(Policy):
+class Uniform(BuiltInPolicy):
     """The baseline."""
 
     name = "uniform"
-    families = BOTH
-    is_settled = True
-    counts_tokens = False
 
     def decide(self, block: Block) -> Decision:
         """samplesPerPrompt for every prompt."""
