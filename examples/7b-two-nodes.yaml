@@ -25,7 +25,6 @@ spec:
     replay: {responsesPerIteration: 0}
   allocation:
     policy: gvm_select
-    cost: total                             # count prefill and training too
     samplesPerPrompt: 0.5                   # a group of four for one prompt in eight: 6,144 samples
     knownRates: {column: llama8b_solve_rate}
     measureVariance: false                  # saves time; gvm_select does not use it
@@ -46,6 +45,7 @@ spec:
     learningRate: 1.0e-6
     warmupSteps: 10
     adamEpsilon: 1.0e-15
+    maxGradNorm: 0.031                      # corresponds to 1 in TRL and verl
     gradientCheckpointing: true
     microBatchTokens: 122880                # large, because the nodes exchange the whole model for each
     sharedMemory: 64Gi

@@ -27,7 +27,6 @@ spec:
     replay: {responsesPerIteration: 0}
   allocation:
     policy: gvm_select
-    cost: total                             # count prefill and training too
     samplesPerPrompt: 0.5                   # a group of four for one prompt in eight: 2,048 samples
     knownRates: {column: pass_rate}         # remove it if your data has no such column
     measureVariance: false                  # saves time; gvm_select does not use it
@@ -49,6 +48,7 @@ spec:
   learner:
     warmupSteps: 10
     adamEpsilon: 1.0e-15
+    maxGradNorm: 0.031                      # corresponds to 1 in TRL and verl
     image: registry.example.com/gvm-cuda:0.7.0
     imagePullSecrets:
     - name: images

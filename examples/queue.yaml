@@ -26,7 +26,6 @@ spec:
     replay: {responsesPerIteration: 0}
   allocation:
     policy: gvm_select
-    cost: total                             # count prefill and training too
     samplesPerPrompt: 0.5                   # a group of four for one prompt in eight: 4,096 samples
     knownRates: {column: llama8b_solve_rate}
     measureVariance: false                  # saves time; gvm_select does not use it
@@ -38,6 +37,7 @@ spec:
   learner:
     warmupSteps: 10
     adamEpsilon: 1.0e-15
+    maxGradNorm: 0.031                      # corresponds to 1 in TRL and verl
     processesPerNode: 4
     gradientCheckpointing: true
     resources:

@@ -1,5 +1,8 @@
 # Qwen2.5-Math-1.5B with the recommended recipe, on Big-Math: 215,000 problems, each with the rate at which Llama 3.1 8B
 # solved it. Two GPUs with 80 GB: a server and a learner. For other GPUs, gvm init sizes the same job.
+# This is a short run, so expect less than published results. It makes 180 updates on 184,000 samples. On this model and
+# at this learning rate, the GVM paper's GRPO makes 360 on 737,000, and Reinforce-Ada's (arXiv 2510.04996) makes 1,600
+# on 819,000. Raise maxIterations to train as long.
 # Start it with kubectl apply -f examples/qwen2.5-math-1.5b.yaml, and follow it with gvm status --watch.
 apiVersion: gvm.rlhflow.dev/v1alpha1
 kind: GVMTrainingJob
@@ -27,7 +30,7 @@ spec:
     replay: {responsesPerIteration: 0}
   allocation:
     policy: gvm_select
-    cost: total                             # count prefill and training too
+    cost: total
     samplesPerPrompt: 0.5                   # a group of four for one prompt in eight: 2,048 samples
     knownRates: {column: llama8b_solve_rate}
     measureVariance: false                  # saves time; gvm_select does not use it
@@ -43,6 +46,7 @@ spec:
     learningRate: 1.0e-6
     warmupSteps: 10
     adamEpsilon: 1.0e-15
+    maxGradNorm: 0.031                      # corresponds to 1 in TRL and verl
     gradientCheckpointing: true
     resources:
       requests: {cpu: 4, memory: 64Gi}

@@ -45,6 +45,15 @@ def selected_width(estimator: EstimatorKind, mean_size: float, allocation: Alloc
     return min(needed, allocation.max_samples)
 
 
+def selection_uses_prices(spec: JobSpec) -> bool:
+    """Whether `cost: total` can change a decision of a job with policy gvm_select.
+
+    It may widen single samples, size a replay that the job leaves open, and thin a fitted baseline's responses.
+    """
+    sizes_replay = spec.replays and spec.algorithm.replay.responses_per_iteration is None
+    return usual_width(spec, spec.allocation.samples_per_prompt) == 1 or sizes_replay or spec.algorithm.fits_baseline
+
+
 def usual_width(spec: JobSpec, mean_size: float) -> int:
     """Roughly how many samples a prompt gets in an iteration, if it gets any."""
     allocation, algorithm = spec.allocation, spec.algorithm

@@ -4,7 +4,7 @@ import math
 from collections.abc import Iterator
 
 from gvm_api.errors import SpecWarning
-from gvm_api.rounds import GROUP
+from gvm_api.rounds import GROUP, selection_uses_prices
 from gvm_api.spec import JobSpec
 from gvm_api.spec.training import MAX_PROMPTS, WITH_BASELINES
 
@@ -34,12 +34,14 @@ def allocation_advice(spec: JobSpec) -> str:
     width = GROUP if algorithm.needs_groups else 1
     if allocation.selects:
         width = max(width, allocation.min_samples)
-        if allocation.cost == "total" and allocation.samples_per_prompt < width:
+        if allocation.samples_per_prompt < width and (allocation.cost == "total" or not selection_uses_prices(spec)):
             return ""
     elif allocation.policy != "gvm":
         return ""
     per_prompt = min(width / 8, allocation.samples_per_prompt)
-    fields = f"allocation: {{policy: gvm_select, cost: total, samplesPerPrompt: {per_prompt:g}}}"
+    advised = allocation.model_copy(update={"policy": "gvm_select", "samples_per_prompt": per_prompt})
+    cost = " cost: total," if selection_uses_prices(spec.model_copy(update={"allocation": advised})) else ""
+    fields = f"allocation: {{policy: gvm_select,{cost} samplesPerPrompt: {per_prompt:g}}}"
     num_prompts = min(round(algorithm.prompts_per_iteration * allocation.samples_per_prompt / per_prompt), MAX_PROMPTS)
     if allocation.tokens_per_prompt is None and num_prompts != algorithm.prompts_per_iteration:
         fields += f" and algorithm.promptsPerIteration: {num_prompts}, if the data has that many"

@@ -50,18 +50,20 @@ def test_a_job_that_a_page_shows_is_valid(job: dict[str, Any]) -> None:
 
 def test_the_readme_shows_a_part_of_an_example() -> None:
     (block,) = re.findall(r"```yaml\n(.*?)```", (ROOT / "README.md").read_text(), flags=re.DOTALL)
-    example = yaml.safe_load((ROOT / "examples/qwen2.5-math-1.5b.yaml").read_text())
-    assert merged(example, yaml.safe_load(block)) == example
+    shown, examples = yaml.safe_load(block), (yaml.safe_load(path.read_text()) for path in ROOT.glob("examples/*.yaml"))
+    (example,) = (job for job in examples if job["metadata"]["name"] == shown["metadata"]["name"])
+    assert merged(example, shown) == example
 
 
 def test_the_laptop_tutorial_compares_jobs_with_the_same_samples_and_replay() -> None:
     page = (ROOT / "docs/tutorials/laptop.md").read_text()
     overrides = re.findall(r"--set (\S+)", page)
-    specs = [load_with_warnings(ROOT / "examples/arithmetic.yaml", changes)[0].spec for changes in ([], overrides)]
-    assert [spec.allocation.policy for spec in specs] == ["gvm", "uniform"]
-    for spec in specs:
-        assert spec.allocation.samples_per_prompt * spec.algorithm.prompts_per_iteration == 128
-        assert spec.num_replayed(num_samples=128) == 256
+    loaded = [load_with_warnings(ROOT / "examples/reverse.yaml", changes) for changes in ([], overrides)]
+    assert [(job.spec.allocation.policy, warnings) for job, warnings in loaded] == [("gvm_select", []), ("uniform", [])]
+    for spec in (job.spec for job, _ in loaded):
+        assert spec.allocation.samples_per_prompt * spec.algorithm.prompts_per_iteration == 16 * 4
+        assert not spec.replays
+    assert f"considers {loaded[0][0].spec.algorithm.prompts_per_iteration} prompts, chooses 16" in page
 
 
 def test_the_page_about_architecture_names_every_package_and_its_folders() -> None:

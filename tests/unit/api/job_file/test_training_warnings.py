@@ -81,6 +81,16 @@ def test_the_recommended_allocation_is_advised_for_the_same_samples(name, alloca
     assert advised in advice if advised else not advice
 
 
+def test_the_total_cost_is_not_advised_for_groups_without_replay() -> None:
+    def advice(**allocation):
+        algorithm = {"name": "grpo", "replay": {"responsesPerIteration": 0}}
+        spec = {"model": {"path": "m"}, "dataset": {"path": "d"}, "algorithm": algorithm, "allocation": allocation}
+        return allocation_advice(JobSpec.model_validate(spec))
+
+    assert "{policy: gvm_select, samplesPerPrompt: 0.5}" in advice(policy="gvm")
+    assert advice(policy="gvm_select", samplesPerPrompt=0.5) == ""
+
+
 @pytest.mark.parametrize(
     ("args", "algorithm", "said"),
     [

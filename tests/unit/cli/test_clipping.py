@@ -1,0 +1,47 @@
+"""The limit on the gradient norm that corresponds to TRL's, against the estimator's own weights."""
+
+from pathlib import Path
+
+import pytest
+from drawn_samples import rollout_of
+
+from gvm_api.load import load_job
+from gvm_api.rounds import usual_width
+from gvm_api.spec import JobSpec
+from gvm_cli.init.clipping import max_grad_norm
+from gvm_trainer.estimator.choice import estimator_of
+from gvm_trainer.estimator.weighting import training_samples
+from gvm_trainer.samples import Group, Prompt
+
+EXAMPLES = sorted((Path(__file__).parents[3] / "examples").glob("*.yaml"))
+
+
+@pytest.mark.parametrize(("num_considered", "lengths"), [(16, (2, 8, 12, 18)), (5, (40, 40, 30, 10))])
+def test_it_is_the_weight_of_a_token_relative_to_a_mean_over_all_sampled_tokens(num_considered, lengths):
+    parts = {
+        "algorithm": {"name": "grpo"},
+        "allocation": {"policy": "gvm_select"},
+        "rollout": {"maxResponseTokens": 40},
+    }
+    spec = JobSpec.model_validate({"model": {"path": "m"}, "dataset": {"path": "d"}, **parts})
+    sampled = [("accepted", "rejected", "rejected", "accepted"), ("rejected",) * 4]
+    groups = [
+        Group(
+            prompt=Prompt(id=str(at), text="", token_ids=(1,), answer=""),
+            rollouts=tuple(
+                rollout_of(outcome, token_ids=[7] * n) for outcome, n in zip(outcomes, lengths, strict=False)
+            ),
+        )
+        for at, outcomes in enumerate(sampled + [()] * (num_considered - 2))
+    ]
+    (weight,) = {sample.weight for sample in training_samples(groups, estimator_of(spec))}
+    trl_weight = 1 / (2 * sum(lengths))
+    assert max_grad_norm(2 / num_considered, sum(lengths) / 4 / 40) == pytest.approx(weight / trl_weight, rel=0.02)
+
+
+def test_the_gpu_examples_clip_as_trl_does():
+    specs = [spec for path in EXAMPLES if (spec := load_job(path).spec).learner.resources.num_gpus]
+    assert len(specs) >= 8
+    for spec in specs:
+        per_prompt = spec.allocation.samples_per_prompt
+        assert spec.learner.max_grad_norm == max_grad_norm(per_prompt / usual_width(spec, per_prompt)) == 0.031
