@@ -24,5 +24,10 @@ def value_bytes(model: ModelSpec, *, on_gpu: bool) -> int:
 
 
 def zero_stage(learner: LearnerSpec, *, is_bfloat16: bool) -> int:
-    """The ZeRO stage that DeepSpeed gets. Stages below 2 would accumulate gradients in bfloat16."""
+    """The ZeRO stage that DeepSpeed gets. Only stages 0 and 1 keep whole gradients until the end of an update.
+
+    In bfloat16, stage 0 would accumulate them in bfloat16, and stage 1 is only used on request, for its memory.
+    """
+    if learner.reduce_once_per_update and learner.zero_stage < 3 and learner.replicas * learner.processes_per_node > 1:
+        return 1
     return max(2, learner.zero_stage) if is_bfloat16 else learner.zero_stage

@@ -187,6 +187,7 @@ spec:
     microBatchTokens: 16384
     gradientCheckpointing: true
     offloadActivations: true
+    reduceOncePerUpdate: false
     offload: none
     deepspeed: {}
     sharedMemory: 64Gi

@@ -68,6 +68,8 @@ def run_cases(out: Path, gang: Gang) -> None:
         for stage in (2, 3)
     }
     cases |= {f"bfloat16-{stage}": bfloat16_case(policy, stage, gang, out) for stage in (0, 2, 3)}
+    once = spec(policy, 2, 64, "bfloat16", reduceOncePerUpdate=True, processesPerNode=2)
+    cases["bfloat16-once"] = whole_case(once, gang, out / "bfloat16-once")
     cases["offload"] = case(Engine(spec(policy, 2, 64, "bfloat16", offload="optimizer"), gang))
     cases["offload-all"] = case(Engine(spec(policy, 3, 64, "bfloat16", offload="all"), gang))
     cases["bfloat16-lora"] = case(Engine(spec(policy, 3, 64, "bfloat16", lora=LORA), gang))
@@ -75,6 +77,7 @@ def run_cases(out: Path, gang: Gang) -> None:
     cases |= {f"token{stage}": baseline_case(policy, "token", stage, gang) for stage in (2, 3)}
     cases["weighted"] = baseline_case(policy, "weighted", 2, gang)
     cases |= {f"accumulation-{stage}": accumulation_case(policy, stage, gang) for stage in (0, 2, 3)}
+    cases["accumulation-once"] = accumulation_case(policy, 2, gang, reduceOncePerUpdate=True, processesPerNode=2)
     if gang.is_leader:
         torch.save({"cases": cases, **shape}, out / "results.pt")
 
@@ -240,12 +243,13 @@ def prefetching_case(policy: Path, stage: int, gang: Gang) -> list[torch.Tensor]
     return found
 
 
-def accumulation_case(policy: Path, stage: int, gang: Gang) -> tuple[float, ...]:
+def accumulation_case(policy: Path, stage: int, gang: Gang, **learner: Any) -> tuple[float, ...]:
     """Gradient norms of one micro-batch, and of 40 like it after and before one of 1,000 times the weight.
 
     No clipping, no rate, no update.
     """
-    engine = Engine(spec(policy, stage, 40, "bfloat16", learningRate=1e-12, weightDecay=0, maxGradNorm=1e9), gang)
+    learner |= {"learningRate": 1e-12, "weightDecay": 0, "maxGradNorm": 1e9}
+    engine = Engine(spec(policy, stage, 40, "bfloat16", **learner), gang)
     one = [max(samples(), key=lambda sample: len(sample.response_token_ids))]  # no two fit in 40 tokens
     heavy = [replace(one[0], weight=1000 * one[0].weight)]
     return tuple(engine.update(batch).grad_norm for batch in (one, heavy + one * 40, one * 40 + heavy))

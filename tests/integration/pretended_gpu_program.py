@@ -20,6 +20,7 @@ import numpy as np
 import PIL.Image
 import torch
 import torch.distributed as dist
+from deepspeed.accelerator import cuda_accelerator
 from listed_weights import ListedWeights
 from torch.multiprocessing.reductions import StorageWeakRef
 from transformers.modeling_layers import GradientCheckpointingLayer
@@ -38,6 +39,7 @@ ZERO_3 = {"stage3_param_persistence_threshold": 100, "stage3_max_reuse_distance"
 """Limits with which so small a model is fetched and released like a large one."""
 STAGE_3, LORA = {"zeroStage": 3}, {"lora": {"rank": 4}}
 INPUTS = {"offloadActivations": True}
+ONCE = {"reduceOncePerUpdate": True, "processesPerNode": 2}
 IMAGES = {"imageField": "image"}
 GSPO = {"loss": "gspo", "oldLogprobs": "learner", "maskMismatchAbove": 1.0}
 TAUGHT = {"algorithm": {"teacher": {"path": f"{sys.argv[2]}/qwen2"}}, "allocation": {"policy": "uniform"}}
@@ -56,6 +58,8 @@ CASES = {
     ),
     "offload2": ("qwen2", {"learner": {"offload": "optimizer"}}),
     "offload2-resident": ("qwen2", {"learner": {"offload": "optimizer"}}),
+    "once": ("qwen2", {"learner": ONCE}),
+    "once-offload": ("qwen2", {"learner": ONCE | {"offload": "optimizer"}}),
     "offload3": ("qwen3", {"learner": STAGE_3 | {"offload": "all"}}),
     "experts3": ("qwen3_moe", {"learner": STAGE_3}),
     "qwen3_5": ("qwen3_5", {"learner": STAGE_3}),
@@ -168,6 +172,27 @@ def sync(engine: Engine, folder: Path) -> list[str]:
     return list(noted.fingerprints)
 
 
+def traffic(folder: Path, gang: Gang) -> list[tuple[JobSpec, dict[str, int]]]:
+    """Each way to train a model, with the bytes that a rank moved in an update of three micro-batches."""
+    counted, stages = [], ({}, ONCE, STAGE_3)
+    learners = [stage | {"offload": offload} for stage in stages for offload in ("none", "optimizer")]
+    jobs = [("bfloat16", learner) for learner in (*learners, STAGE_3 | {"offload": "all"})]
+    for dtype, learner in (*jobs, ("float32", {"offload": "optimizer"}), ("float32", ONCE | {"offload": "optimizer"})):
+        fields = spec(folder, "offload2").model_dump(by_alias=True, exclude_unset=True)
+        fields["model"] = {"path": str(folder / "wide"), "dtype": dtype}
+        fields["algorithm"] |= {"klCoefficient": 0, "updatesPerIteration": 1}
+        fields["learner"] |= {"processesPerNode": gang.size, "offload": "none", "microBatchTokens": 40, **learner}
+        job = JobSpec.model_validate(fields)
+        engine, longest = Engine(job, gang), samples(job)[1]  # no two fit in a micro-batch
+        engine.update([longest])  # from which ZeRO 3 learns the order of the weights
+        pretend_cuda.TRAFFIC.clear()
+        engine.update([longest] * 3 * gang.size)
+        counted.append((job, pretend_cuda.TRAFFIC.copy()))
+        del engine
+        gc.collect()
+    return counted
+
+
 def planted_fault(folder: Path, gang: Gang) -> str:
     """The error if a module is left on the CPU."""
     job = spec(folder, "zero2")
@@ -183,8 +208,10 @@ def planted_fault(folder: Path, gang: Gang) -> str:
 def main(device: str, folder: Path, names: list[str]) -> None:
     gc.freeze()  # DeepSpeed collects garbage often, and would look at all modules each time
     gang, results = Gang(collective_timeout_seconds=600.0), {}
+    cuda_accelerator.pynvml = mock.Mock(**{"nvmlDeviceGetMemoryInfo.side_effect": PermissionError("as on a MIG slice")})
     for name in names:
-        results[name] = planted_fault(folder, gang) if name == "fault" else case(folder, name, gang)
+        special = {"fault": planted_fault, "traffic": traffic}.get(name)
+        results[name] = special(folder, gang) if special else case(folder, name, gang)
         gc.collect()  # one engine at a time: sharded loading is a switch of the whole process
     if gang.is_leader:
         torch.save(results, folder / f"{device}.pt")

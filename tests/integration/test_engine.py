@@ -40,7 +40,7 @@ LORA = ["lora0", "lora2", "lora3"]
 WHOLE = [f"zero{stage}-{tokens}" for stage in (0, 2, 3) for tokens in (64, 100_000)] + LORA
 ADAPTER_NORMS = ["lora2", "lora3"]
 CHECKPOINTING = ["checkpointing2", "checkpointing3"]
-BFLOAT16 = ["bfloat16-0", "bfloat16-2", "bfloat16-3"]
+BFLOAT16 = ["bfloat16-0", "bfloat16-2", "bfloat16-3", "bfloat16-once"]
 OFFLOAD = ["offload", "offload-all"]
 
 Results = dict[str, Any]
@@ -394,14 +394,14 @@ def test_weights_that_zero_3_has_begun_to_fetch_can_be_read(run: tuple[Path, Res
 
 
 def test_bfloat16_takes_the_same_steps_on_every_zero_stage(run: tuple[Path, Results]) -> None:
-    zero0, zero2, zero3 = (run[1]["cases"][f"bfloat16-{stage}"] for stage in (0, 2, 3))
-    for other in (zero0, zero3):
+    zero2, *others = (run[1]["cases"][f"bfloat16-{stage}"] for stage in (2, 0, 3, "once"))
+    for other in others:
         for update, expected in zip(other["updates"], zero2["updates"], strict=True):
             assert update["loss"] == pytest.approx(expected["loss"], rel=1e-6)
 
 
-@pytest.mark.parametrize("stage", [0, 2, 3])
-def test_bfloat16_gradients_of_many_micro_batches_add_up_in_float32(run: tuple[Path, Results], stage: int) -> None:
+@pytest.mark.parametrize("stage", ["0", "2", "3", "once"])
+def test_bfloat16_gradients_of_many_micro_batches_add_up_in_float32(run: tuple[Path, Results], stage: str) -> None:
     """A sum in bfloat16 would lose all that is below a 512th of it, on one rank 4 % in one of the two orders."""
     one, *many = run[1]["cases"][f"accumulation-{stage}"]
     assert many == pytest.approx([1040 * one] * 2, rel=0.01)

@@ -15,6 +15,8 @@ from current_models import write_adapter, write_model
 from image_models import write_image_model
 from transformers import AutoConfig, AutoModelForCausalLM
 
+from gvm_cli.plan.model_shape import model_shape
+from gvm_cli.plan.traffic import bytes_between_ranks, bytes_through_host
 from gvm_cli.run.ports import free_ports
 
 PROGRAM = Path(__file__).with_name("pretended_gpu_program.py")
@@ -33,9 +35,12 @@ MODELS = {
     "qwen3": {},
     "qwen3_moe": {"num_experts": 4, "num_experts_per_tok": 2, "moe_intermediate_size": 16},
 }
-QUICK = ["zero2", "offload2", "offload2-resident", "lora3", "zero3", "offload3", "zero3-inputs", "teacher3"]
+WIDE = SMALL | {"model_type": "qwen3", "intermediate_size": 1024}
+"""Has so many weights that its batches hardly count in the traffic."""
+QUICK = ["zero2", "offload2", "offload2-resident", "once", "lora3", "zero3", "offload3", "zero3-inputs", "teacher3"]
 ALL = [
     *QUICK,
+    "once-offload",
     "zero3-tied",
     "lora2",
     "lora2-inputs",
@@ -55,6 +60,7 @@ def write_models(folder: Path) -> Path:
         torch.manual_seed(0)
         config = AutoConfig.for_model(kind, **SMALL, **own)
         AutoModelForCausalLM.from_config(config, dtype=torch.bfloat16).save_pretrained(folder / kind)
+    AutoModelForCausalLM.from_config(AutoConfig.for_model(**WIDE)).save_pretrained(folder / "wide")
     return folder
 
 
@@ -110,6 +116,12 @@ def test_a_learner_with_an_offloaded_optimizer_takes_turns_without_changing_its_
     assert quick["offload2"]["grad_norms"] == quick["offload2-resident"]["grad_norms"]
 
 
+def test_reducing_once_per_update_gives_the_same_updates_and_leaves_the_gpu(quick: dict) -> None:
+    assert quick["once"]["grad_norms"] == pytest.approx(quick["offload2"]["grad_norms"], rel=1e-4)
+    before, after = quick["once"]["bytes"]
+    assert after < 0.1 * before
+
+
 def test_a_module_that_is_left_on_the_cpu_is_caught(quick: dict) -> None:
     assert "Expected all tensors to be on the same device" in quick["fault"]
 
@@ -137,3 +149,18 @@ def test_two_gpus_compute_what_one_cpu_does(both: tuple[dict, dict], name: str) 
     assert on_gpus["grad_norms"][0] == pytest.approx(first, rel=0.02)
     # After a step the weights differ by rounding, and a gradient of which most is clipped is little more than that.
     assert on_gpus["grad_norms"][1:] == pytest.approx(later, abs=0.05 * first)
+
+
+@pytest.mark.slow
+def test_two_gpus_move_the_planned_bytes(tmp_path: Path) -> None:
+    """ZeRO 3 moves less than planned here, because it need not gather all of so small a model twice."""
+    shape = model_shape(WIDE)
+    for spec, counted in run("cuda", write_models(tmp_path), ["traffic"], num_ranks=2)["traffic"]:
+        sizes = {"tokens_trained": 3 * 2 * 40, "value_bytes": 2 if spec.model.dtype == "bfloat16" else 4}
+        sent = counted["allreduce_"] + (counted["_allgather_base_"] + counted["_reduce_scatter_base_"]) / 2
+        # gloo copies the result of a reduce-scatter, which looks like a copy from the host.
+        copied = 2 * counted["host"] - counted["_reduce_scatter_base_"]
+        is_exact = spec.learner.zero_stage == 2 and spec.model.dtype == "bfloat16"
+        for planned, moved in ((bytes_between_ranks, sent), (bytes_through_host, copied)):
+            batches = 0.1 * shape.num_parameters
+            assert moved - batches <= planned(spec, shape, **sizes) <= (1 if is_exact else 1.25) * moved, spec.learner

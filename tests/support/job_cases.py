@@ -558,6 +558,7 @@ FROZEN_FIELDS: dict[str, Changes] = {
         "adamEpsilon": 1e-15,
         "gradientCheckpointing": True,
         "offloadActivations": False,
+        "reduceOncePerUpdate": True,
         "offload": "optimizer",
         "deepspeed": {"a": 1},
         "sharedMemory": "1Gi",

@@ -27,6 +27,8 @@ STORAGES = weakref.WeakSet()
 COUNTS = Counter()
 COLLECTIVES = []
 """(operation, shapes) on NCCL groups, in order. All ranks must end with the same list."""
+TRAFFIC = Counter()
+"""Bytes of the whole tensors of each collective operation, and under "host" those copied to or from the host."""
 _nccl, _local = set(), threading.local()
 _kernels = torch.library.Library("aten", "IMPL")
 
@@ -58,7 +60,7 @@ _INDEXING = {aten.index, aten.index_put, aten.index_put_, aten._index_put_impl_}
 class Mode(TorchDispatchMode):
     def __torch_dispatch__(self, func, _types, args=(), kwargs=None):
         kwargs = dict(kwargs or {})
-        tensors = [t for t in tree_leaves((args, kwargs)) if isinstance(t, torch.Tensor) and not t.is_meta]
+        tensors = _tensors((args, kwargs))
         there = [on_gpu(t) for t in tensors]
         is_there, packet = any(there), func.overloadpacket
         if func.namespace == "c10d":
@@ -67,6 +69,9 @@ class Mode(TorchDispatchMode):
                 if not all(there):
                     raise RuntimeError(f"{func}: No backend type associated with device type cpu")
                 COLLECTIVES.append((str(packet), [tuple(t.shape) for t in tensors]))
+                TRAFFIC[packet.__name__] += max(sum(t.nbytes for t in _tensors(argument)) for argument in args)
+        elif packet is aten.copy_ and len(set(there)) == 2:
+            TRAFFIC["host"] += tensors[0].nbytes
         elif is_there and packet not in _COPIES:
             checked = tensors
             if packet in _INDEXING:  # indices may be on the CPU, but not the indexed tensor
@@ -96,6 +101,10 @@ class Mode(TorchDispatchMode):
         return result
 
 
+def _tensors(tree):
+    return [t for t in tree_leaves(tree) if isinstance(t, torch.Tensor) and not t.is_meta]
+
+
 def _likes(packet):
     """C++ passes the real device, the CPU, for `x.new_zeros(...)` and `zeros_like(x)`."""
     name = packet.__name__
@@ -106,6 +115,7 @@ class _Moved(torch.autograd.Function):
     @staticmethod
     def forward(ctx, t, there):
         ctx.was = on_gpu(t)
+        TRAFFIC["host"] += t.nbytes
         moved = t.clone()
         Base.untyped_storage(moved).on_gpu = False
         STORAGES.discard(Base.untyped_storage(moved))

@@ -233,10 +233,13 @@ def _roles(spec: JobSpec) -> Iterator[_Unused]:
         yield _Unused("learner", "maxGradNorm", "next to deepspeed.gradient_clipping", "remove one of them")
     zero = spec.learner.deepspeed.get("zero_optimization")
     is_bfloat16 = resolved.dtype(spec.model, on_gpu=spec.learner.resources.num_gpus > 0) == "bfloat16"
+    stage = resolved.zero_stage(spec.learner, is_bfloat16=is_bfloat16)
     if isinstance(zero, dict) and zero.get("stage", spec.learner.zero_stage) != spec.learner.zero_stage:
         yield _Unused("learner", "zeroStage", "next to deepspeed.zero_optimization.stage", "remove that")
-    elif resolved.zero_stage(spec.learner, is_bfloat16=is_bfloat16) != spec.learner.zero_stage:
+    elif stage > max(1, spec.learner.zero_stage):
         yield _Unused("learner", "zeroStage", "below 2 in bfloat16, where stage 2 is used", "write zeroStage: 2")
+    if spec.learner.reduce_once_per_update and stage > 1:
+        yield _Unused("learner", "reduceOncePerUpdate", "with zeroStage 3, or with a single process")
     if spec.learner.warmup_steps >= spec.algorithm.max_iterations * spec.algorithm.updates_per_iteration:
         yield _Unused("learner", "learningRateSchedule", "because the run ends during the warm-up", "lower warmupSteps")
 

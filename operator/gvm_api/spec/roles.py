@@ -377,6 +377,10 @@ class LearnerSpec(PodSpec):
     """Keep each layer's input in host memory until the backward pass. Allows longer sequences, costs time. Needs
     gradientCheckpointing. Default: false."""
 
+    reduce_once_per_update: Pods[bool | None] = UNSET
+    """Sum the gradients over the GPUs once per update, instead of during every backward pass. Saves traffic, but each
+    GPU keeps all gradients, at 4 bytes per trained parameter. Not with zeroStage 3. Default: false."""
+
     offload: Pods[Literal["none", "optimizer", "all"]] = "none"
     """What to keep in host memory instead of GPU memory. optimizer: the optimiser state. all: the parameters too; needs
     zeroStage 3."""

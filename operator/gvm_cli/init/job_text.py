@@ -27,6 +27,7 @@ _COMMENTS = {
     "learner.processesPerNode": "one per GPU",
     "learner.adamEpsilon": "the default of 1e-8 is close to the gradients",
     "learner.microBatchTokens": "lower it to save memory",
+    "learner.reduceOncePerUpdate": "saves traffic between GPUs, costs memory",
     "learner.gradientCheckpointing": "saves memory, costs time",
     "weightSync.backend": "from GPU to GPU; use http if NCCL cannot connect the pods",
     "evaluation": "on prompts that are not trained on",

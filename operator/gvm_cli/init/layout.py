@@ -28,8 +28,11 @@ _MARGIN = 0.15
 _MIN_GAIN = 1.05
 """A less usual setting must be faster by this factor, because the plan cannot resolve smaller differences."""
 _MICRO_BATCHES = (16_384, 8192, 4096, 32_768, 65_536)
+_ONCE = "learner.reduceOncePerUpdate"
 _STATES: tuple[Fields, ...] = (
+    {"learner.zeroStage": 2, _ONCE: True},
     {"learner.zeroStage": 2},
+    {"learner.zeroStage": 2, _ONCE: True, "learner.offload": "optimizer"},
     {"learner.zeroStage": 2, "learner.offload": "optimizer"},
     {"learner.zeroStage": 3},
     {"learner.zeroStage": 3, "learner.offload": "optimizer"},
@@ -103,6 +106,7 @@ def _split(num_nodes: int, per_node: int, *, colocate: bool) -> Fields:
 def _fastest_learner(base: JobSpec, shape: ModelShape, machine: Machine) -> Fields | None:
     card, assumed, best, least = GPUS[machine.gpu], default_assumptions(base), None, math.inf
     states = [state for state in _STATES if state["learner.zeroStage"] < 3 or not base.rollout.colocate]
+    states = [state for state in states if _ONCE not in state or base.learner.resources.num_gpus > 1]
     sizes = dict.fromkeys(max(tokens, base.longest_sequence) for tokens in _MICRO_BATCHES)
     for state, activations, tokens in itertools.product(states, _ACTIVATIONS, sizes):
         fields = {**state, **activations, "learner.microBatchTokens": tokens}

@@ -14,7 +14,7 @@ from gvm_cli.plan.gpus import PCIE, Gpu
 from gvm_cli.plan.learner import LearnerMemory, num_trained
 from gvm_cli.plan.model_shape import ModelShape
 from gvm_cli.plan.servers import ServerMemory
-from gvm_cli.plan.traffic import bytes_between_ranks, micro_batches_per_update
+from gvm_cli.plan.traffic import bytes_between_ranks, bytes_through_host
 from gvm_cli.plan.workload import Assumptions, Workload
 
 EFFICIENT_TRAFFIC = 0.25
@@ -95,11 +95,15 @@ def training(spec: JobSpec, shape: ModelShape, gpu: Gpu, work: Workload, assumed
     seconds = arithmetic + traffic + offloading
     bound = "arithmetic of the learner; more learner.processesPerNode or learner.replicas help"
     if offloading > max(arithmetic, traffic):
-        bound = "offloading; a larger learner.microBatchTokens, or model.lora in place of learner.offload, helps"
+        larger = "a larger learner.microBatchTokens, or " if learner.zero_stage == 3 else ""
+        bound = f"offloading; {larger}model.lora in place of learner.offload helps"
     elif traffic > EFFICIENT_TRAFFIC * seconds:
-        bound = "traffic between the learner's GPUs; a larger learner.microBatchTokens helps"
+        fix = "a larger learner.microBatchTokens"
+        if learner.zero_stage < 3:
+            fix = "fewer updates" if learner.reduce_once_per_update else f"{fix}, or learner.reduceOncePerUpdate"
+        bound = f"traffic between the learner's GPUs; try {fix}"
         if learner.replicas > 1:
-            bound = "traffic between the learner's nodes; a larger learner.microBatchTokens, or a single node, helps"
+            bound = f"traffic between the learner's nodes; try {fix}, or a single node"
     return Stage(name="training", seconds=seconds, bound=bound, waiting=offloading)
 
 
@@ -121,20 +125,9 @@ def _training_operations(spec: JobSpec, shape: ModelShape, work: Workload, assum
 
 def _offloading_seconds(spec: JobSpec, shape: ModelShape, work: Workload) -> float:
     """Transfers between a GPU and its host, and the optimiser's steps on the CPU."""
-    learner, num_updates, value_bytes = (
-        spec.learner,
-        spec.algorithm.updates_per_iteration,
-        resolved.value_bytes(spec.model, on_gpu=True),
-    )
-    num_micro_batches = num_updates * micro_batches_per_update(spec, work.tokens_trained)
-    moved, updated = 0, 0
-    if learner.offload != "none":  # gradients are accumulated in float32, through the host
-        updated = num_updates * num_trained(spec, shape)
-        moved += 2 * 4 * num_micro_batches * num_trained(spec, shape) + value_bytes * updated
-    if learner.offload == "all":
-        moved += 2 * value_bytes * num_micro_batches * shape.num_parameters
-    if learner.offload_activations:
-        moved += 2 * value_bytes * work.tokens_trained * shape.num_layers * shape.width
+    learner, value_bytes = spec.learner, resolved.value_bytes(spec.model, on_gpu=True)
+    moved = bytes_through_host(spec, shape, tokens_trained=work.tokens_trained, value_bytes=value_bytes)
+    updated = 0 if learner.offload == "none" else spec.algorithm.updates_per_iteration * num_trained(spec, shape)
     return (moved / (_LINK_SHARE * PCIE) + updated / _CPU_ADAM_RATE) / (learner.replicas * learner.processes_per_node)
 
 

@@ -74,6 +74,8 @@ def learner_memory(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> Lea
     matrix = e * shape.vocabulary_parameters if spec.model.lora is None else 0  # an adapter does not change it
     logits = _logits_per_token(shape) * -(-tokens // _head_parts(shape, tokens)) + 3 * matrix
     reduction = 2 * matrix + _reduction(stage, trained)  # its gradient is copied while the last one still exists
+    if stage == 1:  # each process copies its share of the summed gradients, when the activations are gone
+        reduction += max(0, 4 * (trained // num_ranks + min(trained, _BUCKET)) - activations)
     scoring = _scoring(spec, shape) - gradients
     return LearnerMemory(
         weights=weights,

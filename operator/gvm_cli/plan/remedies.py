@@ -76,6 +76,8 @@ def _for_learner(job: GVMTrainingJob) -> Iterator[Changes]:
     cheap: dict[str, Any] = {}
     if spec.model.dtype == "float32":
         cheap["model.dtype"] = "bfloat16"
+    if learner.reduce_once_per_update:
+        cheap["learner.reduceOncePerUpdate"] = False
     if not learner.gradient_checkpointing:
         cheap["learner.gradientCheckpointing"] = True
     if learner.micro_batch_tokens > longest:

@@ -1,7 +1,7 @@
-"""What the learner's processes send each other in an iteration, as DeepSpeed does with our configuration. Pure.
+"""What the learner's processes send each other and their host in an iteration, with our DeepSpeed settings. Pure.
 
 Collectives are taken to be rings: each rank sends nearly the whole tensor once to gather or to scatter it, and twice to
-sum it on all ranks.
+sum it on all ranks. Tests compare the results with the bytes that two ranks move on a pretended GPU.
 """
 
 import math
@@ -41,6 +41,22 @@ def bytes_between_ranks(spec: JobSpec, shape: ModelShape, *, tokens_trained: int
         num_sums = num_micro_batches if stage == 2 else 1
         per_update = num_sums * 2 * gradients + (value_bytes * trained if stage else 0)
     return round(num_updates * per_update * (num_ranks - 1) / num_ranks)
+
+
+def bytes_through_host(spec: JobSpec, shape: ModelShape, *, tokens_trained: int, value_bytes: int) -> int:
+    """Bytes that all processes together copy between GPU and host, for offloading."""
+    learner, trained = spec.learner, num_trained(spec, shape)
+    num_micro_batches = micro_batches_per_update(spec, tokens_trained)
+    stage = resolved.zero_stage(learner, is_bfloat16=value_bytes == 2)
+    per_update = 0
+    if learner.offload != "none":  # the float32 gradients leave, and the new weights return
+        per_update += (4 + value_bytes) * trained
+        if stage == 3 or (stage == 2 and value_bytes == 4):  # the sum of the gradients is kept on the host
+            per_update += 2 * 4 * num_micro_batches * trained
+    if learner.offload == "all":
+        per_update += 2 * value_bytes * num_micro_batches * shape.num_parameters
+    inputs = value_bytes * tokens_trained * shape.num_layers * shape.width if learner.offload_activations else 0
+    return spec.algorithm.updates_per_iteration * per_update + 2 * inputs
 
 
 def _num_gathers(spec: JobSpec) -> int:

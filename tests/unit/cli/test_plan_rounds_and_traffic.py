@@ -10,7 +10,7 @@ from gvm_api.rounds import most_rounds
 from gvm_cli.plan import tables
 from gvm_cli.plan.estimate import estimate
 from gvm_cli.plan.model_shape import model_shape
-from gvm_cli.plan.traffic import bytes_between_nodes
+from gvm_cli.plan.traffic import bytes_between_nodes, bytes_through_host
 from gvm_cli.plan.workload import Assumptions
 from gvm_cli.simulate.allocator import InMemoryAllocator
 from gvm_trainer.schedules.requests import Requests
@@ -74,6 +74,7 @@ def test_with_many_servers_the_rounds_of_the_last_prompt_decide_how_long_samplin
         ({"zeroStage": 3}, 3 * (2 + 2 + 4)),
         ({"zeroStage": 3, "deepspeed": {"zero_optimization": {"zero_hpz_partition_size": 8}}}, 3 * (2 + 4)),
         ({"zeroStage": 2}, 3 * 2 * 4 + 2),
+        ({"zeroStage": 2, "reduceOncePerUpdate": True}, 2 * 4 + 2),
         ({"replicas": 1}, 0),
     ],
 )
@@ -82,6 +83,14 @@ def test_each_micro_batch_sends_weights_and_gradients_between_nodes(learner, byt
     spec = two_nodes(algorithm={"updatesPerIteration": 4}, learner=learner).spec
     sent = bytes_between_nodes(spec, SHAPE, tokens_trained=4 * 3 * 16 * 16_384, value_bytes=2)  # 3 in each of 4 updates
     assert sent == pytest.approx(4 * bytes_per_parameter * SHAPE.num_parameters * 15 / 16)
+
+
+@pytest.mark.parametrize(("stage", "bytes_per_parameter"), [(2, 4 + 2), (3, 3 * 8 + 4 + 2)])
+def test_only_zero_3_offloads_the_gradients_of_each_micro_batch(stage, bytes_per_parameter) -> None:
+    learner = {"microBatchTokens": 16_384, "zeroStage": stage, "offload": "optimizer"}
+    spec = two_nodes(algorithm={"updatesPerIteration": 4}, learner=learner).spec
+    moved = bytes_through_host(spec, SHAPE, tokens_trained=4 * 3 * 16 * 16_384, value_bytes=2)
+    assert moved == 4 * bytes_per_parameter * SHAPE.num_parameters
 
 
 def said(job):
@@ -93,7 +102,7 @@ def said(job):
 def test_small_micro_batches_on_several_nodes_are_called_inefficient() -> None:
     facts, bound = said(two_nodes(learner={"microBatchTokens": 16_384}))
     assert "of the training time: inefficient." in facts
-    assert bound.startswith("traffic between the learner's nodes; a larger learner.microBatchTokens")
+    assert bound.startswith("traffic between the learner's nodes; try a larger learner.microBatchTokens")
 
 
 @pytest.mark.parametrize("name", ["7b-two-nodes", "topology"])

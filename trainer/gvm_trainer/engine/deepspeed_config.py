@@ -16,10 +16,11 @@ def deepspeed_config(learner: LearnerSpec, *, is_bfloat16: bool, num_ranks: int)
     Gradient accumulation is controlled by us, because micro-batches differ in size, so DeepSpeed gets one micro-batch
     per step.
     """
-    # Below stage 2, DeepSpeed's bfloat16 optimisers either accumulate gradients in bfloat16, or start with an extra
-    # step, which decays the weights and affects Adam's bias correction. Stage 2 computes the same result without this.
     stage = zero_stage(learner, is_bfloat16=is_bfloat16)
     zero: dict[str, Any] = {"stage": stage, "reduce_bucket_size": _REDUCE_BUCKET_ELEMENTS}
+    if stage == 2 and num_ranks > 1:
+        # One bucket is reduced while the backward pass fills the other. Stage 3 does this by default.
+        zero |= {"overlap_comm": True, "reduce_bucket_size": _REDUCE_BUCKET_ELEMENTS // 2}
     if stage == 3:
         # DeepSpeed would reduce the gradients of experts after every backward pass, also after one that only measures
         # norms, and then fail in the next update. It expects a module per expert, but transformers 5 has one for all.

@@ -27,6 +27,7 @@ from gvm_api.spec.teacher import blaming_the_teacher
 from gvm_host.model_source import locate
 from gvm_trainer.disk.checksums import Sums
 from gvm_trainer.engine.deepspeed_config import deepspeed_config
+from gvm_trainer.engine.deepspeed_patches import choosing_optimizer, patch_deepspeed
 from gvm_trainer.engine.gang import Gang, Tensors
 from gvm_trainer.engine.grad_norms.gradients import require_closed_form, score_batch
 from gvm_trainer.engine.grad_norms.signed_gradients import SignedGradientSum
@@ -94,8 +95,7 @@ class Engine:
     def __init__(self, spec: JobSpec, gang: Gang) -> None:
         self.spec, self.gang = spec, gang
         seed_everything(spec.algorithm.seed)
-        # Otherwise DeepSpeed compiles collectives for inference on CPUs, which takes a minute and 2 GB.
-        deepspeed.ops.__compatible_ops__ = {}
+        patch_deepspeed(gang.device)
         # Uses the gang's process group. Sharded loading must know its size before the first engine exists.
         deepspeed.init_distributed(dist_backend=dist.get_backend())
         self.config = deepspeed_config(spec.learner, is_bfloat16=self.is_bfloat16, num_ranks=gang.size)
@@ -114,17 +114,15 @@ class Engine:
         if spec.learner.gradient_checkpointing:
             offload = bool(spec.learner.offload_activations) and gang.device.type == "cuda"  # a CPU cannot pin memory
             policy.model.gradient_checkpointing_enable({"use_reentrant": False}, offload=offload)
-        self.engine, *_ = deepspeed.initialize(
-            model=policy,
-            optimizer=torch.optim.AdamW(
-                _parameter_groups(policy, spec.learner.weight_decay),
-                lr=spec.learner.learning_rate,
-                betas=spec.learner.adam_betas,
-                eps=spec.learner.adam_epsilon,
-                fused=True,  # otherwise a step takes up to 8 bytes per parameter for intermediate results
-            ),
-            config=self.config,
+        optimizer = torch.optim.AdamW(
+            _parameter_groups(policy, spec.learner.weight_decay),
+            lr=spec.learner.learning_rate,
+            betas=spec.learner.adam_betas,
+            eps=spec.learner.adam_epsilon,
+            fused=True,  # otherwise a step takes up to 8 bytes per parameter for intermediate results
         )
+        with choosing_optimizer(spec.learner, self.config):
+            self.engine, *_ = deepspeed.initialize(model=policy, optimizer=optimizer, config=self.config)
         self.reference = self._load_reference() if spec.algorithm.kl_coefficient > 0 else None
         self.teacher = self._load_teacher()
         self.num_updates = 0

@@ -16,7 +16,7 @@ def config(*, is_bfloat16: bool = False, num_ranks: int = 1, **learner: Any) -> 
 
 def test_the_default_shards_gradients_and_clips_at_one() -> None:
     found = config(num_ranks=4)
-    assert found["zero_optimization"] == {"stage": 2, **BUCKET}
+    assert found["zero_optimization"] == {"stage": 2, "overlap_comm": True, "reduce_bucket_size": 100_000_000}
     assert found["gradient_clipping"] == 1.0
     assert found["bf16"] == {"enabled": False}
     # DeepSpeed insists that the three agree.
@@ -30,6 +30,12 @@ def test_the_default_shards_gradients_and_clips_at_one() -> None:
 )
 def test_bfloat16_is_left_to_no_optimiser_that_shards_no_gradients(stage: int, is_bfloat16: bool, used: int) -> None:
     assert config(is_bfloat16=is_bfloat16, zeroStage=stage)["zero_optimization"]["stage"] == used
+
+
+@pytest.mark.parametrize(("stage", "num_ranks", "used"), [(0, 2, 1), (2, 2, 1), (3, 2, 3), (2, 1, 2)])
+def test_stage_1_reduces_once_per_update(stage: int, num_ranks: int, used: int) -> None:
+    learner = {"zeroStage": stage, "processesPerNode": num_ranks, "reduceOncePerUpdate": True}
+    assert config(is_bfloat16=True, num_ranks=num_ranks, **learner)["zero_optimization"]["stage"] == used
 
 
 @pytest.mark.parametrize("is_bfloat16", [False, True])

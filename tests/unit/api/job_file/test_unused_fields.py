@@ -56,6 +56,7 @@ CASES = [
     ("dataset/config", "main", {}, {"dataset/path": "openai/gsm8k"}),
     ("learner/zeroStage", 1, {path.removeprefix("spec/"): value for path, value in ON_GPUS.items()}, {}),
     ("learner/zeroStage", 1, {"learner/deepspeed": {"zero_optimization": {"stage": 3}}}, {}),
+    ("learner/reduceOncePerUpdate", True, {}, {"learner/processesPerNode": 2}),
     ("learner/maxGradNorm", 0.5, {"learner/deepspeed": {"gradient_clipping": 2}}, {}),
     ("learner/learningRateSchedule", "cosine", {"learner/warmupSteps": 400}, {"learner/warmupSteps": 10}),
     ("storage/size", "1Gi", {"storage/existingClaim": "mine"}, {}),
