@@ -1949,6 +1949,10 @@ spec:
                   offloadActivations:
                     type: boolean
                     description: 'Keep each layer''s input in host memory until the backward pass. Allows longer sequences, costs time. Needs gradientCheckpointing. Default: false.'
+                  reduceOncePerUpdate:
+                    type: boolean
+                    description: 'Sum the gradients over the GPUs once per update, instead of during every backward pass. Saves traffic, but each GPU keeps all gradients, at 4 bytes per trained parameter.
+                      Not with zeroStage 3. Default: false.'
                   offload:
                     type: string
                     description: 'What to keep in host memory instead of GPU memory. optimizer: the optimiser state. all: the parameters too; needs zeroStage 3.'
@@ -3445,6 +3449,9 @@ spec:
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.learner.offloadActivations) == has(oldSelf.spec.learner.offloadActivations)
             && (!has(self.spec.learner.offloadActivations) || self.spec.learner.offloadActivations == oldSelf.spec.learner.offloadActivations))'
           message: 'spec.learner.offloadActivations cannot be changed while the job runs; set suspend: true first'
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || has(self.spec.learner.reduceOncePerUpdate) == has(oldSelf.spec.learner.reduceOncePerUpdate)
+            && (!has(self.spec.learner.reduceOncePerUpdate) || self.spec.learner.reduceOncePerUpdate == oldSelf.spec.learner.reduceOncePerUpdate))'
+          message: 'spec.learner.reduceOncePerUpdate cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.suspend || oldSelf.spec.suspend || self.spec.learner.offload == oldSelf.spec.learner.offload)'
           message: 'spec.learner.offload cannot be changed while the job runs; set suspend: true first'
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.startTime) || (self.spec.learner.deepspeed == oldSelf.spec.learner.deepspeed)'
