@@ -51,10 +51,21 @@ _SCHEDULES: dict[str, Spec] = {
         "allocation": {"policy": "gvm", "cost": "total", "samplesPerPrompt": 0.5},
         "learner": {"zeroStage": 0},
     },
-    # As `gvm init` writes it, with known rates.
-    "recommended": {
+    # gvm_select with single samples and replay, and with known rates.
+    "select_raftpp": {
         "algorithm": {"name": "raftpp", "promptsPerIteration": 96},
         "allocation": {"policy": "gvm_select", "cost": "total", "samplesPerPrompt": 0.25},
+        "learner": {"zeroStage": 0},
+    },
+    # As in the GPU examples: GRPO with gvm_select and known rates, and the servers sample while the learner trains.
+    "recommended": {
+        "algorithm": {
+            "name": "grpo",
+            "promptsPerIteration": 96,
+            "maxStaleness": 1,
+            "replay": {"responsesPerIteration": 0},
+        },
+        "allocation": {"policy": "gvm_select", "samplesPerPrompt": 0.5, "measureVariance": False},
         "learner": {"zeroStage": 0},
     },
 }
@@ -72,7 +83,7 @@ def write_job(folder: Path, schedule: str, *, iterations: int, on_vllm: bool, se
     spec["algorithm"] = {"maxIterations": iterations, "promptsPerIteration": 16, "updatesPerIteration": 2}
     spec["algorithm"] |= own["algorithm"]
     spec["allocation"] = own["allocation"]
-    if schedule == "recommended" and not on_vllm:
+    if own["allocation"]["policy"] == "gvm_select" and not on_vllm:
         spec["allocation"] = own["allocation"] | {"knownRates": {"column": "rate"}}
     rate = 1e-4 if on_vllm else 1e-3
     spec["learner"] = {"learningRate": rate, "microBatchTokens": 512, "env": _ONE_THREAD} | own["learner"]
