@@ -69,4 +69,4 @@ def _nothing() -> None:
 
 
 def _focus_fully() -> None:
-    vars(tuner)["choose_focus"] = lambda _: Decision(value=1.0)
+    vars(tuner)["choose_focus"] = lambda *_, **__: Decision(value=1.0)

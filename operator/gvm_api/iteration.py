@@ -15,6 +15,19 @@ VarianceKind = Literal["realised", "predicted"]
 Metric = Literal["accuracy", "reward"]
 """What an evaluation measures: the share of accepted responses, and their mean reward."""
 METRICS: tuple[Metric, ...] = ("accuracy", "reward")
+RejectionCause = Literal[
+    "cut_off",
+    "other_form",
+    "within_text",
+    "unknown_unit",
+    "decimal_comma",
+    "special_token",
+    "open_thoughts",
+    "answer_in_thoughts",
+    "no_match",
+    "undeclared",
+]
+"""Why a response may have been rejected, other than for a wrong answer. See `gvm_api.figures.health.rejections`."""
 
 
 class Figures(BaseModel):
@@ -26,6 +39,30 @@ class Figures(BaseModel):
         """The fields that were set, as JSON values. NaN and infinities become null, as most readers reject them."""
         figures: dict[str, Any] = with_nulls(self.model_dump(exclude_unset=True))
         return figures
+
+
+class CommonAnswer(Figures):
+    """The most frequent of some answers, regardless of case and punctuation."""
+
+    model_config = ConfigDict(extra="allow")
+
+    text: str
+    """The answer, shortened."""
+
+    fraction: float
+    """Its share, averaged over prompts."""
+
+
+class Rejection(Figures):
+    """The rejected samples of an iteration that have one cause."""
+
+    model_config = ConfigDict(extra="allow")
+
+    fraction: float
+    """Their share of the judged samples. Estimated from 256 if more were rejected."""
+
+    example: str = ""
+    """The end of one of them, with its reference. Empty without storage.saveSamples."""
 
 
 class EvaluationScore(Figures):
@@ -87,6 +124,12 @@ class EvaluationScore(Figures):
 
     tokens_generated: int | None = None
     """Response tokens."""
+
+    top_answer: CommonAnswer | None = None
+    """The answer that the model gave most often. None before release 0.7.0, and if episodes are judged by actions."""
+
+    top_reference: CommonAnswer | None = None
+    """The answer that is right most often. None before release 0.7.0, and unless the reward compares answers."""
 
     def value(self, metric: Metric) -> float | None:
         """The accuracy or the mean reward."""
@@ -297,6 +340,9 @@ class Sampled(Figures):
 
     truncated_fraction: float | None = None
     """Share of samples cut off at maxResponseTokens."""
+
+    tied_fraction: float | None = None
+    """Share of the sampled prompts whose samples all got the same reward. Null before release 0.7.0."""
 
     num_prompts: int | None = None
     """Prompts considered in the iteration, including those that got no sample."""
@@ -549,6 +595,10 @@ class IterationRecord(Synced, Resent, Updated, Replayed, Planned, Sampled, Place
 
     zero_gradient_fraction: float | None = None
     """Share of the sampled prompts that contributed no gradient."""
+
+    rejections: dict[str, Rejection] | None = None
+    """Samples that were rejected for their length or form, by cause, such as cut_off or other_form. A sample can have
+    several causes. Null before release 0.7.0."""
 
     samples_total: int | None = None
     """Samples since the start of the run, without evaluations."""

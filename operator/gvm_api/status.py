@@ -19,7 +19,7 @@ class Condition(Contract):
     """A Kubernetes metav1.Condition."""
 
     type: str
-    """Accepted, Created, RolloutReady, AllocatorReady, LearnerRunning, LearnerWarning, RewardJudging,
+    """Accepted, Created, RolloutReady, AllocatorReady, LearnerRunning, LearnerWarning, Learning, RewardJudging,
     EnvironmentWorking, TeacherScoring, Mirrored, Suspended, Complete or Failed. Ready, Reconciling and Stalled
     summarise them."""
 

@@ -11,6 +11,7 @@ from pydantic import BeforeValidator, Field, model_validator
 
 from gvm_api.base import Contract
 from gvm_api.errors import SpecError
+from gvm_api.figures.health.finding import Finding
 from gvm_api.job_file.recorded import upgraded_allocation
 from gvm_api.spec import MAX_PROMPTS, AllocationSpec, Family
 from gvm_api.spec.policies import EstimatorKind, estimator_kind
@@ -603,6 +604,9 @@ class Progress(Contract):
 
     troubles: dict[str, str] = Field(default={})
     """What is wrong with a part of the run, by the type of the condition that shows it. Empty: the part works."""
+
+    findings: tuple[Finding, ...] = Field(default=(), exclude_if=lambda findings: not findings)
+    """What the run's records show to be wrong with its training, most important first."""
 
     message: str = ""
     waiting: Waiting | None = None

@@ -15,6 +15,7 @@ from gvm_trainer.environments.base import Environment
 from gvm_trainer.prompts.prompt_set import PromptSet
 from gvm_trainer.records.reporter import Reporter
 from gvm_trainer.records.run_directory import Records
+from gvm_trainer.rewards.given_answers import common_answers
 from gvm_trainer.rewards.watch import unjudged_message
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.rollouts.messages import SamplingParams
@@ -63,7 +64,9 @@ class Evaluator:
             "fingerprint": prompts.record and prompts.record.fingerprint,
             "num_in_training": prompts.num_in_training if prompts.record else None,
         }
-        return result.model_copy(update=about_set), by_prompt(groups)
+        deciding = (parts or self.spec.reward.deciding_first)[0]
+        reward = next(each for each in self.spec.reward.resolved_parts if each.name == deciding)
+        return result.model_copy(update=about_set | common_answers(groups, reward)), by_prompt(groups)
 
     async def _sample(self, dataset: EvaluationDataset, on_progress: Callable[[float], None]) -> list[Group]:
         prompts = self.held_out[dataset.name].prompts  # tokenised when they are first read

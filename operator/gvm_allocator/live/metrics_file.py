@@ -13,6 +13,7 @@ from pathlib import Path
 
 from gvm_allocator.live.views import Derived
 from gvm_api.figures.derived import chart_values
+from gvm_api.figures.health.judgement import relevant_records
 from gvm_api.figures.intervals import score_estimate
 from gvm_api.figures.summary import RECENT_ITERATIONS, VARIANCES, variance_ratio
 from gvm_api.iteration import IterationRecord, read_record
@@ -87,6 +88,8 @@ class MetricsFile:
     def _forget(self) -> None:
         self._lines, self._offset, self._tail, self._seen = [], 0, b"", (0, 0, 0)
         self._recent: list[IterationRecord] = []
+        self.relevant: list[IterationRecord] = []
+        """The records that the run's findings rest on."""
         self.num_unreadable = 0
         self.revision = secrets.token_hex(6)
 
@@ -98,8 +101,10 @@ class MetricsFile:
         if self._lines and record.iteration <= self._lines[-1].iteration:
             self._lines = [kept for kept in self._lines if kept.iteration < record.iteration]
             self._recent = [kept.record() for kept in self._lines[-RECENT_ITERATIONS:]]
+            self.relevant = [kept.record() for kept in self._lines]
             self.revision = secrets.token_hex(6)
         self._recent = [*self._recent, record][-RECENT_ITERATIONS:]
+        self.relevant = relevant_records([*self.relevant, record])
         self._lines.append(_line(self._recent))
 
 

@@ -17,6 +17,7 @@ from gvm_allocator.live.plan_points import view_plan
 from gvm_allocator.live.views import EvaluationsView, RunFacts, SamplesView, SetView
 from gvm_api.figures.before_and_after import BeforeAndAfter, before_and_after
 from gvm_api.figures.evaluations import superseded
+from gvm_api.figures.health.judgement import findings
 from gvm_api.figures.summary import RECENT_ITERATIONS, decision_text, variance_verdict
 from gvm_api.figures.traits import policy_traits
 from gvm_api.iteration import read_object
@@ -43,6 +44,7 @@ class Excerpt:
     evaluations_version: str | None = None
     variance_text: str = ""
     decision_texts: tuple[str, ...] = ()
+    finding_texts: tuple[str, ...] = ()
 
 
 class RunRecord:
@@ -90,6 +92,7 @@ class RunRecord:
 
         More than MOST_LINES lines are thinned out, but the first, those with evaluations and the last ones are kept.
         """
+        job = self._read_job_file()
         with self._lock:
             self._metrics.refresh()
             is_whole = after < 0 or revision not in ("", self._metrics.revision)
@@ -109,6 +112,7 @@ class RunRecord:
                 evaluations_version=self._evaluations_version(),
                 variance_text="" if ratio is None else variance_verdict(ratio),
                 decision_texts=tuple(decision_text(name, decision) for name, decision in decisions.items()),
+                finding_texts=tuple(each.text for each in findings(job.spec, self._metrics.relevant)) if job else (),
             )
 
     def plan(self) -> tuple[str, bytes] | None:

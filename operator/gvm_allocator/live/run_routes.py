@@ -124,6 +124,7 @@ class _Reader:
             derived=tuple(line.derived for line in excerpt.lines),
             variance_text=excerpt.variance_text,
             decision_texts=excerpt.decision_texts,
+            finding_texts=excerpt.finding_texts,
             evaluations_version=excerpt.evaluations_version,
             plan_version=excerpt.plan_version,
             samples_version=excerpt.samples_version,

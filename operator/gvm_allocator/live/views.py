@@ -88,6 +88,9 @@ class RunView(Contract):
     decision_texts: tuple[str, ...] = ()
     """The newest line's `decisions` in words."""
 
+    finding_texts: tuple[str, ...] = ()
+    """What is wrong with the run, each with its evidence and what to try. See `gvm_api.figures.health`."""
+
     plan_version: str | None
     """Changes with every new plan. None if there is none."""
 

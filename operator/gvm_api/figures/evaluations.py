@@ -6,6 +6,7 @@ from typing import Any
 
 from pydantic import BaseModel, ValidationError
 
+from gvm_api.figures.health.constant_answer import verdict_on
 from gvm_api.figures.intervals import (
     Estimate,
     accuracy_estimate,
@@ -91,11 +92,8 @@ class Change:
     is_paired: bool
     best_of: int
     """Number of evaluations among which this one was chosen for its result; 1 if it was not."""
-
-    @property
-    def verdict(self) -> str:
-        """For example: no measurable change on 18 prompts."""
-        return self.difference.verdict
+    verdict: str
+    """For example: no measurable change on 18 prompts."""
 
     @property
     def text(self) -> str:
@@ -131,9 +129,17 @@ def change(
         return None
     best_of = len(values.keys() - {0}) if is_best else 1
     before, after = (read_results(run, each).get(name) for each in (since, iteration))
-    if before and after and (difference := after.minus(before, metric, best_of=best_of)):
-        return Change(since=since, iteration=iteration, difference=difference, is_paired=True, best_of=best_of)
-    if metric == "reward" or not (num_prompts := scores_of(lines, name)[iteration].num_prompts):
-        return None
-    difference = unpaired_difference(values[since], values[iteration], num_prompts=num_prompts, best_of=best_of)
-    return Change(since=since, iteration=iteration, difference=difference, is_paired=False, best_of=best_of)
+    score = scores_of(lines, name)[iteration]
+    difference = paired = after.minus(before, metric, best_of=best_of) if before and after else None
+    if difference is None:
+        if metric == "reward" or not (num_prompts := score.num_prompts):
+            return None
+        difference = unpaired_difference(values[since], values[iteration], num_prompts=num_prompts, best_of=best_of)
+    return Change(
+        since=since,
+        iteration=iteration,
+        difference=difference,
+        is_paired=paired is not None,
+        best_of=best_of,
+        verdict=verdict_on(difference, score, metric),
+    )

@@ -28,7 +28,7 @@ LEGEND = (
 _DECISION_NAMES = {
     "predictor": "prompts read to predict their difficulty",
     "width": "samples per chosen prompt",
-    "focus": "preference for the most useful prompts, from 0 (none) to 1",
+    "focus": "how often the best prompts are repeated, from 0 (least) to 1",
     "replay": "stored responses trained on again",
     "baseline": "baseline for the advantages",
 }

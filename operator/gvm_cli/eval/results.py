@@ -7,6 +7,7 @@ from dataclasses import asdict, dataclass
 from rich.console import Console
 
 from gvm_api.figures.evaluations import SetResults
+from gvm_api.figures.health.constant_answer import verdict_on
 from gvm_api.figures.intervals import Estimate, accuracy_estimate, score_text
 from gvm_api.figures.summary import counted
 from gvm_api.iteration import EvaluationScore, Metric
@@ -121,9 +122,11 @@ def _sentences(results: Sequence[Result]) -> Iterator[str]:
         yield f"the {results[0].score.label('reward')} equals the accuracy"
     for each in results:
         if each.difference:
-            yield f"{each.model} against the first model{', in accuracy' * is_graded}: {each.difference.verdict}"
+            verdict = verdict_on(each.difference, each.score, "accuracy")
+            yield f"{each.model} against the first model{', in accuracy' * is_graded}: {verdict}"
         if each.reward_difference and is_graded:
-            yield f"{each.model} against the first model, in mean reward: {each.reward_difference.verdict}"
+            verdict = verdict_on(each.reward_difference, each.score, "reward")
+            yield f"{each.model} against the first model, in mean reward: {verdict}"
         if each.score.overlap_remark:
             yield f"{each.model}: {each.score.overlap_remark}"
         if num := each.score.num_unjudged:

@@ -9,7 +9,9 @@ from pathlib import Path
 
 from gvm_api import yaml_format
 from gvm_api.figures.evaluations import change, scores_of, values_of
+from gvm_api.figures.health.judgement import findings
 from gvm_api.figures.intervals import score_text
+from gvm_api.figures.summary import UNCHANGED, unchanged_message
 from gvm_api.iteration import METRICS, IterationRecord
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_models import Chosen
@@ -48,6 +50,7 @@ def model_card(
         f"# {_name(name.rpartition('/')[2])}",
         f"{what} {_code(origin)}{revision}, trained by reinforcement learning with the GVM operator. The licences of "
         f"that model{', of its teacher' * (spec.algorithm.teacher is not None)} and of the training data apply.",
+        *(f"> **Warning.** {_plain(warning)}" for warning in health_warnings(spec, lines, chosen)),
         "## Training",
         "\n".join(f"- {line}" for line in _training(spec, chosen)),
         "## Prompts",
@@ -59,6 +62,13 @@ def model_card(
         "\n".join(f"- {line}" for line in evaluation(run, spec, lines, chosen)) or "This checkpoint was not evaluated.",
     ]
     return "\n\n".join(parts) + "\n"
+
+
+def health_warnings(spec: JobSpec, lines: Sequence[IterationRecord], chosen: Chosen) -> list[str]:
+    """The findings that the run had when it wrote the chosen model."""
+    until = [line for line in lines if line.iteration <= chosen.iteration]
+    unchanged = [f"{UNCHANGED.capitalize()}."] if unchanged_message(until) else []
+    return [*unchanged, *(finding.public_text for finding in findings(spec, until))]
 
 
 def _training(spec: JobSpec, chosen: Chosen) -> Iterator[str]:
@@ -127,6 +137,11 @@ def _code(text: str) -> str:
     """A code span on one line, which nothing in the text can end."""
     ticks, padding = _ticks(text, least=1), " " * ("`" in text)
     return f"{ticks}{padding}{' '.join(text.split())}{padding}{ticks}"
+
+
+def _plain(text: str) -> str:
+    """Text in which Markdown finds no markup and no links, because it may quote a response."""
+    return re.sub(r"[\\`*_\[\]<>&~$|@]|:(?=//)|(?<=www)\.", r"\\\g<0>", text)
 
 
 def _name(text: str) -> str:

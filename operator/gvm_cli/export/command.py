@@ -101,6 +101,7 @@ def _write(
             run, job.spec, lines, chosen, base, name=repository or directory.resolve().name, form=form, notes=notes
         )
         (folder / "README.md").write_text(text, encoding="utf-8")
+    warn(card.health_warnings(job.spec, lines, chosen))
     if chosen.role == "latest":
         warn([f"{location.name} has not finished, so this is its latest checkpoint"])
     if form == "adapter" and repository and not base.is_on_hub:

@@ -12,6 +12,7 @@ from rich.console import Console
 
 from gvm_api import yaml_format
 from gvm_api.errors import SpecError
+from gvm_api.figures.health.shares import wilson_interval
 from gvm_api.figures.summary import percent
 from gvm_api.load import InvalidJobError
 from gvm_api.spec.teacher import TEACHER
@@ -35,6 +36,7 @@ from gvm_cli.trials.running import (
 
 _BAR = 30
 _FEW_MIXED = 0.05
+_Z_95 = 1.96
 
 
 def probe(
@@ -115,13 +117,18 @@ def _opening(counts: Sequence[int]) -> str:
     num_prompts, num_each = sum(counts), len(counts) - 1
     rate = sum(k * num for k, num in enumerate(counts)) / (num_prompts * num_each)
     mixed = sum(counts[1:-1]) / num_prompts
-    if rate in (0, 1):
-        then = "so training has nothing to learn from" if rate == 0 else "so there is nothing left to learn"
-        return f"The reward accepts {'none' if rate == 0 else 'all'} of the model's responses, {then}."
-    amount = "little" if mixed < _FEW_MIXED else "something"
-    return (
+    seen = (
         f"The reward accepts {percent(rate)} of the model's responses, and {percent(mixed)} of the prompts get both "
-        f"accepted and rejected ones, so there is {amount} to learn from."
+        "accepted and rejected ones"
+    )
+    if mixed >= _FEW_MIXED:
+        return f"{seen}, so there is something to learn from."
+    _, most = wilson_interval(mixed, num_prompts, z=_Z_95)
+    if most < 2 * _FEW_MIXED:
+        return f"{seen}, so there is little to learn from."
+    return (
+        f"{seen}. With {num_prompts} prompts, that share could still be up to {percent(most)}; raise --prompts to see "
+        "whether there is enough to learn from."
     )
 
 

@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 
 from gvm_api.figures.early_stop import recorded_stop_message
 from gvm_api.figures.evaluations import superseded
+from gvm_api.figures.health.judgement import findings
 from gvm_api.figures.summary import unchanged_message
 from gvm_api.status import TERMINAL
 from gvm_cli.drawing.html import (
@@ -55,6 +56,7 @@ def render(
         f"{run.job.metadata.name}: training report",
         paragraph(_facts(run), kind="muted"),
         paragraph(summary.headline(run, compared), kind="lead"),
+        *(paragraph(f"⚠ {finding.text}", kind="remark") for finding in findings(run.job.spec, run.lines)),
         *(paragraph(remark, kind="remark") for remark in _remarks(run)),
         tiles(summary.tiles(run, compared)),
         contents(heading for heading, text in shown.items() if text),

@@ -10,6 +10,8 @@ from rich.progress import BarColumn, Progress, TaskID, TextColumn, TimeElapsedCo
 
 from gvm_allocator.live.kept_file import version_of
 from gvm_api import names
+from gvm_api.figures.health.finding import Finding
+from gvm_api.figures.health.judgement import findings
 from gvm_api.figures.summary import (
     LEGEND,
     RECENT_ITERATIONS,
@@ -71,6 +73,8 @@ class Display:
     _printed_at: float = field(init=False)
     _began_at: float = field(init=False)
     _has_legend: bool = False
+    _findings: dict[str, Finding] = field(default_factory=dict)
+    """The findings that were printed and still hold, by reason."""
 
     def __post_init__(self) -> None:
         self._printed_at = self._began_at = self.clock()
@@ -102,6 +106,7 @@ class Display:
         self._seen = min(self._seen, len(lines))  # a restarted learner removes lines
         for at in range(self._seen, len(lines)):
             self._print_line(lines[at], lines[max(0, at - RECENT_ITERATIONS) : at], status.progress.max_iterations)
+            self._print_findings(lines[: at + 1])
         self._seen = len(lines)
         # The message of a run that succeeded follows the final table.
         is_final = status.phase == "Succeeded" or (progress is not None and progress.has_stopped_early)
@@ -155,6 +160,17 @@ class Display:
         self._print(summary_line(line, max_iterations, width=width))
         for remark in remarks(line, earlier):
             self._print(f"  {remark}", style="yellow" if remark in iteration_warnings(line) else "")
+
+    def _print_findings(self, lines: Sequence[IterationRecord]) -> None:
+        """Print a finding when it begins and when it ends."""
+        if self.spec is None:
+            return
+        before, self._findings = self._findings, {finding.reason: finding for finding in findings(self.spec, lines)}
+        for reason, finding in (before | self._findings).items():
+            if reason not in before:
+                self._print(f"  warning: {finding.text}", style="yellow")
+            elif reason not in self._findings:
+                self._print(f"  no longer true: {finding.summary}")
 
     def _where(self, status: JobStatus, progress: LearnerProgress | None) -> str:
         """The current iteration and its stage, e.g. iteration 3/20 sampling 45 %."""

@@ -7,6 +7,7 @@ from rich.text import Text
 
 from gvm_api.figures.derived import gradient_share
 from gvm_api.figures.evaluations import change, scores_of, values_of
+from gvm_api.figures.health.judgement import findings
 from gvm_api.figures.intervals import score_text
 from gvm_api.figures.summary import counted, largest_stages, percent
 from gvm_api.iteration import METRICS, IterationRecord, Metric
@@ -26,6 +27,7 @@ def closing_rows(
     read = [f"gvm samples {run.path} --eval"] if run.find_evaluations() else []
     rows = {
         **_held_out(run, job.spec, lines),
+        "warning": "\n".join(finding.text for finding in findings(job.spec, lines)),
         **baseline_facts(job, lines),
         **(_training(trained) if trained else {}),
         "time, memory": "\n".join([*_time(trained), f"peak memory {peak_memory_bytes / 2**30:.1f} GiB"]),
@@ -43,7 +45,8 @@ def closing_table(rows: Mapping[str, str]) -> Table:
     table.add_column(overflow="fold")
     table.add_column(overflow="fold")
     for name, value in rows.items():
-        table.add_row(Text(printable(name)), Text(printable(value)))  # brackets in them are not markup
+        style = "yellow" if name == "warning" else ""
+        table.add_row(Text(printable(name)), Text(printable(value)), style=style)  # brackets in them are not markup
     return table
 
 

@@ -14,7 +14,7 @@ from rich.text import Text
 from gvm_api import names
 from gvm_api.status import Condition, JobStatus
 from gvm_cli.status.hints import is_bad, next_steps
-from gvm_operator.decision.conditions import HEALTH
+from gvm_operator.decision.conditions import HEALTH, LEARNING, find
 from gvm_operator.decision.observed import time_of
 
 Manifest = dict[str, Any]
@@ -151,7 +151,10 @@ def _head(job: Manifest, status: JobStatus, now: datetime) -> list[Text]:
         "restarts": str(status.restarts),
     }
     line = Text("  ".join(f"{name} {value}" for name, value in figures.items()))
-    return [title, *([Text(status.message)] if status.message else []), line, Text()]
+    learning = find(status.conditions, LEARNING)
+    findings = learning.message.splitlines() if learning and learning.status == "False" else []
+    warnings = [Text(f"warning: {finding}", style="yellow") for finding in findings]
+    return [title, *([Text(status.message)] if status.message else []), line, *warnings, Text()]
 
 
 def _roles(status: JobStatus) -> Table:
@@ -166,7 +169,8 @@ def _conditions(status: JobStatus, now: datetime) -> Group:
     shown = _table("CONDITION", "STATUS", "REASON", "AGE", "MESSAGE")
     for each in (each for each in status.conditions if each.type not in HEALTH):  # they repeat the others
         verdict = Text(each.status, style=_condition_style(each))
-        shown.add_row(each.type, verdict, each.reason, _age(each.last_transition_time, now), Text(each.message))
+        message = "see the warnings above" if (each.type, each.status) == (LEARNING, "False") else each.message
+        shown.add_row(each.type, verdict, each.reason, _age(each.last_transition_time, now), Text(message))
     return Group(Text(), shown)
 
 

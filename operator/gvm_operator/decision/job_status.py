@@ -5,6 +5,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from gvm_api import names
+from gvm_api.figures.health.finding import with_warning
 from gvm_api.load import one_line
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.status import TERMINAL, JobStatus, Phase, RoleStatus
@@ -138,7 +139,8 @@ def ended(observed: Observed, reason: str, message: str) -> JobStatus:
 
 def result(observed: Observed) -> str:
     """The result of a finished run in one line."""
-    return reports.result(observed.status, observed.report_of(observed.attempt))
+    report = observed.report_of(observed.attempt)
+    return with_warning(reports.result(observed.status, report), report.findings if report else ())
 
 
 def counted(observed: Observed, *, keeps_servers: bool = False) -> JobStatus:
@@ -296,6 +298,7 @@ def _running(progress: Progress | None, progress_error: str) -> Verdict:
         message = f"{unknown} from the allocator: {progress_error}"
         return Verdict(type=kind, status=True, reason="ProgressUnknown", message=message, is_trouble=True)
     doing = f"iteration {progress.iteration} of {progress.max_iterations}" if progress else ""
+    doing = with_warning(doing, progress.findings if progress else ())
     return Verdict(type=kind, status=True, reason="Running", message=doing or f"{unknown} from the allocator")
 
 

@@ -78,7 +78,18 @@ def verdicts(status: JobStatus, report: Progress | None) -> list[Verdict]:
     unjudged = _unjudged(status, report)
     if unjudged is not None and (unjudged.is_trouble or not report.troubles.get(unjudged.type)):
         found[unjudged.type] = unjudged
-    return [*found.values(), *_warning(report)]
+    return [*found.values(), *_warning(report), *learning(status, report)]
+
+
+def learning(status: JobStatus, report: Progress) -> list[Verdict]:
+    """The condition with the run's findings, one per line. It exists once there has been one."""
+    kind = conditions.LEARNING
+    if report.findings:
+        message = "\n".join(one_line(finding.public_text, _LONGEST) for finding in report.findings)
+        return [Verdict(type=kind, status=False, reason=report.findings[0].reason, message=message)]
+    if report.phase == "Starting" or conditions.find(status.conditions, kind) is None:  # it has no records yet
+        return []
+    return [Verdict(type=kind, status=True, reason="NoFindings", message="the earlier findings no longer hold")]
 
 
 def part(kind: str, trouble: str) -> Verdict:

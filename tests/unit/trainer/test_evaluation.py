@@ -16,7 +16,7 @@ from drawn_samples import Names, completion_of, named, rollout_of, single_turn
 
 from gvm_api.figures.evaluations import read_results
 from gvm_api.figures.intervals import score_estimate
-from gvm_api.iteration import EvaluationScore
+from gvm_api.iteration import CommonAnswer, EvaluationScore
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import EvaluationDataset, JobSpec
 from gvm_trainer.evaluation import Evaluator, merge_repeats, score
@@ -127,6 +127,8 @@ def test_greedy_accuracy_is_the_share_of_prompts_that_are_right() -> None:
             response_tokens_mean=1.0,
             tokens_prompt=sum(len(p.token_ids) for p in PROMPTS),
             tokens_generated=4,
+            top_answer=CommonAnswer(text="00", fraction=0.25),
+            top_reference=CommonAnswer(text="0", fraction=0.25),
         )
     }
 

@@ -36,7 +36,9 @@ def keep_output() -> None:
 def leave_result(last: Progress) -> None:
     """Make the last report the final message, from which the operator reads it even if the allocator is gone."""
     texts = {name: one_line(getattr(last, name), _LONGEST_TEXT) for name in ("message", "unjudged_message")}
-    short = last.model_copy(update=texts).model_dump_json(exclude_defaults=True, exclude={"troubles"})
+    findings = tuple(finding.model_copy(update={"example": ""}) for finding in last.findings)
+    shortened = last.model_copy(update={**texts, "findings": findings})
+    short = shortened.model_dump_json(exclude_defaults=True, exclude={"troubles"})
     path = Path(os.environ.get(env.TERMINATION_LOG) or os.devnull)
     try:
         path.write_text(f"{env.SUCCEEDED}{short}", encoding="utf-8")

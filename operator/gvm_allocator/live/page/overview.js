@@ -30,6 +30,7 @@ function showOverview(state) {
   document.title = `${state.job} · GVM training`;
   const badge = say("phase", progress.phase);
   badge.dataset.phase = progress.phase;
+  badge.classList.toggle("warned", state.findingTexts.length > 0);
   badge.hidden = false;
   say("facts", factsText(facts));
   const [title, help] = stageText(state);
@@ -38,6 +39,7 @@ function showOverview(state) {
   showBars(state);
   sayOrHide("time-left", timeText(state));
   sayOrHide("message", messageText(state));
+  sayOrHide("findings", state.findingTexts.map((text) => `⚠ ${text}`).join("\n\n"));
   showSpending(state);
   showNumbers(state);
   sayOrHide("notes", notesText(state));

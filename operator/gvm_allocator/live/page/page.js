@@ -18,6 +18,7 @@ const state = {
   evaluationsVersion: null,
   varianceText: "",
   decisionTexts: [],
+  findingTexts: [],
   progressAgeSeconds: null,
   serverSeconds: 0,
   answeredAt: null,
@@ -69,7 +70,7 @@ async function look() {
 function take(view) {
   const { facts, progress, progressAgeSeconds, revision, numRecorded, numUnreadable } = view;
   Object.assign(state, { facts, progress, progressAgeSeconds, revision, numRecorded, numUnreadable });
-  Object.assign(state, { varianceText: view.varianceText, decisionTexts: view.decisionTexts });
+  Object.assign(state, { varianceText: view.varianceText, decisionTexts: view.decisionTexts, findingTexts: view.findingTexts });
   view.lines.forEach((line, at) => Object.assign(line, { derived: view.derived[at] }));
   state.answeredAt = new Date();
   state.serverSeconds = view.serverSeconds;

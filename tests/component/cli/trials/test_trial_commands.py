@@ -84,6 +84,15 @@ def test_a_probe_first_says_whether_there_is_something_to_learn_and_calls_a_loss
     ]
 
 
+@pytest.mark.parametrize(
+    ("num_prompts", "words"), [(16, "could still be up to 19 %; raise --prompts"), (128, "there is little to learn")]
+)
+def test_a_probe_does_not_give_up_on_a_task_after_a_few_prompts(num_prompts, words):
+    console = Console(record=True, width=400)
+    print_probe(console, probe_of(prompts_by_accepted=(num_prompts, 0, 0, 0, 0)), Advice(settings={}, reasons=[]))
+    assert words in console.export_text().splitlines()[0]
+
+
 def test_a_probe_without_a_forecast_says_why_in_json_and_keeps_its_samples():
     found = probe_of(forecast=None, accepted=None, remarks=("all 512 responses were rejected",))
     printed = json.loads(call("probe", "--json", learner=saying(found)).stdout)

@@ -10,14 +10,16 @@ from gvm_api.iteration import Decision
 
 _ALIKE, _VARIED = 10.0, 40.0
 """Entropies in nats, between which the focus rises from 0 to 1."""
+_FEW_RESPONSES = 16
 
 
-def choose_focus(entropy: float) -> Decision:
-    """The focus for this mean of −log π over accepted responses."""
+def choose_focus(entropy: float, *, num_responses: float) -> Decision:
+    """The focus for this mean of −log π over so many accepted responses."""
     focus = round(min(max((entropy - _ALIKE) / (_VARIED - _ALIKE), 0.0), 1.0), 2)
-    reason = (
-        "correct responses to a prompt are alike, so training is spread over many prompts"
-        if focus < 0.5
-        else "correct responses to a prompt differ, so training returns to the most useful prompts"
-    )
+    if num_responses < _FEW_RESPONSES:
+        reason = "a first guess, because few responses have been correct"
+    elif focus < 0.5:
+        reason = "correct responses hardly vary, so a new prompt teaches more than a repeated one"
+    else:
+        reason = "correct responses vary a lot, so a repeated prompt still teaches something new"
     return Decision(value=focus, reason=reason, measured={"entropy": entropy})

@@ -81,7 +81,7 @@ class Tuner:
             settings = self._with_width(self._cost_model(np.clip(rates, 0.01, 0.99), prompt_tokens, num_prompts))
         if not num_accepted:
             return replace(settings, focus=1.0)
-        focus = choose_focus(entropy / num_accepted)
+        focus = choose_focus(entropy / num_accepted, num_responses=num_accepted)
         return replace(settings, focus=float(focus.value or 0.0), decisions=settings.decisions | {"focus": focus})
 
     def for_predicted(self, prompts: Sequence[Prompt], rates: FloatArray, evidence: Evidence) -> SamplingSettings:

@@ -6,6 +6,7 @@ import pytest
 from job_lives import DONE, WORKING, start
 
 from gvm_api import env
+from gvm_api.figures.health.finding import Finding
 from gvm_operator.decision import events
 from gvm_operator.decision.reconcile import desired
 from gvm_trainer.process.pod_files import leave_result
@@ -61,6 +62,35 @@ def test_a_part_s_trouble_is_a_condition_in_its_own_words_until_it_works_again(c
     operator.progress = WORKING.model_copy(update={"troubles": {kind: ""}})
     operator.run(1)
     assert cluster.condition(kind)["status"] == "True"
+
+
+CUT_OFF = Finding(reason="CutOff", summary="all are cut off", evidence="64 were", advice="Allow more", example="'Hi'")
+
+
+def test_findings_are_a_condition_and_an_event_until_they_end(cluster, operator, make_job):
+    start(cluster, operator, make_job)
+    assert "Learning" not in [condition["type"] for condition in cluster.status()["conditions"]]
+    operator.progress = WORKING.model_copy(update={"findings": (CUT_OFF,)})
+    operator.run(2)
+    condition = cluster.condition("Learning")
+    assert (condition["status"], condition["message"]) == ("False", "All are cut off: 64 were. Allow more.")
+    assert cluster.status()["message"].endswith("; warning: all are cut off")
+    assert cluster.condition("Ready")["status"] == "True"
+    assert [event["reason"] for event in cluster.events if event["type"] == "Warning"] == ["CutOff"]
+    operator.progress = WORKING
+    operator.run(1)
+    assert cluster.condition("Learning")["status"] == "True"
+    assert "warning" not in cluster.status()["message"]
+
+
+def test_the_last_findings_stand_next_to_the_result(cluster, operator, make_job, tmp_path, monkeypatch):
+    monkeypatch.setenv(env.TERMINATION_LOG, str(tmp_path / "log"))
+    leave_result(DONE.model_copy(update={"findings": (CUT_OFF,)}))
+    start(cluster, operator, make_job)
+    cluster.end("learner", message=(tmp_path / "log").read_text())
+    operator.run(1)
+    assert cluster.status()["message"] == "20 iterations, accuracy 0.900; warning: all are cut off"
+    assert cluster.condition("Learning")["reason"] == "CutOff"
 
 
 def test_every_warning_of_the_learner_is_an_event_and_the_last_one_a_condition(cluster, operator, make_job):

@@ -1,0 +1,90 @@
+"""Turns a run's records into findings.
+
+Findings about training rest on the newest iterations, and those about the model on the newest evaluation, so they end
+when their fault does. A figure that an earlier release did not record gives no finding.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from gvm_api.figures.health.constant_answer import is_at_baseline, repeats_one_answer
+from gvm_api.figures.health.finding import Finding
+from gvm_api.figures.health.learning_signal import accepts_everything, no_gradient
+from gvm_api.figures.health.rejections import cut_off, wrong_form
+from gvm_api.figures.health.shares import Count, high_share
+from gvm_api.figures.summary import RECENT_ITERATIONS, counted, percent
+from gvm_api.iteration import EvaluationScore, IterationRecord
+from gvm_api.spec import JobSpec
+
+_MOST_FINDINGS = 4
+_CHECK_THE_PROMPT = (
+    "See whether the question reaches the model with `gvm samples RUN --eval`. If it does, train longer, with a lower "
+    "learner.learningRate, or from a stronger model"
+)
+
+
+def findings(spec: JobSpec, lines: Sequence[IterationRecord]) -> list[Finding]:
+    """What is wrong with a run after the last of these records, most important first. Empty if nothing is."""
+    trained = [line for line in relevant_records(lines) if line.iteration > 0]
+    if not trained:
+        return []
+    recent = [line for line in trained if line.iteration > trained[-1].iteration - RECENT_ITERATIONS]
+    evaluated = next((line for line in reversed(trained) if line.scores), None)
+    candidates = [_constant_answer(spec, evaluated) if evaluated else None]
+    if spec.algorithm.trains_on_reward:
+        candidates += _of_rewards(spec, recent, first=trained[0])
+    return [finding for finding in candidates if finding][:_MOST_FINDINGS]
+
+
+def relevant_records(lines: Sequence[IterationRecord]) -> list[IterationRecord]:
+    """The few records that `findings` reads, so that a process that follows a run need not keep the others."""
+    by_iteration = {line.iteration: line for line in lines}  # a repeated iteration replaces its earlier record
+    trained = sorted(by_iteration.keys() - {0})
+    evaluated = [iteration for iteration in trained if by_iteration[iteration].scores]
+    kept = {*trained[:1], *evaluated[-1:], *trained[-RECENT_ITERATIONS:]}
+    return [by_iteration[iteration] for iteration in sorted(kept)]
+
+
+def _of_rewards(spec: JobSpec, lines: Sequence[IterationRecord], *, first: IterationRecord) -> Iterator[Finding | None]:
+    causes = [_unjudged(lines), cut_off(lines), wrong_form(lines)]
+    yield from causes
+    yield accepts_everything(spec, lines, first) or no_gradient(spec, lines, is_explained=any(causes))
+
+
+def _unjudged(lines: Sequence[IterationRecord]) -> Finding | None:
+    def count(line: IterationRecord) -> Count:
+        return Count(line.num_samples - line.num_judged, line.num_samples)
+
+    if (share := high_share(lines, count, limit=0.2, healthy=0.1)) is None:
+        return None
+    return Finding(
+        reason="ManyUnjudged",
+        summary="many responses cannot be judged",
+        evidence=f"{share.text('response')} ended in an error or a timeout, and were not trained on",
+        advice="The learner's log has the cause, and `gvm samples RUN --outcome error` or `timeout` shows them",
+    )
+
+
+def _constant_answer(spec: JobSpec, line: IterationRecord) -> Finding | None:
+    for name, score in line.scores.items():
+        where = f"{counted(score.num_prompts or 0, 'prompt')} of {name} after iteration {line.iteration:,}"
+        if score.top_answer and repeats_one_answer(score):
+            given = f"{percent(score.top_answer.fraction)} of the responses to {where} say {score.top_answer.text!r}"
+            return Finding(
+                reason="SameAnswer",
+                summary="the model gives nearly the same answer to every prompt",
+                evidence="; ".join(filter(None, [given, _baseline(score)])),
+                advice=_CHECK_THE_PROMPT,
+            )
+        if spec.evaluation.metric == "accuracy" and is_at_baseline(score):
+            return Finding(
+                reason="NoBetterThanConstant",
+                summary="the model is not clearly better than a constant answer",
+                evidence=f"its accuracy on {where} is {score.accuracy:.3f}; {_baseline(score)}",
+                advice=_CHECK_THE_PROMPT,
+            )
+    return None
+
+
+def _baseline(score: EvaluationScore) -> str:
+    common = score.top_reference
+    return f"always answering {common.text!r} would score {common.fraction:.3f}" if common else ""

@@ -1,0 +1,113 @@
+"""Findings about rewards that give training nothing to follow."""
+
+from collections.abc import Sequence
+from functools import partial
+
+from gvm_api.figures.health.finding import Finding
+from gvm_api.figures.health.shares import Count, Share, high_share, sampled_prompts
+from gvm_api.figures.summary import accept_rate, percent
+from gvm_api.iteration import IterationRecord
+from gvm_api.spec import JobSpec
+
+_WARM_UP = (
+    "Read some with `gvm samples RUN --outcome rejected`. If they are wrong, use easier prompts or a stronger model, "
+    'or warm the model up with TRL\'s SFTTrainer: see "The model never succeeds" in docs/troubleshooting.md'
+)
+_TEST_THE_REWARD = "Try a wrong response with `gvm score --job FILE`. If it is rejected, use harder prompts or stop"
+_HARDER = "Use harder prompts, or stop the run"
+_TOO_RARE = 0.01
+"""Without groups, every accepted response has a gradient, and a few percent are enough to get started."""
+_MOSTLY = 0.8
+"""Share of the responses with one outcome from which that outcome is named as the cause."""
+
+
+def accepts_everything(spec: JobSpec, lines: Sequence[IterationRecord], first: IterationRecord) -> Finding | None:
+    """A finding if all responses are accepted. `first` is the run's first iteration."""
+    if spec.counts_rewards and spec.evaluation.metric == "reward":
+        return None
+    is_graded = _is_graded(lines[-1:])  # differences among accepted responses are evidence too
+    if (share := high_share(lines, _accepted, limit=0.99, healthy=0.6 if is_graded else 0.75)) is None:
+        return None
+    evidence, advice, last = f"{share.text('response')} were accepted", _TEST_THE_REWARD, lines[-1]
+    if _is_strict(spec):
+        summary = "nothing is left to learn, because all responses pass"
+        return Finding(reason="AllSolved", summary=summary, evidence=evidence, advice=_HARDER)
+    if (first.accept_rate or 0.0) < _MOSTLY:
+        evidence += f", up from {percent(first.accept_rate or 0.0)} in iteration {first.iteration:,}"
+        advice = "Read some with `gvm samples RUN`. The model has either solved the task, or found a gap in the reward"
+    elif is_graded:
+        evidence += f", although their rewards differ ({_rewards(last)}), so the accuracy says nothing"
+        advice = f"Raise reward.acceptThreshold from {spec.reward.deciding.threshold:g} to what a right response gets"
+        advice += ", or set evaluation.metric: reward" if spec.counts_rewards else ""
+    return Finding(reason="AllAccepted", summary="the reward accepts everything", evidence=evidence, advice=advice)
+
+
+def no_gradient(spec: JobSpec, lines: Sequence[IterationRecord], *, is_explained: bool) -> Finding | None:
+    """A finding if almost no prompt has a gradient. With `is_explained`, another finding says why responses fail."""
+    if spec.algorithm.teacher is not None:
+        return None
+    if (share := high_share(lines, partial(_without_gradient, spec), limit=0.95, healthy=0.8)) is None:
+        return None
+    rate = accept_rate(share.lines)
+    if rate is None or (rate >= _TOO_RARE and not spec.algorithm.needs_groups):
+        return None
+    evidence = f"{share.text('prompt')} had none, and {percent(rate)} of their responses were accepted"
+    summary = "almost no prompt has a gradient"
+    if rate <= 1 - _MOSTLY:
+        advice = "Correct the fault above first" if is_explained else _advice_for_failures(spec, share)
+        return Finding(
+            reason="AllRejected", summary=f"{summary}, because responses fail", evidence=evidence, advice=advice
+        )
+    if rate >= _MOSTLY:
+        advice = _HARDER if _is_strict(spec) else _TEST_THE_REWARD
+        return Finding(
+            reason="AllSolved", summary=f"{summary}, because responses pass", evidence=evidence, advice=advice
+        )
+    if spec.algorithm.advantage is not None:  # the user's function may have other reasons to return 0
+        return None
+    return Finding(
+        reason="NoVariety",
+        summary=f"{summary}, because its responses all pass or all fail",
+        evidence=evidence,
+        advice="Raise rollout.temperature. If the entropy has collapsed, start again with a lower learner.learningRate",
+    )
+
+
+def _advice_for_failures(spec: JobSpec, share: Share) -> str:
+    if not _is_graded(share.lines) or spec.counts_rewards:
+        return _WARM_UP
+    threshold = spec.reward.deciding.threshold
+    return (
+        f"Rewards differ ({_rewards(share.lines[-1])}), but only reaching reward.acceptThreshold {threshold:g} counts. "
+        "Lower it, or train on the rewards themselves with grpo and algorithm.partialCredit: true"
+    )
+
+
+def _is_strict(spec: JobSpec) -> bool:
+    """Whether a response can only be accepted for the right answer."""
+    return all(part.type in ("math", "exact") for part in spec.reward.resolved_parts)
+
+
+def _is_graded(lines: Sequence[IterationRecord]) -> bool:
+    """Whether rewards are known to differ among responses with the same outcome."""
+    return any(line.reward_std and line.reward_std > 1e-6 and line.accept_rate in (0, 1) for line in lines)
+
+
+def _rewards(line: IterationRecord) -> str:
+    return f"mean {line.reward_mean or 0.0:.3g}, standard deviation {line.reward_std or 0.0:.2g}"
+
+
+def _accepted(line: IterationRecord) -> Count:
+    return Count((line.accept_rate or 0.0) * line.num_judged, line.num_judged)
+
+
+def _without_gradient(spec: JobSpec, line: IterationRecord) -> Count:
+    """A KL term or a fitted baseline gives every prompt a gradient, which says nothing about the reward."""
+    num, algorithm = sampled_prompts(line), spec.algorithm
+    shares = [line.zero_gradient_fraction or 0.0]
+    if algorithm.advantage is None and num:
+        if algorithm.needs_groups:
+            shares.append(line.tied_fraction or 0.0)
+        if line.reward_mean == line.accept_rate or (line.reward_std == 0 and line.accept_rate == 0):
+            shares.append(1 - _accepted(line).cases / num)  # at least these have no accepted response
+    return Count(max(shares) * num, num)

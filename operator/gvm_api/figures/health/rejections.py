@@ -1,0 +1,149 @@
+"""Findings about responses that are rejected for their form or their length, and not for a wrong answer."""
+
+from collections.abc import Sequence
+from functools import partial
+
+from gvm_api.figures.health.finding import Finding
+from gvm_api.figures.health.shares import Count, high_share
+from gvm_api.figures.summary import percent
+from gvm_api.iteration import IterationRecord, RejectionCause
+
+LAST_NUMBER = r"(-?\d+(?:,\d{3})*(?:\.\d+)?)\D*$"
+
+CAUSES: dict[RejectionCause, tuple[str, str]] = {
+    "cut_off": (
+        "were cut off",
+        "Raise rollout.maxResponseTokens, ask for shorter responses, or set rollout.stop if text follows the answer",
+    ),
+    "other_form": (
+        "differ from the reference only in case, punctuation or the way a number is written",
+        "If they are right, set reward.ignore: [case, fullStop] for exact, use math for numbers, or relax your reward",
+    ),
+    "unknown_unit": (
+        "have the right number, followed by words that math does not take for a unit",
+        "If they are right, ask for the number alone, or capture it with reward.pattern",
+    ),
+    "decimal_comma": ("have a reference with a decimal comma", "Write 3.5 instead of 3,5 in the data set"),
+    "special_token": (
+        "had a special token removed before the reward saw them",
+        "If it is the answer tag, set reward.skipSpecialTokens: false",
+    ),
+    "open_thoughts": ("never close their thoughts", "Check the chat template, or set reward.includeThinking: true"),
+    "answer_in_thoughts": (
+        "match reward.pattern only in their thoughts",
+        "Set reward.includeThinking: true to judge whole responses",
+    ),
+    "no_match": ("do not match reward.pattern", "Correct reward.pattern, or ask for that format in the prompt"),
+    "undeclared": (
+        "declare no answer",
+        rf"Ask for \boxed{{}} in dataset.systemPrompt, or take the last number with reward.pattern '{LAST_NUMBER}'",
+    ),
+    "within_text": (
+        "have the right answer among other words",
+        "If they are right, ask for the answer alone, or make the reward extract it, e.g. with reward.pattern",
+    ),
+}
+"""What is true of the responses with each cause, and what to try."""
+
+_UNREADABLE: tuple[RejectionCause, ...] = (
+    "decimal_comma",
+    "special_token",
+    "open_thoughts",
+    "answer_in_thoughts",
+    "no_match",
+    "undeclared",
+)
+_SHARES_OF_RIGHT: dict[RejectionCause, tuple[float, float]] = {
+    "other_form": (0.2, 0.08),
+    "unknown_unit": (0.2, 0.08),
+    "within_text": (0.75, 0.5),  # a wrong response may mention the right answer too
+}
+"""`limit` and `healthy` for the rejected share of the responses that have the right answer."""
+_CHANCE = 0.05
+"""Share of all responses that may mention the right answer by chance."""
+
+
+def cut_off(lines: Sequence[IterationRecord]) -> Finding | None:
+    """A finding if most responses are rejected at the token limit."""
+    # A small model that rambles in half of its responses still learns to stop, as in the word-problems example.
+    if (share := high_share(lines, _cut_off_and_rejected, limit=0.6, healthy=0.55)) is None:
+        return None
+    # A limit of a few tokens is intended if the answer comes first. Many such responses are then accepted.
+    if share.cases < 0.85 * sum((line.truncated_fraction or 0.0) * line.num_judged for line in share.lines):
+        return None
+    evidence = f"{share.text('response')} reached the token limit and were rejected"
+    return Finding(
+        reason="CutOff", summary="most responses are cut off", evidence=evidence, advice=CAUSES["cut_off"][1]
+    )
+
+
+def wrong_form(lines: Sequence[IterationRecord]) -> Finding | None:
+    """A finding if the reward rejects many right answers, or cannot find an answer in most responses."""
+    return _right_answers_rejected(lines) or _no_answer_found(lines)
+
+
+def _right_answers_rejected(lines: Sequence[IterationRecord]) -> Finding | None:
+    for cause, (limit, healthy) in _SHARES_OF_RIGHT.items():
+        if (share := high_share(lines, partial(_of_right, cause), limit=limit, healthy=healthy)) is None:
+            continue
+        remedy = cause
+        if cause == "within_text":
+            if share.cases < _CHANCE * sum(line.num_judged for line in share.lines):
+                continue
+            counts = {other: sum(_num(other, line) for line in share.lines) for other in _UNREADABLE}
+            remedy = next((other for other, num in counts.items() if num >= share.cases / 2), cause)
+        return Finding(
+            reason="RightAnswersRejected",
+            summary="the reward rejects right answers in another form",
+            evidence=f"{share.text('right-looking response')} were rejected; they {CAUSES[cause][0]}",
+            advice=CAUSES[remedy][1],
+            example=_example(cause, share.lines),
+        )
+    return None
+
+
+def _no_answer_found(lines: Sequence[IterationRecord]) -> Finding | None:
+    for cause in _UNREADABLE:
+        if share := high_share(lines, partial(_of_all, cause), limit=0.5, healthy=0.35):
+            return Finding(
+                reason="NoAnswerFound",
+                summary="the reward finds no answer in most responses",
+                evidence=f"{share.text('response')} {CAUSES[cause][0]}",
+                advice=CAUSES[cause][1],
+                example=_example(cause, share.lines),
+            )
+    return None
+
+
+def leading_cause(line: IterationRecord) -> str:
+    """The most frequent cause in one record and its remedy, without any test of significance. Empty without one."""
+    cause = max(CAUSES, key=lambda cause: _num(cause, line))
+    if not (num := _num(cause, line)):
+        return ""
+    return f"{percent(num / line.num_judged)} {CAUSES[cause][0]}. {CAUSES[cause][1]}"
+
+
+def _num(cause: RejectionCause, line: IterationRecord) -> float:
+    rejection = (line.rejections or {}).get(cause)
+    return rejection.fraction * line.num_judged if rejection else 0.0
+
+
+def _of_all(cause: RejectionCause, line: IterationRecord) -> Count | None:
+    return None if line.rejections is None else Count(_num(cause, line), line.num_judged)
+
+
+def _of_right(cause: RejectionCause, line: IterationRecord) -> Count | None:
+    num_accepted = (line.accept_rate or 0.0) * line.num_judged
+    return None if line.rejections is None else Count(_num(cause, line), _num(cause, line) + num_accepted)
+
+
+def _cut_off_and_rejected(line: IterationRecord) -> Count | None:
+    """Records of releases before 0.7.0 only give a lower bound."""
+    if line.rejections is not None or line.truncated_fraction is None:
+        return _of_all("cut_off", line)
+    return Count(max(line.truncated_fraction - (line.accept_rate or 0.0), 0.0) * line.num_judged, line.num_judged)
+
+
+def _example(cause: RejectionCause, lines: Sequence[IterationRecord]) -> str:
+    recorded = (line.rejections.get(cause) for line in reversed(lines) if line.rejections)
+    return next((rejection.example for rejection in recorded if rejection), "")

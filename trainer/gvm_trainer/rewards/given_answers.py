@@ -1,0 +1,92 @@
+"""Reads the answers that responses give, leniently. This explains a reward's verdicts, and never makes one."""
+
+import re
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from statistics import fmean
+from typing import Any
+
+from gvm_api.iteration import CommonAnswer
+from gvm_api.spec.reward import Judge
+from gvm_trainer.rewards import thinking
+from gvm_trainer.rewards.built_in import references
+from gvm_trainer.rewards.exact import as_text
+from gvm_trainer.rewards.math.answers import expected_answer, readings
+from gvm_trainer.rewards.pattern import AnswerPattern
+from gvm_trainer.samples import Group
+
+_DECORATION = " .,:;!*_`\"'“”‘’。"
+_NUMBER = re.compile(r"-?\d{1,3}(?:,\d{3})+(?:\.\d+)?|-?\d+\.\d+")
+_READ_CHARACTERS = 1000
+_QUOTED_CHARACTERS = 40
+_MOST_WORDS = 8  # a longer line is a sentence, such as "There are 3 boxes, so she has 15 coins."
+
+
+def visible_text(response: str, reward: Judge) -> str | None:
+    """The part of a response that the reward reads. None if the response ends within thoughts that it may not read."""
+    return response if thinking.is_included(reward) else thinking.reply(response)
+
+
+def declared_answer(text: str) -> str | None:
+    """The answer that a text marks as such, or the text itself if it is a few words."""
+    return next(
+        (reading for reading in readings(text[-_READ_CHARACTERS:]) if len(reading.split()) <= _MOST_WORDS), None
+    )
+
+
+def given_answer(response: str, reward: Judge) -> str:
+    """What the reward compares with the reference, or else the answer that the reply declares, or else all of it."""
+    reply = thinking.reply(response) or response
+    if reward.pattern is not None and reward.type in ("math", "exact"):
+        return AnswerPattern(reward.pattern).find(visible_text(response, reward) or "") or reply
+    return reply if reward.type == "exact" else declared_answer(reply) or reply
+
+
+def reference_texts(answer: Any) -> list[str]:
+    """A row's right answers, without the solution around them. Empty for an object, which only users' code knows."""
+    try:
+        return [expected_answer(text).strip() for text in references(answer)]
+    except TypeError:
+        return []
+
+
+def plain_form(answer: str) -> str:
+    """The answer without case, outer punctuation, emphasis, thousands separators and trailing zeros."""
+    text = " ".join(as_text(answer).casefold().split()).rstrip(_DECORATION).lstrip(_DECORATION.replace(".", ""))
+    if not _NUMBER.fullmatch(text):
+        return text
+    return text.replace(",", "").rstrip("0").rstrip(".") if "." in text else text.replace(",", "")
+
+
+def excerpt(text: str) -> str:
+    """The end of a text, short enough to quote in a message, and without halves of surrogate pairs."""
+    text = text.strip().encode(errors="replace").decode()
+    return text if len(text) <= _QUOTED_CHARACTERS else f"…{text[1 - _QUOTED_CHARACTERS :]}"
+
+
+def common_answers(groups: Sequence[Group], reward: Judge) -> dict[str, CommonAnswer | None]:
+    """`top_answer` and `top_reference` of an evaluation set's score. Each prompt has the same weight."""
+    given: dict[str, float] = defaultdict(float)
+    expected: dict[str, float] = defaultdict(float)
+    are_references: list[bool] = []
+    for group in groups:
+        right = sorted({plain_form(text) for text in reference_texts(group.prompt.answer)})
+        for text in right:
+            expected[text] += 1
+        for rollout in group.rollouts:
+            answer = plain_form(given_answer(rollout.text, reward))
+            given[answer] += 1 / len(group.rollouts)
+            are_references += [answer in right] if rollout.is_accepted else []
+    # A user's reward may use the answer column for something else, such as the target of a puzzle.
+    compares = reward.needs_answer or (bool(are_references) and fmean(are_references) >= 0.9)
+    # The outcome of an episode may lie in its actions, so that all of them rightly end with "Done."
+    is_in_text = compares or all(rollout.episode is None for group in groups for rollout in group.rollouts)
+    return {
+        "top_answer": _most_common(given, len(groups)) if is_in_text else None,
+        "top_reference": _most_common(expected, len(groups)) if compares else None,
+    }
+
+
+def _most_common(counts: Mapping[str, float], num_prompts: int) -> CommonAnswer | None:
+    text = max(counts, key=counts.__getitem__, default=None)
+    return None if text is None else CommonAnswer(text=excerpt(text), fraction=round(counts[text] / num_prompts, 9))
