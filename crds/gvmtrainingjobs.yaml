@@ -2791,8 +2791,8 @@ spec:
                   properties:
                     type:
                       type: string
-                      description: Accepted, Created, RolloutReady, AllocatorReady, LearnerRunning, LearnerWarning, RewardJudging, EnvironmentWorking, TeacherScoring, Mirrored, Suspended, Complete or Failed.
-                        Ready, Reconciling and Stalled summarise them.
+                      description: Accepted, Created, RolloutReady, AllocatorReady, LearnerRunning, LearnerWarning, Learning, RewardJudging, EnvironmentWorking, TeacherScoring, Mirrored, Suspended, Complete
+                        or Failed. Ready, Reconciling and Stalled summarise them.
                     status:
                       type: string
                       description: Whether the condition holds.
