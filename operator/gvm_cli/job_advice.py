@@ -20,7 +20,7 @@ def efficiency_advice(spec: JobSpec, *, asks_hub: bool) -> Iterator[str]:
     if not _needs_repeats(spec):
         return
     counts = [_num_rows(data, asks_hub=asks_hub) for data in spec.dataset.sets]
-    if advice := repeats_advice(spec, sum(filter(None, counts))):
+    if advice := repeats_advice(spec, max(0, sum(filter(None, counts)) - _num_held_out(spec))):
         yield advice
     elif has_gpus and None in counts:
         yield (
@@ -55,6 +55,14 @@ def _num_visits(spec: JobSpec) -> float:
 def _fix(spec: JobSpec) -> str:
     policy = "" if spec.allocation.selects else ", with policy gvm_select"
     return f"if you have known rates from a column or an earlier run, set allocation.knownRates{policy}"
+
+
+def _num_held_out(spec: JobSpec) -> int:
+    """Rows of the training sets that are only used for evaluation."""
+    training = {(data.path, data.config, data.split) for data in spec.dataset.sets}
+    return sum(
+        data.hold_out or 0 for data in spec.evaluation.datasets if (data.path, data.config, data.split) in training
+    )
 
 
 def _num_rows(data: DataSpec, *, asks_hub: bool) -> int | None:

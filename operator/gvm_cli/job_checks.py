@@ -80,7 +80,7 @@ def check_job(
                 problems.append(SpecError.wrapping(error))
 
     make(_model, *[_teacher] * trains, _server_length, _chat_template, _data, _code, _acceptance, _training, _one_node)
-    if not (static or problems or os.environ.get(STATIC_CHECKS, "") not in ("", "0", "false")):
+    if not (is_static(static) or problems):
         request = Request(
             spec=job.spec,
             runs_here=runs_here,
@@ -95,6 +95,11 @@ def check_job(
     if problems:
         raise InvalidJobError(list({str(problem): problem for problem in problems}.values()))
     return warnings
+
+
+def is_static(option: bool) -> bool:
+    """Whether `--static` or the environment leaves out the dry run."""
+    return option or os.environ.get(STATIC_CHECKS, "") not in ("", "0", "false")
 
 
 def _dry_run(job: GVMTrainingJob, *, runs_here: bool, request: Request) -> Iterator[str]:

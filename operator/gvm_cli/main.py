@@ -97,8 +97,10 @@ class _Commands(TyperGroup):
 
             if not isinstance(error, InvalidJobError):
                 raise
+            from gvm_cli.terminal import printable
+
             for problem in error.problems:
-                typer.echo(f"gvm: {problem}", err=True)
+                typer.echo(f"gvm: {printable(problem)}", err=True)
             if (file := Path(os.environ.get(ERRORS_FILE, ""))).is_file():  # it is removed once the run has started
                 file.write_text(json.dumps([each.args for each in error.errors]))
             raise typer.Exit(2) from error

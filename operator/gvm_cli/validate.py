@@ -1,6 +1,6 @@
 """`gvm validate`: check a job file."""
 
-import os
+import sys
 from typing import Annotated
 
 import typer
@@ -8,7 +8,7 @@ import typer
 from gvm_api.job_file.training_warnings import allocation_advice
 from gvm_cli.job_advice import efficiency_advice
 from gvm_cli.job_argument import JobFile, Overrides, read_here
-from gvm_cli.job_checks import STATIC_CHECKS, Static, check_job, warn
+from gvm_cli.job_checks import STATIC_CHECKS, Static, check_job, is_static, warn
 
 
 def validate(
@@ -31,7 +31,10 @@ def validate(
     """
     job, warnings = read_here(file, overrides)
     warn([*warnings, *check_job(job, runs_here=False, static=static, calls_services=call_services)])
+    if static or (is_static(static) and sys.stderr.isatty()):  # a script that sets the variable needs no reminder
+        cause = "--static" if static else STATIC_CHECKS
+        typer.echo(f"not tried: the prompts, rewards and tools, because {cause} skips the dry run", err=True)
     typer.echo(f"{file}: OK ({job.metadata.name})")
-    asks_hub = not static and os.environ.get(STATIC_CHECKS, "") in ("", "0", "false")
+    asks_hub = not is_static(static)
     for advice in filter(None, [allocation_advice(job.spec), *efficiency_advice(job.spec, asks_hub=asks_hub)]):
         typer.echo(f"gvm: advice: {advice}", err=True)

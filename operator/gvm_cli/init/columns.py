@@ -41,6 +41,14 @@ def choose_columns(rows: Rows, *, question: str, answer: str, needs_answer: bool
     )
 
 
+def other_question_columns(rows: Rows, *, taken: Sequence[str]) -> list[str]:
+    """The columns with a usual name for questions that are not `taken`."""
+    columns = [f"{name}.prompt" if name == rows.conversation_column else name for name in _named(rows, QUESTIONS)]
+    return [
+        name for name in columns if name not in taken and not any(is_empty(value_of(row, name)) for row in rows.rows)
+    ]
+
+
 def _choose(option: str, wanted: str, usual: Sequence[str], rows: Rows) -> str:
     if wanted and (wanted in rows.columns or ("." in wanted and rows.has(wanted))):
         return wanted

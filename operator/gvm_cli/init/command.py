@@ -1,18 +1,22 @@
 """The command: it asks for what is missing, writes the file, and says what it has chosen."""
 
+import shlex
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
-from gvm_api.load import InvalidJobError
+from gvm_api.errors import SpecWarning
+from gvm_api.load import InvalidJobError, parse_job
 from gvm_cli.files import replace_file
 from gvm_cli.init.machine import choose_machine
-from gvm_cli.init.model import read_model, takes_system_prompt
+from gvm_cli.init.model import read_model
 from gvm_cli.init.plan import DEFAULT_DATASET
 from gvm_cli.init.recipe import Recipe
 from gvm_cli.init.sizing import sized_job
+from gvm_cli.job_checks import warn
 from gvm_cli.plan.gpus import DEFAULT_GPU, GPUS
 from gvm_cli.terminal import printable
 
@@ -42,24 +46,29 @@ def init(
     prompt_field: Annotated[str, typer.Option(help="Column with the question. Default: detected.")] = "",
     answer_field: Annotated[str, typer.Option(help="Column with the answer. Default: detected.")] = "",
     reward: Annotated[
-        str, typer.Option(help="math, exact, or your own as module:function. Default: math or exact, by the answers.")
+        str,
+        typer.Option(
+            help="math, exact, module:function or a service's URL. Default: math or exact, if the answers fit."
+        ),
     ] = "",
     force: Annotated[bool, typer.Option("--force", help="Replace an existing file.")] = False,
 ) -> None:
     """Create a job file for your model, data and GPUs.
 
     Asks for the settings that are not given as options. On GPUs it writes the layout
-    that fits with the fewest GPU hours, as gvm plan estimates them. A reward function
-    is tried on a few made-up responses. All other fields have defaults, described in
-    the job reference and by kubectl explain gvmjob.spec.
+    that fits with the fewest GPU hours, as gvm plan estimates them. It shows one prompt
+    as the model will read it, and what the reward gives made-up responses. All other
+    fields have defaults, described in the job reference and by kubectl explain gvmjob.spec.
 
     Example: gvm init --model Qwen/Qwen2.5-Math-1.5B --dataset train.jsonl --gpus 8 --gpu H100
     """
     if file.exists() and not force:
         raise InvalidJobError([f"{file} already exists; choose another name, or use --force to replace it"])
     # Imported here, so that the command's help does not have to wait for pyarrow.
+    from gvm_cli.init.check import check_new_job
     from gvm_cli.init.data import plan_data
     from gvm_cli.init.reward import check_option, choose_algorithm, choose_reward
+    from gvm_cli.init.tokenizer import can_be_told, read_tokenizer, takes_system_prompt
 
     try:
         if not dataset:
@@ -75,11 +84,15 @@ def init(
             most_held_out=500 if gpus else 64,
             reads_images=policy.may_read_images,
         )
-        chosen = choose_reward(reward, plan)
-        if chosen.instruction:
-            policy = replace(policy, takes_system_prompt=takes_system_prompt(model, chosen.instruction))
+        tokenizer = read_tokenizer(policy)
+        chosen = choose_reward(reward, plan, partial(can_be_told, tokenizer, plan.task))
+        if chosen.instruction and not takes_system_prompt(tokenizer, plan.task, chosen.instruction):
+            plan = replace(plan, template=f"{plan.template} {chosen.instruction}")
+            chosen = replace(chosen, instruction="")
         algorithm = choose_algorithm(algorithm, chosen, has_gpus=gpus > 0)
         text, sizes = sized_job(Recipe(model=policy, data=plan, reward=chosen, algorithm=algorithm, lora=lora), machine)
+        spec = parse_job(text, source="the new job").spec
+        findings = list(check_new_job(spec, plan.task, chosen, tokenizer)) if plan.task else []
         replace_file(file, text)
     except ValueError as error:
         raise InvalidJobError([str(error)]) from error
@@ -88,8 +101,13 @@ def init(
     typer.echo(f"wrote {file} with questions from column {plan.question!r} and {answers}{source}.")
     for note in (chosen.note, *plan.notes, *sizes):
         typer.echo(printable(note))
-    typer.echo(f"Try it with gvm validate {file}, then run gvm run {file} or kubectl apply -f {file}")
+    for finding in findings:
+        if finding.kind == "shown":
+            typer.echo(printable(finding.text))
+    warn(SpecWarning(finding.field, finding.text, finding.fix) for finding in findings if finding.kind == "warning")
+    name = printable(shlex.quote(str(file)))
+    typer.echo(f"Try it with gvm validate {name}, then run gvm run {name} or kubectl apply -f {name}")
     if local := [path for path in (model, dataset) if Path(path).exists()]:
         fix = "set spec.code and run gvm upload (docs/tutorials/cluster.md)"
         typer.echo(printable(f"A cluster's pods cannot read {' and '.join(local)} from this machine; first {fix}"))
-    typer.echo(f"Before a long run, gvm doctor {file} checks the machine, and gvm probe {file} suggests settings")
+    typer.echo(f"Before a long run, gvm doctor {name} checks the machine, and gvm probe {name} suggests settings")

@@ -7,17 +7,17 @@ from dataclasses import replace
 from gvm_api.figures.summary import counted
 from gvm_api.spec import DatasetSpec, EvaluationDataset
 from gvm_cli.hub_data import preview
-from gvm_cli.init.columns import TemplateBuilder, choose_columns
+from gvm_cli.init.columns import choose_columns
 from gvm_cli.init.known_rates import rates_column
 from gvm_cli.init.plan import ANSWERS, DEFAULT_DATASET, QUESTIONS, DataPlan
+from gvm_cli.init.task import read_task
+from gvm_trainer.dry_run.task import Task
 from gvm_trainer.prompts.file_checks import is_here
 from gvm_trainer.prompts.image_columns import image_columns
 from gvm_trainer.prompts.job_problems import evaluation_problems
 from gvm_trainer.prompts.problems import TOOLS_COLUMN, VARIABLES_COLUMN, Problems
 from gvm_trainer.prompts.row_images import RowImages
 from gvm_trainer.prompts.rows import Rows, check_path, open_rows
-from gvm_trainer.prompts.template import find_placeholders
-from gvm_trainer.rewards.pattern import requested_pattern
 
 _NUM_ANSWERS, _NUM_EXAMPLES = 1000, 3
 _MAX_HUB_ROWS = 40_000
@@ -51,18 +51,15 @@ def plan_data(
     question, answer = choose_columns(rows, question=question, answer=answer, needs_answer=needs_answer)
     data = data.model_copy(update={"prompt_field": question, "answer_field": answer})
     images = image_columns(rows, data)
+    training, task_notes = read_task(rows, data, images=images, is_question_given=is_given, is_compared=needs_answer)
+    question, answer = training.data.prompt_field, training.data.answer_field
+    data = data.model_copy(update={"answer_field": answer, "prompt_template": training.template})
     rates, rate_notes = rates_column(rows, taken=(question, answer))
-    builder = TemplateBuilder(rows=rows, question=question, answer=answer, images=images)
-    template = "{prompt}" if is_given else builder.build()
-    data = data.model_copy(update={"prompt_template": template})
-    placeholders = find_placeholders(data, rows)
-    training = Problems(rows=rows, data=data, field_name="spec.dataset", template=template, placeholders=placeholders)
-    plan = DataPlan(path=path, config=config, question=question, answer=answer, rates=rates, template=template)
+    plan = DataPlan(path=path, config=config, question=question, answer=answer, rates=rates, template=training.template)
     if images and reads_images:
         plan, training = _with_images(replace(plan, images=images[0]), training, data)
     elif images:
         plan = replace(plan, notes=[f"The column {images[0]} has images, but this model reads only text."])
-    first = next(iter(training))
     plan, evaluated = _with_evaluation(plan, training, num_rows or len(rows.rows), most_held_out)
     known = {file.resolve() for file, _ in evaluated.rows.files}
     warnings = [*rows.remarks_on_files(field="spec.dataset", known=known), *training.remarks()]
@@ -72,12 +69,10 @@ def plan_data(
     return replace(
         plan,
         has_tools=any(problem.tools for problem in spread),
-        answer_pattern=requested_pattern(first.texts),
-        answers=[problem.answer for problem in spread],
-        examples=[training.prompt(problem, source="") for problem in spread[:_NUM_EXAMPLES]],
-        num_prompts=len(plan.lengths) * (num_rows or len(rows.rows)) // len(numbers),
+        task=Task(training),
+        examples=spread[:_NUM_EXAMPLES],
         is_counted=num_rows is not None,
-        notes=[*column_notes, *builder.notes, *rate_notes, *plan.notes, *warnings],
+        notes=[*column_notes, *task_notes, *rate_notes, *plan.notes, *warnings],
     )
 
 
@@ -118,26 +113,39 @@ def _with_images(plan: DataPlan, training: Problems, data: DatasetSpec) -> tuple
 
 
 def _with_evaluation(plan: DataPlan, training: Problems, total_rows: int, most: int) -> tuple[DataPlan, Problems]:
-    """Evaluate on the folder's split for that purpose, or else on a tenth of the rows. Also returns their source.
+    """Evaluate on the folder's split for that purpose, or else on a tenth of the prompts. Also returns their source.
 
-    `training` may have only the first of its `total_rows`.
+    `training` may have only the first of its `total_rows`. Rows with the same prompt count as one.
     """
+    prompts = [(hash(problem.texts), sum(map(len, problem.texts))) for problem in training]
+    lengths, num_read = dict(prompts), len(training.rows.rows)
+    # Rows that were not read are taken to have new prompts too, unless the last ones that were read had none.
+    has_new = len(dict(prompts[: len(prompts) * 3 // 4])) < len(lengths)
+    total_rows = total_rows if has_new else num_read
+    num_different = (num_read - len(prompts) + len(lengths)) * total_rows // num_read
+    notes = list(plan.notes)
+    if len(lengths) < len(prompts):
+        different = counted(len(lengths), "different prompt")
+        notes.append(f"{len(prompts):,} rows have only {different}, and the budget counts each of them once.")
     splits = _other_splits(training) if is_here(training.data) else ()
-    for source, num_rows in (*splits, (training, total_rows // 10)):
-        share_read = len(training.rows.rows) / total_rows if source is training else 1.0
+    for source, num_rows in (*splits, (training, num_different // 10)):
+        share_read = num_read / total_rows if source is training else 1.0
         held_out = source.spread(math.ceil(share_read * min(num_rows, most)))
-        training.held_out = frozenset(held_out)
-        lengths = _lengths(training)
-        if held_out and len(lengths) >= training.num_held_out:  # not so if most rows repeat a few questions
+        kept = lengths.keys() - set(map(hash, held_out))
+        if held_out and 2 * len(kept) >= len(lengths):  # not so if the split repeats the training questions
             split = {} if source is training else {"split": source.data.split}
             rows = counted(len(held_out) if share_read == 1 else min(num_rows, most), "row")
             origin = f" of the split {source.data.split}" if split else ""
-            note = f"Evaluation uses {rows}{origin}, whose questions are not trained on."
-            evaluation: dict[str, str | int] = {**split, "holdOut": min(num_rows, most)}
-            return replace(plan, evaluation=evaluation, lengths=lengths, notes=[*plan.notes, note]), source
-    training.held_out = frozenset()
-    note = "There are too few questions to hold any out, so accuracy is not measured; add spec.evaluation for that."
-    return replace(plan, lengths=_lengths(training), notes=[*plan.notes, note]), training
+            notes.append(f"Evaluation uses {rows}{origin}, whose questions are not trained on.")
+            plan = replace(plan, evaluation={**split, "holdOut": min(num_rows, most)})
+            break
+    else:
+        source, kept = training, set(lengths)
+        notes.append(
+            "There are too few questions to hold any out, so accuracy is not measured; add spec.evaluation for that."
+        )
+    num_prompts = len(kept) * total_rows // num_read
+    return replace(plan, lengths=sorted(lengths[key] for key in kept), num_prompts=num_prompts, notes=notes), source
 
 
 def _other_splits(training: Problems) -> Iterator[tuple[Problems, int]]:
@@ -153,10 +161,6 @@ def _other_splits(training: Problems) -> Iterator[tuple[Problems, int]]:
         if problems.rows.files != training.rows.files:
             yield problems, num_rows
             return
-
-
-def _lengths(problems: Problems) -> list[int]:
-    return sorted(sum(map(len, problem.texts)) for problem in problems)
 
 
 def _notes_on_columns(training: Problems, *, is_compared: bool, not_text: Collection[str]) -> Iterator[str]:

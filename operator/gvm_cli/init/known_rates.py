@@ -13,6 +13,9 @@ _RATE = re.compile(
     r"|(?<![a-z])(accuracy|acc|correctness|pass(@|_at_)1|avg(@|_at_)\d+|(mean|avg)[ _]reward)(?![a-z\d])",
     re.IGNORECASE,
 )
+_OPPOSITE = re.compile(
+    r"(?<![a-z])(in(?=correct|acc)|un(?=s|a|k|p)|non|not(?![a-z])|no(?![a-z])|fail|error|wrong)", re.I
+)
 _COUNTS = re.compile(r"\d+/\d+")
 
 
@@ -23,7 +26,8 @@ def rates_column(rows: Rows, *, taken: Collection[str]) -> tuple[str, list[str]]
     for column in (*rows.columns, *entries):
         # A difficulty is only a rate if it has counts of accepted samples, as in Polaris.
         has_counts = column.casefold() == "difficulty" and _COUNTS.fullmatch(str(value_of(first, column)))
-        if column in taken or isinstance(first.get(column), dict) or not (_RATE.search(column) or has_counts):
+        is_rate = has_counts or (_RATE.search(column) and not _OPPOSITE.search(column))
+        if column in taken or isinstance(first.get(column), dict) or not is_rate:
             continue
         try:
             results = {rows.cell(number, column, partial(as_results, worth=1)) for number in rows.numbers}

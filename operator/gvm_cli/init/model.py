@@ -27,7 +27,6 @@ class Model:
     problem: str = ""
     """Why `config` is empty."""
     thinks: bool = False
-    takes_system_prompt: bool = True
 
     def shape(self) -> ModelShape:
         """Its sizes. Raises ValueError if they are not known."""
@@ -86,22 +85,3 @@ def read_model(path: str) -> Model:
     can_think = is_qwen3 if template is None else _THINKING_TEMPLATE.search(template)
     thinks = _THINKING_NAME.search(name) or (can_think and not _DIRECT_NAME.search(name))
     return Model(path=path, config=config, problem=problem, thinks=bool(thinks))
-
-
-def takes_system_prompt(model: str, text: str) -> bool:
-    """Whether the chat template of a model in a local folder uses system messages. True if unknown."""
-    if not Path(model).is_dir():
-        return True
-    try:
-        from jinja2 import TemplateError
-        from transformers import AutoTokenizer
-    except ModuleNotFoundError:  # installed without the learner
-        return True
-    messages = [{"role": "system", "content": text}, {"role": "user", "content": "1+1"}]
-    try:
-        tokenizer = AutoTokenizer.from_pretrained(model)
-        return not tokenizer.chat_template or text in tokenizer.apply_chat_template(messages, tokenize=False)
-    except TemplateError:  # it refuses them
-        return False
-    except (OSError, ValueError):
-        return True  # `gvm run` says what is wrong with it

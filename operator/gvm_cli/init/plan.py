@@ -2,9 +2,14 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from gvm_trainer.prompt import Prompt
+from gvm_api.spec.reward import Difference
+
+if TYPE_CHECKING:  # they load pyarrow, for which the command's help should not wait
+    from gvm_trainer.dry_run.rewards import Judged
+    from gvm_trainer.dry_run.task import Task
+    from gvm_trainer.prompts.problems import Problem
 
 Fields = dict[str, Any]
 """Values of a job by their path below spec, e.g. learner.zeroStage."""
@@ -33,18 +38,16 @@ class DataPlan:
     images_per_prompt: int = 0
     has_tools: bool = False
     template: str = "{prompt}"
-    answer_pattern: str = ""
-    """Finds the answer, if the questions already ask for a form of it."""
-    answers: Sequence[Any] = ()
-    """Those of up to a thousand rows, spread over the data set. Empty if unknown."""
-    examples: Sequence[Prompt] = ()
-    """A few prompts to try a reward on."""
+    task: "Task | None" = None
+    """The training rows, before any instruction is added. None if they could not be read."""
+    examples: Sequence["Problem"] = ()
+    """A few rows to try the user's function on."""
     evaluation: Mapping[str, str | int] = field(default_factory=dict)
     """The fields in which the evaluation set differs from the training set. Empty: there is none."""
     lengths: Sequence[int] = ()
-    """Characters of the training prompts that were read, without the templates, in ascending order."""
+    """Characters of the different training prompts that were read, without the templates, in ascending order."""
     num_prompts: int = 0
-    """For training. Only a lower bound unless `is_counted`."""
+    """For training, with repeated rows counted once. Only a lower bound unless `is_counted`."""
     is_counted: bool = False
     notes: Sequence[str] = ()
 
@@ -55,17 +58,23 @@ class RewardPlan:
 
     type: str
     function: str = ""
+    url: str = ""
     pattern: str = ""
+    ignore: Sequence[Difference] = ()
+    threshold: float | None = None
+    """`acceptThreshold`, if its default would accept wrong responses."""
     instruction: str = ""
     """Tells the model how to answer."""
     is_graded: bool = False
     """Whether it gave values other than 0 and 1."""
     accepts: bool | None = True
     """Whether it accepts a correct answer. None if it could not be tried."""
+    judged: "Judged" = ()
+    """The verdicts of the user's function on made-up responses."""
     note: str
     """Tells the user what was chosen, and why."""
 
     @property
     def may_be_graded(self) -> bool:
         """Also true of a function that needs its own response format. For 0 and 1, the mean reward is the accuracy."""
-        return self.is_graded or (self.type == "python" and not self.accepts)
+        return self.is_graded or (self.type in ("python", "http") and not self.accepts)

@@ -45,7 +45,10 @@ def recipe_fields(recipe: Recipe, num_gpus: int) -> Fields:
         "dataset.maxPromptTokens": prompt_tokens,
         "reward.type": reward.type,
         "reward.function": reward.function or None,
+        "reward.url": reward.url or None,
         "reward.pattern": reward.pattern or None,
+        "reward.ignore": list(reward.ignore) or None,
+        "reward.acceptThreshold": reward.threshold,
         "algorithm.name": recipe.algorithm,
         "algorithm.replay": {"responsesPerIteration": 0} if recipe.algorithm == "grpo" else None,
         "allocation.policy": "gvm_select",
@@ -76,8 +79,6 @@ def _source(data: DataPlan) -> Fields:
 
 def _prompt(recipe: Recipe) -> Fields:
     system, template = recipe.reward.instruction, recipe.data.template
-    if system and not recipe.model.takes_system_prompt:
-        system, template = "", f"{template} {system}"
     return {
         "imageField": recipe.data.images or None,
         "showTools": recipe.data.has_tools or None,

@@ -76,7 +76,8 @@ def test_each_job_passes_without_a_warning_or_init_says_what_would_fit(tmp_path,
         text, notes = sized(tmp_path, name, Machine(num_gpus=(num_gpus := int(count)), gpu=gpu), num_rows)
     (file := tmp_path / "job.yaml").write_text(text)
     validated, planned = gvm("validate", "--static", file), gvm("plan", file, "--gpu", gpu)
-    assert (validated.exit_code, validated.stderr, planned.exit_code, planned.stderr) == (0, "", 0, "")
+    assert (validated.exit_code, planned.exit_code, planned.stderr) == (0, 0, "")
+    assert validated.stderr == "not tried: the prompts, rewards and tools, because --static skips the dry run\n"
     said = " ".join(planned.stdout.split())
     assert "too small" not in said
     assert "inefficient" not in said
@@ -124,7 +125,7 @@ def test_the_command_writes_the_recipe_and_validate_names_what_wastes_it(tmp_pat
     (turns,) = gvm("validate", file, "--set", "algorithm.maxStaleness=0").stderr.splitlines()
     assert "take turns" in turns
     (rarely,) = gvm("validate", file, "--set", "algorithm.maxIterations=4").stderr.splitlines()
-    assert "1.6 visits each for 1,000 prompts" in rarely
+    assert "1.8 visits each for 900 prompts" in rarely
 
 
 @pytest.mark.parametrize(

@@ -158,7 +158,8 @@ def test_init_does_not_take_the_row_numbers_that_pandas_writes_for_a_column(tmp_
 
 def test_init_asks_in_the_question_if_the_model_ignores_system_messages(tmp_path: Path) -> None:
     policy = Path(__file__).parents[3] / "examples/arithmetic/policy"
-    assert init(tmp_path, "--model", str(policy), "--gpus", "0")[0] == 0
+    (data := tmp_path / "a.jsonl").write_text('{"question": "Add one and one.", "label": "2"}\n')
+    assert init(tmp_path, "--model", str(policy), "--gpus", "0", "--dataset", str(data))[0] == 0
     dataset = load_job(tmp_path / "job.yaml").spec.dataset
     assert dataset.system_prompt is None
     assert dataset.prompt_template.startswith("{prompt} Please")

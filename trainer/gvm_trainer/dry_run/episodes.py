@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 from importlib.util import find_spec
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Literal, NamedTuple
 
 import numpy as np
 
@@ -25,11 +25,15 @@ from gvm_trainer.workers.worker import LostError
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
 
+ResponseKind = Literal["right", "in the form", "near miss", "evasive"]
+"""A right response may have any usual form. One "in the form" is right, and has the form that the job calls for."""
+
 
 class Attempt(NamedTuple):
     """A made-up response, ready to be judged."""
 
     example: Example
+    kind: ResponseKind
     rollout: Rollout
     ending: Ending | None
 
@@ -43,7 +47,7 @@ async def try_episodes(
     """The attempts for the rewards. Tools are loaded but not called, and an agent, which may call anything, not run."""
     own = request.spec.environment
     if own is None:
-        return [_attempt(each, text, tokenizer, is_episode=False) for each in examples for text in _responses(each)]
+        return made_up_attempts(examples, tokenizer)
     played = await _played(request, tokenizer, examples, say) if request.has_code else None
     if played is not None:
         return played
@@ -52,14 +56,26 @@ async def try_episodes(
         return []
     if own.agent is not None:
         say(Finding("untried", f"episodes of the agent {own.agent}, which gvm doctor runs"))
-    return [_attempt(each, text, tokenizer, is_episode=True) for each in examples for text in _responses(each)]
+    return made_up_attempts(examples, tokenizer, is_episode=True)
+
+
+def made_up_attempts(
+    examples: Sequence[Example], tokenizer: "PreTrainedTokenizerBase | None" = None, *, is_episode: bool = False
+) -> list[Attempt]:
+    """Right responses to each example, and an evasive one."""
+    return [
+        _attempt(example, text, kind, tokenizer, is_episode=is_episode)
+        for example in examples
+        for text, kind in _responses(example).items()
+    ]
 
 
 def near_misses(example: Example) -> list[Attempt]:
     """Responses whose answer differs in its last character, for which a graded reward may give partial credit."""
     text = inside_tags(_answer(example))
     wrong = text[:-1] + ("2" if text.endswith("1") else "1")
-    return [_attempt(example, each, None, is_episode=False) for each in (f"The answer is \\boxed{{{wrong}}}.", wrong)]
+    responses = (f"The answer is \\boxed{{{wrong}}}.", wrong)
+    return [_attempt(example, response, "near miss", None, is_episode=False) for response in responses]
 
 
 def _answer(example: Example) -> str:
@@ -68,15 +84,18 @@ def _answer(example: Example) -> str:
     return first if isinstance(first, str) else json.dumps(first, ensure_ascii=False)
 
 
-def _responses(example: Example) -> list[str]:
+def _responses(example: Example) -> dict[str, ResponseKind]:
     text = _answer(example)
-    return [
-        *([f"The answer is \\boxed{{{inside_tags(text)}}}.", text] if text else ["The answer is 42."]),
-        "I do not know.",
-    ]
+    responses: dict[str, ResponseKind] = {example.right_response: "in the form"} if example.right_response else {}
+    for usual in (f"The answer is \\boxed{{{inside_tags(text)}}}.", text) if text else ("The answer is 42.",):
+        responses[usual] = "right"
+    responses.setdefault("I do not know.", "evasive")
+    return responses
 
 
-def _attempt(example: Example, text: str, tokenizer: "PreTrainedTokenizerBase | None", *, is_episode: bool) -> Attempt:
+def _attempt(
+    example: Example, text: str, kind: ResponseKind, tokenizer: "PreTrainedTokenizerBase | None", *, is_episode: bool
+) -> Attempt:
     token_ids = list(text.encode()) if tokenizer is None else tokenizer.encode(text, add_special_tokens=False)
     rollout = Rollout(
         prompt_id=example.prompt.id,
@@ -88,7 +107,7 @@ def _attempt(example: Example, text: str, tokenizer: "PreTrainedTokenizerBase | 
         policy_version=0,
     )
     ending = Ending(messages=[{"role": "assistant", "content": text}], transcript=text, reward=None, state=None)
-    return Attempt(example, rollout, ending if is_episode else None)
+    return Attempt(example, kind, rollout, ending if is_episode else None)
 
 
 async def _played(
@@ -122,7 +141,7 @@ async def _played(
             return None
         say(Finding("step", f"playing episodes of {name}", STEP_SECONDS))
         attempts: list[Attempt] = []
-        for example, response in ((each, text) for each in examples for text in _responses(each)):
+        for example, response, kind in ((each, *pair) for each in examples for pair in _responses(each).items()):
             policy = _Script(tokenizer, response, spec.rollout.max_response_tokens)
             rollout = await environment.rollout(example.prompt, policy, seed=0)
             if policy.read and not attempts:
@@ -130,7 +149,7 @@ async def _played(
             if not rollout.is_judged:
                 say(Finding("warning", f"spec.{rollout.message}, in an episode for {example.where}"))
                 break
-            attempts.append(Attempt(example, rollout, endings.last))
+            attempts.append(Attempt(example, kind, rollout, endings.last))
         return attempts or None
 
 

@@ -8,32 +8,42 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from gvm_api.errors import SpecWarning
 from gvm_api.spec import JobSpec
-from gvm_trainer.dry_run.answers import reward_warnings
+from gvm_api.spec.reward import RewardPart
 from gvm_trainer.dry_run.findings import Finding, Request
+from gvm_trainer.dry_run.task import Task, task_remarks, task_warnings
+from gvm_trainer.dry_run.task.answers import right_response
 from gvm_trainer.images.placement import ModelInput, placed_in
 from gvm_trainer.prompt import Prompt
-from gvm_trainer.prompts.cells import IMAGE_MARK
+from gvm_trainer.prompts.cells import IMAGE_MARK, Message
 from gvm_trainer.prompts.file_checks import check_files, check_problems, is_here
-from gvm_trainer.prompts.job_problems import read_problems
+from gvm_trainer.prompts.job_problems import JobProblems, read_problems
 from gvm_trainer.prompts.problems import TOOLS_COLUMN, VARIABLES_COLUMN, Problem, Problems
 from gvm_trainer.prompts.rows import by_field, is_missing
-from gvm_trainer.rewards.math import is_mathematics, reference_remarks
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
 
 _READING_SECONDS = 240.0
 """Enough for several million rows."""
-_NUM_EXAMPLES, _NUM_ANSWERS = 3, 500
+_NUM_EXAMPLES = 3
 _LONGEST_SHOWN = 3000
 
 
 class Example(NamedTuple):
     """A row to try the job on. Without a tokenizer, its prompt has no text and no tokens."""
 
+    problem: Problem
     prompt: Prompt
     where: str
-    is_for_training: bool
+    right_response: str
+    """The answer in the form that the prompt asks for, or that the reward needs. Empty if neither is known."""
+    is_for_training: bool = True
+
+
+def example_of(task: Task, problem: Problem, deciding: RewardPart) -> Example:
+    """The example for a training row, without a tokenizer."""
+    prompt, where = task.problems.prompt(problem, source=""), task.problems.rows.where(problem.number)
+    return Example(problem, prompt, where, right_response(task.row(problem), deciding))
 
 
 def try_prompts(
@@ -80,15 +90,33 @@ def _examples(
         parts = [part for each in (training, *held_out.values()) for part in by_source(each)]
         chosen = [[(part.problem_at(at), part[at]) for at in _spread(range(len(part)))] for part in parts]
     examples: list[Example] = []
-    for at, (each, pairs) in enumerate(zip(sets, chosen, strict=True)):
-        examples += [Example(prompt, each.rows.where(one.number), at < len(problems.training)) for one, prompt in pairs]
-        warnings += _remarks_on_answers(spec, each)
+    tasks = [Task(each, prompt) for each, prompt in zip(sets, _system_prompts(spec, problems), strict=True)]
+    for at, (task, pairs) in enumerate(zip(tasks, chosen, strict=True)):
+        by_name = {part.name: part for part in spec.reward.resolved_parts}
+        reward_parts = [by_name[name] for name in task.problems.rewards or spec.reward.deciding_first]
+        examples += [
+            example_of(task, problem, reward_parts[0])._replace(
+                prompt=prompt, is_for_training=at < len(problems.training)
+            )
+            for problem, prompt in pairs
+        ]
+        if task.problems.chosen is None or all(task.problems.rows is not each.rows for each in problems.training):
+            warnings += task_warnings(task, reward_parts, has_environment=spec.environment is not None)
         if tokenizer is not None:
-            warnings += itertools.islice(_lost_text(each, pairs, tokenizer), 1)
+            warnings += itertools.islice(lost_text(task.problems, pairs, tokenizer), 1)
     for warning in warnings:
         say(Finding.of(warning))
-    if tokenizer is not None and spec.environment is None:  # an episode's prompt also describes its tools
-        say(shown_prompt(examples[0].where, examples[0].prompt.token_ids, tokenizer))
+    if spec.environment is None:  # an episode's prompt also describes its tools
+        first = examples[0]
+        messages = tasks[0].row(first.problem).messages
+        say(
+            shown_prompt(first.where, first.prompt.token_ids, tokenizer)
+            if tokenizer is not None
+            else shown_messages(first.where, messages)
+        )
+    for task in tasks[: len(problems.training)]:
+        for remark in task_remarks(task, spec.reward.resolved_parts):
+            say(Finding("shown", remark))
     shows_tools = spec.environment is None and spec.dataset.show_tools is not False
     for each, pairs in zip(problems.training, chosen, strict=False):
         if unseen := _unseen_columns(each, has_tools=shows_tools and any(one.tools for one, _ in pairs)):
@@ -104,18 +132,34 @@ def shown_prompt(where: str, token_ids: ModelInput, tokenizer: "PreTrainedTokeni
         text = re.sub(
             f"({re.escape(placeholder)})+", lambda run: f"[{run[0].count(placeholder)} × {placeholder}]", text
         )
+    return Finding("shown", f"{where}, as the model reads it ({len(token_ids)} tokens):\n{_quoted(text)}")
+
+
+def shown_messages(where: str, messages: Sequence[Message]) -> Finding:
+    """A prompt for which there is no tokenizer."""
+    text = "\n".join(f"{message['role']}: {message['content']}" for message in messages).replace(IMAGE_MARK, "[image]")
+    return Finding("shown", f"{where}, as the model reads it, apart from the chat template:\n{_quoted(text)}")
+
+
+def _quoted(text: str) -> str:
     if len(text) > _LONGEST_SHOWN:
         half = _LONGEST_SHOWN // 2
         text = f"{text[:half]}[… {len(text) - 2 * half} characters …]{text[-half:]}"
-    lines = textwrap.indent(text.removesuffix("\n"), "  | ", lambda _: True)
-    return Finding("shown", f"{where}, as the model reads it ({len(token_ids)} tokens):\n{lines}")
+    return textwrap.indent(text.removesuffix("\n"), "  | ", lambda _: True)
 
 
-def _spread(numbers: Sequence[int], most: int = _NUM_EXAMPLES) -> list[int]:
-    return sorted({numbers[(len(numbers) - 1) * step // (most - 1)] for step in range(most) if numbers})
+def _system_prompts(spec: JobSpec, problems: JobProblems) -> list[str | None]:
+    """The system prompt of each training set, and then of each evaluation set that was read."""
+    sources = [data.source_in(spec.dataset) for data in spec.evaluation.datasets if data.name in problems.evaluation]
+    datasets = [*spec.dataset.sets, *(spec.dataset if at is None else spec.dataset.sets[at] for at in sources)]
+    return [dataset.system_prompt for dataset in datasets]
 
 
-def _lost_text(
+def _spread(numbers: Sequence[int]) -> list[int]:
+    return sorted({numbers[(len(numbers) - 1) * at // (_NUM_EXAMPLES - 1)] for at in range(_NUM_EXAMPLES) if numbers})
+
+
+def lost_text(
     problems: Problems, pairs: Sequence[tuple[Problem, Prompt]], tokenizer: "PreTrainedTokenizerBase"
 ) -> Iterator[str]:
     """Columns that the chat template cuts or changes, and characters that the tokenizer does not know."""
@@ -149,24 +193,3 @@ def _unseen_columns(problems: Problems, *, has_tools: bool) -> list[str]:
     named = [data.answer_field, *([data.prompt_field] if "{prompt}" in problems.template else [])]
     taken = {part.casefold() for name in named for part in (name, name.partition(".")[0])}
     return [name for name in problems.rows.columns if name not in used and name.casefold() not in taken][:50]
-
-
-def _remarks_on_answers(spec: JobSpec, problems: Problems) -> Iterator[str]:
-    numbers = _spread(problems.chosen or problems.rows.numbers, _NUM_ANSWERS)
-    sample = [problem for problem in map(problems.at, numbers) if problem is not None and problem.answer != ""]
-    answers = [problem.answer for problem in sample]
-    for part in spec.reward.resolved_parts:
-        if problems.rewards and part.name not in problems.rewards:
-            continue
-        yield from reward_warnings(part, problems, sample, spec.dataset.system_prompt or "")
-        if part.type != "math":
-            continue
-        yield from reference_remarks(answers, part)
-        words = [each for each in answers if not is_mathematics(each)]
-        if 2 * len(words) > len(answers) and not problems.first_object:
-            yield SpecWarning(
-                "spec.reward",
-                f"type math is for numbers and formulas, but most answers in {problems.rows.source} are not, such as "
-                f"{str(words[0])[:40]!r}",
-                "use type exact, or a function of your own",
-            )

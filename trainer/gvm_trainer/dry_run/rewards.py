@@ -2,7 +2,7 @@
 
 import os
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from importlib.util import find_spec
 
@@ -16,10 +16,13 @@ from gvm_trainer.workers.text import Cause
 _MOST_TIMEOUTS = 2
 _LONGEST_SHOWN = 50
 
+Judged = Sequence[tuple[Attempt, Verdict]]
+
 
 async def try_rewards(request: Request, attempts: Sequence[Attempt], say: Callable[[Finding], None]) -> None:
     """Say what each part gives for the first row, and where it fails."""
-    reward, values = request.spec.reward, {}
+    reward = request.spec.reward
+    judged_by_part: dict[str, Judged] = {}
     for at, part in enumerate(reward.resolved_parts):
         field = f"spec.reward.parts[{at}]" if reward.parts else "spec.reward"
         own = [each for each in attempts if part.name in (each.example.prompt.rewards or [part.name])]
@@ -40,13 +43,37 @@ async def try_rewards(request: Request, attempts: Sequence[Attempt], say: Callab
             say(Finding.of(warning))
         for finding in _failures(field, judged):
             say(finding)
+        judged_by_part[part.name] = judged
+    for finding in verdict_findings(reward, judged_by_part):
+        say(finding)
+
+
+def verdict_findings(reward: RewardSpec, judged_by_part: Mapping[str, Judged]) -> Iterator[Finding]:
+    """What each part gives the responses to the first row, and a warning if it accepts all evasive responses."""
+    if (first := next((attempt.example for judged in judged_by_part.values() for attempt, _ in judged), None)) is None:
+        return
+    values: dict[str, dict[str, str]] = {}
+    for at, part in enumerate(reward.resolved_parts):
+        judged = judged_by_part.get(part.name, ())
         values[part.name] = {
-            each.rollout.text: _value(part, each.rollout.text, verdict)
-            for each, verdict in judged
-            if each.example is attempts[0].example
+            attempt.rollout.text: _value(part, attempt.rollout.text, verdict, with_outcome=not reward.parts)
+            for attempt, verdict in judged
+            if attempt.example is first
         }
-    if any(values.values()):
-        say(_table(attempts[0].example.where, values))
+        evasive = [
+            verdict.parts.get(part.name, verdict.reward)
+            for attempt, verdict in judged
+            if attempt.kind == "evasive" and (attempt.example.prompt.rewards or reward.deciding_first)[0] == part.name
+        ]
+        if evasive and all(value is not None and value >= part.threshold for value in evasive):
+            yield Finding(
+                "warning",
+                f'"I do not know." gets {evasive[0]:g}, which reaches acceptThreshold ({part.threshold:g}), so wrong '
+                "responses count as correct",
+                field=f"spec.reward.parts[{at}]" if reward.parts else "spec.reward",
+                fix="set acceptThreshold to the lowest reward of a right response, or correct the reward",
+            )
+    yield _table(first.where, values)
 
 
 def _name(part: RewardPart) -> str:
@@ -96,7 +123,7 @@ async def _judged(reward: Verifier, part: RewardPart, attempts: Sequence[Attempt
     return judged
 
 
-def _failures(field: str, judged: Sequence[tuple[Attempt, Verdict]]) -> Iterator[Finding]:
+def _failures(field: str, judged: Judged) -> Iterator[Finding]:
     """Only a missing column is proof, because it does not depend on the response."""
     failed = [(each, verdict) for each, verdict in judged if verdict.outcome in ("timeout", "error")]
     for each, verdict in failed:
@@ -115,12 +142,13 @@ def _failures(field: str, judged: Sequence[tuple[Attempt, Verdict]]) -> Iterator
         )
 
 
-def _value(part: RewardPart, text: str, verdict: Verdict) -> str:
+def _value(part: RewardPart, text: str, verdict: Verdict, *, with_outcome: bool) -> str:
     if verdict.reward is None:
         return verdict.outcome or "not asked"
     value = verdict.parts.get(part.name, verdict.reward)
     is_unmatched = not value and part.pattern and (part.type == "regex" or not re.search(part.pattern, text))
-    return f"{value:g}{' (the pattern does not match)' if is_unmatched else ''}"
+    outcome = (", accepted" if value >= part.threshold else ", rejected") if with_outcome else ""
+    return f"{value:g}{outcome}{' (the pattern does not match)' if is_unmatched else ''}"
 
 
 def _short(text: str) -> str:

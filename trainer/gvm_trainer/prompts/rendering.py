@@ -22,7 +22,7 @@ from gvm_trainer.prompts.prefill import without_prefill
 from gvm_trainer.prompts.problems import VARIABLES_COLUMN, Problem
 from gvm_trainer.prompts.row_images import as_parts, with_places
 from gvm_trainer.prompts.special_text import SpecialText
-from gvm_trainer.prompts.template import Placeholder, substitute
+from gvm_trainer.prompts.template import Placeholder, filled_in, with_system_prompt
 
 if TYPE_CHECKING:
     from gvm_trainer.images.processor import ImageProcessor
@@ -173,13 +173,9 @@ class PromptRenderer:
         marked, question = self.special.marked, problem.question
         messages = [{"role": "user", "content": question}] if isinstance(question, str) else question
         messages = [_with_texts(self._dialect.message(each) if self.adapts_rows else each, marked) for each in messages]
-        (*before, last), prefill = without_prefill(messages)
         values = dict(zip(self._names, map(marked, problem.values), strict=True))
-        content = substitute(self._template, {**values, "prompt": last["content"]})
-        messages = with_places([*before, {**last, "content": content}, *prefill], len(problem.images))
-        if self._system is None or messages[0]["role"] == "system":
-            return messages
-        return [{"role": "system", "content": self._system}, *messages]
+        messages = with_places(filled_in(messages, self._template, values), len(problem.images))
+        return with_system_prompt(messages, self._system)
 
     def _tools(self, problem: Problem) -> list[Tool]:
         """The row's tools, unless the job hides them, or has or describes them itself."""

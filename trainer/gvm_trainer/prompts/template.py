@@ -10,7 +10,8 @@ from typing import Any
 
 from gvm_api.errors import SpecError, SpecWarning
 from gvm_api.spec import DatasetSpec
-from gvm_trainer.prompts.cells import as_listed, as_text, folded, is_empty, plain
+from gvm_trainer.prompts.cells import Message, as_listed, as_text, folded, is_empty, plain
+from gvm_trainer.prompts.prefill import without_prefill
 from gvm_trainer.prompts.rows import Rows
 
 _FIELD = "spec.dataset.promptTemplate"
@@ -107,6 +108,19 @@ def own_labels(value: Any) -> list[tuple[Any, Any]]:
     if len(value) > 1 and sorted(value) == list(string.ascii_uppercase[: len(value)]):
         return [(label, text) for label, text in sorted(value.items()) if not is_empty(text)]
     return []
+
+
+def filled_in(messages: list[Message], template: str, values: Mapping[str, str]) -> list[Message]:
+    """The messages, with the template applied to the question."""
+    (*before, last), prefill = without_prefill(messages)
+    return [*before, {**last, "content": substitute(template, {**values, "prompt": last["content"]})}, *prefill]
+
+
+def with_system_prompt(messages: list[Message], system_prompt: str | None) -> list[Message]:
+    """The messages after the job's system prompt, unless they begin with a system message of their own."""
+    if system_prompt is None or messages[0]["role"] == "system":
+        return messages
+    return [{"role": "system", "content": system_prompt}, *messages]
 
 
 def substitute(template: str, values: Mapping[str, str]) -> str:

@@ -1,7 +1,6 @@
 """Finds the final answer in a response with a regular expression, and keeps patterns from matching headings."""
 
 import re
-from collections.abc import Iterable
 from dataclasses import dataclass
 
 from gvm_api.errors import SpecError
@@ -9,13 +8,6 @@ from gvm_trainer.rewards.math.markdown import after_answer_hashes
 
 _HASHES_BEFORE_NUMBER = re.compile(r"^[ \t]*#{4,}[ \t]*(?=\d)", re.MULTILINE)
 _ASKS_FOR_HASHES = re.compile(r"####(?:[ *+?]|\\s)*(?:\{answer\}|\()")
-_FORMS = {
-    r"\\boxed\{\s*\}": r"\\boxed\{(?:\\text\{)?((?:[^{}]|\{[^{}]*\})*)\}",
-    '"####"': "#### (.+)",
-    r"Answer: \$Answer": "Answer: (.+)",
-    "<answer>": "(?s)<answer>(.*?)</answer>",
-}
-"""How a question asks for a form of the answer, and the pattern that finds such an answer."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,12 +43,6 @@ class AnswerPattern:
         for match in re.finditer(self.pattern, without_headings(completion, for_pattern=self.pattern)):
             found = match.group(1)
         return found
-
-
-def requested_pattern(texts: Iterable[str]) -> str:
-    """The pattern for the form of the answer that a prompt asks for. Empty if it asks for no known one."""
-    prompt = " ".join(texts)
-    return next((pattern for request, pattern in _FORMS.items() if re.search(request, prompt)), "")
 
 
 def without_headings(text: str, *, for_pattern: str) -> str:

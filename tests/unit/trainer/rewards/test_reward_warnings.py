@@ -5,7 +5,8 @@ import json
 import pytest
 
 from gvm_api.spec import JobSpec
-from gvm_trainer.dry_run.answers import reward_warnings
+from gvm_trainer.dry_run.task import Task
+from gvm_trainer.dry_run.task.answers import reward_warnings
 from gvm_trainer.prompts.job_problems import read_problems
 
 MATH = {"type": "math"}
@@ -21,7 +22,7 @@ def warnings(tmp_path):
         (file := tmp_path / "rows.jsonl").write_text(json.dumps({"prompt": question, "answer": answer}))
         spec = JobSpec.model_validate({"model": {"path": "policy"}, "dataset": {"path": str(file)}, "reward": reward})
         (problems,) = read_problems(spec).training
-        return list(reward_warnings(spec.reward.deciding, problems, list(problems)))
+        return list(reward_warnings(spec.reward.deciding, Task(problems)))
 
     return of
 
@@ -50,7 +51,7 @@ def test_a_rejected_own_answer_gets_a_warning(warnings, reward, answer):
         (MATH, r"Reduce $\frac{48}{72}$ to lowest terms.", r"\frac{2}{3}"),
         (MATH, [{"role": "user", "content": "Factor x^2+x-6."}], "(x-2)(x+3)"),
         (MATH, "12*12=", "144"),
-        (MATH, "Sort these numbers: 3, 1, 2", "1, 2, 3"),
+        (MATH | {"requireOrder": False}, "Sort these numbers: 3, 1, 2", "1, 2, 3"),
         (MATH, r"Write 0.75 as a fraction.", r"\frac{3}{4}"),
         ({"type": "regex", "pattern": "{answer}"}, "Is it Paris or Rome?", "Paris"),
     ],
@@ -66,6 +67,7 @@ def test_an_accepted_copy_of_the_question_gets_a_warning(warnings, reward, quest
         (MATH, "What is 48 + 24?", "72"),
         (MATH, "Ann has 8 pens and loses 4. How many are left?", "8 - 4\n#### 4"),
         (MATH, r"Which is larger, $\frac12$ or $\frac13$?", r"\frac{1}{2}"),
+        (MATH, "What is one part of 3?\nA) 1/2\nB) 1/3\nC) 1/4", "B"),
         (MATH | {"requireOrder": True}, "Sort these numbers: 3, 1, 2", [1, 2, 3]),
         (exact("<answer>(.*?)</answer>"), "What is twice 4?", "<answer> 8 </answer>"),
         (exact(r"(?:Result|Sum) -> (\d+)"), "3+5=", "8"),

@@ -1,0 +1,115 @@
+"""Chooses `math` or `exact` if the answers justify it, with the pattern and the instruction that the prompts need."""
+
+import re
+from collections import Counter
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+
+from gvm_api.spec.reward import Difference
+from gvm_cli.init.answer_form import IN_A_BOX, exact_form, math_form, requested_forms, with_choice_texts
+from gvm_cli.init.plan import DataPlan, RewardPlan
+from gvm_trainer.dry_run.task.answer_kinds import AnswerKind
+from gvm_trainer.dry_run.task.forms import BARE
+from gvm_trainer.dry_run.task.sample import TaskRow
+from gvm_trainer.prompts.cells import ITEMS
+from gvm_trainer.rewards.built_in import references
+from gvm_trainer.rewards.exact import comparable, expected_texts
+from gvm_trainer.rewards.math.answers import single_letter
+
+_LAST_NUMBER = r"(-?\d+(?:\.\d+)?)\D*$"
+_TASKS_ABOUT: dict[Difference, re.Pattern[str]] = {
+    "case": re.compile(
+        r"(?i)(?:upper|lower|title|camel|snake|swap)[ _-]?case|capitali[sz]|\bcapitals\b|case.sensitive"
+    ),
+    "fullStop": re.compile(r"(?i)punctuat"),
+}
+_NAMES: dict[Difference, str] = {"case": "letter case", "fullStop": "a final full stop"}
+_OTHERWISE = "For another reward, give --reward math, exact or module:function, or the URL of a service."
+
+
+def built_in_reward(given: str, data: DataPlan, can_be_told: Callable[[str], bool]) -> RewardPlan:
+    """The plan for the type `given`, or if that is empty, for the type that the answers justify.
+
+    Raises:
+        ValueError: they justify none.
+    """
+    rows = data.task.rows if data.task else []
+    reward_type, why = (given, "") if given else _justified_type(rows, data.answer.removesuffix(ITEMS))
+    pattern, instruction = math_form(rows) if reward_type == "math" else exact_form(rows, is_told=not given)
+    instruction, ignore = with_choice_texts(instruction, rows), _harmless_differences(reward_type, rows)
+    notes = [f"The reward is {reward_type}{why}."]
+    if instruction and not can_be_told(instruction):
+        are_numbers = instruction == IN_A_BOX and all(re.fullmatch(r"-?\d+(\.\d+)?", row.final) for row in rows)
+        pattern, instruction = _LAST_NUMBER if are_numbers else pattern, ""
+        result = "the last number of a response counts" if are_numbers else "the form of its answers is not known"
+        notes.append(f"The model's tokenizer cannot spell an instruction, so {result}; reward.pattern changes that.")
+    elif forms := requested_forms(rows):
+        examples = ["the answer alone" if form == BARE else f'"{form.around("…")}"' for form in forms]
+        notes.append(f"Prompts ask for {' or '.join(examples)}.")
+    elif rows:
+        notes.append("No request for a form of the answer was recognised in the prompts.")
+    if instruction:
+        notes.append(f'The model is told: "{instruction}"')
+    elif reward_type == "exact" and not pattern:
+        notes.append("The whole response must be the answer.")
+    if ignore:
+        notes.append(f"The reward ignores {' and '.join(_NAMES[difference] for difference in ignore)}.")
+    plan = RewardPlan(type=reward_type, pattern=pattern, instruction=instruction, ignore=ignore, note="")
+    are_objects = bool(rows) and all(isinstance(row.problem.answer, dict) for row in rows)
+    return replace(plan, accepts=not are_objects, note=" ".join([*notes, *[_OTHERWISE] * (not given)]))
+
+
+def _justified_type(rows: Sequence[TaskRow], column: str) -> tuple[str, str]:
+    """The type of reward, and the end of a sentence that gives the evidence."""
+    if not rows:
+        return "math", ", which assumes that the answers are mathematics"
+    if 2 * len(unequal := [row for row in rows if not row.kind.is_comparable]) >= len(rows):
+        raise ValueError(_refusal(unequal, len(rows), column))
+    words = [row for row in rows if row.kind == AnswerKind.PLAIN]
+    others = [row for row in rows if row.kind != AnswerKind.MATHEMATICS]
+    if not others:
+        return "math", ", because the answers are mathematics"
+    if len(rows) - len(others) > len(words):
+        such_as = f"not numbers or formulas, such as {str(others[0].problem.answer)[:40]!r}"
+        return "math", f", although {len(others)} of {len(rows)} answers are {such_as}"
+    if 2 * sum(row.final not in expected_texts(references(row.problem.answer)[0]) for row in words) > len(words):
+        return "math", ", because it finds the final answer in each row's solution"
+    return "exact", f", because the answers are {AnswerKind.PLAIN}, such as {words[0].final[:40]!r}"
+
+
+def _refusal(unequal: Sequence[TaskRow], num_rows: int, column: str) -> str:
+    ((kind, _),) = Counter(row.kind for row in unequal).most_common(1)
+    answer = next(row.problem.answer for row in unequal if row.kind == kind)
+    entry = f" (such as {column}.{next(iter(answer))})" if isinstance(answer, dict) else ""
+    other = f"give --answer-field if the final answers are elsewhere{entry}"
+    if kind in (AnswerKind.TESTS, AnswerKind.CODE):
+        other = "start from examples/unit_tests, which runs code in a sandbox"
+    return (
+        f"--reward: column {column!r} has {kind}, such as {str(answer)[:60]!r}, and no built-in reward can judge "
+        f"{len(unequal)} of the {num_rows} rows tried; give --reward module:function or the URL of a service, or "
+        f"{other}. If responses must equal this text, give --reward exact"
+    )
+
+
+def _harmless_differences(reward_type: str, rows: Sequence[TaskRow]) -> list[Difference]:
+    """The differences that neither tell two answers apart nor are what the task is about."""
+    if reward_type == "math":
+        are_letters = 2 * sum(bool(single_letter(row.final) and row.choices) for row in rows) > len(rows)
+        return ["case"] if are_letters else []
+    if 2 * sum(row.kind.is_comparable for row in rows) <= len(rows):
+        return []
+    answers = {row.final for row in rows}
+    harmless = [
+        difference
+        for difference, topic in _TASKS_ABOUT.items()
+        if len({comparable(answer, [difference]) for answer in answers}) == len(answers)
+        and 2 * sum(bool(topic.search(" ".join(row.problem.texts))) for row in rows) <= len(rows)
+    ]
+    is_about_case = 2 * len(answers) > len(rows) and 2 * sum(map(_needs_its_case, rows)) > len(rows)
+    return [difference for difference in harmless if not (difference == "case" and is_about_case)]
+
+
+def _needs_its_case(row: TaskRow) -> bool:
+    """Whether the answer has capitals inside a word, or the prompt contains it in another case only."""
+    is_recased = row.final not in row.text and row.final.casefold() in row.text.casefold()
+    return is_recased or bool(re.search(r"[a-z][A-Z]", row.final))

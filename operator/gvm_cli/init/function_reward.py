@@ -1,0 +1,75 @@
+"""Tries the user's reward function on made-up responses, to learn its scale."""
+
+import asyncio
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+
+from gvm_api.spec import DatasetSpec, JobSpec, ModelSpec, RewardSpec
+from gvm_cli.init.plan import DataPlan, RewardPlan
+from gvm_trainer.dry_run.episodes import Attempt, made_up_attempts, near_misses
+from gvm_trainer.dry_run.prompts import example_of
+from gvm_trainer.rewards import Verdict, Verifier
+
+
+def function_reward(name: str, data: DataPlan) -> RewardPlan:
+    """The plan for the function `name`, which is imported from the current folder as in the learner."""
+    note = f"The reward is your function {name}; for a cluster, say in spec.code where its file is."
+    sys.path.insert(0, folder := str(Path.cwd()))  # workers inherit it
+    try:
+        judged = asyncio.run(_judged(RewardSpec(type="python", function=name, workers=1), data))
+    except ValueError as error:
+        return RewardPlan(type="python", function=name, accepts=None, note=f"{note} It was not tried: {error}.")
+    finally:
+        sys.path.remove(folder)
+    # A function that needs a form of its own may give partial credit for it, so only the other responses count here.
+    verdicts = [verdict for attempt, verdict in judged if attempt.kind != "in the form"]
+    graded = [verdict.reward for verdict in verdicts if verdict.reward not in (0, 1)]
+    accepts = any(verdict.outcome == "accepted" for verdict in verdicts)
+    if graded:
+        note += f" It gives values such as {graded[0]:g}, so the mean reward chooses the best model."
+    elif not accepts:
+        note += " It accepted no plain made-up response, and may give partial credit to real ones, so the mean reward"
+        note += " chooses the best model."
+    if (threshold := _threshold(judged)) is not None:
+        note += f" Wrong responses reach 1 too, so acceptThreshold is {threshold:g}, which only right ones reached."
+    return RewardPlan(
+        type="python",
+        function=name,
+        threshold=threshold,
+        is_graded=bool(graded),
+        accepts=accepts,
+        judged=judged,
+        note=note,
+    )
+
+
+async def _judged(reward: RewardSpec, data: DataPlan) -> list[tuple[Attempt, Verdict]]:
+    """The made-up responses of `gvm validate` and nearly correct ones, without those that could not be judged.
+
+    Raises:
+        ValueError: none could be judged.
+    """
+    if data.task is None or not data.examples:
+        raise ValueError("there are no rows to try it on")
+    examples = [example_of(data.task, problem, reward.deciding) for problem in data.examples]
+    attempts = [*made_up_attempts(examples), *(attempt for example in examples for attempt in near_misses(example))]
+    spec = JobSpec(model=ModelSpec(path="unused"), dataset=DatasetSpec(path=data.path), reward=reward)
+    with Verifier(reward, spec) as verifier:
+        judged = [(attempt, await verifier.score(attempt.example.prompt, attempt.rollout)) for attempt in attempts]
+    if all(verdict.reward is None for _, verdict in judged):
+        raise ValueError(judged[0][1].message)
+    return [(attempt, verdict) for attempt, verdict in judged if verdict.reward is not None]
+
+
+def _threshold(judged: Sequence[tuple[Attempt, Verdict]]) -> float | None:
+    """The lowest reward of a right response that beats the wrong ones, if the default of 1 would accept one of those.
+
+    A near miss that gets the best reward is within the function's tolerance, and does not count as wrong.
+    """
+    rewards = [(attempt.kind, verdict.reward or 0.0) for attempt, verdict in judged]
+    right = [reward for kind, reward in rewards if kind in ("right", "in the form")]
+    wrong = [reward for kind, reward in rewards if kind == "evasive"]
+    wrong += [reward for kind, reward in rewards if kind == "near miss" and reward < max(right, default=0)]
+    best_wrong = max(wrong, default=0)
+    return min((reward for reward in right if reward > best_wrong >= 1), default=None)

@@ -1,0 +1,336 @@
+"""`gvm init` on data in the shapes of public sets: right responses get full reward, or it says what it cannot judge."""
+
+import json
+from pathlib import Path
+
+import pytest
+from job_cases import ROOT
+from typer.testing import CliRunner
+
+from gvm_api.load import load_job
+from gvm_cli.main import app
+from gvm_trainer.dry_run.task import Task, task_warnings
+from gvm_trainer.prompts.job_problems import read_problems
+from gvm_trainer.rewards.worker import build_reward
+
+CITIES = ["Lima", "Oslo", "Rome", "New York", "Cairo", "Quito", "Paris", "São Paulo", "Hanoi", "Bern", "Kyiv", "Doha"]
+NUMBERS = [str(40 + at) for at in range(12)]
+TEAMS = ["billing", "shipping", "technical"] * 4
+LETTERS = list("ABC") * 4
+
+
+@pytest.fixture(autouse=True)
+def _in_a_folder(tmp_path, monkeypatch):
+    monkeypatch.setattr("huggingface_hub.constants.HF_HUB_OFFLINE", True)
+    monkeypatch.chdir(tmp_path)
+
+
+def init(rows, *options, model="org/model", gpus=0):
+    Path("rows.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows))
+    return CliRunner().invoke(app, ["init", f"--model={model}", "--dataset=rows.jsonl", f"--gpus={gpus}", *options])
+
+
+def new_job(rows, *options, **settings):
+    result = init(rows, *options, **settings)
+    assert result.exit_code == 0, result.output
+    return load_job(Path("job.yaml")).spec, result
+
+
+def task_of(spec):
+    return Task(read_problems(spec).training[0], spec.dataset.system_prompt)
+
+
+def rewards(spec, responses):
+    """The reward of the first response for the first row, and so on."""
+    problems, reward = task_of(spec).problems, build_reward(spec.reward)
+    return [reward(text, problems.at(number).answer) for number, text in enumerate(responses, start=1)]
+
+
+def asked(request, answers, system=None):
+    """Rows in verl's layout. `request` follows each question, and may be a list that the rows take turns with."""
+    requests = [request] if isinstance(request, str) else request
+    first = [{"role": "system", "content": system}] if system else []
+    return [
+        {
+            "prompt": [*first, {"role": "user", "content": f"What is entry {at}? {requests[at % len(requests)]}"}],
+            "reward_model": {"ground_truth": answer},
+        }
+        for at, answer in enumerate(answers)
+    ]
+
+
+def assert_only_right_responses_pass(rows, forms, answers):
+    spec, result = new_job(rows)
+    forms = [forms] if isinstance(forms, str) else forms
+    for given, reward in ((answers, 1), ([*answers[1:], answers[0]], 0)):
+        responses = [forms[at % len(forms)].replace("@", answer) for at, answer in enumerate(given)]
+        assert rewards(spec, responses) == [reward] * len(rows), (responses, spec.reward, result.output)
+    assert result.stderr == "", "there is nothing to warn of"
+    assert "reward 1, accepted" in result.stdout
+    assert "reward 0, rejected" in result.stdout
+
+
+FORMS = [
+    (r"Write \boxed{your answer}.", r"So it is \boxed{@}."),
+    ('Output the final answer after "####".', "We look it up.\n#### @"),
+    ("Think step by step, then end with 'Final Answer: <city>'.", "Let me see.\nFinal Answer: @"),
+    ("The last line should be of the form Answer: $Answer (without quotes).", "Hm.\n\n**Answer:** @"),
+    ('Put your answer on its own line after "Answer:".', "Hm.\nAnswer: @\n"),
+    ('Finish with "the answer is (X)" where X is your answer.', "So the answer is (@)."),
+    ("Conclude with: The final answer is <value>.", "Hm. The final answer is @."),
+    ("Reason in <think></think> and answer in <answer></answer>.", "<think>Hm.</think>\n<answer>\n@\n</answer>"),
+    (r"Use <answer> </answer> tags, with \boxed{} inside.", r"<answer>\boxed{@}</answer>"),
+    ("Put it between <SOLUTION> and </SOLUTION>.", "We look.\n<SOLUTION>@</SOLUTION>"),
+    (
+        "Respond in this format:\n<reasoning>\n...\n</reasoning>\n<out>\n...\n</out>",
+        "<reasoning>a</reasoning><out>@</out>",
+    ),
+    ("Use <|begin_of_solution|> {it} <|end_of_solution|>.", "<|begin_of_solution|> @ <|end_of_solution|>"),
+    ("Give it in [ANSWER] and [/ANSWER] tags.", "Hm. [ANSWER]@[/ANSWER]"),
+    ("Give your verdict as [[X]].", "I pick [[@]]."),
+    ('Reply in JSON: {"reasoning": "...", "answer": "..."}', '{"reasoning": "Hm.", "answer": "@"}'),
+    (
+        "Use the format:\nExplanation: <why>\nResult: <value>\nConfidence: <0-9>",
+        "Explanation: a\nResult: @\nConfidence: 9",
+    ),
+    (r"Do not use \boxed{}. End with `ANSWER: ...`", "Hm.\nANSWER: @"),
+    ("Beende deine Antwort mit „Antwort: <Wert>“.", "Also.\nAntwort: @"),
+    ("Termine par « Réponse finale : X ».", "Donc.\nRéponse finale : @"),
+    ("请在最后一行写出“答案：X”。", "所以\n答案：@"),
+    ("Zakończ linią Wynik: <wartość>", "Więc.\nWynik: @"),
+    ("Answer with only the value.", "@"),
+]
+
+
+@pytest.mark.parametrize("answers", [CITIES, NUMBERS], ids=["words", "numbers"])
+@pytest.mark.parametrize(("request_", "response"), FORMS)
+def test_a_response_in_the_form_that_the_prompt_asks_for_is_accepted(request_, response, answers):
+    assert_only_right_responses_pass(asked(request_, answers), response, answers)
+
+
+@pytest.mark.parametrize("answers", [CITIES, NUMBERS], ids=["words", "numbers"])
+def test_each_row_may_ask_for_another_form(answers):
+    requests, responses = zip(*(FORMS[at] for at in (0, 2, 7, 9, 14)), strict=True)
+    unasked = "@" if answers is CITIES else r"\boxed{@}"
+    assert_only_right_responses_pass(asked([*requests, ""], answers), [*responses, unasked], answers)
+
+
+def test_a_system_message_may_ask_for_the_form():
+    rows = asked("", NUMBERS, system="Work it out, then put the number between <SOLUTION> and </SOLUTION>.")
+    assert_only_right_responses_pass(rows, "We add.\n<SOLUTION>@</SOLUTION>", NUMBERS)
+
+
+def simple(question, answers, **columns):
+    return [{"question": question.replace("#", str(at)), **columns, "answer": each} for at, each in enumerate(answers)]
+
+
+SORTED = [" ".join(sorted([*CITIES, f"Ufa{'h' * at}"])) for at in range(12)]
+GRIDS = [f"{at} 0 1\n1 {at} 0" for at in range(12)]
+SHAPES = {
+    "a list in a text": (asked("", [json.dumps([each]) for each in NUMBERS]), r"\boxed{@}", NUMBERS),
+    "aliases as Python prints them": (simple("City #?", [str([f"{each} City", each]) for each in CITIES]), "@", CITIES),
+    "a list that is the answer": (
+        simple("List the neighbours of # as JSON.", lists := [json.dumps([each, "x"]) for each in CITIES]),
+        "@",
+        lists,
+    ),
+    "a stated answer in tags": (
+        asked("Use <answer></answer>.", [f"<answer> The answer is {each}. </answer>" for each in NUMBERS]),
+        "<answer>@</answer>",
+        NUMBERS,
+    ),
+    "solutions with a box": (
+        simple("City #?", [rf"We look it up: \boxed{{{each}}}." for each in CITIES]),
+        r"\boxed{@}",
+        CITIES,
+    ),
+    "solutions with hashes": (simple("City #?", [f"We look it up.\n#### {each}" for each in CITIES]), "@", CITIES),
+    "labels": (
+        simple("Which team gets ticket #? Answer with one word.", TEAMS),
+        "@.",
+        [each.title() for each in TEAMS],
+    ),
+    "labels after reasons": (simple("Who gets #? Think step by step.", TEAMS), "Hm.\nAnswer: @.", TEAMS),
+    "an input in tags": (simple("Route the text in <t></t>. <t>Ticket #</t>", TEAMS), "@", TEAMS),
+    "a cue at the end": (simple('Ticket: "Help: # is lost"\nAnswer:', TEAMS), "@", TEAMS),
+    "yes and no": (simple("Is # even? Answer yes or no.", ["yes", "no"] * 6), "@.", ["Yes", "No"] * 6),
+    "booleans": (simple("Is # even?", [True, False] * 6), "@", ["TRUE", "false"] * 6),
+    "Chinese labels": (simple("评论#是正面还是负面？", ["正面", "负面"] * 6), "@。", ["正面", "负面"] * 6),
+    "Russian words": (simple("Город #?", ["Москва", "Казань"] * 6), "@.", ["москва", "казань"] * 6),
+    "choices in the question": (
+        simple("What is one part of #?\nA) 1/2\nB) 1/3\nC) 1/4", LETTERS),
+        "The answer is @.",
+        [each.lower() for each in LETTERS],
+    ),
+    "a column of choices": (simple("Which is #?", LETTERS, choices=["x", "y", "z"]), "@", LETTERS),
+    "positions of choices": (simple("Which is #?", [0, 1, 2] * 4, choices=["x", "y", "z"]), "@", list("012") * 4),
+    "sorted words": (
+        [{"input": "Sort: " + " ".join(reversed(each.split())), "target": each} for each in SORTED],
+        "@",
+        SORTED,
+    ),
+    "grids": (simple("Draw grid #.", GRIDS), "@", GRIDS),
+    "conversations": (
+        [
+            {"messages": [{"role": "user", "content": f"City {at}?"}, {"role": "assistant", "content": each}]}
+            for at, each in enumerate(CITIES)
+        ],
+        "@",
+        CITIES,
+    ),
+}
+
+
+@pytest.mark.parametrize("shape", SHAPES)
+def test_right_responses_pass_and_wrong_ones_fail(shape):
+    assert_only_right_responses_pass(*SHAPES[shape])
+
+
+@pytest.mark.parametrize(
+    ("answer", "kind"),
+    [
+        ('{"inputs": ["1\\n"], "outputs": ["#\\n"]}', "objects"),
+        ('{"func_name": "lower_case", "N": null}', "objects"),
+        ("[{'instruction_id': ['length:#'], 'kwargs': [None]}]", "objects"),
+        ({"text": ["Lima"], "answer_start": [3]}, "objects"),
+        ("def add#(x):\n    return x + #\n", "programs"),
+        ("SELECT name FROM city WHERE id = #", "programs"),
+        ("We add the two numbers, which gives a total of # in all.", "sentences"),
+        ("the total is #", "sentences"),
+        ("我们把两个数相加，得到#。", "sentences"),
+        ("['Lima' 'City #']", "lists written as text"),
+    ],
+)
+def test_answers_that_no_response_equals_are_named_and_need_a_reward(answer, kind):
+    rows = asked("", [answer.replace("#", each) if isinstance(answer, str) else answer for each in NUMBERS])
+    result = init(rows)
+    assert (result.exit_code, f"has {kind}" in result.stderr) == (2, True), result.output
+    assert "give --reward module:function or the URL of a service" in result.stderr
+    assert not Path("job.yaml").exists()
+    if isinstance(answer, str):
+        assert "a right response will hardly equal the answer" in new_job(rows, "--reward=exact")[1].stderr
+
+
+def test_a_few_programs_among_mathematics_get_a_warning():
+    spec, result = new_job(asked("", [*NUMBERS, *['{"inputs": [], "outputs": []}'] * 2]))
+    assert spec.reward.type == "math"
+    assert "hardly equal the answer in 2 of 14 rows tried, first rows.jsonl: row 13" in result.stderr
+
+
+@pytest.mark.parametrize(
+    ("rows", "says"),
+    [
+        (
+            asked("Put your answer in bold.", CITIES),
+            "cannot tell which form of the answer the prompts ask for with 'Put",
+        ),
+        (simple("Is # even? Answer yes or no.", [True, False] * 6), "not among those that the prompt offers"),
+        (simple("Which is #?\nA. x\nB. y", [0, 1] * 6), "not among those that the prompt offers"),
+        (simple("Give the letter for #.\nA. Lima\nB. Oslo", CITIES[:2] * 6), "not among those that the prompt offers"),
+        ([{"prompt": f"Is review {at} kind?", "label": at % 2} for at in range(12)], "look like codes for 2 classes"),
+        (simple("Write poem #.", ["none"] * 12), "all 12 rows tried have the answer 'none'"),
+        (simple("List the cities of #.", [[each, "Ufa"] for each in CITIES]), "accepts any one item"),
+    ],
+)
+def test_init_and_validate_warn_alike_of_prompts_that_lead_to_another_answer(rows, says):
+    spec, result = new_job(rows)
+    (warning,) = task_warnings(task_of(spec), spec.reward.resolved_parts)
+    assert says in warning
+    assert result.stderr == f"gvm: warning: {warning}\n"
+
+
+@pytest.mark.parametrize(
+    ("rows", "ignored"),
+    [
+        (simple("Who gets #?", TEAMS), ("case", "fullStop")),
+        (simple("Which word is #?", ["Polish", "polish", "March"]), ("fullStop",)),
+        (simple("Which word is #?", ["Oct.", "Oct", "May"]), ("case",)),
+        ([{"prompt": f"Shout {each}", "answer": each.upper()} for each in CITIES], ("fullStop",)),
+    ],
+)
+def test_case_and_a_full_stop_count_only_if_the_data_distinguishes_them(rows, ignored):
+    assert new_job(rows)[0].reward.ignore == ignored
+
+
+def test_the_instruction_reaches_rows_that_have_a_system_message():
+    spec, result = new_job(asked("", CITIES, system="You are a helpful assistant."))
+    assert (spec.dataset.system_prompt, result.stderr) == (None, "")
+    assert "  | user: What is entry 0?  Reply with the answer, and nothing else.\n" in result.stdout
+    (warning,) = task_warnings(Task(task_of(spec).problems, "Be brief."), spec.reward.resolved_parts)
+    assert "spec.dataset.systemPrompt: does not reach the model in 12 of 12 rows" in warning
+
+
+def test_the_model_is_asked_for_the_text_of_a_choice_if_the_answers_are_texts():
+    spec, result = new_job(simple("Which is #?", CITIES[:2] * 6, options={"A": "Lima", "B": "Oslo"}))
+    assert (spec.dataset.system_prompt.startswith("Give the text of the correct choice"), result.stderr) == (True, "")
+
+
+def test_a_column_with_one_text_is_not_taken_for_the_questions():
+    rows = [
+        {"prompt": "Solve it.", "messages": row["prompt"], "label": city}
+        for row, city in zip(asked("", CITIES), CITIES, strict=True)
+    ]
+    assert new_job(rows)[0].dataset.prompt_field == "messages"
+    said = new_job(rows, "--force", "--prompt-field=prompt")[1].stderr
+    assert "row 2 has the prompt of row 1 but another answer, as 11 of 12 rows do" in said
+    result = init([{"prompt": "Solve it.", "text": each, "label": each} for each in CITIES], "--force")
+    assert (result.exit_code, "--prompt-field is required here" in result.stderr) == (2, True), result.output
+
+
+def test_repeated_rows_count_as_one_prompt():
+    rows = simple("What is entry #?", range(40))
+    once, (repeated, result) = new_job(rows, gpus=1)[0], new_job(rows * 32, "--force", gpus=1)
+    assert (repeated.algorithm, repeated.allocation) == (once.algorithm, once.allocation)
+    assert repeated.evaluation == once.evaluation
+    assert "1,280 rows have only 40 different prompts" in result.stdout
+
+
+@pytest.mark.parametrize(
+    ("marks", "threshold", "is_warned"),
+    [("10 if answer in completion else 1", 10, False), ("float(answer in completion)", 1, False), ("5", 1, True)],
+)
+def test_the_threshold_rejects_wrong_responses_or_there_is_a_warning(marks, threshold, is_warned):
+    Path("own.py").write_text(f"def marks(completion, answer):\n    return {marks}\n")
+    spec, result = new_job(simple("What is entry #?", NUMBERS), "--reward=own:marks", "--algorithm=raftpp")
+    assert (spec.reward.accept_threshold, '"I do not know." gets 5' in result.stderr) == (threshold, is_warned)
+
+
+def test_a_function_is_tried_in_the_requested_form_without_changing_the_algorithm():
+    Path("own.py").write_text(
+        "def tagged(completion, answer):\n    return completion == f'<answer>{answer}</answer>'\n"
+    )
+    spec, result = new_job(asked("Use <answer></answer>.", NUMBERS), "--reward=own:tagged")
+    assert '"<answer>40</answer>" reward 1, accepted' in " ".join(result.stdout.split())
+    assert spec.algorithm.name == "grpo"
+
+
+def test_the_reward_may_be_a_service_which_is_not_called():
+    spec, _ = new_job([{"prompt": f"Write poem {at}."} for at in range(12)], "--reward=http://127.0.0.1:9/score")
+    assert (spec.reward.type, spec.reward.url, spec.algorithm.name) == ("http", "http://127.0.0.1:9/score", "grpo")
+    result = init([], "--force", "--reward=http://me:secret@127.0.0.1:9/")
+    assert (result.exit_code, "secret" in result.output) == (2, False)
+
+
+def test_a_model_that_cannot_read_an_instruction_is_judged_by_its_last_number():
+    rows = [{"prompt": f"{at}+40=", "answer": at + 40} for at in range(12)]
+    spec, result = new_job(rows, model=ROOT / "examples/arithmetic/policy")
+    assert rewards(spec, ["0+0=0;0+4=4;#40", "1+0=1;0+4=4;#14"]) == [1, 0]
+    assert "  | <|user|>0+40=<|assistant|>\n" in result.stdout
+
+
+@pytest.mark.parametrize("column", ["incorrect_rate", "unsolved_ratio", "not_solved_rate"])
+def test_a_rate_of_failures_is_not_taken_for_one_of_successes(column):
+    rows = [row | {column: at / 12} for at, row in enumerate(simple("What is entry #?", NUMBERS))]
+    assert new_job(rows)[0].allocation.known_rates is None
+
+
+def test_commands_are_quoted_and_errors_have_no_escape_sequences():
+    assert "gvm validate 'my job.yaml'," in init(simple("#?", NUMBERS), "my job.yaml").stdout
+    assert "choose one of the columns a, b\\x1b]0;title\\x07" in init([{"a": "1", "b\x1b]0;title\a": "2"}]).stderr
+
+
+def test_static_validation_says_what_it_skips_and_counts_only_training_prompts():
+    new_job(simple("What is entry #?", range(100)))
+    said = CliRunner().invoke(app, ["validate", "job.yaml", "--static", "--set=algorithm.maxIterations=1"]).stderr
+    assert "because --static skips the dry run" in said
+    assert "for 90 prompts" in said

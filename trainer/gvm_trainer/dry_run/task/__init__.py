@@ -1,0 +1,31 @@
+"""The check that `gvm init` and `gvm validate` share: whether prompts, answers and reward fit one another."""
+
+from collections.abc import Iterator, Sequence
+
+from gvm_api.figures.summary import counted
+from gvm_api.spec.reward import RewardPart
+from gvm_trainer.dry_run.task.answers import reward_warnings
+from gvm_trainer.dry_run.task.questions import conflict_warnings, instruction_warnings, label_warnings
+from gvm_trainer.dry_run.task.sample import Task
+
+__all__ = ["Task", "task_remarks", "task_warnings"]
+
+
+def task_warnings(task: Task, parts: Sequence[RewardPart], *, has_environment: bool = False) -> Iterator[str]:
+    """Reasons why a job might not learn this task from these parts of its reward."""
+    yield from instruction_warnings(task)
+    compared = [part for part in parts if part.needs_answer]
+    if not has_environment:  # which may give the model what its prompt lacks
+        yield from conflict_warnings(task)
+        yield from label_warnings(task) if compared else ()
+    for part in compared:
+        yield from reward_warnings(part, task)
+
+
+def task_remarks(task: Task, parts: Sequence[RewardPart]) -> Iterator[str]:
+    """What is worth knowing about a training set, although it need not be a fault."""
+    source, repeats = task.problems.rows.source, task.repeats
+    if repeats.num_prompts < repeats.num_rows:
+        yield f"{repeats.num_rows:,} rows of {source} have only {counted(repeats.num_prompts, 'different prompt')}"
+    if any(part.needs_answer for part in parts) and not any(row.form for row in task.rows):
+        yield f"cannot tell which form of the answer the prompts of {source} ask for, if any"

@@ -1,0 +1,103 @@
+"""Tells answers that a response can equal from those that only a reward of the user's own can judge."""
+
+import re
+from collections.abc import Sequence
+from contextlib import suppress
+from enum import StrEnum
+from typing import Any
+
+from gvm_trainer.prompts.cells import as_listed
+from gvm_trainer.rewards.built_in import references
+from gvm_trainer.rewards.math import is_mathematics
+from gvm_trainer.rewards.math.answers import expected_answer
+from gvm_trainer.rewards.math.calculus import has_operation
+
+_UNIT_TEST = re.compile(
+    r"""(?m)(?:^|['"]|\\n|\\t)[ \t]*(?:(?:self\.|console\.)?assert[\w.!]* ?\(|assert .*[(=<>]|def test)"""
+)
+_KEY = re.compile(r"""[{,]\s*["']([^"'\n]+)["']\s*:""")
+_CODE = re.compile(
+    r"(?m)```|^\s*(?:(?:def|class|function|fn|func|theorem|lemma) \w+.*[:({]"
+    r"|import \w|from \S+ import |#include|return\b.*[-+*(;\[])"
+    r"|\blambda\b.*:|\) *(?:=>|\{)|\w\(.*\);|\bprint\(|:= by\b|(?i:^\s*select\b.+\bfrom\b)"
+)
+_WORD = re.compile(r"[\u3040-\u9fff]|[^\W_\u3040-\u9fff]+")
+_CLAUSE = re.compile(r"\b(?:is|are|was|were|equals|gives|because|therefore)\b")
+_ASKS_FOR_A_LIST = re.compile(r"""(?i)\b(?:list|array|json|sort|sorted)\b|\[["']""")
+_MOST_WORDS, _MOST_CHARACTERS = 12, 100
+
+
+class AnswerKind(StrEnum):
+    """What an answer is, as messages name several of them."""
+
+    MATHEMATICS = "mathematics"
+    PLAIN = "short plain texts"
+    """Also longer ones that leave no choice of words, such as a sorted list or a grid of digits."""
+    TESTS = "unit tests"
+    OBJECT = "objects"
+    LIST = "lists written as text"
+    CODE = "programs"
+    PROSE = "sentences or longer texts"
+
+    @property
+    def is_comparable(self) -> bool:
+        """Whether a right response can be expected to equal such an answer."""
+        return self in (AnswerKind.MATHEMATICS, AnswerKind.PLAIN)
+
+
+def final_answer(answer: Any) -> str:
+    """The first correct answer, without a solution around it. Empty for an object, and if there is none."""
+    with suppress(TypeError, IndexError):
+        return expected_answer(references(answer)[0]).strip()
+    return ""
+
+
+def answer_kind(answer: Any, prompt: str) -> AnswerKind:
+    """The kind of a row's answer. It is only plain or mathematics if something shows that it is."""
+    text = final_answer(answer)
+    if _UNIT_TEST.search(text or str(answer)) or (isinstance(answer, list) and _UNIT_TEST.search(str(answer))):
+        return AnswerKind.TESTS
+    if not text:
+        return AnswerKind.OBJECT
+    if text.startswith(("{", "[")) and (keys := _KEY.findall(text)):
+        is_requested = "json" in prompt.lower() and all(key in prompt for key in keys) and len(text) <= _MOST_CHARACTERS
+        return AnswerKind.PLAIN if is_requested or text in prompt else AnswerKind.OBJECT
+    if re.match(r"""\[\s*["']""", text) and not _ASKS_FOR_A_LIST.search(prompt):
+        return AnswerKind.LIST
+    if _CODE.search(text):
+        return AnswerKind.CODE
+    if is_mathematics(answer) or has_operation(text):
+        return AnswerKind.MATHEMATICS
+    return AnswerKind.PLAIN if _is_short(text) or _is_determined(text, prompt) else AnswerKind.PROSE
+
+
+def are_written_lists(answers: Sequence[Any]) -> bool:
+    """Whether most answers are lists in a text, such as ["45"]. A list of several numbers is mathematics."""
+    lists = [listed for answer in answers if isinstance(answer, str) and isinstance(listed := as_listed(answer), list)]
+    are_texts = (
+        all(isinstance(item, str if len(items) > 1 else str | int | float) for item in items) for items in lists
+    )
+    return 2 * sum(are_texts) > len(answers)
+
+
+def need_all_items(answers: Sequence[Any], prompts: Sequence[str]) -> bool:
+    """Whether most answers have several items and their prompts ask for a list, so the items are no alternatives."""
+    pairs = zip(map(as_listed, answers), prompts, strict=True)
+    asked = [
+        len(answer) > 1 for answer, prompt in pairs if isinstance(answer, list) and _ASKS_FOR_A_LIST.search(prompt)
+    ]
+    return any(asked) and 2 * len(asked) > len(answers)
+
+
+def _is_short(text: str) -> bool:
+    """Whether it is a name or a phrase, as opposed to a sentence. Two Chinese or Japanese characters make a word."""
+    num_words = len(text.split()) + len(re.findall(r"[\u3040-\u9fff]", text)) // 2
+    is_sentence = (num_words > 3 and text.endswith((*".!?。！？।",))) or (num_words > 2 and _CLAUSE.search(text))
+    return "\n" not in text and num_words <= _MOST_WORDS and len(text) <= _MOST_CHARACTERS and not is_sentence
+
+
+def _is_determined(text: str, prompt: str) -> bool:
+    """Whether it is one string of symbols, has no words, or only rearranges what the prompt contains."""
+    if (text.isascii() and len(text.split()) == 1) or not re.search(r"[^\W\d_]{2}", text) or text[::-1] in prompt:
+        return True
+    return set(_WORD.findall(text.casefold())) <= set(_WORD.findall(prompt.casefold()))

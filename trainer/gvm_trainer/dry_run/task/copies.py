@@ -1,0 +1,39 @@
+"""Responses that only repeat the question, or a formula in it."""
+
+import re
+from collections.abc import Iterator, Sequence
+
+from gvm_api.spec.reward import RewardPart
+from gvm_trainer.dry_run.task.forms import Form
+from gvm_trainer.dry_run.task.sample import TaskRow
+from gvm_trainer.rewards.built_in import references
+from gvm_trainer.rewards.math import tex
+from gvm_trainer.rewards.math.answers import expected_answer
+from gvm_trainer.rewards.math.formulas import FUNCTIONS
+
+_BETWEEN_FORMULAS = re.compile(
+    rf"(?<![\\\w{{])(?!(?:{FUNCTIONS}|sqrt|[a-d]+|[x-z]+)\b)[^\W\d_]{{2,}}(?:'s)?|[$?=\n。？一-鿿]|\\[()\[\]]|[.:](?!\S)"
+)
+_MORE_THAN_AN_INTEGER = re.compile(r"[\w)}][-+*/^!%(]|\\[a-z]|\||\d,(?!\d{3})|\.\d*[1-9]$")
+_MAX_FORMULAS, _MAX_QUESTION_CHARACTERS = 8, 4000
+
+
+def copies_of_question(row: TaskRow, part: RewardPart, forms: Sequence[Form]) -> Iterator[str]:
+    """The question and, for `math`, its formulas. A choice, or a formula spelt like the answer, is no copy."""
+    question = row.problem.question
+    if not isinstance(question, str):
+        question = next((message["content"] for message in reversed(question) if message["role"] == "user"), "")
+    question = question[-_MAX_QUESTION_CHARACTERS:]
+    yield question
+    copies = [question]
+    if part.type == "math":
+        answers = {_spelling(expected_answer(answer)) for answer in references(row.problem.answer)}
+        pieces = [] if row.choices else filter(None, (piece.strip(" ,") for piece in _BETWEEN_FORMULAS.split(question)))
+        copies = [
+            piece for piece in pieces if _MORE_THAN_AN_INTEGER.search(text := _spelling(piece)) and text not in answers
+        ]
+    yield from (form.around(copy) for form in forms[:1] for copy in copies[-_MAX_FORMULAS:])
+
+
+def _spelling(formula: str) -> str:
+    return tex.normalise(formula[:200]).replace(" ", "")

@@ -1,0 +1,101 @@
+"""Checks that the prompts tell the model all that it needs: the question, the instruction, and the possible answers."""
+
+import re
+from collections import Counter
+from collections.abc import Iterator
+
+from gvm_api.errors import SpecWarning
+from gvm_api.figures.summary import counted
+from gvm_trainer.dry_run.task.form_requests import unclear_request
+from gvm_trainer.dry_run.task.sample import Task, TaskRow
+from gvm_trainer.prompts.cells import folded
+from gvm_trainer.rewards.math.answers import single_letter
+from gvm_trainer.rewards.math.grammar import split_choice
+
+_ASKS_FOR_A_LETTER = re.compile(r"(?i)(?<!not its )\bletter\b")
+_OFFERED = re.compile(
+    r"""(?i)\b(yes)\W{0,2}(?: or |/)\W?(no)\b|\b(true)\W{0,2}(?: or |/)\W?(false)\b"""
+    r"""|\b(?:answer|reply|respond) (?:only )?(?:with )?["'](\w+)["'] or ["'](\w+)["']"""
+)
+_FEWEST_ROWS = 10
+
+
+def conflict_warnings(task: Task) -> Iterator[str]:
+    """A warning if equal prompts have different answers, so that a part of the question may be missing."""
+    rows, repeats = task.problems.rows, task.repeats
+    if repeats.conflicts:
+        earlier, later = repeats.conflicts[0]
+        yield SpecWarning(
+            f"{task.problems.field_name}.promptField",
+            f"{rows.where(later)} has the prompt of row {earlier} but another answer, as {len(repeats.conflicts):,} of "
+            f"{repeats.num_rows:,} rows do, which have {counted(repeats.num_prompts, 'different prompt')}",
+            "if a part of the question is in another column, name it here or in promptTemplate",
+        )
+
+
+def instruction_warnings(task: Task) -> Iterator[str]:
+    """A warning if the job's system prompt does not reach the model."""
+    system = (task.system_prompt or "").strip()
+    if untold := [row for row in task.rows if system and system not in row.messages[0]["content"]]:
+        yield SpecWarning(
+            "spec.dataset.systemPrompt",
+            f"does not reach the model {task.where(untold)}, because the row has a system message of its own",
+            "move the text to promptTemplate, after {prompt}",
+        )
+
+
+def label_warnings(task: Task) -> Iterator[str]:
+    """Warnings about prompts that lead a model to write something other than the row's answer."""
+    field, rows = f"{task.problems.field_name}.answerField", [row for row in task.rows if row.final]
+    if request := unclear_request(["\n".join(row.problem.written) for row in rows], task.forms) or unclear_request(
+        [row.text for row in rows], task.forms
+    ):
+        yield SpecWarning(
+            "spec.reward",
+            f"cannot tell which form of the answer the prompts ask for with {request!r:.160}",
+            "try such a response with gvm score --job; if it is rejected, set reward.pattern, or give gvm init a "
+            "--reward of your own",
+        )
+    if 2 * len(unmatched := [row for row in rows if _offers_other_answers(row)]) > len(rows):
+        yield SpecWarning(
+            field,
+            f"the answer is not among those that the prompt offers {task.where(unmatched)} "
+            f"({unmatched[0].final!r:.60})",
+            "write the answers as the model is asked to, or use a reward of your own (--reward for gvm init)",
+        )
+    elif len(rows) >= _FEWEST_ROWS:
+        yield from _recurring_answers(task, rows, field)
+
+
+def _offers_other_answers(row: TaskRow) -> bool:
+    answer = folded(row.final).rstrip(".")
+    if choices := row.choices:
+        if (single_letter(row.final) or split_choice(row.final)[0]) in choices:
+            return False
+        is_text = any(answer in folded(text) for text in choices.values())
+        is_several = set(re.findall(r"\w", row.final)) <= choices.keys()
+        return not is_several and (not is_text or bool(_ASKS_FOR_A_LETTER.search(row.text)))
+    offered = [folded(word) for pair in _OFFERED.findall(" ".join(row.problem.texts)) for word in pair if word]
+    return bool(offered) and not re.search(rf"(?<!\w){re.escape(answer)}(?!\w)", folded(" ".join(row.problem.texts)))
+
+
+def _recurring_answers(task: Task, rows: list[TaskRow], field: str) -> Iterator[str]:
+    """A single answer for all rows, and codes of classes, which a model cannot guess."""
+    labels, column = Counter(row.final for row in rows), task.problems.data.answer_field
+    if len(labels) == 1:
+        yield SpecWarning(
+            field,
+            f"all {len(rows)} rows tried have the answer {rows[0].final!r:.60}, so the model can ignore the question",
+            "check the column",
+        )
+        return
+    is_class = folded(column).endswith(("label", "class", "category"))
+    codes = [row for row in rows if re.fullmatch(r"[^\W\d]+(?:_\w+)+", row.final) or (is_class and row.final.isdigit())]
+    unnamed = [row for row in codes if not re.search(rf"(?<!\w){re.escape(row.final)}(?!\w)", row.text)]
+    if 2 * len(labels) <= len(rows) < 2 * len(unnamed):
+        yield SpecWarning(
+            field,
+            f"the answers look like codes for {len(labels)} classes, which the prompt does not name "
+            f"{task.where(unnamed)} ({unnamed[0].final!r:.60})",
+            "list them with their meanings in promptTemplate, or use a reward of your own (--reward for gvm init)",
+        )
