@@ -5,6 +5,7 @@ import math
 from dataclasses import dataclass
 
 from gvm_api.rounds import GROUP
+from gvm_cli.init.clipping import max_grad_norm
 from gvm_cli.init.model import Model
 from gvm_cli.init.plan import DataPlan, Fields, RewardPlan
 from gvm_cli.plan.remedies import LORA_LEARNING_RATE
@@ -35,7 +36,7 @@ class Recipe:
 def recipe_fields(recipe: Recipe, num_gpus: int) -> Fields:
     """A complete job for CPUs. One for GPUs still needs a layout."""
     prompt_tokens, response_tokens = _lengths(recipe, num_gpus)
-    reward = recipe.reward
+    reward, budget = recipe.reward, _budget(recipe, num_gpus, prompt_tokens)
     rate, lora_rate = (1e-6, LORA_LEARNING_RATE) if num_gpus else (1e-5, 1e-4)
     fields: Fields = {
         "model.path": recipe.model.path,
@@ -52,16 +53,16 @@ def recipe_fields(recipe: Recipe, num_gpus: int) -> Fields:
         "algorithm.name": recipe.algorithm,
         "algorithm.replay": {"responsesPerIteration": 0} if recipe.algorithm == "grpo" else None,
         "allocation.policy": "gvm_select",
-        "allocation.cost": "total",
-        **_budget(recipe, num_gpus, prompt_tokens),
+        "allocation.cost": None if recipe.algorithm == "grpo" else "total",  # RAFT++ chooses its width and replay
+        **budget,
         "allocation.knownRates": {"column": recipe.data.rates} if recipe.data.rates else None,
         "allocation.measureVariance": False,
         "rollout.replicas": 1,
         "rollout.maxResponseTokens": response_tokens,
-        "rollout.engineArgs": None if num_gpus else {"block-size": 32},
         "learner.learningRate": lora_rate if recipe.lora else rate,
         "learner.warmupSteps": 10 if num_gpus else None,
         "learner.adamEpsilon": 1e-15,
+        "learner.maxGradNorm": max_grad_norm(budget["allocation.samplesPerPrompt"] / _width(recipe)),
         "learner.microBatchTokens": max(8192, prompt_tokens + response_tokens),
         **_evaluation(recipe, num_gpus),
         "storage.accessModes": ["ReadWriteOnce"],
@@ -103,9 +104,14 @@ def num_short_prompts(data: DataPlan, prompt_tokens: int) -> int:
     return bisect.bisect(data.lengths, _CHARACTERS_PER_TOKEN * prompt_tokens)
 
 
+def _width(recipe: Recipe) -> int:
+    """Samples of each chosen prompt."""
+    return GROUP if recipe.algorithm == "grpo" else 1
+
+
 def _budget(recipe: Recipe, num_gpus: int, prompt_tokens: int) -> Fields:
     """More GPUs get larger batches, which shorten the share of the wait for the longest response."""
-    data, width = recipe.data, GROUP if recipe.algorithm == "grpo" else 1
+    data, width = recipe.data, _width(recipe)
     num_rows = data.num_prompts or 2**20
     if data.lengths:
         num_rows = num_rows * num_short_prompts(data, prompt_tokens) // len(data.lengths)
