@@ -35,6 +35,7 @@ from gvm_cli.run.local import LocalRun, RunFailedError
 from gvm_host.model_source import locate
 from gvm_trainer.checkpoints import store
 from gvm_trainer.engine.engine import Engine
+from gvm_trainer.process.stopping import StoppedError
 from gvm_trainer.process.termination import InvalidInputError
 from gvm_trainer.records.run_directory import Records
 
@@ -126,6 +127,8 @@ def _learn(local: LocalRun, seen: Path, log: Path, kill_at: int | None) -> None:
     gang, sampler = one_rank(spec), _Witness(locate(spec.model).weights, seen)
     try:
         run_around(gang, Engine(spec, gang), sampler, run_directory.job_file(local.run_dir), local.run_dir.absolute())
+    except StoppedError:
+        os._exit(_KILLED)
     except InvalidInputError as error:
         (seen / "refusal").write_text(str(error))
 

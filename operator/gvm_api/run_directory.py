@@ -127,6 +127,11 @@ class RunDirectory:
         is_first = any((path / FIRST_RELEASE_RANKS).exists() for path in self.find_checkpoints().values())
         return as_first_release(job) if is_first and job.spec.allocation.discount_per is None else job
 
+    def resumption(self) -> str:
+        """What the run does when it is started again, as a phrase that follows "will" or "to"."""
+        newest = max(self.find_checkpoints(), default=None)
+        return "start from the beginning" if newest is None else f"resume after iteration {newest}"
+
     def adapts_rows(self) -> bool:
         """Whether rows are adapted to the chat template. Runs that began up to release 0.4.0 keep their prompts."""
         for checkpoint in reversed(self.find_checkpoints().values()):

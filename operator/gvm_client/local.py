@@ -18,13 +18,14 @@ from gvm_api.load import InvalidJobError
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_models import RunModels
 from gvm_api.spec import GVMTrainingJob
+from gvm_api.spec.running import STOP_SECONDS
 from gvm_api.status import TERMINAL, JobStatus
 from gvm_cli.main import ERRORS_FILE
 from gvm_cli.records import run_directory
 from gvm_cli.run.processes import is_running, runner_of
 from gvm_client.job import Job, JobError
 
-_START_SECONDS, _STOP_SECONDS = 300.0, 60.0
+_START_SECONDS, _STOP_SECONDS = 300.0, STOP_SECONDS + 60.0
 
 
 class LocalJob(Job):

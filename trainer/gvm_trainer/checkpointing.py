@@ -3,23 +3,23 @@
 import asyncio
 import logging
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
-from typing import Protocol
 
 from transformers import PreTrainedTokenizerBase
 
 from gvm_api.figures.best import best_of
 from gvm_api.figures.summary import RECENT_ITERATIONS
-from gvm_api.iteration import IterationRecord
+from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_inputs import ModelOrigin, RunInputs
 from gvm_api.run_models import RunModels
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.status import LearnerCondition
+from gvm_api.wire import Snapshot
 from gvm_trainer.allocation.client import AllocatorClient
 from gvm_trainer.checkpoints import Checkpoints, LoopState, model_files, write_final
 from gvm_trainer.checkpoints.background import BackgroundSave
@@ -28,9 +28,11 @@ from gvm_trainer.checkpoints.mirror.bucket import connect
 from gvm_trainer.checkpoints.mirror.layout import OWNER
 from gvm_trainer.checkpoints.mirror.restoring import restore
 from gvm_trainer.checkpoints.mirror.uploading import Uploader
+from gvm_trainer.checkpoints.parts import Part, copy_parts, save_parts
 from gvm_trainer.disk.checksums import Sums
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.estimator.replay import ReplayBuffer
+from gvm_trainer.process import stopping
 from gvm_trainer.process.termination import InvalidInputError, as_invalid_input
 from gvm_trainer.prompts.mixture import prompt_order
 from gvm_trainer.prompts.prompt_set import PromptSet, other_prompts
@@ -82,16 +84,6 @@ def uploader_of(
     )
 
 
-class Part(Protocol):
-    """Something with state of its own, which it keeps in a file of its own in every checkpoint."""
-
-    def save(self, directory: Path) -> None:
-        """Write the file into a checkpoint, unless there is nothing to keep. Called in a thread between iterations."""
-
-    def load(self, directory: Path) -> None:
-        """Read it when the run resumes. A checkpoint of an earlier release, or of other settings, has none."""
-
-
 @dataclass(frozen=True, slots=True)
 class ReplayPart:
     """The stored responses as a `Part`. They are discarded if the user's code that judged them has changed."""
@@ -113,7 +105,7 @@ class ReplayPart:
         self.replay.change_prompts(self.training.restored)
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@dataclass(kw_only=True, slots=True)
 class Checkpointer:
     """Begins, saves and resumes a run."""
 
@@ -134,6 +126,8 @@ class Checkpointer:
     saving: BackgroundSave = field(default_factory=BackgroundSave)
     started: float = field(default_factory=time.monotonic)
     """Waiting for the servers counts as time of the run, because the learner holds its GPUs meanwhile."""
+    _unsaved: tuple[LoopState, Callable[[Path], None]] | None = field(default=None, init=False)
+    """The last finished iteration if it has no checkpoint, and a function that writes the parts as they were then."""
 
     async def restore(self) -> RunState:
         """Put everything into the state of the last checkpoint, or of the beginning if there is none.
@@ -148,8 +142,53 @@ class Checkpointer:
         return state
 
     async def save(self, state: RunState, line: IterationRecord) -> None:
-        """Begin a checkpoint after the iteration whose record is `line`."""
-        saved = LoopState(
+        """Begin a checkpoint after the iteration whose record is `line`. A stop leaves it to `save_on_stop`."""
+        try:
+            snapshot = await stopping.interruptible(self.allocator.snapshot())
+        except stopping.StoppedError:
+            await self.remember(state, line)
+        else:
+            self.allocator.journal.clear()
+            await self._start(self._loop_state(state, line, snapshot), partial(save_parts, self.parts))
+
+    async def remember(self, state: RunState, line: IterationRecord) -> None:
+        """Copy what planning and sampling will change, so that `save_on_stop` can still save this iteration."""
+        empty = Snapshot(allocation=self.spec.allocation, state={})
+        self._unsaved = self._loop_state(state, line, empty), await asyncio.to_thread(copy_parts, self.parts)
+
+    async def save_on_stop(self) -> None:
+        """Save the remembered iteration if the weights are still its own, without the allocator or the servers."""
+        await self.saving.finish()
+        if self._unsaved is not None and self._unsaved[0].step == self.collective.engine.num_updates:
+            saved, write_parts = self._unsaved
+            last_sampled = saved.ahead.iteration if saved.ahead else saved.iteration
+            journal = tuple(entry for entry in self.allocator.journal if entry.iteration <= last_sampled)
+            latest = self.checkpoints.latest()
+            earlier = saved if latest is None else await asyncio.to_thread(self.checkpoints.load, latest)
+            of_allocator = {"allocator": earlier.allocator, "allocator_journal": journal}
+            await self._start(saved.model_copy(update=of_allocator), write_parts)
+            await self.saving.finish()
+        self.reporter.warn(f"stopped; the run will {self._resumption()}")
+        if self.mirror is not None:
+            await self.mirror.flush()
+            logger.info("%s", self.mirror.state().message or "the mirror is up to date")
+
+    def announce_stop(self) -> None:
+        """Say what will be lost if there is no time for a checkpoint."""
+        self.reporter.warn(f"stopping after a checkpoint; if it is killed first, the run will {self._resumption()}")
+
+    async def add_scores(self, state: RunState, scores: dict[str, EvaluationScore]) -> None:
+        """Complete the record of the checkpoint from which the run has resumed."""
+        line = self.records.newest(1)[0].model_copy(update={"eval": scores})
+        self.records.replace_newest(line)
+        self.reporter.show(line)
+        await asyncio.to_thread(self.checkpoints.prune, state.best_iteration)
+
+    def _resumption(self) -> str:
+        return RunDirectory(self.run_dir).resumption()
+
+    def _loop_state(self, state: RunState, line: IterationRecord, allocator: Snapshot) -> LoopState:
+        return LoopState(
             iteration=state.iteration,
             step=self.collective.engine.num_updates,
             samples_total=state.samples_total,
@@ -160,12 +199,15 @@ class Checkpointer:
             data_checksum=self.training.checksum,
             adapts_rows=self.training.adapts_rows,
             metrics_line=line,
-            allocator=await self.allocator.snapshot(),
+            allocator=allocator,
             ahead=state.ahead,
         )
 
+    async def _start(self, saved: LoopState, write_parts: Callable[[Path], None]) -> None:
+        self._unsaved = None
+
         async def begin(directory: Path) -> Future[Sums]:
-            return await self.collective.in_worker(partial(self._write_state, saved.iteration, directory))
+            return await self.collective.in_worker(partial(self._write_state, saved.iteration, write_parts, directory))
 
         await self.saving.start(self.checkpoints, saved, begin, on_saved=self._wake_mirror)
 
@@ -209,7 +251,7 @@ class Checkpointer:
         # A lower keepLast has to help before the disk is full again.
         await asyncio.to_thread(self.checkpoints.prune, best_iteration)
         self.records.keep_job(self.job_file)
-        await self.allocator.restore(saved.allocator)
+        await self.allocator.restore(saved.allocator, saved.allocator_journal)
         await self.allocator.register(self.spec.allocation, self.spec.algorithm.family)
         # Iterations after the checkpoint are repeated, but the time they took still counts.
         started = self.started - max(saved.elapsed_seconds, self.records.elapsed_seconds())
@@ -259,10 +301,9 @@ class Checkpointer:
                 f"metrics.jsonl lacks {num_missing} of {saved.iteration + 1} iterations, so reports show only the rest"
             )
 
-    def _write_state(self, iteration: int, directory: Path) -> Future[Sums]:
+    def _write_state(self, iteration: int, write_parts: Callable[[Path], None], directory: Path) -> Future[Sums]:
         self._write_model(iteration, directory / "model")
-        for part in self.parts:
-            part.save(directory)
+        write_parts(directory)
         # Last, so that nothing can fail here while files are being written into the directory.
         written: Future[Sums] = self.collective.gang.call(self.collective.engine, "save_state", str(directory))
         return written

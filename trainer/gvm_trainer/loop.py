@@ -3,21 +3,28 @@
 An iteration draws rollouts, trains on them and sends the new policy to the servers. With maxStaleness above 0, the
 servers draw the next rollouts while the learner trains on the current ones, and they only stop to load the new weights.
 Above 1, some iterations have no weight sync.
+
+A request to stop abandons sampling, a sync and an evaluation, but lets an iteration's updates finish. So the weights
+are those of a whole iteration, and are saved.
 """
 
 import asyncio
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 
 from gvm_api.figures.early_stop import recorded_stop_message
-from gvm_api.iteration import IterationRecord, Synced
+from gvm_api.iteration import EvaluationScore, IterationRecord, Synced
 from gvm_api.spec import JobSpec
 from gvm_trainer.checkpointing import Checkpointer
 from gvm_trainer.evaluation import Evaluator
+from gvm_trainer.process import stopping
+from gvm_trainer.process.stopping import StoppedError, interruptible
 from gvm_trainer.process.tasks import beside
 from gvm_trainer.process.termination import InvalidInputError
 from gvm_trainer.prompt import Prompt
+from gvm_trainer.prompts.mixture import prompt_order
 from gvm_trainer.prompts.prompt_set import PromptSet, remarks
 from gvm_trainer.records.iteration_metrics import Trained
 from gvm_trainer.records.reporter import Reporter
@@ -47,7 +54,11 @@ class TrainingLoop:
     """About the inputs. They are given when training starts, because the status only shows the latest message."""
 
     async def run(self) -> None:
-        """Train until maxIterations or `evaluation.stop`, and write the model."""
+        """Train until maxIterations or `evaluation.stop`, and write the model.
+
+        Raises:
+            StoppedError: the process was asked to stop, and has saved what it could.
+        """
         state = await self.checkpointer.restore()
         self.reporter.restart_stopwatch()
         with self.reporter.timed("sync", shown_as="sync" if state.iteration else "first sync"):
@@ -58,13 +69,44 @@ class TrainingLoop:
             scores = await self.evaluator.run(0) if self.spec.evaluation.before_training else {}
             state.first_score = next(iter(scores.values()), None)
             self.reporter.write(self.reporter.stamped(IterationRecord(iteration=0, step=0, eval=scores), state), [])
-        while state.iteration < self.spec.algorithm.max_iterations and not self._stop_message(state):
-            await self._iterate(state)
-            self.checkpointer.check()
-        self.reporter.stage("saving")
+        elif self._lacks_evaluation(state):
+            scores = await self.evaluator.run(state.iteration)
+            state.note_scores(scores, self.spec.evaluation)
+            await self.checkpointer.add_scores(state, scores)
+        with stopping.deferred(self.checkpointer.announce_stop):
+            with suppress(StoppedError):
+                while state.iteration < self.spec.algorithm.max_iterations and not self._stop_message(state):
+                    if stopping.is_requested() and self._is_resumable(state):
+                        break
+                    await self._iterate(state)
+                    self.checkpointer.check()
+            self.reporter.stage("saving")
+            await self.checkpointer.saving.finish()
+            if stopping.is_requested():
+                await self.checkpointer.save_on_stop()
+                raise StoppedError
         await self.checkpointer.save_final(state.iteration)
         if message := self._stop_message(state):
             self.reporter.conclude(message)
+
+    def _lacks_evaluation(self, state: RunState) -> bool:
+        """Whether the run was stopped between an iteration's updates and the end of its evaluation."""
+        is_due = bool(self.spec.evaluation.datasets) and self.spec.evaluates_after(state.iteration)
+        return is_due and all(line.iteration != state.iteration for line in state.evaluations)
+
+    def _may_change_samples(self) -> bool:
+        """Whether a stop may save an iteration although the resumed run will sample from newer weights than this one.
+
+        Only with GPUs, whose samples are not repeatable anyway, and whose time is expensive.
+        """
+        return self.spec.rollout.resources.num_gpus > 0
+
+    def _is_resumable(self, state: RunState) -> bool:
+        """Whether this iteration may be saved. A resumed run gives the servers its weights, not any older ones."""
+        return self.spec.syncs_after(state.iteration) or state.iteration == 0 or self._may_change_samples()
+
+    def _cannot_wait_for_samples(self) -> bool:
+        return self._may_change_samples() or self.schedule.client.waiting is not None
 
     def _stop_message(self, state: RunState) -> str:
         if self.spec.evaluation.stop is None or not state.evaluations:
@@ -78,17 +120,20 @@ class TrainingLoop:
     async def _iterate(self, state: RunState) -> None:
         spec, reporter = self.spec, self.reporter
         reporter.restart_stopwatch()
-        batch = state.ahead or await self._sample(state)
+        batch = state.ahead or await interruptible(self._sample(state))
         if spec.algorithm.max_staleness and batch.iteration < spec.algorithm.max_iterations:
             trained, state.ahead = await self._train_while_sampling(state, batch)
         else:
             trained, state.ahead = await self._train(batch), None
         state.count(batch)
-        synced = Synced()
-        if spec.syncs_after(state.iteration):
-            with reporter.timed("sync"):
-                synced = await self.sync(state, batch.groups)
-        scores = await self.evaluator.run(state.iteration) if spec.evaluates_after(state.iteration) else None
+        synced: Synced = Synced()
+        scores: dict[str, EvaluationScore] | None = None
+        with suppress(StoppedError):  # a resumed run does both
+            if spec.syncs_after(state.iteration):
+                with reporter.timed("sync"):
+                    synced = await interruptible(self.sync(state, batch.groups))
+            if spec.evaluates_after(state.iteration):
+                scores = await interruptible(self.evaluator.run(state.iteration))
         if scores:
             state.note_scores(scores, spec.evaluation)
         line = reporter.record(state, batch, trained, synced, scores, num_dropped=self.training.num_dropped)
@@ -99,6 +144,8 @@ class TrainingLoop:
         ):
             with reporter.timed("checkpoint"):
                 await self.checkpointer.save(state, reporter.stamped(line, state))
+        elif self._is_resumable(state):
+            await self.checkpointer.remember(state, reporter.stamped(line, state))
         reporter.write(reporter.stamped(line, state), [rollout.num_generated for rollout in batch.rollouts])
 
     async def _sample(self, state: RunState) -> SampledBatch:
@@ -115,25 +162,33 @@ class TrainingLoop:
                 await recording
         return trained
 
-    async def _train_while_sampling(self, state: RunState, batch: SampledBatch) -> tuple[Trained, SampledBatch]:
+    async def _train_while_sampling(self, state: RunState, batch: SampledBatch) -> tuple[Trained, SampledBatch | None]:
         """Train and send the new weights, while the servers draw the next rollouts from the policy that they have.
 
         Everything that sampling needs from the learner and the allocator is read before training begins, and results
-        are reported after it has ended. So nothing depends on which of the two finishes first.
+        are reported after it has ended. So nothing depends on which of the two finishes first. The next rollouts
+        are None if a stop has abandoned them.
         """
-        prompts = await self._next_prompts(state)
-        plan = await self.schedule.plan(
+        order_before, prompts = dict(state.order.state()), await self._next_prompts(state)
+        planning = self.schedule.plan(
             prompts, iteration=batch.iteration + 1, policy_version=state.served_version, first_score=state.first_score
         )
+        plan = await interruptible(planning, when=lambda: self._is_resumable(state) or self._cannot_wait_for_samples())
         begun = time.perf_counter()
         async with beside(self.schedule.sample(plan)) as sampling:
             trained = await self._train(batch)
             training_seconds = time.perf_counter() - begun
             if self.spec.syncs_after(batch.iteration):
-                with self.reporter.timed("sync"):
-                    await self.policy_sync.send_ahead(version=batch.iteration)
-            with self.reporter.timed("main"):
-                following = await sampling
+                with self.reporter.timed("sync"), suppress(StoppedError):
+                    await interruptible(self.policy_sync.send_ahead(version=batch.iteration))
+            try:
+                with self.reporter.timed("main"):
+                    following = await interruptible(sampling, when=self._cannot_wait_for_samples)
+            except StoppedError:
+                if not self._may_change_samples():
+                    raise
+                state.order = prompt_order(self.spec, self.training.sizes, order_before)
+                return trained, None
         self.reporter.stopwatch.hide("main", min(training_seconds, following.sampling_seconds))
         return trained, await self._checked(await self.schedule.finish(following))
 

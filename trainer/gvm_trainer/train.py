@@ -4,6 +4,8 @@ import asyncio
 import gc
 import logging
 import os
+from contextlib import suppress
+from datetime import timedelta
 from functools import partial
 
 import torch.distributed as dist
@@ -23,6 +25,7 @@ from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.model.model_check import check_model
 from gvm_trainer.leader import lead
+from gvm_trainer.process import stopping
 from gvm_trainer.process.hardware import survey
 from gvm_trainer.process.termination import as_invalid_input, termination_message
 from gvm_trainer.prompts.prompt_set import PromptSet, check_tokens, load_prompts
@@ -36,6 +39,9 @@ from gvm_trainer.teacher.loaded import check_own_teacher
 from gvm_trainer.weight_sync.colocation import put_to_sleep
 
 logger = logging.getLogger(__name__)
+
+_ALL_STOPPING = timedelta(seconds=60)
+"""Time within which all ranks get the request to stop. If only one pod is evicted, the operator stops the others."""
 
 
 def main() -> None:
@@ -58,6 +64,7 @@ def _run() -> None:
             connect(job.spec.storage.mirror)
         check_model(job.spec, folder=locate(job.spec.model).weights)
     gang = Gang(collective_timeout_seconds=job.spec.learner.collective_timeout_seconds)
+    stopping_ranks = dist.new_group(backend="gloo", timeout=_ALL_STOPPING)
     measures = LearnerMetrics(job) if gang.is_leader else None
     stop_serving = _serve(measures, settings) if measures else None
     if job.spec.learner.replicas > 1:
@@ -79,12 +86,16 @@ def _run() -> None:
     # Modules, model and prompts stay until the end. Every full collection would stop all threads to look at them.
     gc.collect()
     gc.freeze()
+    stopping.listen(partial(dist.barrier, group=stopping_ranks))
     if training is None or measures is None:
-        gang.follow(engine)
+        with stopping.deferred():
+            gang.follow(engine)
     else:
-        with open_collective(gang, engine) as collective:
+        with open_collective(gang, engine) as collective, suppress(stopping.StoppedError):
             asyncio.run(lead(job, settings, collective, measures, tokenizer, training, held_out))
         gang.dismiss()
+    if stopping.is_requested():
+        stopping.end_process()
     gang.close()
     if stop_serving is not None:
         stop_serving()

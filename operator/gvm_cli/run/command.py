@@ -20,7 +20,7 @@ from gvm_cli.records import run_directory
 from gvm_cli.report.command import write_report
 from gvm_cli.run.display import Display
 from gvm_cli.run.gpus import visible_gpus
-from gvm_cli.run.local import LocalRun, RunFailedError
+from gvm_cli.run.local import LocalRun, RunFailedError, interrupted_message
 from gvm_cli.run.results import closing_rows, closing_table
 from gvm_cli.run.resuming import (
     check_goes_on,
@@ -55,8 +55,9 @@ def run(
 
     If the run was interrupted or failed, the same command resumes it from its last
     checkpoint. If it succeeded, or with --new, a new run starts next to it
-    (runs/NAME-2, …). Ctrl-C stops the run, and so does closing the terminal, unless
-    it was started with nohup.
+    (runs/NAME-2, …). Ctrl-C saves the last finished iteration and stops the run, and
+    so does closing the terminal, unless it was started with nohup. A second Ctrl-C
+    stops it at once.
 
     Example: gvm run arithmetic.yaml
 
@@ -173,7 +174,7 @@ def _execute(job: GVMTrainingJob, chosen: run_directory.Choice, *, quiet: bool, 
         typer.echo(f"gvm: {printable(str(error))}", err=True)
         raise typer.Exit(1) from error
     except KeyboardInterrupt as error:
-        typer.echo("gvm: interrupted; run the same command to resume", err=True)
+        typer.echo(f"gvm: {interrupted_message(files)}", err=True)
         raise typer.Exit(130) from error
     lines = files.read_metrics().records
     rows = closing_rows(files, job, lines, report=_write_report(run_dir), peak_memory_bytes=local.peak_memory_bytes)

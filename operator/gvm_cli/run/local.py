@@ -23,6 +23,7 @@ from gvm_api.figures.summary import counted, unchanged_message
 from gvm_api.load import InvalidJobError
 from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import GVMTrainingJob
+from gvm_api.spec.running import STOP_SECONDS
 from gvm_api.status import JobProgress, JobStatus, RoleStatus
 from gvm_api.tokens import read_token
 from gvm_api.wire import Progress
@@ -197,7 +198,7 @@ class LocalRun:
             raise
         except (KeyboardInterrupt, SystemExit, BrokenPipeError):  # the last if the reader of our output has ended
             self.is_stopping = True
-            self._set(phase="Suspended", message="interrupted; run the same command to resume")
+            self._suspend()
             raise
         except OSError as error:  # from our own files, mostly because of a full disk
             message = f"{self.run_dir}: cannot be written ({error}); fix this, then run the same command again"
@@ -208,6 +209,24 @@ class LocalRun:
             self._stop_all()
             self.is_stopping = False
         return self._status
+
+    def _suspend(self) -> None:
+        """Give the learner time to save the last finished iteration, and record where the run will resume."""
+        was_training = self._status.phase == "Running" and self._files.metrics.exists()  # a trial has no records
+        self._set(phase="Suspended", message=interrupted_message(self._files))
+        if was_training:
+            waiting = f"stopping after a checkpoint; press Ctrl-C to stop at once and later {self._files.resumption()}"
+            self._show(self._status.model_copy(update={"message": waiting}))
+            processes.stop(self._learners(), grace_seconds=STOP_SECONDS, is_hurried=lambda: self.is_hurried)
+            self._set(message=interrupted_message(self._files))
+            self._show(self._status.model_copy(update={"message": ""}))  # an iteration may have ended meanwhile
+
+    def _show(self, status: JobStatus) -> None:
+        with contextlib.suppress(OSError):  # the terminal or the reader of our output may be gone
+            self.on_poll(status, None)
+
+    def _learners(self) -> list[Process]:
+        return [process for name, process in self.running.items() if name.startswith(names.LEARNER)]
 
     def _clear_up(self) -> str:
         """Clean up after killed runs. Log a warning if that is not possible."""
@@ -311,7 +330,7 @@ class LocalRun:
         if self._status.restarts - self._restarts_before >= self.job.spec.run_policy.backoff_limit:
             restarts = f" (restarts: {self._status.restarts})" if self.most_restarts else ""
             raise RunFailedError(f"{reason}{restarts}\n{process.last_lines()}")
-        processes.stop([process for name, process in self.running.items() if name.startswith(names.LEARNER)])
+        processes.stop(self._learners())
         self._free_receivers()
         self._await_gang()
         message = f"{reason}; the learner restarts from its last checkpoint in {self._gang.ended():.0f} s"
@@ -466,7 +485,7 @@ class LocalRun:
                 stack.callback(_remove, path)
             if self._temporary is not None:
                 stack.callback(self._temporary.cleanup)
-            learners = [p for p in self.running.values() if p.name.startswith(names.LEARNER)]
+            learners = self._learners()
             others = [p for p in self.running.values() if p not in learners]
             stop = partial(processes.stop, is_hurried=lambda: self.is_hurried)
             stack.callback(stop, others)
@@ -476,6 +495,11 @@ class LocalRun:
         failed = {role: self._status.role(role).failed for role in names.ROLES}
         over = tuple(RoleStatus.of(role, desired=0, ready=0, failed=num) for role, num in failed.items())
         self._set(roles=over, replicas=0)
+
+
+def interrupted_message(run: RunDirectory) -> str:
+    """What to do about a run that was interrupted."""
+    return f"interrupted; run the same command to {run.resumption()}"
 
 
 def _remove(path: Path) -> None:

@@ -4,7 +4,8 @@ It also retries. Every change is identified by (iteration, block, key), so a rep
 """
 
 import errno
-from collections.abc import Sequence
+import time
+from collections.abc import Awaitable, Sequence
 from types import TracebackType
 from typing import Any, Self
 
@@ -14,6 +15,8 @@ from tenacity import AsyncRetrying, retry_if_exception_type, stop_after_attempt,
 from gvm_api import wire
 from gvm_api.base import Contract
 from gvm_api.spec import AllocationSpec, Family
+from gvm_trainer.allocation.journal import JournalEntry, Route
+from gvm_trainer.process import stopping
 from gvm_trainer.process.readiness import wait_for
 from gvm_trainer.process.termination import InvalidInputError, StorageError
 
@@ -38,6 +41,9 @@ class _UnavailableError(Exception):
 _SNAPSHOT_PATIENCE = 10
 """How many times longer a snapshot may take than other requests. It grows with the run: restoring 860,000 prompts takes
 over a minute on two CPU cores."""
+
+_REPORT_SECONDS = 3.0
+"""How long a learner that is stopping tries to deliver a report."""
 
 
 class AllocatorClient:
@@ -68,6 +74,9 @@ class AllocatorClient:
         self._root, self._url = url, f"{url}/v1/jobs/{job}"
         self.num_retries = 0
         """Number of requests that were repeated."""
+        self.journal: list[JournalEntry] = []
+        """The changes since the job was new or restored. Whoever saves a snapshot clears it."""
+        self._has_missed_a_report = False
         self._attempts, self._timeout_seconds = attempts, timeout_seconds
         self._wait = wait_exponential(multiplier=first_wait_seconds, max=15.0)
         self._http = httpx.AsyncClient(
@@ -109,36 +118,41 @@ class AllocatorClient:
             InvalidInputError: the policy does not exist, or does not support the algorithm's family.
         """
         try:
-            await self._send("PUT", "", wire.RegisterJob(allocation=allocation, family=family))
+            await self._change("", wire.RegisterJob(allocation=allocation, family=family))
         except RefusedError as error:
             raise InvalidInputError("spec.allocation.policy", error.detail) from error
 
-    async def observe(self, request: wire.ObserveRequest) -> wire.ObserveResponse:
-        """Report results. Each report counts once."""
-        return wire.ObserveResponse.model_validate(await self._send("POST", "/observations", request))
+    async def observe(self, request: wire.ObserveRequest) -> wire.ObserveResponse | None:
+        """Report results. Each report counts once. None if the learner is stopping and gets no answer."""
+        answer = await self._report("/observations", request)
+        return None if answer is None else wire.ObserveResponse.model_validate(answer)
 
     async def plan(self, request: wire.PlanRequest) -> wire.Plan:
         """Divide a budget among prompts."""
-        return wire.Plan.model_validate(await self._send("POST", "/plans", request))
+        return wire.Plan.model_validate(await self._change("/plans", request))
 
     async def rules(self, request: wire.RulesRequest) -> wire.Rules:
         """Get stopping rules for an iteration's prompts.
 
         Raises:
             InvalidInputError: the policy cannot decide, and repeating the request would not help.
+            StoppedError: the allocator has missed a report during a stop, and would decide differently.
         """
+        if self._has_missed_a_report:
+            raise stopping.StoppedError
         try:
-            return wire.Rules.model_validate(await self._send("POST", "/rules", request))
+            return wire.Rules.model_validate(await self._change("/rules", request))
         except RefusedError as error:
             raise InvalidInputError("spec.allocation", error.detail) from error
 
-    async def gradients(self, request: wire.GradientsRequest) -> wire.GradientsResponse:
-        """Report how much gradients vary, and get the estimated error of the iteration's gradient."""
-        return wire.GradientsResponse.model_validate(await self._send("POST", "/gradients", request))
+    async def gradients(self, request: wire.GradientsRequest) -> wire.GradientsResponse | None:
+        """Report how much gradients vary, and get the estimated error of the gradient. None as for `observe`."""
+        answer = await self._report("/gradients", request)
+        return None if answer is None else wire.GradientsResponse.model_validate(answer)
 
     async def posterior(self, ids: Sequence[str]) -> dict[str, wire.PromptPosterior]:
         """Estimates for the prompts that have been visited before."""
-        answer = await self._send("POST", "/posterior", wire.PosteriorRequest(prompt_ids=tuple(ids)))
+        answer = await self._send("POST", "/posterior", _json(wire.PosteriorRequest(prompt_ids=tuple(ids))))
         found = wire.PosteriorResponse.model_validate(answer).prompts
         return {p.id: p for p in found}
 
@@ -146,21 +160,43 @@ class AllocatorClient:
         """The job's complete state."""
         return wire.Snapshot.model_validate(await self._send("GET", "/snapshot", patience=_SNAPSHOT_PATIENCE))
 
-    async def restore(self, snapshot: wire.Snapshot) -> None:
-        """Reset the job to a snapshot."""
-        await self._send("PUT", "/snapshot", snapshot, patience=_SNAPSHOT_PATIENCE)
+    async def restore(self, snapshot: wire.Snapshot, journal: Sequence[JournalEntry] = ()) -> None:
+        """Reset the job to a snapshot, and repeat the changes that followed it."""
+        await self._send("PUT", "/snapshot", _json(snapshot), patience=_SNAPSHOT_PATIENCE)
+        self.journal = list(journal)
+        for entry in journal:
+            await self._send_entry(entry)
 
     async def forget(self) -> None:
         """Delete the job if it exists."""
         await self._send("DELETE", "")
+        self.journal = []
 
     async def progress(self, progress: wire.Progress) -> None:
         """Report the run's progress."""
-        await self._send("PUT", "/progress", progress)
+        await self._send("PUT", "/progress", _json(progress))
 
-    async def _send(self, method: str, path: str, body: Contract | None = None, *, patience: int = 1) -> Any:
-        # A learner that restarts after an upgrade is newer than its allocator, which does not know later fields.
-        content = None if body is None else body.model_dump_json(exclude_none=True)
+    async def _report(self, route: Route, request: wire.Mutation) -> Any:
+        """Send a change that training does not wait for during a stop, because the journal delivers it later."""
+        sending, deadline = self._change(route, request), time.monotonic() + _REPORT_SECONDS
+        try:
+            return await stopping.interruptible(sending, when=lambda: time.monotonic() > deadline)
+        except (stopping.StoppedError, AllocatorError):  # it may also have missed an earlier report
+            if not stopping.is_requested():
+                raise
+            self._has_missed_a_report = True
+            return None
+
+    def _change(self, route: Route, request: wire.Mutation | wire.RegisterJob) -> Awaitable[Any]:
+        """Enter a change in the journal at once, and return its request."""
+        iteration = request.iteration if isinstance(request, wire.Mutation) else 0
+        self.journal.append(JournalEntry(route=route, iteration=iteration, body=_json(request)))
+        return self._send_entry(self.journal[-1])
+
+    async def _send_entry(self, entry: JournalEntry) -> Any:
+        return await self._send("POST" if entry.route else "PUT", entry.route, entry.body)
+
+    async def _send(self, method: str, path: str, content: str | None = None, *, patience: int = 1) -> Any:
         attempts = AsyncRetrying(
             retry=retry_if_exception_type(_UnavailableError),
             stop=stop_after_attempt(self._attempts),
@@ -197,6 +233,11 @@ class AllocatorClient:
             return response.json() if response.content else None
         except ValueError as error:  # e.g. a proxy's error page
             raise _UnavailableError(f"the answer is not JSON: {response.text[:200]}") from error
+
+
+def _json(body: Contract) -> str:
+    # A learner that restarts after an upgrade is newer than its allocator, which does not know later fields.
+    return body.model_dump_json(exclude_none=True)
 
 
 def _detail(response: httpx.Response) -> str:

@@ -66,7 +66,7 @@ class GradientReporter:
                 gradients=tuple(g for g in gradients if g.accepted.num_responses or g.rejected.num_responses),
             )
         )
-        if answer.realised_variance is None or answer.realised_variance_uniform is None:
+        if answer is None or answer.realised_variance is None or answer.realised_variance_uniform is None:
             return None
         return Variances(plan=answer.realised_variance, uniform=answer.realised_variance_uniform)
 

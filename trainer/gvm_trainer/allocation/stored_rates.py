@@ -20,7 +20,7 @@ _OTHER_RATES = f"{FIELD}: these are not the rates with which this run started"
 
 @dataclass(frozen=True, slots=True)
 class StoredRates:
-    """A part of every checkpoint, see `checkpointing.Part`."""
+    """A part of every checkpoint, see `parts.Part`."""
 
     rates: KnownRates
 

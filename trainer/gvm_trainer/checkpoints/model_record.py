@@ -15,7 +15,7 @@ OF_POLICY, OF_TEACHER = "hub.json", "hub-teacher.json"
 
 @dataclass(frozen=True, slots=True)
 class ModelRecord:
-    """A part of every checkpoint, see `checkpointing.Part`. The commits also fix tokenizer and chat template."""
+    """A part of every checkpoint, see `parts.Part`. The commits also fix tokenizer and chat template."""
 
     commits: Mapping[str, str]
     """By hub ID. Empty for a model in a directory."""

@@ -21,6 +21,7 @@ from gvm_api.base import Contract
 from gvm_api.iteration import IterationRecord
 from gvm_api.run_directory import RunDirectory, flush
 from gvm_api.wire import Snapshot
+from gvm_trainer.allocation.journal import JournalEntry
 from gvm_trainer.checkpoints.identity import record_identity
 from gvm_trainer.checkpoints.saved_batch import SavedBatch
 from gvm_trainer.checkpoints.shared_volume import SHARE_IT, missing_files
@@ -30,7 +31,7 @@ from gvm_trainer.process.termination import InvalidInputError, StorageError
 
 logger = logging.getLogger(__name__)
 
-FORMAT = 5
+FORMAT = 6
 """Version of a checkpoint's files, kept in loop.json. Raise it with every change to them, and let the functions that
 load them accept the older ones too."""
 
@@ -58,6 +59,8 @@ class LoopState(Contract):
     metrics_line: IterationRecord
     """The iteration's record, because a crash can happen between writing the checkpoint and metrics.jsonl."""
     allocator: Snapshot
+    allocator_journal: tuple[JournalEntry, ...] = ()
+    """The changes that follow the snapshot. Only a checkpoint that was written during a stop has any."""
     ahead: SavedBatch | None = None
     """The next iteration's rollouts if they are already drawn and counted."""
 

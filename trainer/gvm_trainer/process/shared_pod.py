@@ -20,6 +20,7 @@ import httpx
 
 from gvm_api import env
 from gvm_api.spec import JobSpec
+from gvm_api.spec.running import STOP_SECONDS
 from gvm_host import gpus
 from gvm_host.root_cause import last_line, root_cause
 from gvm_trainer.process.termination import InvalidInputError, report_to_doctor
@@ -28,8 +29,6 @@ _VISIBLE = "CUDA_VISIBLE_DEVICES"
 _OF_THE_IMAGE = ("PATH", "LD_LIBRARY_PATH", "HOME")
 """Variables that the servers need even if `learner.env` has replaced the image's values."""
 _POLL_SECONDS = 0.25
-_STOP_SECONDS = 20.0
-"""Less than a pod's default grace period."""
 _OUTPUT = threading.Lock()
 
 
@@ -57,7 +56,7 @@ class _Child:
         """Ask the process to end, and kill it if it does not."""
         self.process.terminate()
         with suppress(subprocess.TimeoutExpired):
-            self.process.wait(_STOP_SECONDS)
+            self.process.wait(STOP_SECONDS)
         self.kill()
 
     def kill(self) -> None:

@@ -230,6 +230,8 @@ class Reporter:
         """Report a finished iteration as the newest one, also if a run resumes after it."""
         scores = list(line.scores.values())
         evaluated = {"accuracy": scores[0].accuracy, "eval_reward": _mean_reward(scores[0])} if scores else {}
+        if self._recent and self._recent[-1].iteration == line.iteration:
+            self._recent.pop()
         self._recent.append(line)
         self._work_total = line.work_total if line.iteration else Work()
         saved = {kind: variance_saved(self._recent, kind) for kind in VARIANCES}

@@ -31,14 +31,20 @@ class Turns:
 
     async def learner(self) -> None:
         """Give the GPUs to the learner, unless it already has them."""
+        await asyncio.shield(self._to_learner())  # a cancelled caller must not leave the change half done
+
+    async def servers(self) -> None:
+        """Give the GPUs to the servers, unless they already have them. They wake up with their previous weights."""
+        await asyncio.shield(self._to_servers())
+
+    async def _to_learner(self) -> None:
         async with self._changing:
             if not self._are_learners:
                 await _tell(self._urls, ServerControl.sleep, self._timeout_seconds)
                 await self._collective.call(self._collective.engine.take_gpu)
                 self._are_learners = True
 
-    async def servers(self) -> None:
-        """Give the GPUs to the servers, unless they already have them. They wake up with their previous weights."""
+    async def _to_servers(self) -> None:
         async with self._changing:
             if self._are_learners:
                 await self._collective.call(self._collective.engine.leave_gpu)

@@ -4,6 +4,7 @@ import asyncio
 import io
 import itertools
 import json
+import os
 import pickle
 import resource
 import socket
@@ -140,6 +141,8 @@ class Worker:
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
+            # torchrun signals a rank's whole process group, but a learner that is stopping may still need verdicts.
+            process_group=0 if "TORCHELASTIC_RUN_ID" in os.environ else None,
         )
         self._output = threading.Thread(target=forward, args=(self._process.stdout, name), daemon=True)
         self._output.start()

@@ -33,7 +33,7 @@ def test_an_interrupted_run_is_suspended_and_all_processes_are_gone(tmp_path: Pa
         run.execute()
     status = run_directory.read_status(tmp_path)
     assert status.phase == "Suspended"
-    assert status.message == "interrupted; run the same command to resume"
+    assert status.message == "interrupted; run the same command to start from the beginning"
     assert (status.role("rollout").summary, status.role("learner").summary) == ("0/0", "0/0"), "its processes are freed"
     assert len(pids) == 3
     assert all(is_gone(pid) for pid in pids)
@@ -103,7 +103,7 @@ def test_a_signal_suspends_the_run_and_leaves_no_process(
     assert not folder.exists()
     if number is signal.SIGINT:
         assert (run_dir.parent / "out").read_text().splitlines()[-1] == (
-            "gvm: interrupted; run the same command to resume"
+            "gvm: interrupted; run the same command to start from the beginning"
         )
 
 

@@ -100,6 +100,11 @@ class Uploader:
         if self._taken is not None and not self._has_begun:
             raise self._taken
 
+    async def flush(self) -> None:
+        """Upload what is missing now, in one attempt. A failure goes to `on_trouble`."""
+        with suppress(MirrorError):
+            await self._pass()
+
     async def finish(self) -> None:
         """Return once everything is in the mirror, including the trained model.
 
