@@ -877,6 +877,7 @@ spec:
           medium: Memory
           sizeLimit: 8Gi
       restartPolicy: Never
+      terminationGracePeriodSeconds: 120
       subdomain: arithmetic-learner
       hostname: arithmetic-learner-0-0
       affinity:

@@ -962,4 +962,5 @@ spec:
                 matchLabels:
                   gvm.rlhflow.dev/job: math-7b
       restartPolicy: Never
+      terminationGracePeriodSeconds: 120
       subdomain: math-7b-learner

@@ -13,7 +13,7 @@ from transformers import PreTrainedTokenizerBase
 
 from gvm_api.figures.best import best_of
 from gvm_api.figures.summary import RECENT_ITERATIONS
-from gvm_api.iteration import EvaluationScore, IterationRecord
+from gvm_api.iteration import IterationRecord
 from gvm_api.run_directory import RunDirectory
 from gvm_api.run_inputs import ModelOrigin, RunInputs
 from gvm_api.run_models import RunModels
@@ -126,7 +126,7 @@ class Checkpointer:
     saving: BackgroundSave = field(default_factory=BackgroundSave)
     started: float = field(default_factory=time.monotonic)
     """Waiting for the servers counts as time of the run, because the learner holds its GPUs meanwhile."""
-    _unsaved: tuple[LoopState, Callable[[Path], None]] | None = field(default=None, init=False)
+    _unsaved: tuple[LoopState, Callable[[Path], None]] | None = None
     """The last finished iteration if it has no checkpoint, and a function that writes the parts as they were then."""
 
     async def restore(self) -> RunState:
@@ -176,13 +176,6 @@ class Checkpointer:
     def announce_stop(self) -> None:
         """Say what will be lost if there is no time for a checkpoint."""
         self.reporter.warn(f"stopping after a checkpoint; if it is killed first, the run will {self._resumption()}")
-
-    async def add_scores(self, state: RunState, scores: dict[str, EvaluationScore]) -> None:
-        """Complete the record of the checkpoint from which the run has resumed."""
-        line = self.records.newest(1)[0].model_copy(update={"eval": scores})
-        self.records.replace_newest(line)
-        self.reporter.show(line)
-        await asyncio.to_thread(self.checkpoints.prune, state.best_iteration)
 
     def _resumption(self) -> str:
         return RunDirectory(self.run_dir).resumption()

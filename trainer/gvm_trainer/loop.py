@@ -72,7 +72,8 @@ class TrainingLoop:
         elif self._lacks_evaluation(state):
             scores = await self.evaluator.run(state.iteration)
             state.note_scores(scores, self.spec.evaluation)
-            await self.checkpointer.add_scores(state, scores)
+            self.reporter.add_scores(scores)
+            await asyncio.to_thread(self.checkpointer.checkpoints.prune, state.best_iteration)
         with stopping.deferred(self.checkpointer.announce_stop):
             with suppress(StoppedError):
                 while state.iteration < self.spec.algorithm.max_iterations and not self._stop_message(state):

@@ -23,6 +23,8 @@ _POD_SECURITY = {
 }
 _KEEP_NODE = {"karpenter.sh/do-not-disrupt": "true", "cluster-autoscaler.kubernetes.io/safe-to-evict": "false"}
 """Autoscalers must not move a learner to save a node, because it would lose what it trained since its checkpoint."""
+_GRACE_SECONDS = 120
+"""Time for a learner to finish its updates and write a checkpoint. It also delays the replacement of a lost node."""
 _WEIGHTS_DIR = "/gvm/weights"
 _REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 _CONTAINER_SECURITY = {
@@ -169,7 +171,8 @@ def _placement(pods: PodSpec, site: Site) -> Manifest:
 def _gang(job: GVMTrainingJob, gang: str) -> Manifest:
     # Indexed Jobs set host names themselves. For a single pod it is set here too, because old clusters do not.
     alone = {"hostname": f"{gang}-0"} if job.spec.learner.replicas == 1 else {}
-    return {"restartPolicy": "Never", "subdomain": names.child(job.metadata.name, names.LEARNER), **alone}
+    subdomain = names.child(job.metadata.name, names.LEARNER)
+    return {"restartPolicy": "Never", "terminationGracePeriodSeconds": _GRACE_SECONDS, "subdomain": subdomain, **alone}
 
 
 def _volumes(job: GVMTrainingJob, role: str) -> tuple[list[Manifest], list[Manifest]]:

@@ -303,13 +303,22 @@ def _suspend(
     When the last pod is gone, what else depends on the operator's settings is deleted, and made anew on resuming.
     `then` is done at the same time.
     """
-    stopping = _deletions(observed.of_kind("Deployment", "PodDisruptionBudget") + _unfinished_jobs(observed))
+    services = observed.of_kind("Deployment", "PodDisruptionBudget")
+    stopping = _deletions(([] if _is_still_sampling(observed, acceptance) else services) + _unfinished_jobs(observed))
     is_settling = bool(stopping) or any(is_active(pod) for pod in observed.pods)
     return ReconcileResult(
         actions=tuple(stopping if is_settling else [*_outdated(observed), *then]),
         status=job_status.suspended(observed, acceptance, waiting=waiting),
         requeue_at=observed.now + _SETTLE if is_settling else None,
     )
+
+
+def _is_still_sampling(observed: Observed, acceptance: Acceptance) -> bool:
+    """Whether a stopping learner needs its servers. With overlap on CPUs, its checkpoint has the next samples."""
+    spec = acceptance.job.spec if acceptance.job else None
+    if spec is None or not spec.algorithm.max_staleness or spec.rollout.resources.num_gpus:
+        return False
+    return any(map(is_active, observed.learners_of(observed.attempt)))
 
 
 def _outdated(observed: Observed) -> list[Action]:

@@ -42,6 +42,7 @@ def test_the_command_of_one_node_among_several() -> None:
         "--master-port=29500",
         "--rdzv-conf=timeout=3600",
         "--max-restarts=0",
+        "--shutdown-timeout=600",
         "-m",
         "gvm_trainer",
     ]
@@ -96,6 +97,7 @@ def test_the_launcher_becomes_torchrun_with_the_jobs_shape(tmp_path: Path) -> No
         "--master-port=29400",
         "--rdzv-conf=timeout=1800",
         "--max-restarts=0",
+        "--shutdown-timeout=600",
         "-m",
         "gvm_trainer",
     ]

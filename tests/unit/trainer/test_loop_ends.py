@@ -155,7 +155,7 @@ def test_a_run_is_running_during_its_first_evaluation_whose_score_reaches_the_sc
         "updater": None,
         "policy_sync": SimpleNamespace(push=noting("sync", Synced()), warnings=[]),
         "evaluator": SimpleNamespace(held_out={}, run=noting("evaluation", {"test": score})),
-        "checkpointer": SimpleNamespace(restore=noting("restore", RunState(order=PromptOrder(num_prompts=1, seed=0)))),
+        "checkpointer": MagicMock(restore=noting("restore", RunState(order=PromptOrder(num_prompts=1, seed=0)))),
         "reporter": MagicMock(running=lambda _: events.append("Running"), timed=lambda *_, **__: nullcontext()),
     }
     loop = TrainingLoop(spec=spec_of(), training=PromptSet(prompts=(PROMPT,), num_dropped=0), **parts)

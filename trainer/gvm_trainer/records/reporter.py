@@ -230,8 +230,6 @@ class Reporter:
         """Report a finished iteration as the newest one, also if a run resumes after it."""
         scores = list(line.scores.values())
         evaluated = {"accuracy": scores[0].accuracy, "eval_reward": _mean_reward(scores[0])} if scores else {}
-        if self._recent and self._recent[-1].iteration == line.iteration:
-            self._recent.pop()
         self._recent.append(line)
         self._work_total = line.work_total if line.iteration else Work()
         saved = {kind: variance_saved(self._recent, kind) for kind in VARIANCES}
@@ -267,6 +265,13 @@ class Reporter:
             logger.info("%s", text)
         if (trouble := tool_trouble(line)) or line.num_tool_calls is not None:
             self.trouble("EnvironmentWorking", trouble)
+
+    def add_scores(self, scores: Mapping[str, EvaluationScore]) -> None:
+        """Complete the newest record, whose evaluation a stop had interrupted."""
+        line = self._recent.pop().model_copy(update={"eval": scores})
+        self._records.resume(after_iteration=line.iteration - 1)
+        self._records.write_metrics(line)
+        self.show(line)
 
     def retries(self) -> Resent:
         """Number of requests that were repeated since the last call."""

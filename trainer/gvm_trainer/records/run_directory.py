@@ -108,11 +108,6 @@ class Records:
         with writing(self.metrics), self.metrics.open("a") as file:
             file.write(record.to_json() + "\n")
 
-    def replace_newest(self, record: IterationRecord) -> None:
-        """Replace the record of the newest iteration."""
-        self.resume(after_iteration=record.iteration - 1)
-        self.write_metrics(record)
-
     def write_plan(self, iteration: int, plan: PlanFigures, groups: Sequence[Group]) -> None:
         """Write how many samples each prompt gets, and why."""
         opened = [group.first_round for group in groups] if plan.price is not None else None

@@ -123,3 +123,13 @@ def test_a_job_that_ran_before_queues_were_required_goes_on_until_it_is_suspende
         cluster.suspend(is_suspended)
         strict.run(3)
     assert (cluster.condition("Accepted")["reason"], cluster.active_pods()) == ("InvalidQueue", [])
+
+
+def test_a_suspended_job_with_overlap_on_cpus_keeps_its_servers_until_the_learner_ends(cluster, operator, make_job):
+    start(cluster, operator, make_job, algorithm={"maxStaleness": 1})
+    cluster.suspend(True)
+    operator.refresh().look()
+    kinds = [kind for kind, *_ in cluster.objects]
+    assert (kinds.count("Job"), kinds.count("Deployment")) == (0, 2)
+    operator.run(6)
+    assert (cluster.status()["phase"], cluster.active_pods()) == ("Suspended", [])
