@@ -45,7 +45,7 @@ def merged(
         layer = layers.get(renamed(name), "")
         if layer + _A in left:
             A, B = (left.pop(layer + suffix).to(device).float() for suffix in (_A, _B))
-            weight = rounded(weight.to(device, dtype).float() + B @ A, dtype, seed=crc32(f"{layer}.weight".encode()))
+            weight = rounded((B @ A).add_(weight.to(device, dtype)), dtype, seed=crc32(f"{layer}.weight".encode()))
         yield name, weight
     if left:
         raise ValueError(f"the model has no weight for {min(left)}; the server must use the learner's model")

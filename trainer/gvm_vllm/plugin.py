@@ -17,6 +17,7 @@ def register() -> None:
     from vllm.distributed.weight_transfer.factory import WeightTransferEngineFactory
     from vllm.platforms import current_platform
 
+    from gvm_vllm.cpu_linear import multiply_transposed
     from gvm_vllm.cpu_speculation import keep_temperatures
 
     use_pillow()
@@ -26,8 +27,9 @@ def register() -> None:
     if current_platform.is_cpu():
         # On CPUs vLLM repacks each linear weight for oneDNN when loading. After a reload in place, the packed copy
         # refers to a tensor that no longer exists, and the server answers with garbage without any error.
-        # torch.nn.functional.linear reads the weight itself, with 10 to 25 % fewer tokens per second.
+        # torch's own products read the weight itself.
         replace(_custom_ops, "_supports_onednn", False)
+        multiply_transposed()
         keep_temperatures()
 
     registered = WeightTransferEngineFactory._registry
