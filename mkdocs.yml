@@ -116,3 +116,4 @@ nav:
     - Queues and gangs: adr/0011-queues-and-gangs.md
     - Low-rank adapters: adr/0012-low-rank-adapters.md
     - A mirror in an object store: adr/0013-mirror.md
+    - Shared prefixes: adr/0014-shared-prefixes.md

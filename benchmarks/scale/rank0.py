@@ -72,9 +72,13 @@ class Learner(stand_ins.Learner):
 
     def update(self, samples: Sequence[TrainingSample], position: int) -> UpdateStats:
         """See `Engine.update`."""
-        lengths = [sum(sample.part_lengths) for sample in samples]
         shard = scatter(
-            self.gang, lengths, lambda at: partial(collate, [samples[i] for i in at]), max_tokens=32768, width=1536
+            self.gang,
+            samples,
+            lambda at: partial(collate, [samples[i] for i in at]),
+            max_tokens=32768,
+            width=1536,
+            shares_prefixes=True,
         )
         for _ in shard:
             pass

@@ -75,6 +75,12 @@ def run_cases(out: Path, gang: Gang) -> None:
     cases["bfloat16-lora"] = case(Engine(spec(policy, 3, 64, "bfloat16", lora=LORA), gang))
     cases |= {f"prefetching{stage}": prefetching_case(policy, stage, gang) for stage in (2, 3)}
     cases |= {f"token{stage}": baseline_case(policy, "token", stage, gang) for stage in (2, 3)}
+    cases |= {
+        "shared2": shared_case(spec(policy, 2, 64), gang),
+        "shared3": shared_case(spec(policy, 3, 64, gradientCheckpointing=True), gang),
+        "shared-lora2": shared_case(spec(policy, 2, 64, lora=LORA, gradientCheckpointing=True), gang),
+        "shared-lora3": shared_case(spec(policy, 3, 64, lora=LORA), gang),
+    }
     cases["weighted"] = baseline_case(policy, "weighted", 2, gang)
     cases |= {f"accumulation-{stage}": accumulation_case(policy, stage, gang) for stage in (0, 2, 3)}
     cases["accumulation-once"] = accumulation_case(policy, 2, gang, reduceOncePerUpdate=True, processesPerNode=2)
@@ -156,6 +162,19 @@ def case(engine: Engine) -> dict[str, Any]:
     result["weights"] = weights_of(engine)
     result["num_ranks"] = engine.gang.size
     return result
+
+
+def shared_case(job: JobSpec, gang: Gang) -> dict[str, Any]:
+    """Updates on groups whose prompts begin alike, and the tokens that the leader's decoders read for the first."""
+    prompts = [(*range(3, 15), *range(14, 2, -1), number) for number in (3, 4, 5)]
+    grouped = [replace(sample, prompt_token_ids=prompts[at % 3]) for at, sample in enumerate(samples())]
+    engine, num_read = Engine(job, gang), []
+    result = {"samples": grouped, "trained": weights_of(engine, trained_only=True), "num_ranks": gang.size}
+    hook = engine.policy.embedding.register_forward_hook(lambda _, inputs, __: num_read.append(inputs[0].numel()))
+    result["updates"] = [asdict(engine.update(grouped[MINI_BATCHES[0]]))]
+    hook.remove()
+    result["updates"] += [asdict(engine.update(grouped[part])) for part in MINI_BATCHES[1:]]
+    return result | {"weights": weights_of(engine), "num_read": sum(num_read), "warnings": engine.warnings}
 
 
 def baseline_case(policy: Path, baseline: str, stage: int, gang: Gang) -> dict[str, Any]:

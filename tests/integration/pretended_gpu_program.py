@@ -13,6 +13,7 @@ if sys.argv[1] == "cuda":
 import gc
 import io
 import random
+from dataclasses import replace
 from pathlib import Path
 from unittest import mock
 
@@ -126,6 +127,7 @@ def case(folder: Path, name: str, gang: Gang) -> dict:
     """Figures that do not depend on the device, and what happened on it."""
     job, out, held = spec(folder, name), folder / sys.argv[1] / name, pretend_cuda.gpu_bytes()
     engine, batch = Engine(job, gang), samples(job)
+    pretend_cuda.COUNTS.clear()  # the engine has tried the kernel
     found = {"device": gang.device.type, "logprobs": [each.logprobs for each in engine.score(batch, None, False)[0]]}
     found["features"] = engine.prompt_features([each.prompt_token_ids for each in batch])
     found["norms"] = engine.score(batch, np.ones((len(batch), 2)), True)[1]
@@ -145,6 +147,13 @@ def case(folder: Path, name: str, gang: Gang) -> dict:
     engine.load_state(str(out))
     updates.append(engine.update(batch))
     found["grad_norms"] = [update.grad_norm for update in updates]
+    group = [replace(sample, prompt_token_ids=prompt(job, 0, list(range(3, 23)))) for sample in batch]
+    found["warnings"], found["group_grad_norms"] = engine.warnings, []
+    for shares in (engine.shares_prefixes, False):
+        engine.load_state(str(out))
+        engine.shares_prefixes = shares
+        found["group_grad_norms"].append(engine.update(group).grad_norm)
+    found["shared_flash_attention"] = pretend_cuda.COUNTS["flash attention with longer keys, backward"]
     found["collectives"] = [None] * gang.size
     dist.all_gather_object(found["collectives"], pretend_cuda.COLLECTIVES, group=gang.control)
     found["flash_attention"] = pretend_cuda.COUNTS["flash attention, backward"]

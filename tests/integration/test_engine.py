@@ -222,6 +222,23 @@ def test_updates_equal_plain_pytorchs_however_they_are_shared(
         torch.testing.assert_close(weights[name], weight, rtol=0.0, atol=1e-5)
 
 
+@pytest.mark.parametrize("case", ["shared2", "shared3", "shared-lora2", "shared-lora3"])
+def test_updates_with_shared_prefixes_equal_plain_pytorchs(run: tuple[Path, Results], case: str) -> None:
+    results = run[1]["cases"][case]
+    training = PlainTraining(run[0] / "policy", adapter=results["trained"] if "lora" in case else None)
+    for update, part in zip(results["updates"], MINI_BATCHES, strict=True):
+        expected = training.update(results["samples"][part])
+        assert update["loss"] == pytest.approx(expected["loss"], rel=2e-5)
+        assert update["grad_norm"] == pytest.approx(expected["grad_norm"], rel=2e-4)
+        assert update["means"]["reference_kl"] == pytest.approx(expected["reference_kl"], rel=0.01, abs=1e-8)
+    for name, weight in results["weights"].items():
+        torch.testing.assert_close(weight, attrgetter(name)(training.model).detach(), rtol=0.0, atol=1e-5)
+    num_passes = 2 if "lora" in case else 1  # the reference is the policy without its adapter
+    separate = num_passes * sum(sum(sample.part_lengths) for sample in results["samples"][MINI_BATCHES[0]])
+    assert results["warnings"] == []
+    assert results["num_read"] < 0.9 * separate / results["num_ranks"]
+
+
 @pytest.mark.parametrize("case", ["token2", "token3", "weighted"])
 def test_fitted_baselines_and_the_mask_give_what_one_batch_in_one_process_gives(
     run: tuple[Path, Results], case: str

@@ -85,6 +85,10 @@ def check(name: str, found: dict) -> None:
     assert first
     assert all(each == first for each in others)
     assert (found["flash_attention"] > 0) == (name != "qwen3_5")  # its linear attention needs padding
+    assert found["warnings"] == []
+    assert found["shared_flash_attention"] > 0 or name == "qwen3_5" or name.startswith("images")  # too long to share
+    shared, separate = found["group_grad_norms"]
+    assert shared == pytest.approx(separate, rel=0.02)
     assert all(0 < norm < np.inf for norm in found["grad_norms"])
     assert found["grad_norms"][-1] == found["grad_norms"][-2], "the same update, before and after loading the state"
     if name == "zero2":  # the first engine of its process, so that no other one is freed meanwhile

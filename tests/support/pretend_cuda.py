@@ -176,34 +176,39 @@ class _Idle:
         return lambda *_, **__: {"query": True, "elapsed_time": 1.0, "record_event": _Idle()}.get(name)
 
 
-def _attention(q, k, v, starts, scale, left):
+def _attention(q, k, v, starts, key_starts, scale, left):
     """What the flash kernel computes, and its conditions."""
     assert {q.dtype, k.dtype, v.dtype} in ({torch.bfloat16}, {torch.float16}), "flash attention: dtype"
     assert (starts.dtype, {x.stride(-1) for x in (q, k, v)}) == (torch.int32, {1}), "flash attention: layout"
     parts = []
-    for a, b in pairwise(starts.tolist()):
-        seen = torch.ones(b - a, b - a, dtype=torch.bool, device=q.device).tril().triu(-(b - a) if left < 0 else -left)
-        own = (x[a:b].transpose(0, 1).float() for x in (q, k, v))
+    for (a, b), (c, d) in zip(pairwise(starts.tolist()), pairwise(key_starts.tolist()), strict=True):
+        ahead = (d - c) - (b - a)  # the last query is aligned with the last key
+        seen = torch.ones(b - a, d - c, dtype=torch.bool, device=q.device).tril(ahead)
+        seen = seen if left < 0 else seen.triu(ahead - left)
+        own = (x.transpose(0, 1).float() for x in (q[a:b], k[c:d], v[c:d]))
         with torch.nn.attention.sdpa_kernel(torch.nn.attention.SDPBackend.MATH):
             found = torch.nn.functional.scaled_dot_product_attention(*own, seen, scale=scale, enable_gqa=True)
         parts.append(found.transpose(0, 1))
     return torch.cat(parts).to(q.dtype)
 
 
-def _flash(q, k, v, starts, _k, _mq, _mk, _p, _causal, _debug, *, scale=None, window_size_left=-1, **_):
+def _flash(q, k, v, starts, key_starts, _mq, _mk, _p, _causal, _debug, *, scale=None, window_size_left=-1, **_):
     COUNTS["flash attention"] += 1
-    out = _attention(q, k, v, starts, scale, window_size_left)
+    out = _attention(q, k, v, starts, key_starts, scale, window_size_left)
     return out, torch.zeros(q.shape[1], len(q)), torch.zeros(2), torch.zeros(0), torch.zeros(0)
 
 
-def _flash_backward(grad, q, k, v, _out, _lse, starts, *_rest, scale=None, window_size_left=-1, **_):
+def _flash_backward(grad, q, k, v, _out, _lse, starts, key_starts, *_rest, scale=None, window_size_left=-1, **_):
     COUNTS["flash attention, backward"] += 1
+    COUNTS["flash attention with longer keys, backward"] += len(k) > len(q)
     found = []
 
     def run():  # in a thread, because autograd is switched off below the dispatcher
         leaves = [x.detach().requires_grad_() for x in (q, k, v)]
         _local.inside = True
-        found.extend(torch.autograd.grad(_attention(*leaves, starts, scale, window_size_left), leaves, grad))
+        found.extend(
+            torch.autograd.grad(_attention(*leaves, starts, key_starts, scale, window_size_left), leaves, grad)
+        )
 
     thread = threading.Thread()
     thread.run = run  # not as its target, which would run in the mode

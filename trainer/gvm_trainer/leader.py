@@ -236,7 +236,7 @@ async def lead(
                 training=training,
             ),
             reporter=reporter,
-            warnings=[warning, *warnings] if warning else warnings,
+            warnings=[*filter(None, [warning]), *warnings, *collective.engine.warnings],
         )
         async with reporter.reporting():
             for peer in (client, allocator):

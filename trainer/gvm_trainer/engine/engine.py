@@ -40,6 +40,7 @@ from gvm_trainer.engine.model.adapter import (
     write_adapter,
 )
 from gvm_trainer.engine.model.policy_model import TokenLogprobs, head_chunks
+from gvm_trainer.engine.model.prefix_check import kernel_fault, model_fault
 from gvm_trainer.engine.model.pretrained import (
     choose_frequencies,
     derive_buffers,
@@ -126,6 +127,8 @@ class Engine:
         self.reference = self._load_reference() if spec.algorithm.kl_coefficient > 0 else None
         self.teacher = self._load_teacher()
         self.num_updates = 0
+        self.warnings: list[str] = []
+        self.shares_prefixes = self._can_share_prefixes()
         needs_sketches = spec.sketches_gradients or spec.algorithm.baseline == "weighted"
         self.head_sketch = self._head_sketch() if needs_sketches else None
 
@@ -153,7 +156,7 @@ class Engine:
             batch = batch.to(self.gang.device)
             sketch = SketchSum(self.head_sketch, num_samples=len(batch.lengths)) if self.head_sketch else None
             reference_logprobs = self._reference_logprobs(batch)  # first, while there are no activations in memory
-            divergence = self.teacher.read(batch, num_parts=self.policy.head_chunks) if self.teacher else None
+            divergence = self.teacher.read(batch, num_parts=self.policy.num_head_parts(batch)) if self.teacher else None
             scores = self.engine(batch, sketch, num_likely=num_likely, divergence=divergence)
             rows.append(self._per_sample(scores, batch, sketch))
             loss, stats = self.loss(scores, batch, reference_logprobs)
@@ -199,19 +202,44 @@ class Engine:
             summed[group] = None
 
     def _scatter(
-        self, sequences: Sequence[TokenSequence], collator: Callable[[list[int]], Callable[[], Batch]]
+        self,
+        sequences: Sequence[TokenSequence],
+        collator: Callable[[list[int]], Callable[[], Batch]],
+        *,
+        may_share: bool = True,
     ) -> Shard[Batch]:
+        """Divide sequences among the ranks. Measurements that need each sequence's own activations may not share."""
         return scatter(
             self.gang,
-            [sum(sequence.part_lengths) for sequence in sequences],
+            sequences,
             collator,
             max_tokens=self.spec.learner.micro_batch_tokens,
             width=self.policy.model.config.get_text_config().hidden_size,
             is_padded=not self.policy.takes_rows,
+            shares_prefixes=self.shares_prefixes and may_share,
         )
 
-    def _scatter_tokens(self, sequences: Sequence[TokenSequence]) -> Shard[TokenBatch]:
-        return self._scatter(sequences, lambda at: partial(collate_sequences, [sequences[i] for i in at]))
+    def _can_share_prefixes(self) -> bool:
+        """Whether policy and teacher give the same results with shared prefixes. The reference is like the policy."""
+        modules = [self.policy, *([self.teacher.module] if self.teacher else [])]
+        if not all(module.takes_rows for module in modules):
+            return False
+        self.engine.eval()
+        device, dtype = self.gang.device, torch.bfloat16 if self.is_bfloat16 else torch.float32
+        for check in [partial(kernel_fault), *(partial(model_fault, module) for module in modules)]:
+            faults: list[str | None] = [None] * self.gang.size
+            dist.all_gather_object(faults, check(device, dtype), group=self.gang.control)
+            if fault := next(filter(None, faults), None):
+                self.warnings.append(f"the learner does not share prefixes, which makes it slower, because {fault}")
+                break
+        if self.spec.learner.zero_stage == 3:
+            self.engine.optimizer.empty_partition_cache()  # a checkpoint may replace the weights that it has gathered
+        return not self.warnings
+
+    def _scatter_tokens(self, sequences: Sequence[TokenSequence], *, may_share: bool = True) -> Shard[TokenBatch]:
+        return self._scatter(
+            sequences, lambda at: partial(collate_sequences, [sequences[i] for i in at]), may_share=may_share
+        )
 
     def _gather_rows(self, shard: Shard[Batch], rows: Sequence[Tensor]) -> np.ndarray | None:
         """Leader: one row per sequence, in their order. None on the other ranks."""
@@ -242,7 +270,11 @@ class Engine:
         self.engine.eval()
         sequences = sequences or ()
         columns = np.zeros((len(sequences), 0)) if coefficients is None else coefficients
-        shard = self._scatter(sequences, lambda at: partial(collate_scoring, [sequences[i] for i in at], columns[at]))
+        shard = self._scatter(
+            sequences,
+            lambda at: partial(collate_scoring, [sequences[i] for i in at], columns[at]),
+            may_share=not with_norms,
+        )
         signed = self._signed_sum(next(iter(shard)).coefficients.shape[1])
         with self.policy.at_temperature(temperature):
             scored = [self._scored(batch.to(self.gang.device), signed, with_norms=with_norms) for batch in shard]
@@ -270,7 +302,7 @@ class Engine:
         """
         self.engine.eval()
         sequences = [TokenSequence(prompt_token_ids=p, response_token_ids=np.empty(0, np.int32)) for p in prompts or ()]
-        shard = self._scatter_tokens(sequences)
+        shard = self._scatter_tokens(sequences, may_share=False)
         rows = []
         for batch in shard:
             tokens = batch.to(self.gang.device)
@@ -390,7 +422,14 @@ class Engine:
         num_vocab = model.config.get_text_config().vocab_size
         chunks = head_chunks(num_tokens=self.spec.learner.micro_batch_tokens, num_vocab=num_vocab)
         vision = Vision(self.spec, model) if self.spec.has_images else None
-        return TokenLogprobs(model, head_chunks=chunks, temperature=self.spec.rollout.temperature, vision=vision)
+        chunk_tokens = None if self.spec.learner.zero_stage == 3 else -(-self.spec.learner.micro_batch_tokens // chunks)
+        return TokenLogprobs(
+            model,
+            head_chunks=chunks,
+            chunk_tokens=chunk_tokens,
+            temperature=self.spec.rollout.temperature,
+            vision=vision,
+        )
 
     def _load_reference(self) -> Callable[..., TokenScores]:
         if self.spec.model.lora is not None and self.source.adapter is None:

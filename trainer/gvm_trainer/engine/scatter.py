@@ -5,11 +5,16 @@ for one micro-batch at a time.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 from typing import Generic, TypeVar
 
 from gvm_trainer.engine.gang import Gang
-from gvm_trainer.losses.batching import TokenBatch, micro_batches
+from gvm_trainer.engine.packing import micro_batches
+from gvm_trainer.engine.prefix_packing import pack_groups
+from gvm_trainer.losses.batching import TokenBatch
+from gvm_trainer.losses.prefixes import PrefixTree
+from gvm_trainer.samples import TokenSequence
 
 Batch = TypeVar("Batch", bound=TokenBatch)
 Row = TypeVar("Row")
@@ -31,34 +36,48 @@ class Shard(Generic[Batch]):
 
     def in_order(self, rows: Iterable[Row]) -> list[Row]:
         """Leader: reorder one result per sequence from the order of the ranks to that of the sequences."""
-        found = dict(zip(self.order, rows, strict=True))
-        found.pop(-1, None)
-        return [found[i] for i in range(len(found))]
+        by_position = dict(zip(self.order, rows, strict=True))
+        by_position.pop(-1, None)
+        return [by_position[i] for i in range(len(by_position))]
 
 
 def scatter(
     gang: Gang,
-    lengths: Sequence[int],
+    sequences: Sequence[TokenSequence],
     collator: Callable[[list[int]], Callable[[], Batch]],
     *,
     max_tokens: int,
     width: int,
     is_padded: bool = False,
+    shares_prefixes: bool = False,
 ) -> Shard[Batch]:
     """Divide the leader's sequences among the ranks. All ranks call this, and each gets its shard.
 
     Args:
         gang: the ranks.
-        lengths: tokens of each sequence. Only the leader's are used.
+        sequences: only the leader's are used.
         collator: for the sequences with these indices, of which there may be none, a function that can be pickled and
             makes their batch. Only the leader calls it.
         max_tokens: see `micro_batches`.
         width: see `micro_batches`.
         is_padded: see `micro_batches`.
+        shares_prefixes: whether batches may have a `PrefixTree`. They get one if that saves enough work.
     """
     if not gang.is_leader:
         return Shard(collators=gang.scatter(None))
-    by_rank = micro_batches(lengths, max_tokens, gang.size, width=width, is_padded=is_padded)
-    ranks = [rank or [[]] for rank in by_rank]
-    own = gang.scatter([[collator(indices) for indices in rank] for rank in ranks])
-    return Shard(collators=own, order=[i for rank in ranks for indices in rank for i in indices or [-1]])
+    lengths = [sum(sequence.part_lengths) for sequence in sequences]
+    separate = micro_batches(lengths, max_tokens, gang.size, width=width, is_padded=is_padded)
+    shared = pack_groups(sequences, separate, max_tokens=max_tokens, width=width) if shares_prefixes else None
+    ranks = [rank or [[]] for rank in shared or separate]
+
+    def batch_maker(indices: list[int]) -> Callable[[], Batch]:
+        if shared and indices:
+            return partial(_with_prefixes, collator(indices), [sequences[i] for i in indices])
+        return collator(indices)
+
+    collators = gang.scatter([[batch_maker(indices) for indices in rank] for rank in ranks])
+    return Shard(collators=collators, order=[i for rank in ranks for indices in rank for i in indices or [-1]])
+
+
+def _with_prefixes(collate: Callable[[], Batch], sequences: Sequence[TokenSequence]) -> Batch:
+    return replace(collate(), prefixes=PrefixTree.of(sequences))

@@ -1,13 +1,11 @@
-"""Packs sequences into micro-batches of limited size, equally many for every rank, and converts them to tensors.
+"""Converts the sequences of a micro-batch to tensors.
 
 Ranks make collective calls once per micro-batch, so a rank without samples trains on a batch without responses.
 """
 
-from bisect import bisect_left
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field, fields, replace
+from dataclasses import dataclass, field, replace
 from functools import cached_property
-from heapq import heappush, heapreplace
 from typing import Any, Self
 
 import numpy as np
@@ -16,6 +14,7 @@ from numpy.typing import NDArray
 from torch import Tensor
 
 from gvm_trainer.images.placement import Placed, placed_in
+from gvm_trainer.losses.prefixes import PrefixTree, select_rows
 from gvm_trainer.samples import NUM_TOKEN_FEATURES, TokenSequence, TrainingSample
 
 _NO_SEQUENCE = TokenSequence(prompt_token_ids=(0,), response_token_ids=np.empty(0, np.int32))
@@ -43,12 +42,25 @@ class TokenBatch:
     scored_lengths: Tensor
     """[B] int64: tokens in the loss mask."""
     images: tuple[Placed, ...] = ()
-    """Those of all prompts, with their places in the row."""
+    """The images of all prompts, with their places in the row."""
+    prefixes: PrefixTree | None = None
+    """The tokens that the model computes, if shared prefixes are computed once. Without it, that is the whole row."""
 
     def to(self, device: torch.device | str) -> Self:
         """The same on another device."""
-        moved = [each.name for each in fields(self) if not each.name.endswith(("lengths", "images"))]
-        return replace(self, **{name: getattr(self, name).to(device) for name in moved})
+        values = {name: getattr(self, name) for name in self.__dataclass_fields__ if not name.endswith("lengths")}
+        moved: dict[str, Any] = {name: v.to(device) for name, v in values.items() if isinstance(v, Tensor | PrefixTree)}
+        return replace(self, **moved)
+
+    def computed(self, values: Tensor) -> Tensor:
+        """From a value for each of the N tokens, the values of the tokens that the model computes."""
+        return values if self.prefixes is None else values[self.prefixes.computed]
+
+    def at_contexts(self, hidden: Tensor) -> Tensor:
+        """From the hidden states of the computed tokens, the R states that predict the tokens in the loss mask."""
+        if self.prefixes is None:
+            return hidden[self.contexts]
+        return select_rows(hidden, self.prefixes.nodes[self.contexts])
 
     @cached_property
     def positions(self) -> Tensor:
@@ -133,101 +145,6 @@ def collate(samples: Sequence[TrainingSample]) -> TrainingBatch:
         is_replayed=torch.tensor([s.is_replayed for s in samples] or [False]),
         token_baselines=torch.from_numpy(baselines),
     )
-
-
-def micro_batches(
-    lengths: Sequence[int], max_tokens: int, num_ranks: int, *, width: int, is_padded: bool = False
-) -> list[list[list[int]]]:
-    """Indices of sequences by rank and micro-batch: as few micro-batches as possible, equally many and similar for all.
-
-    A micro-batch has at most `max_tokens` tokens, unless it is a single longer sequence. The work of two ranks differs
-    by at most the largest micro-batch, and their j-th micro-batches are similar, because ranks wait for one another. If
-    there are fewer sequences than ranks, some micro-batches are empty.
-
-    Args:
-        lengths: tokens of each sequence.
-        max_tokens: limit of a micro-batch.
-        num_ranks: number of ranks that share the work.
-        width: the model's hidden size, see `_work`.
-        is_padded: whether the model pads a micro-batch to its longest sequence. Padding then counts as tokens, and
-            sequences of similar lengths are put together.
-
-    Example:
-        micro_batches([3, 9, 4, 8], max_tokens=12, num_ranks=2, width=64) == [[[1, 0]], [[3, 2]]]
-
-    Raises:
-        ValueError: `max_tokens` or `num_ranks` is below 1.
-    """
-    if max_tokens < 1 or num_ranks < 1:
-        raise ValueError(f"max_tokens {max_tokens} and num_ranks {num_ranks}: both must be 1 or more")
-    work = [_work(length, width) for length in lengths]
-    if is_padded:
-        return _by_rank(_alike(lengths, max_tokens, num_ranks), work, num_ranks)
-    fewest = -(-sum(min(length, max_tokens) for length in lengths) // max_tokens)
-    while True:
-        count = -(-fewest // num_ranks) * num_ranks
-        batches = _spread(lengths, work, max_tokens, count)
-        if len(batches) == count:
-            return _by_rank(batches, work, num_ranks)
-        fewest = len(batches)  # some did not fit, so distribute all of them again over more batches
-
-
-def _work(length: int, width: int) -> float:
-    """Cost of a sequence including attention, in tokens without attention.
-
-    In a layer a token costs two operations for each of about 12·width² weights, and 4·width for each token it attends
-    to, which is half of the sequence on average.
-    """
-    return length + length**2 / (12 * width)
-
-
-def _spread(lengths: Sequence[int], work: Sequence[float], max_tokens: int, count: int) -> list[list[int]]:
-    """Longest first, each into the batch with the least work so far, or into a new one if that is full."""
-    batches: list[list[int]] = [[] for _ in range(count)]
-    tokens = [0] * count
-    least = [(0.0, at) for at in range(count)]  # a heap
-    for i in sorted(range(len(lengths)), key=lambda i: (-lengths[i], i)):
-        done, at = least[0]
-        if tokens[at] and tokens[at] + lengths[i] > max_tokens:
-            done, at = 0.0, len(batches)
-            batches.append([])
-            tokens.append(0)
-            heappush(least, (done, at))
-        batches[at].append(i)
-        tokens[at] += lengths[i]
-        heapreplace(least, (done + work[i], at))
-    return batches
-
-
-def _alike(lengths: Sequence[int], max_tokens: int, num_ranks: int) -> list[list[int]]:
-    """Sequences of similar lengths together, within the smallest limit that needs no more micro-batches."""
-    order = sorted(range(len(lengths)), key=lambda i: (-lengths[i], i))
-
-    def within(limit: int) -> list[list[int]]:
-        batches: list[list[int]] = []
-        for i in order:
-            if batches and (len(batches[-1]) + 1) * lengths[batches[-1][0]] <= limit:
-                batches[-1].append(i)
-            else:
-                batches.append([i])
-        return batches
-
-    most = -(-len(within(max_tokens)) // num_ranks) * num_ranks
-    batches = within(bisect_left(range(max_tokens), True, key=lambda limit: len(within(limit)) <= most))
-    return batches + [[] for _ in range(most - len(batches))]
-
-
-def _by_rank(batches: Sequence[list[int]], work: Sequence[float], num_ranks: int) -> list[list[list[int]]]:
-    """In rounds of `num_ranks` batches, largest first: a round's largest goes to the rank with least work so far."""
-    ranks: list[list[list[int]]] = [[] for _ in range(num_ranks)]
-    loads = [0.0] * num_ranks
-    sized = sorted(((sum(work[i] for i in batch), batch) for batch in batches), key=lambda pair: -pair[0])
-    for start in range(0, len(sized), num_ranks):
-        by_load = sorted(range(num_ranks), key=lambda rank: loads[rank])
-        for rank, (size, batch) in zip(by_load, sized[start : start + num_ranks], strict=True):
-            ranks[rank].append(batch)
-            loads[rank] += size
-    return ranks
 
 
 def token_tensors(sequences: Sequence[TokenSequence]) -> dict[str, Any]:

@@ -41,11 +41,10 @@ def shards(sequences: list[TokenSequence], max_tokens: int) -> list[Shard[Scorin
     ranks, found = Ranks(), []
     for rank in range(ranks.size):
         ranks.rank = rank
-        lengths = [1 + len(each.response_token_ids) for each in sequences] if ranks.is_leader else []
         found.append(
             scatter(
                 cast(Gang, ranks),
-                lengths,
+                sequences if ranks.is_leader else [],
                 lambda at: partial(collate_scoring, [sequences[i] for i in at], COEFFICIENTS[at]),
                 max_tokens=max_tokens,
                 width=64,
@@ -79,4 +78,4 @@ def test_a_training_sample_travels_as_its_token_ids_and_log_probabilities() -> N
     assert len(sent) < 8.1 * 10_000
     for name, tensor in vars(collate([pickle.loads(sent)])).items():
         expected = getattr(collate([sample]), name)
-        assert tensor == expected if name == "images" else torch.equal(tensor, expected), name
+        assert tensor == expected if name in ("images", "prefixes") else torch.equal(tensor, expected), name

@@ -10,7 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from token_batches import collate_tokens
 
-from gvm_trainer.losses.batching import collate, micro_batches
+from gvm_trainer.engine.packing import micro_batches
+from gvm_trainer.losses.batching import collate
 from gvm_trainer.samples import TrainingSample
 
 WIDTH = 4

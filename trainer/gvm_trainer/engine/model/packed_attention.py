@@ -1,12 +1,14 @@
 """Attention for sequences that lie one after the other in a single row, registered with transformers by name.
 
 On GPUs, torch's flash attention handles all sequences in one call. Otherwise sequences of the same length share a call,
-so nothing is padded and there is no mask of the whole row.
+so nothing is padded and there is no mask of the whole row. If the row is a `PrefixTree`, its branches are the queries,
+and their paths from the root are the keys.
 
 Shapes: N tokens of all sequences, H heads, h heads of keys and values, d their width.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 from itertools import groupby
 from typing import Any
 
@@ -14,6 +16,9 @@ import torch
 from torch import Tensor, nn
 from torch.nn.attention.varlen import varlen_attn
 from transformers import AttentionInterface, PreTrainedModel
+
+from gvm_trainer.engine.model.branches import Branches, causal_mask
+from gvm_trainer.losses.prefixes import select_rows
 
 _NAME = "gvm_packed"
 
@@ -50,6 +55,7 @@ def packed_attention(
     *,
     cu_seq_lens_q: Tensor,
     max_length_q: int,
+    branches: Branches | None = None,
     scaling: float | None = None,
     dropout: float = 0.0,
     sliding_window: int | None = None,
@@ -66,19 +72,28 @@ def packed_attention(
         attention_mask: None.
         cu_seq_lens_q: [B+1] int32, where each sequence begins, and where the last one ends.
         max_length_q: length of the longest sequence.
+        branches: which keys each sequence attends to, if the sequences are the branches of a tree.
         scaling: factor of the products; 1/√d by default.
         dropout: share of the attention weights to drop.
         sliding_window: number of tokens that a token attends to, including itself; all by default.
         softcap: bound of the products, applied with tanh.
     """
-    window = sliding_window if sliding_window is not None and sliding_window < max_length_q else None
-    if softcap is None and dropout == 0.0 and _has_flash_attention(query, value):
-        q, k, v = (x[0].transpose(0, 1) for x in (query, key, value))
-        return flash_attention(q, k, v, cu_seq_lens_q, max_length_q, scaling, window)[None], None
-    runs = [(length, len(list(same))) for length, same in groupby(cu_seq_lens_q.diff().tolist())]
-    batches = zip(*(_by_length(x[0], runs) for x in (query, key, value)), strict=True)
-    outputs = [_attention(q, k, v, window, scaling, dropout, softcap) for q, k, v in batches]
-    return torch.cat([output.transpose(1, 2).flatten(0, 1) for output in outputs])[None], None
+    q, k, v = (x[0].transpose(0, 1) for x in (query, key, value))
+    longest = max_length_q if branches is None else branches.longest_path
+    window = sliding_window if sliding_window is not None and sliding_window < longest else None
+    if softcap is None and dropout == 0.0 and has_flash_attention(query, value):
+        return flash_attention(q, k, v, cu_seq_lens_q, max_length_q, scaling, window, branches)[None], None
+    attend = partial(_attention, scaling=scaling, dropout=dropout, softcap=softcap)
+    if branches is not None:
+        return _padded_attention(q, k, v, branches, window, attend)[None], None
+    shapes = [(len(list(same)), length) for length, same in groupby(cu_seq_lens_q.diff().tolist())]
+    masks = (
+        causal_mask(torch.arange(length, device=q.device), length, window, q.dtype)
+        if window and length > window
+        else None
+        for _, length in shapes
+    )
+    return _joined(map(attend, *(_batches(x, shapes) for x in (q, k, v)), masks))[None], None
 
 
 def flash_attention(
@@ -89,17 +104,35 @@ def flash_attention(
     longest: int,
     scaling: float | None,
     window: int | None,
+    branches: Branches | None = None,
 ) -> Tensor:
-    """The same for a query [N, H, d] and keys and values [N, h, d], in one call. Returns [N, H, d]."""
-    reach = (-1 if window is None else window - 1, 0)
-    output = varlen_attn(
-        query, key, value, boundaries, boundaries, longest, longest, scale=scaling, window_size=reach, enable_gqa=True
-    )
+    """The same for a query [N, H, d] and keys and values [N, h, d], in one call. Returns [N, H, d].
+
+    Where a sequence has more keys than queries, the kernel aligns its last query with its last key, for the causal mask
+    and for the window. `torch.nn.attention.bias.causal_lower_right` relies on that too.
+    """
+    key_boundaries, most_keys = boundaries, longest
+    if branches is not None:
+        key, value = (select_rows(x, branches.tree.paths) for x in (key, value))
+        key_boundaries, most_keys = branches.path_boundaries, branches.longest_path
+    lengths, reach = (boundaries, key_boundaries, longest, most_keys), (-1 if window is None else window - 1, 0)
+    output = varlen_attn(query, key, value, *lengths, scale=scaling, window_size=reach, enable_gqa=True)
     assert isinstance(output, Tensor), "it returns a tuple only on request"
     return output
 
 
-def _has_flash_attention(query: Tensor, value: Tensor) -> bool:
+def _padded_attention(
+    query: Tensor, key: Tensor, value: Tensor, branches: Branches, window: int | None, attend: Callable[..., Tensor]
+) -> Tensor:
+    """Attention in a tree without flash attention, in one call of `attend` for branches of similar lengths."""
+    padded = branches.padded
+    queries = _batches(query.index_select(0, padded.queries), padded.query_shapes)
+    keys, values = (_batches(select_rows(x, padded.keys), padded.key_shapes) for x in (key, value))
+    outputs = map(attend, queries, keys, values, branches.masks(window, query.dtype))
+    return _joined(outputs).index_select(0, padded.outputs)
+
+
+def has_flash_attention(query: Tensor, value: Tensor) -> bool:
     """Whether torch's kernels support it: half precision on Ampere or later, and heads of one width up to 256."""
     return (
         query.is_cuda
@@ -109,29 +142,38 @@ def _has_flash_attention(query: Tensor, value: Tensor) -> bool:
     )
 
 
-def _by_length(row: Tensor, runs: Sequence[tuple[int, int]]) -> list[Tensor]:
-    """Split [H, N, d] into a batch [count, H, length, d] for each run of sequences of the same length."""
-    parts = torch.split(row, [length * count for length, count in runs], dim=1)
-    return [
-        p.reshape(len(p), count, length, -1).transpose(0, 1) for p, (length, count) in zip(parts, runs, strict=True)
-    ]
+def _batches(row: Tensor, shapes: Sequence[tuple[int, int]]) -> list[Tensor]:
+    """Split [N, H, d] into a batch [count, H, length, d] for each count and length."""
+    parts = torch.split(row, [count * length for count, length in shapes])
+    return [part.reshape(*shape, *row.shape[1:]).transpose(1, 2) for part, shape in zip(parts, shapes, strict=True)]
+
+
+def _joined(batches: Iterable[Tensor]) -> Tensor:
+    """The inverse of `_batches`."""
+    return torch.cat([batch.transpose(1, 2).flatten(0, 1) for batch in batches])
 
 
 def _attention(
-    q: Tensor, k: Tensor, v: Tensor, window: int | None, scaling: float | None, dropout: float, softcap: float | None
+    q: Tensor,
+    k: Tensor,
+    v: Tensor,
+    mask: Tensor | None,
+    *,
+    scaling: float | None,
+    dropout: float,
+    softcap: float | None,
 ) -> Tensor:
-    """[count, H, length, d]."""
-    attend, length = nn.functional.scaled_dot_product_attention, q.shape[2]
+    """[count, H, length, d]. The mask is added to the products; without one, attention is causal."""
     # On GPUs only flash attention takes fewer heads of keys. Without it torch would keep all length² products.
     if softcap is not None or q.is_cuda:
         k, v = (x.repeat_interleave(q.shape[1] // x.shape[1], dim=1) for x in (k, v))
-    is_grouped = k.shape[1] < q.shape[1]
-    if softcap is None and (window is None or length <= window):
-        return attend(q, k, v, is_causal=True, dropout_p=dropout, scale=scaling, enable_gqa=is_grouped)
-    seen = q.new_ones(length, length, dtype=torch.bool).tril().triu(1 - (window or length))
     if softcap is None:
-        return attend(q, k, v, attn_mask=seen, dropout_p=dropout, scale=scaling, enable_gqa=is_grouped)
+        return nn.functional.scaled_dot_product_attention(
+            q, k, v, mask, dropout, is_causal=mask is None, scale=scaling, enable_gqa=k.shape[1] < q.shape[1]
+        )
     # Explicitly, because only FlexAttention has such a bound, and it needs a compiler. These models have no dropout.
+    if mask is None:
+        mask = causal_mask(torch.arange(q.shape[2], device=q.device), k.shape[2], None, q.dtype)
     products = q @ k.mT * (q.shape[3] ** -0.5 if scaling is None else scaling)
-    bounded = (torch.tanh(products / softcap) * softcap).masked_fill(~seen, -torch.inf)
+    bounded = torch.tanh(products / softcap) * softcap + mask
     return bounded.softmax(dim=-1, dtype=torch.promote_types(q.dtype, torch.float32)).to(q.dtype) @ v

@@ -1,8 +1,8 @@
 """The model as a module: token IDs in, one log-probability per response token out.
 
 Sequences lie one after the other in a single row, so there is no padding. The head is applied in parts, so that the
-logits of all tokens never exist together. Every parameter is used only inside its own submodule's forward, and the head
-is called equally often for every batch, so that ZeRO-3's collective calls match on all ranks.
+logits of all tokens never exist together. Every parameter is used only inside its own submodule's forward, and a
+sharded head is called equally often for every batch, so that ZeRO-3's collective calls match on all ranks.
 """
 
 from collections.abc import Callable, Iterator
@@ -16,6 +16,7 @@ from torch import Tensor, nn
 from torch.utils.checkpoint import checkpoint
 from transformers import PreTrainedModel
 
+from gvm_trainer.engine.model.branches import Branches
 from gvm_trainer.engine.model.head_scores import HeadScores, from_logits, with_gradient, with_likely
 from gvm_trainer.engine.model.logit_transform import LogitTransform
 from gvm_trainer.engine.model.packed_attention import use_packed_attention
@@ -39,8 +40,8 @@ class TokenLogprobs(nn.Module):
     the decoder only.
 
     The head sees response positions only, in `head_chunks` parts that are recomputed in the backward pass, so the peak
-    is (response tokens / head_chunks) x V floats. The number of parts is fixed, never derived from the batch: ranks
-    with unequal batches must gather the head equally often.
+    is (response tokens / head_chunks) x V floats. With `chunk_tokens`, a batch has only as many parts of that size as
+    it needs. A sharded model must not have it, because ranks with unequal batches must gather the head equally often.
     """
 
     def __init__(
@@ -48,6 +49,7 @@ class TokenLogprobs(nn.Module):
         model: PreTrainedModel,
         *,
         head_chunks: int = _FEWEST_CHUNKS,
+        chunk_tokens: int | None = None,
         temperature: float = 1.0,
         vision: Vision | None = None,
     ) -> None:
@@ -56,6 +58,7 @@ class TokenLogprobs(nn.Module):
             raise ValueError(f"head_chunks is {head_chunks}: give a number of parts, 1 or more")
         self.model = model
         self.head_chunks = head_chunks
+        self.chunk_tokens = chunk_tokens
         self.transform = LogitTransform.of(model.config, temperature)
         self.vision = vision
         self.takes_rows = not (vision and vision.needs_mask) and use_packed_attention(model)
@@ -92,7 +95,7 @@ class TokenLogprobs(nn.Module):
         divergence: Divergence | None = None,
         without_head: bool = False,
     ) -> TokenScores | Tensor:
-        """Scores of the R response tokens, or the head's inputs at all N tokens, [N, d], if `without_head`.
+        """Scores of the R response tokens, or the head's inputs at the computed tokens if `without_head`.
 
         One method does both, because sharding hooks are attached to the root module's forward.
 
@@ -106,12 +109,15 @@ class TokenLogprobs(nn.Module):
         hidden = self._hidden(tokens)
         if without_head:
             return hidden
-        columns = (hidden[tokens.contexts], tokens.targets, tokens.rows)
+        columns, num_parts = (tokens.at_contexts(hidden), tokens.targets, tokens.rows), self.num_head_parts(tokens)
         known: dict[int, HeadScores] = {}
         score = partial(self._scores, sketch=sketch, num_likely=num_likely, divergence=divergence, known=known)
+        recomputed = partial(checkpoint, score, use_reentrant=False, preserve_rng_state=False)
+        # A single part's logits would be recomputed at once. A teacher's comparison keeps several times as much.
+        keeps_logits = num_parts == 1 and self.chunk_tokens is not None and divergence is None
         parts = [
-            checkpoint(score, part, *of_part, use_reentrant=False, preserve_rng_state=False)
-            for part, of_part in enumerate(zip(*(c.tensor_split(self.head_chunks) for c in columns), strict=True))
+            (score if keeps_logits else recomputed)(part, *of_part)
+            for part, of_part in enumerate(zip(*(c.tensor_split(num_parts) for c in columns), strict=True))
         ]
         logprobs, entropy, *teacher_kl = (torch.cat(column) for column in zip(*parts, strict=True))
         scores = TokenScores(logprobs[:, 0], entropy, teacher_kl=teacher_kl[0] if teacher_kl else None)
@@ -120,15 +126,21 @@ class TokenLogprobs(nn.Module):
         ids = torch.cat([each.ids for each in known.values()])
         return scores._replace(likely=logprobs[:, 1:], is_likely=(ids[:, 1:] == ids[:, :1]).any(dim=1))
 
+    def num_head_parts(self, tokens: TokenBatch) -> int:
+        """The number of parts in which a batch goes through the head."""
+        if self.chunk_tokens is None:
+            return self.head_chunks
+        return max(1, -(-len(tokens.contexts) // self.chunk_tokens))
+
     @contextmanager
     def at_temperature(self, temperature: float | None) -> Iterator[None]:
         """Score at this temperature inside the block, or at the usual one if it is None."""
-        own = self.transform
-        self.transform = own if temperature is None else replace(own, temperature=temperature)
+        usual = self.transform
+        self.transform = usual if temperature is None else replace(usual, temperature=temperature)
         try:
             yield
         finally:
-            self.transform = own
+            self.transform = usual
 
     def in_row(self, values: Tensor, tokens: TokenBatch) -> Tensor:
         """The decoder's values for each token, [N, …], without padding."""
@@ -137,13 +149,19 @@ class TokenLogprobs(nn.Module):
     def _hidden(self, tokens: TokenBatch) -> Tensor:
         arguments: dict[str, Any] = {"use_cache": False}
         if self.takes_rows:
-            arguments |= {
-                "input_ids": tokens.input_ids[None],
-                "position_ids": tokens.positions[None],
-                "cu_seq_lens_q": tokens.boundaries,
-                "max_length_q": int(tokens.part_lengths.max()),
-            }
+            arguments["input_ids"] = tokens.computed(tokens.input_ids)[None]
+            arguments["position_ids"] = tokens.computed(tokens.positions)[None]
+            if tokens.prefixes is None:
+                arguments |= {"cu_seq_lens_q": tokens.boundaries, "max_length_q": int(tokens.part_lengths.max())}
+            else:
+                branches = Branches(tokens.prefixes)
+                arguments |= {
+                    "cu_seq_lens_q": branches.boundaries,
+                    "max_length_q": branches.longest,
+                    "branches": branches,
+                }
         else:
+            assert tokens.prefixes is None, "padded sequences share nothing"
             ids = tokens.input_ids.new_zeros(tokens.mask.shape).masked_scatter(tokens.mask, tokens.input_ids)
             arguments |= {"input_ids": ids, "attention_mask": tokens.mask.long()}
         if self.vision is None:

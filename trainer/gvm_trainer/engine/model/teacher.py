@@ -26,7 +26,7 @@ class Teacher:
         last = len(self.head[0]) - 1
         with torch.no_grad():
             hidden = self.module(replace(tokens, input_ids=tokens.input_ids.clamp(max=last)), without_head=True)
-        parts = hidden[tokens.contexts].tensor_split(num_parts)
+        parts = tokens.at_contexts(hidden).tensor_split(num_parts)
 
         def of_part(log_probs: Tensor, part: int) -> Tensor:
             logits = nn.functional.linear(parts[part], *self.head).to(log_probs.dtype)

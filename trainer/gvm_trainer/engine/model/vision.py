@@ -51,7 +51,9 @@ class Vision:
         """The decoder's last hidden states, given the arguments that it would get without images."""
 
         def shaped(row: Tensor) -> Tensor:
-            return row[None] if takes_rows else row.new_zeros(tokens.mask.shape).masked_scatter(tokens.mask, row)
+            if takes_rows:
+                return tokens.computed(row)[None]
+            return row.new_zeros(tokens.mask.shape).masked_scatter(tokens.mask, row)
 
         features = self._features([each.image for each in tokens.images])
         # With and without images the same modules are called in the same order, as ZeRO 3 requires of all ranks.
@@ -59,10 +61,13 @@ class Vision:
         is_image = torch.zeros_like(tokens.input_ids, dtype=torch.bool)
         for _, start, end in tokens.images:
             is_image[start:end] = tokens.input_ids[start:end] == self._model.config.image_token_id
-        is_image = shaped(is_image)
         embeddings = self._model.get_input_embeddings()(arguments.pop("input_ids"))
         layers = [each.layers for each in features] or [torch.empty(1, 0, embeddings.shape[-1])]
-        first, *deeper = torch.cat(layers, dim=1).to(embeddings)
+        stacked = torch.cat(layers, dim=1)
+        if tokens.prefixes is not None:  # in the order of the tree, and only once for a shared image
+            stacked = stacked[:, tokens.computed(is_image.cumsum(0) - 1)[tokens.computed(is_image)].cpu()]
+        first, *deeper = stacked.to(embeddings)
+        is_image = shaped(is_image)
         arguments["inputs_embeds"] = embeddings.masked_scatter(is_image[..., None], first)
         if self.needs_mask:
             arguments["token_type_ids"] = is_image.long()

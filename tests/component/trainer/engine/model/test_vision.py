@@ -1,5 +1,7 @@
 """Scores after images, in each family of models, against the model's own forward pass with its pixels."""
 
+from dataclasses import replace
+
 import numpy as np
 import pytest
 import torch
@@ -12,6 +14,7 @@ from gvm_trainer.engine.model.pretrained import load_pretrained
 from gvm_trainer.engine.model.vision import Vision
 from gvm_trainer.images.placement import TokensWithImages, placed_in
 from gvm_trainer.losses.batching import collate_sequences
+from gvm_trainer.losses.prefixes import PrefixTree
 from gvm_trainer.prompts.prompt_set import load_prompts
 from gvm_trainer.prompts.tokenizer import load_tokenizer
 from gvm_trainer.samples import TokenSequence
@@ -85,3 +88,26 @@ def test_a_placeholder_that_the_policy_samples_is_an_ordinary_token(job) -> None
     assert found.isfinite().all()
     torch.testing.assert_close(found[:, 0], scored(policy, tokens)[:, 0])
     assert not any(p.requires_grad for name, p in policy.named_parameters() if "vis" in name or "connector" in name)
+
+
+def test_shared_prompts_with_images_give_the_same_scores_and_gradients(job) -> None:
+    spec, prompts, _ = job
+    on_cpus = spec.model_copy(update={"rollout": type(spec.rollout)()})  # where Gemma 3's images need no mask
+    model = load_pretrained(spec.model, spec.model.path, dtype=torch.float32)
+    policy = TokenLogprobs(model, vision=Vision(on_cpus, model))
+    if not policy.takes_rows:
+        assert model.config.model_type.startswith("qwen3_5")
+        return
+    sequences = [
+        TokenSequence(prompt_token_ids=prompt.token_ids, response_token_ids=np.array(response, np.int32))
+        for response in (RESPONSE, RESPONSE[::-1])
+        for prompt in prompts
+    ]
+    separate, tree = collate_sequences(sequences), PrefixTree.of(sequences)
+    assert len(tree.computed) < 0.6 * len(separate.input_ids)
+    trained = [parameter for parameter in policy.parameters() if parameter.requires_grad]
+    shared, expected = (policy(batch).logprobs for batch in (replace(separate, prefixes=tree), separate))
+    torch.testing.assert_close(shared, expected, atol=2e-5, rtol=0)
+    gradients = (torch.autograd.grad(logprobs.sum(), trained) for logprobs in (shared, expected))
+    for gradient, reference in zip(*gradients, strict=True):
+        torch.testing.assert_close(gradient, reference, atol=1e-4 * max(1.0, reference.abs().max()), rtol=0)
