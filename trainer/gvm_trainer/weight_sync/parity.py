@@ -6,8 +6,11 @@ from dataclasses import dataclass, replace
 from itertools import islice
 from typing import TypeVar
 
+import numpy as np
+
 from gvm_api.spec import JobSpec
 from gvm_trainer.images.placement import ModelInput, placed_in
+from gvm_trainer.losses.prefixes import common_length
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.prompts.prompt_set import PromptSet
 from gvm_trainer.rollouts.client import RolloutClient
@@ -20,8 +23,8 @@ Score = Callable[[Sequence[TokenSequence]], Awaitable[list[Logprobs]]]
 """The learner's log-probabilities of responses, at the temperature of training."""
 
 PROBE_TOKENS = 1024
-"""Longest sequence that is compared. Some of vLLM's model runners compute the logits of all scored tokens at once, in
-memory that nothing has reserved."""
+"""Most tokens that a server is asked to score at a time. Some of vLLM's model runners compute all their logits at once,
+in memory that nothing has reserved."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -61,6 +64,19 @@ def image_probes(spec: JobSpec, groups: Sequence[Group], training: PromptSet) ->
     sampled = [group.prompt for group in groups if group.rollouts and group.prompt.images]
     prompts = sampled or (training.prompts[at] for at in training.with_images.values())
     return [prompt.token_ids for prompt in islice(prompts, spec.weight_sync.parity_samples)]
+
+
+async def score_probes(sequences: Sequence[Sequence[int]], score: Score) -> list[Logprobs]:
+    """The learner's log-probabilities of all tokens but the first. It scores a common beginning only once."""
+    tokens = [np.array(sequence, np.int32) for sequence in sequences]
+    starts = [1, *(min(max(common_length(tokens[0], other), 1), len(other) - 1) for other in tokens[1:])]
+    scores = await score(
+        [
+            TokenSequence(prompt_token_ids=tuple(ids[:start].tolist()), response_token_ids=ids[start:])
+            for ids, start in zip(tokens, starts, strict=False)
+        ]
+    )
+    return [np.concatenate([scores[0][: start - 1], rest]) for start, rest in zip(starts, scores, strict=False)]
 
 
 async def parity(
@@ -138,11 +154,16 @@ def _result(differences: dict[str, list[float]]) -> ParityResult:
 async def _differences(
     client: RolloutClient, url: str, sequences: Sequence[Sequence[int]], learner_logprobs: Sequence[Logprobs]
 ) -> list[float]:
-    own: list[float] = []
-    for tokens, expected in zip(sequences, learner_logprobs, strict=True):
-        found = await client.prompt_logprobs(tokens, url=url)
-        own += [_difference(float(a), float(b)) for a, b in zip(found, expected, strict=True)]
-    return own
+    served: list[Logprobs] = []
+    at_a_time = max(PROBE_TOKENS // max(map(len, sequences)), 1)
+    for start in range(0, len(sequences), at_a_time):
+        calls = (client.prompt_logprobs(tokens, url=url) for tokens in sequences[start : start + at_a_time])
+        for result in await asyncio.gather(*calls, return_exceptions=True):  # so that no call outlives a failure
+            if isinstance(result, BaseException):
+                raise result
+            served.append(result)
+    pairs = zip(np.concatenate(served).tolist(), np.concatenate(learner_logprobs).tolist(), strict=True)
+    return [_difference(a, b) for a, b in pairs]
 
 
 def _difference(a: float, b: float) -> float:

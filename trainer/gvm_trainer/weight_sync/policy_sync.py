@@ -4,8 +4,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 
-import numpy as np
-
 from gvm_api import resolved
 from gvm_api.iteration import Synced
 from gvm_api.spec import JobSpec
@@ -19,7 +17,7 @@ from gvm_trainer.weight_sync import WeightSync, WeightSyncError, parity
 from gvm_trainer.weight_sync.arrival import Arrival, Fingerprinted
 from gvm_trainer.weight_sync.contract import Weights
 from gvm_trainer.weight_sync.live_weights import LiveWeights
-from gvm_trainer.weight_sync.parity import ParityResult, decoding_parity
+from gvm_trainer.weight_sync.parity import ParityResult, decoding_parity, score_probes
 
 _SMALL_BYTES = 2**27
 """Up to this size, weights are checked at every sync. Servers hash about a gigabyte per second."""
@@ -81,11 +79,6 @@ class PolicySync:
             WeightSyncError: a server does not accept the weights, or has a different policy from the trained one.
         """
         await self.client.find_servers()  # waits, and reports it, if there are none
-        # Everything after the first token counts as response, so that prompts are compared too. The learner scores
-        # first, so that GPUs shared with the servers only change hands once.
-        sequences = [
-            TokenSequence(prompt_token_ids=tuple(p[:1]), response_token_ids=np.array(p[1:], np.int32)) for p in probes
-        ]
         prompts = [tuple(p[: min(len(p) - 1, _DECODED_PROMPT_TOKENS)]) for p in probes]
         self._num_pushes += 1
         if self._num_pushes == 1:
@@ -94,7 +87,8 @@ class PolicySync:
             self._can_check = not reason
             if self._can_check and self._replaces_weights:
                 await self._arrival.zero(prompts[0])
-        scores = await self._score(sequences, 1.0)  # vLLM scores given tokens at temperature 1
+        # The learner scores first, so that GPUs shared with the servers only change hands once.
+        scores = await score_probes(probes, partial(self._score, temperature=1.0))  # as vLLM scores given tokens
         pushed = await self.sync.push(self._weights(), version=version)
         self.client.expected_version = version
         self.metrics.synced(seconds=pushed.seconds, num_bytes=pushed.num_bytes)

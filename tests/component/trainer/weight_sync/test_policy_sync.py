@@ -19,6 +19,7 @@ from gvm_trainer.engine.collective import Collective
 from gvm_trainer.records.prometheus import LearnerMetrics
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.weight_sync import SyncResult, WeightSync, WeightSyncError
+from gvm_trainer.weight_sync.parity import score_probes
 from gvm_trainer.weight_sync.policy_sync import PolicySync
 
 POLICY = Path(__file__).parents[4] / "examples/arithmetic/policy"
@@ -148,3 +149,17 @@ def test_rounding_in_the_job_s_precision_passes_and_another_policy_does_not(
     if too_coarse:
         with pytest.raises(WeightSyncError):
             push(logprobs(too_coarse), times=2)
+
+
+def test_the_learner_scores_the_common_beginning_of_probes_once_and_every_token_is_compared() -> None:
+    scored = []
+
+    async def score(sequences):
+        """A token's score is the sum of the tokens up to it."""
+        scored.extend(len(each.response_token_ids) for each in sequences)
+        return [sum(each.prompt_token_ids) + each.response_token_ids.cumsum() for each in sequences]
+
+    probes = [(1, 2, 3, 4), (1, 2, 3, 9, 9), (1, 2, 3, 4), (7, 8), (1, 2)]
+    scores = asyncio.run(score_probes(probes, score))
+    assert [each.tolist() for each in scores] == [[3, 6, 10], [3, 6, 15, 24], [3, 6, 10], [15], [3]]
+    assert scored == [3, 2, 1, 1, 1]
