@@ -62,11 +62,7 @@ def table(runs: dict[Design, list[Record]]) -> str:
         "|---" * 7 + "|",
     ]
     for design, records in runs.items():
-        curves = _curves(runs[design._replace(name=BASELINE)]), _curves(records)
-        ratios = [
-            "" if design.name == BASELINE else f"{_ratio(ratio)} ({_ratio(low)} to {_ratio(high)})"
-            for ratio, (low, high) in zip(speedup(*curves), interval(*curves), strict=True)
-        ]
+        ratios = ["", ""] if design.name == BASELINE else speedup_cells(runs[design._replace(name=BASELINE)], records)
         accuracy = fmean(run["accuracy"] for run in records)
         lines.append(
             f"| {' | '.join([*design, format(records[0]['learning_rate'], 'g'), f'{accuracy:.3f}', *ratios])} |"
@@ -74,8 +70,13 @@ def table(runs: dict[Design, list[Record]]) -> str:
     return "\n".join(lines)
 
 
-def _curves(records: Sequence[Record]) -> FloatArray:
-    return np.array([record["curve"] for record in records])
+def speedup_cells(baseline: Sequence[Record], design: Sequence[Record]) -> list[str]:
+    """The speed-ups in iterations and in cost as text, with their intervals."""
+    curves = [np.array([record["curve"] for record in records]) for records in (baseline, design)]
+    return [
+        f"{_ratio(ratio)} ({_ratio(low)} to {_ratio(high)})"
+        for ratio, (low, high) in zip(speedup(*curves), interval(curves[0], curves[1]), strict=True)
+    ]
 
 
 def _ratio(ratio: float) -> str:

@@ -45,16 +45,13 @@ class Study:
         return runs
 
     def _tune(self, design: Design, folder: Path, parallel: int) -> float:
-        """Halve or double the learning rate until neither raises the final accuracy on the tuning set."""
+        """The learning rate with the best final accuracy on the tuning set."""
 
         def accuracy(rate: float) -> float:
             trials = [Trial(*design, rate, 0, "tune", seed) for seed in _TUNING_SEEDS]
             return fmean(record["accuracy"] for record in self._records(trials, self.tuning, folder, parallel))
 
-        rate = _FIRST_RATE
-        while (best := max((rate, rate / 2, rate * 2), key=accuracy)) != rate:
-            rate = best
-        return rate
+        return best_rate(accuracy, _FIRST_RATE)
 
     def _records(self, trials: list[Trial], protocol: Protocol, folder: Path, parallel: int) -> list[Record]:
         file = Path(__file__).parents[1] / f"results/epochs-{self.name}.jsonl"
@@ -67,6 +64,13 @@ class Study:
                 with file.open("a") as stream:
                     print(json.dumps(record), file=stream)
         return [records[trial] for trial in trials]
+
+
+def best_rate(accuracy: Callable[[float], float], rate: float) -> float:
+    """Halve or double a learning rate until neither raises the accuracy."""
+    while (best := max((rate, rate / 2, rate * 2), key=accuracy)) != rate:
+        rate = best
+    return rate
 
 
 def _trial_of(record: Record) -> Trial:

@@ -47,7 +47,9 @@ class InProcessSync:
 
     async def send_ahead(self, weights: Weights, version: int) -> None:  # noqa: ARG002 (the next push has it)
         """See `WeightSync.send_ahead`."""
-        self._ahead = await weights.read(lambda each: [(name, tensor.clone()) for name, tensor in each])
+        self._ahead = await weights.read(
+            lambda named: [(name, tensor.clone()) for name, tensor in named], trained_only=True
+        )
 
     async def push(self, weights: Weights, version: int) -> SyncResult:
         """See `WeightSync.push`."""

@@ -33,16 +33,23 @@ class Sampler:
         self.model.eval()  # type: ignore[no-untyped-call]  # transformers leaves it untyped
         self.end = end
         self.version = 0
+        self._base: dict[str, Tensor] = {}
 
     @torch.inference_mode()
     def load(self, weights: Iterable[tuple[str, Tensor]], version: int) -> int:
-        """Load weights, by their Hugging Face names, as policy `version`. Returns their size in bytes."""
-        own, num_bytes = dict(self.model.named_parameters()), 0
-        for name, tensor in weights:
-            own[name].copy_(tensor)
-            num_bytes += tensor.nbytes
+        """Load weights, or merge the matrices of an adapter, as policy `version`. Returns their size in bytes."""
+        tensors = dict(weights)
+        for name, tensor in tensors.items():
+            layer, _, kind = name.rpartition(".")
+            if kind == "lora_A":
+                weight = self.model.get_parameter(f"{layer}.weight").data
+                if layer not in self._base:
+                    self._base[layer] = weight.clone()
+                torch.addmm(self._base[layer], tensors[f"{layer}.lora_B"], tensor, out=weight)
+            elif kind != "lora_B":
+                self.model.get_parameter(name).copy_(tensor)
         self.version = version
-        return num_bytes
+        return sum(tensor.nbytes for tensor in tensors.values())
 
     @torch.inference_mode()
     def score(self, token_ids: Sequence[int]) -> list[float]:
@@ -74,7 +81,7 @@ class Sampler:
             )
             cache = output.past_key_values
             logits = output.logits[:, -1].float()
-            tokens = _drawn(logits, temperature, numbers[going, step])
+            tokens = drawn(logits, temperature, numbers[going, step])
             logprobs = (logits / (temperature or 1.0)).log_softmax(-1).gather(1, tokens[:, None])[:, 0]
             for at, token, logprob in zip(going.tolist(), tokens.tolist(), logprobs.tolist(), strict=True):
                 found[at].token_ids.append(token)
@@ -93,7 +100,7 @@ class Sampler:
         return found
 
 
-def _drawn(logits: Tensor, temperature: float, numbers: Tensor) -> Tensor:
+def drawn(logits: Tensor, temperature: float, numbers: Tensor) -> Tensor:
     """The token at which the cumulative distribution reaches the row's random number."""
     if temperature == 0:
         return logits.argmax(-1)

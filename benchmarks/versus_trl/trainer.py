@@ -22,6 +22,7 @@ import httpx
 import torch
 from benchmarks.lab.sampler import Sampler
 from benchmarks.lab.server import SamplerServer
+from benchmarks.pretrained.task import end_tokens
 from benchmarks.versus_trl.job import reward_of
 from datasets import Dataset
 from peft import LoraConfig, PeftModel
@@ -134,6 +135,7 @@ def settings(spec: JobSpec, folder: str, iterations: int, micro_batches: int, *,
     if micro_batches < 1 or mini_batch % micro_batches:
         sys.exit(f"--micro-batches is {micro_batches}; use a divisor of the {mini_batch} samples of an update")
     is_bfloat16 = spec.model.dtype == "bfloat16"
+    ends = sorted(end_tokens(AutoTokenizer.from_pretrained(spec.model.path), spec.rollout.stop))
     return GRPOConfig(
         output_dir=folder,
         use_cpu=True,
@@ -145,6 +147,7 @@ def settings(spec: JobSpec, folder: str, iterations: int, micro_batches: int, *,
         num_generations=width,
         steps_per_generation=micro_batches if on_policy else updates * micro_batches,
         max_completion_length=spec.rollout.max_response_tokens,
+        generation_kwargs={"eos_token_id": ends} if spec.rollout.stop else None,
         max_tool_calling_iterations=spec.environment and spec.environment.max_turns - 1,
         **({"loss_type": "dr_grpo", "scale_rewards": "none"} if algorithm.name == "dr_grpo" else {}),
         beta=0.0,

@@ -1,0 +1,75 @@
+"""What allocation saves on a pretrained model: iterations and total cost until the final accuracy of groups of 8.
+
+    python -m benchmarks.pretrained [--algorithms grpo raftpp] [--parallel 2]
+
+Runs what benchmarks/results/pretrained-reverse.jsonl lacks, so it can be interrupted, and then prints the tables. Every
+design's learning rate is tuned in the same way, on other seeds and other held-out prompts than those of the results.
+"""
+
+import argparse
+import json
+import multiprocessing
+from collections.abc import Sequence
+from concurrent.futures import ProcessPoolExecutor, as_completed
+from functools import partial
+from pathlib import Path
+from statistics import fmean
+
+from benchmarks.epochs.study import Record, best_rate
+from benchmarks.pretrained.designs import BASELINE, POLICIES, WIDTHS
+from benchmarks.pretrained.runs import Trial, run, write_pool
+from benchmarks.pretrained.tables import tables
+
+RECORDS = Path(__file__).parents[1] / "results/pretrained-reverse.jsonl"
+TUNING_SEEDS, SEEDS = (100, 101), range(2400, 2408)
+_FIRST_RATE = 2e-4
+
+
+def recorded() -> dict[Trial, Record]:
+    """The runs so far."""
+    lines = RECORDS.read_text().splitlines() if RECORDS.exists() else []
+    return {Trial(*(record[name] for name in Trial._fields)): record for record in map(json.loads, lines)}
+
+
+def records_of(trials: Sequence[Trial], options: argparse.Namespace) -> list[Record]:
+    """The record of each trial. Those without one are run, each in a new process."""
+    if missing := [trial for trial in trials if trial not in recorded()]:
+        write_pool(options.folder, with_rates=any(trial.design.endswith("+known") for trial in missing))
+        context = multiprocessing.get_context("spawn")
+        with ProcessPoolExecutor(options.parallel, context, max_tasks_per_child=1) as pool:
+            for finished in as_completed([pool.submit(run, trial, options.folder) for trial in missing]):
+                with RECORDS.open("a") as file:
+                    print(json.dumps(finished.result()), file=file)
+    return [recorded()[trial] for trial in trials]
+
+
+def study(algorithm: str, options: argparse.Namespace) -> dict[str, list[Record]]:
+    """The runs of groups of 8, of the best other width, and of each policy, in the order of the seeds."""
+
+    def tuning_accuracy(design: str, rate: float) -> float:
+        trials = [Trial(algorithm, design, rate, "tune", seed) for seed in TUNING_SEEDS]
+        return fmean(record["accuracy"] for record in records_of(trials, options))
+
+    def rate_of(design: str) -> float:
+        return best_rate(partial(tuning_accuracy, design), _FIRST_RATE)
+
+    rate_of(BASELINE)
+    width = max(WIDTHS[algorithm], key=lambda design: tuning_accuracy(design, rate_of(design)))
+    return {
+        design: records_of([Trial(algorithm, design, rate_of(design), "eval", seed) for seed in SEEDS], options)
+        for design in (BASELINE, width, *POLICIES)
+    }
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--algorithms", nargs="+", choices=WIDTHS, default=list(WIDTHS))
+    parser.add_argument("--parallel", type=int, default=1)
+    parser.add_argument("--folder", type=lambda text: Path(text).absolute(), default="runs/pretrained", help="for data")
+    options = parser.parse_args()
+    print(tables({algorithm: study(algorithm, options) for algorithm in options.algorithms}))
+    print(f"\nAll runs took {sum(record['seconds'] for record in recorded().values()) / 3600:.1f} hours of one core.")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,94 @@
+"""The lab's sampler for the study: it computes each prefix once, and evaluates without sampling noise."""
+
+from collections.abc import Sequence
+from typing import Any
+
+import numpy as np
+import torch
+from benchmarks.lab.sampler import Row, Sampler, drawn
+from benchmarks.sampler_app import Response
+from torch import Tensor
+from transformers import DynamicCache
+
+from gvm_vllm.cpu_linear import linear
+
+Prefix = tuple[int, ...]
+_AT_A_TIME = 128
+"""Sequences in one tree. Attention costs the square of its size."""
+
+
+class _Tree:
+    """The keys and values of all prefixes so far, in a single row."""
+
+    def __init__(self, model: Any) -> None:
+        self._model, self._cache = model, DynamicCache()
+        self._paths: dict[Prefix, list[int]] = {(): []}
+        self._hidden = torch.empty(0, model.config.hidden_size)
+
+    def logits(self, prefixes: Sequence[Prefix]) -> tuple[Tensor, list[int]]:
+        """The logits after the distinct prefixes, and the row of each prefix in them."""
+        new = []
+        for prefix in prefixes:
+            known = next(end for end in range(len(prefix), -1, -1) if prefix[:end] in self._paths)
+            for end in range(known + 1, len(prefix) + 1):
+                self._paths[prefix[:end]] = [*self._paths[prefix[: end - 1]], len(self._paths) - 1]
+                new.append(prefix[:end])
+        mask = torch.zeros(len(new), len(self._paths) - 1, dtype=torch.bool)
+        for row, prefix in zip(mask, new, strict=True):
+            row[self._paths[prefix]] = True
+        if new:
+            ids, positions = torch.tensor([(prefix[-1], len(prefix) - 1) for prefix in new]).T[:, None]
+            output = self._model.model(ids, mask[None, None], positions, past_key_values=self._cache, use_cache=True)
+            self._hidden = torch.cat([self._hidden, output.last_hidden_state[0]])
+        nodes, rows = np.unique([self._paths[prefix][-1] for prefix in prefixes], return_inverse=True)
+        return self._model.lm_head(self._hidden[nodes]), rows.tolist()
+
+
+class _Linear(torch.nn.Linear):
+    """Multiplies as our servers on CPUs do."""
+
+    cpu_linear = staticmethod(torch.nn.functional.linear)
+
+    def forward(self, x: Tensor) -> Tensor:
+        """x Wᵀ + b"""
+        return linear(self, x.flatten(0, -2), self.weight, self.bias).unflatten(0, x.shape[:-1])  # type: ignore[no-untyped-call,no-any-return]
+
+
+class TreeSampler(Sampler):
+    """Samples from a model with full attention, until one of the tokens `ends`."""
+
+    def __init__(self, path: str, ends: set[int]) -> None:
+        super().__init__(path, end=min(ends))
+        self._ends = ends
+        for module in self.model.modules():
+            if type(module) is torch.nn.Linear:
+                module.__class__ = _Linear
+
+    @torch.inference_mode()
+    def draw(self, rows: Sequence[Row], *, max_tokens: int, temperature: float) -> list[Response]:
+        """See `Sampler.draw`."""
+        numbers = torch.from_numpy(np.stack([np.random.default_rng(row.seed).random(max_tokens) for row in rows]))
+        responses = [Response([], [], is_finished=False) for _ in rows]
+        tree, going = _Tree(self.model), list(range(len(rows)))
+        for step in range(max_tokens):
+            logits, places = tree.logits([(*rows[at].prompt, *responses[at].token_ids) for at in going])
+            tokens = drawn(logits[places], temperature, numbers[going, step])
+            logprobs = (logits / (temperature or 1.0)).log_softmax(-1)[places, tokens]
+            for at, token, logprob in zip(going, tokens.tolist(), logprobs.tolist(), strict=True):
+                responses[at].token_ids.append(token)
+                responses[at].logprobs.append(logprob)
+                responses[at] = responses[at]._replace(is_finished=token in self._ends)
+            if not (going := [at for at in going if not responses[at].is_finished]):
+                break
+        return responses
+
+    @torch.inference_mode()
+    def probabilities(self, pairs: Sequence[tuple[Prefix, Prefix]]) -> list[float]:
+        """For each prompt and response, the probability of exactly that response at temperature 1."""
+        results: list[float] = []
+        for start in range(0, len(pairs), _AT_A_TIME):
+            part = pairs[start : start + _AT_A_TIME]
+            logits, places = _Tree(self.model).logits([p + r[:end] for p, r in part for end in range(len(r))])
+            logprobs = logits.log_softmax(-1)[places, [token for _, response in part for token in response]]
+            results += [float(tokens.sum().exp()) for tokens in logprobs.split([len(r) for _, r in part])]  # type: ignore[no-untyped-call]
+        return results

@@ -1,0 +1,75 @@
+"""Seconds per iteration of the example's job, beside a bare loop and TRL. Run it on idle cores.
+
+    python -m benchmarks.pretrained.speed [--iterations 20] [--trl-iterations 4] [--seeds 0 1 2]
+
+All three draw four samples for each of 16 prompts, and make one update of the same adapter. Ours is `gvm run`, with
+vLLM, the allocator, weight syncs, checks and records, but without evaluations and checkpoints. They run one after the
+other for each seed. A run's figure is the mean of its iterations after the first, and the table has their median and
+range over the seeds.
+"""
+
+import argparse
+import json
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+from statistics import fmean, median
+
+from benchmarks.job_files import Settings
+from benchmarks.pretrained.task import NUM_SAMPLES, write_job
+from benchmarks.versus_trl.process import lines, trl
+
+_GROUPS_OF_FOUR: Settings = {
+    "allocation": {"policy": "uniform", "samplesPerPrompt": 4},
+    "algorithm.promptsPerIteration": NUM_SAMPLES // 4,
+}
+_STAGES = {"main": "of which sampling", "train": "training", "sync": "weight sync and its checks"}
+
+
+def measure(folder: Path, seed: int, iterations: int, trl_iterations: int) -> dict[str, float]:
+    """Seconds per iteration by name."""
+    settings: Settings = {"algorithm.seed": seed, "algorithm.maxIterations": iterations}
+    # A run writes a checkpoint after its last iteration.
+    job = write_job(folder / "ours.yaml", settings | {"algorithm.maxIterations": iterations + 1})
+    _output("gvm_cli", "run", "--quiet", str(job), "--run-dir", str(folder / "run"))
+    ours = [json.loads(line)["seconds"] for line in (folder / "run/metrics.jsonl").read_text().splitlines()][2:-1]
+    seconds = {"ours": fmean(times["total"] for times in ours)}
+    seconds |= {name: fmean(times.get(stage, 0.0) for times in ours) for stage, name in _STAGES.items()}
+    job = write_job(folder / "peers.yaml", settings | _GROUPS_OF_FOUR)
+    bare = _output("benchmarks.pretrained.bare", str(job)).splitlines()[1:]
+    seconds["bare loop"] = fmean(json.loads(line)["seconds"] for line in bare)
+    if trl_iterations:
+        with trl(job, "--iterations", str(trl_iterations), "--micro-batches", "4") as process:
+            seconds["TRL"] = fmean([line["seconds"] for line in lines(process)][1:])
+    return seconds
+
+
+def _output(module: str, *arguments: str) -> str:
+    command = [sys.executable, "-m", module, *arguments]
+    return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True, timeout=3600).stdout
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--iterations", type=int, default=20)
+    parser.add_argument(
+        "--trl-iterations", type=int, default=4, help="its iterations all take the same time; 0 skips it"
+    )
+    parser.add_argument("--seeds", type=int, nargs="+", default=[0, 1, 2])
+    options = parser.parse_args()
+    runs = []
+    for seed in options.seeds:
+        with tempfile.TemporaryDirectory(prefix="speed-") as folder:
+            run = measure(Path(folder), seed, options.iterations, options.trl_iterations)
+        run["ours / bare loop"] = run["ours"] / run["bare loop"]
+        run |= {"TRL / ours": run["TRL"] / run["ours"]} if "TRL" in run else {}
+        print(json.dumps(run), file=sys.stderr, flush=True)
+        runs.append(run)
+    for name in runs[0]:
+        values = [run[name] for run in runs]
+        print(f"| {name} | {median(values):.2f} ({min(values):.2f} to {max(values):.2f}) |")
+
+
+if __name__ == "__main__":
+    main()
