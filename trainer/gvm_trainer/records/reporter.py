@@ -204,6 +204,7 @@ class Reporter:
             staleness=batch.staleness,
             num_servers=self._client.num_servers,
             num_prompts_dropped=num_dropped,
+            num_with_gradient=trained.num_with_gradient,
             zero_gradient_fraction=(num_sampled - trained.num_with_gradient) / num_sampled if num_sampled else None,
             samples_total=state.samples_total,
             tokens_total=state.tokens_total,
