@@ -1,6 +1,6 @@
 """The shape of a model for which there is no formula: transformers builds it on the meta device, without weights."""
 
-import copy
+import json
 import re
 from collections import Counter
 from collections.abc import Mapping
@@ -16,6 +16,8 @@ _ALIASED = ("hidden_size", "num_hidden_layers", "num_attention_heads", "num_key_
 def inspect_model(config: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
     """The language part's configuration with all its defaults, and the fields of `ModelShape` that count parameters.
 
+    If its layers differ, the configuration is that of the layer with the largest KV cache.
+
     Raises:
         ValueError: transformers cannot build the model. A model's own code is never run.
     """
@@ -25,19 +27,26 @@ def inspect_model(config: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, 
     from transformers.pytorch_utils import Conv1D
 
     from gvm_trainer.engine.model.language_part import auto_class, is_other_part
+    from gvm_trainer.engine.model.model_check import layer_configs
 
     kind = config.get("model_type")
     if not isinstance(kind, str) or kind not in CONFIG_MAPPING:
         raise ValueError(f"model_type {kind!r} is not known to transformers; plan with a model of a similar size")
     try:
-        parsed = CONFIG_MAPPING[kind].from_dict(copy.deepcopy(dict(config)))
+        parsed = CONFIG_MAPPING[kind].from_dict(json.loads(json.dumps(config), object_hook=_decoded))
         with torch.device("meta"):
             model = auto_class(parsed).from_config(parsed, trust_remote_code=False)  # type: ignore[no-untyped-call]  # partly untyped
     except Exception as error:  # each architecture validates its configuration in its own way
         cause = " ".join(str(error).split())[:150]
         raise ValueError(f"transformers cannot build a causal model of model_type {kind!r}: {cause}") from error
-    language = parsed.get_text_config()
-    text = language.to_dict() | {name: getattr(language, name, None) for name in (*_ALIASED, "layer_types")}
+    described = [
+        layer.to_dict() | {name: getattr(layer, name, None) for name in (*_ALIASED, "layer_types")}
+        for layer in layer_configs(parsed)
+    ]
+    text = max(described, key=lambda layer: ModelSize.of(layer).num_kv_heads * ModelSize.of(layer).head_dim)
+    text["num_experts_per_tok"] = text["num_experts_per_tok"] or text.get("top_k_experts")  # Gemma 4's name
+    if not isinstance(text["num_hidden_layers"], int):
+        raise ValueError(f"model_type {kind!r} is not one stack of layers; plan with a model of a similar size")
     size, head = ModelSize.of(text), model.get_output_embeddings()
     counts = {name: parameter.numel() for name, parameter in model.named_parameters()}
     trained = {name: count for name, count in counts.items() if not is_other_part(model, name)}
@@ -57,3 +66,8 @@ def inspect_model(config: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, 
         "linear_widths": dict(linear_widths),
         "is_tied": head.weight is model.get_input_embeddings().weight,
     }
+
+
+def _decoded(entries: dict[str, Any]) -> Any:
+    """An object of a config.json, in which transformers writes infinity as {"__float__": "Infinity"}."""
+    return float(entries["__float__"]) if entries.keys() == {"__float__"} else entries

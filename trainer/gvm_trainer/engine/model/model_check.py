@@ -75,6 +75,15 @@ def check_teacher(spec: JobSpec, *, folder: str) -> None:
     check_teacher_config(spec, config.to_dict())
 
 
+def layer_configs(config: PretrainedConfig) -> list[PretrainedConfig]:
+    """The language part's configuration, or one for each layer if they differ, as in Gemma 4.
+
+    Reading a size that differs between layers from the whole configuration raises an error, even with a default.
+    """
+    text = config.get_text_config()
+    return list(text.per_layer_config) if getattr(text, "is_heterogeneous", False) else [text]
+
+
 def _check_kind(model: ModelSpec, config: PretrainedConfig) -> None:
     """Check that it is a causal language model. vLLM serves others too, but draws no samples from them."""
     architecture = next(iter(config.architectures or ()), "")
@@ -125,10 +134,10 @@ def _check_numbers(spec: JobSpec, config: PretrainedConfig) -> None:
 
 def _check_served(config: PretrainedConfig) -> None:
     """Check that vLLM's LoRA support suits the model, as far as that is known without vLLM."""
-    text = config.get_text_config()
-    if getattr(text, "kv_lora_rank", None):
+    text, layers = config.get_text_config(), layer_configs(config)
+    if any(getattr(layer, "kv_lora_rank", None) for layer in layers):
         reason = "it would ignore a part of the adapter in latent attention (MLA)"
-    elif getattr(text, "num_experts_per_tok", None):
+    elif any(getattr(layer, name, None) for layer in layers for name in ("num_experts_per_tok", "top_k_experts")):
         reason = "it would also keep and compute an empty adapter for every expert"
     elif text.model_type in _WITHOUT_LORA_IN_VLLM:
         reason = "it does not have LoRA layers for them"
@@ -143,28 +152,32 @@ def _check_served(config: PretrainedConfig) -> None:
 
 def _check_split(spec: JobSpec, config: PretrainedConfig) -> None:
     """Check that a server's GPUs can share each layer. vLLM reports this only in its own log."""
-    text, size = config.get_text_config(), spec.rollout.tensor_parallel_size
-    num_heads = getattr(text, "num_attention_heads", None)
-    if not num_heads:
+    size, layers = spec.rollout.tensor_parallel_size, layer_configs(config)
+    if (unsplit := next((layer for layer in layers if not _can_be_split(layer, size)), None)) is None:
         return
-    num_pairs = getattr(text, "num_key_value_heads", None) or num_heads
-    width = getattr(text, "intermediate_size", None)
-    width = width if isinstance(width, int) else 0  # some models have one per layer; 0 can be divided by any number
-    fitting = [
-        n
-        for n in range(1, size + 1)
-        if num_heads % n == 0 and (num_pairs % n == 0 or n % num_pairs == 0) and width % n == 0
-    ]
-    if size in fitting:
-        return
+    most = max(n for n in range(1, size) if all(_can_be_split(layer, n) for layer in layers))
+    num_heads, num_pairs, width = _split_sizes(unsplit)
     is_given = "tensor-parallel-size" in spec.rollout.engine_args
-    where, fix = "engineArgs.tensor-parallel-size", f"set rollout.engineArgs.tensor-parallel-size: {fitting[-1]}"
+    where, fix = "engineArgs.tensor-parallel-size", f"set rollout.engineArgs.tensor-parallel-size: {most}"
     if not is_given:
         where = "resources"
-        fix = f"set rollout.resources.limits {{nvidia.com/gpu: {fitting[-1]}}}, and more rollout.replicas for the rest"
+        fix = f"set rollout.resources.limits {{nvidia.com/gpu: {most}}}, and more rollout.replicas for the rest"
     raise SpecError(
         f"spec.rollout.{where}",
         f"{size} GPUs cannot share the {num_heads} attention heads ({num_pairs} for keys and values) and an MLP width "
         f"of {width} of {spec.model.path!r}",
         fix,
     )
+
+
+def _can_be_split(layer: PretrainedConfig, num_gpus: int) -> bool:
+    num_heads, num_pairs, width = _split_sizes(layer)
+    has_pairs = num_pairs % num_gpus == 0 or num_gpus % num_pairs == 0
+    return not num_heads or (num_heads % num_gpus == 0 and has_pairs and width % num_gpus == 0)
+
+
+def _split_sizes(layer: PretrainedConfig) -> tuple[int, int, int]:
+    """Attention heads, those for keys and values, and the MLP's width. A size that is missing or a list counts as 0."""
+    names = ("num_attention_heads", "num_key_value_heads", "intermediate_size")
+    num_heads, num_pairs, width = (size if isinstance(size := getattr(layer, name, 0), int) else 0 for name in names)
+    return num_heads, num_pairs or num_heads, width
