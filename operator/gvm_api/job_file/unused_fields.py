@@ -182,6 +182,8 @@ def _algorithm(spec: JobSpec) -> Iterator[_Unused]:
         yield _Unused(section, "retries" if judge.type != "http" else "", "unless it is next to type http")
         yield _Unused(section, "signature" if judge.type != "python" else "", "unless it is next to type python")
         yield _Unused(section, "requireOrder" if judge.type != "math" else "", "unless it is next to type math")
+        is_compared = judge.type in ("exact", "math") and not (judge is spec.reward and spec.reward.parts)
+        yield _Unused(section, "" if is_compared else "ignore", "unless it is next to type exact or math")
     if not spec.replays:
         yield _Unused("algorithm", "replay.maxAge", "without replay", "set replay.responsesPerIteration above 0")
     if not spec.evaluation.datasets:

@@ -1,5 +1,6 @@
 """`gvm init` on data in the shapes of public sets: right responses get full reward, or it says what it cannot judge."""
 
+import codecs
 import json
 from pathlib import Path
 
@@ -65,7 +66,7 @@ def assert_only_right_responses_pass(rows, forms, answers):
     for given, reward in ((answers, 1), ([*answers[1:], answers[0]], 0)):
         responses = [forms[at % len(forms)].replace("@", answer) for at, answer in enumerate(given)]
         assert rewards(spec, responses) == [reward] * len(rows), (responses, spec.reward, result.output)
-    assert result.stderr == "", "there is nothing to warn of"
+    assert [line for line in result.stderr.splitlines() if "assistant message" not in line] == []
     assert "reward 1, accepted" in result.stdout
     assert "reward 0, rejected" in result.stdout
 
@@ -99,6 +100,14 @@ FORMS = [
     ("请在最后一行写出“答案：X”。", "所以\n答案：@"),
     ("Zakończ linią Wynik: <wartość>", "Więc.\nWynik: @"),
     ("Answer with only the value.", "@"),
+    ("End with 'Final Answer: <answer>'.", "Hm.\nFinal Answer: @"),
+    ("Write it as #### <answer>", "Hm.\n#### @"),
+    ("End with 'RESULT = <answer>'.", "Hm, 3.\nRESULT = @"),
+    ("Finish with a line '=> X'.", "Hm.\n=> @"),
+    ("Begin the last line with FINAL: followed by it.", "Hm.\nFINAL: @"),
+    ("Give it as <<<answer>>>.", "So <<<@>>>"),
+    ("Use the format\nLabel: [this or that]", "Label: @"),
+    ('Return {"result": <value>}', '```json\n{\n  "result": @\n}\n```'),
 ]
 
 
@@ -125,6 +134,7 @@ def simple(question, answers, **columns):
 
 
 SORTED = [" ".join(sorted([*CITIES, f"Ufa{'h' * at}"])) for at in range(12)]
+SENTENCES = [f"The cat is in {city} today." for city in CITIES]
 GRIDS = [f"{at} 0 1\n1 {at} 0" for at in range(12)]
 SHAPES = {
     "a list in a text": (asked("", [json.dumps([each]) for each in NUMBERS]), r"\boxed{@}", NUMBERS),
@@ -169,6 +179,20 @@ SHAPES = {
         "@",
         SORTED,
     ),
+    "a cipher": (
+        [{"input": codecs.encode(text, "rot13"), "target": text} for text in SENTENCES],
+        "@",
+        SENTENCES,
+    ),
+    "choices with their texts": (simple("#?\nA. red\nB. blue", ["A. red", "B. blue"] * 6), "@", ["A", "B"] * 6),
+    "a response that is begun": (
+        [
+            row | {"prompt": [*row["prompt"], {"role": "assistant", "content": "<answer>"}]}
+            for row in asked("Use <answer></answer>.", CITIES)
+        ],
+        "@</answer>",
+        CITIES,
+    ),
     "grids": (simple("Draw grid #.", GRIDS), "@", GRIDS),
     "conversations": (
         [
@@ -197,6 +221,10 @@ def test_right_responses_pass_and_wrong_ones_fail(shape):
         ("SELECT name FROM city WHERE id = #", "programs"),
         ("We add the two numbers, which gives a total of # in all.", "sentences"),
         ("the total is #", "sentences"),
+        ("Die Summe ist #", "sentences"),
+        ("# - 40 = 1\n1 + 40 = #", "sentences"),
+        ("grep -rn # . | wc -l", "programs"),
+        ("keywords:existence=Lima; max_words=#", "programs"),
         ("我们把两个数相加，得到#。", "sentences"),
         ("['Lima' 'City #']", "lists written as text"),
     ],
@@ -224,6 +252,7 @@ def test_a_few_programs_among_mathematics_get_a_warning():
             asked("Put your answer in bold.", CITIES),
             "cannot tell which form of the answer the prompts ask for with 'Put",
         ),
+        (asked("Schreibe die Antwort so: ~Lima~", CITIES), "cannot tell which form"),
         (simple("Is # even? Answer yes or no.", [True, False] * 6), "not among those that the prompt offers"),
         (simple("Which is #?\nA. x\nB. y", [0, 1] * 6), "not among those that the prompt offers"),
         (simple("Give the letter for #.\nA. Lima\nB. Oslo", CITIES[:2] * 6), "not among those that the prompt offers"),

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from gvm_api.figures.summary import counted
 from gvm_api.spec.reward import RewardPart
 from gvm_trainer.dry_run.task.answers import reward_warnings
-from gvm_trainer.dry_run.task.questions import conflict_warnings, instruction_warnings, label_warnings
+from gvm_trainer.dry_run.task.questions import conflict_warnings, form_warnings, instruction_warnings, label_warnings
 from gvm_trainer.dry_run.task.sample import Task
 
 __all__ = ["Task", "task_remarks", "task_warnings"]
@@ -18,6 +18,9 @@ def task_warnings(task: Task, parts: Sequence[RewardPart], *, has_environment: b
     if not has_environment:  # which may give the model what its prompt lacks
         yield from conflict_warnings(task)
         yield from label_warnings(task) if compared else ()
+    # The user's own pattern may be made for a form that is not recognised here.
+    if any(part.pattern is None for part in compared) or (compared and any(row.form for row in task.rows)):
+        yield from form_warnings(task)
     for part in compared:
         yield from reward_warnings(part, task)
 

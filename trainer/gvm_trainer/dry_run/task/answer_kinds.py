@@ -19,12 +19,16 @@ _KEY = re.compile(r"""[{,]\s*["']([^"'\n]+)["']\s*:""")
 _CODE = re.compile(
     r"(?m)```|^\s*(?:(?:def|class|function|fn|func|theorem|lemma) \w+.*[:({]"
     r"|import \w|from \S+ import |#include|return\b.*[-+*(;\[])"
-    r"|\blambda\b.*:|\) *(?:=>|\{)|\w\(.*\);|\bprint\(|:= by\b|(?i:^\s*select\b.+\bfrom\b)"
+    r"|\blambda\b.*:|\) *(?:=>|\{)|\w\(.*\);|\bprint\(|:= by\b|[a-z]{2}_[a-z]{2,} ?=|(?i:^\s*select\b.+\bfrom\b)"
 )
+_SYNTAX = re.compile(r"[|=\[\]{}<>;*`]|\w\(| --?[a-z]")
+"""Signs that no name or phrase has."""
 _WORD = re.compile(r"[\u3040-\u9fff]|[^\W_\u3040-\u9fff]+")
 _CLAUSE = re.compile(r"\b(?:is|are|was|were|equals|gives|because|therefore)\b")
 _ASKS_FOR_A_LIST = re.compile(r"""(?i)\b(?:list|array|json|sort|sorted)\b|\[["']""")
-_MOST_WORDS, _MOST_CHARACTERS = 12, 100
+_MOST_WORDS, _MOST_CHARACTERS, _MOST_READ = 12, 100, 4000
+_FEWEST_DECODED = 3
+"""With more words than this, their lengths match those of a passage in the prompt only if it is their cipher."""
 
 
 class AnswerKind(StrEnum):
@@ -54,7 +58,7 @@ def final_answer(answer: Any) -> str:
 
 def answer_kind(answer: Any, prompt: str) -> AnswerKind:
     """The kind of a row's answer. It is only plain or mathematics if something shows that it is."""
-    text = final_answer(answer)
+    text = final_answer(answer)[:_MOST_READ]
     if _UNIT_TEST.search(text or str(answer)) or (isinstance(answer, list) and _UNIT_TEST.search(str(answer))):
         return AnswerKind.TESTS
     if not text:
@@ -62,13 +66,16 @@ def answer_kind(answer: Any, prompt: str) -> AnswerKind:
     if text.startswith(("{", "[")) and (keys := _KEY.findall(text)):
         is_requested = "json" in prompt.lower() and all(key in prompt for key in keys) and len(text) <= _MOST_CHARACTERS
         return AnswerKind.PLAIN if is_requested or text in prompt else AnswerKind.OBJECT
-    if re.match(r"""\[\s*["']""", text) and not _ASKS_FOR_A_LIST.search(prompt):
-        return AnswerKind.LIST
+    if re.match(r"""\[\s*["']""", text):
+        return AnswerKind.PLAIN if _ASKS_FOR_A_LIST.search(prompt) else AnswerKind.LIST
     if _CODE.search(text):
         return AnswerKind.CODE
     if is_mathematics(answer) or has_operation(text):
         return AnswerKind.MATHEMATICS
-    return AnswerKind.PLAIN if _is_short(text) or _is_determined(text, prompt) else AnswerKind.PROSE
+    has_syntax = _SYNTAX.search(text) and not re.search(r"\$.+\$|\\[a-z]{2}|\^", text)  # TeX is no program
+    if (_is_short(text) and not has_syntax) or _is_determined(text, prompt):
+        return AnswerKind.PLAIN
+    return AnswerKind.CODE if has_syntax and len(_SYNTAX.findall(text)) > text.count("=") else AnswerKind.PROSE
 
 
 def are_written_lists(answers: Sequence[Any]) -> bool:
@@ -92,12 +99,17 @@ def need_all_items(answers: Sequence[Any], prompts: Sequence[str]) -> bool:
 def _is_short(text: str) -> bool:
     """Whether it is a name or a phrase, as opposed to a sentence. Two Chinese or Japanese characters make a word."""
     num_words = len(text.split()) + len(re.findall(r"[\u3040-\u9fff]", text)) // 2
-    is_sentence = (num_words > 3 and text.endswith((*".!?。！？।",))) or (num_words > 2 and _CLAUSE.search(text))
+    states_a_number = not text[0].isdigit() and re.search(r"\d", text) and re.search(r"(?<!\S)[a-zà-ÿа-я]{3,}\b", text)
+    is_sentence = (num_words > 3 and (text[-1] in ".!?。！？।" or states_a_number)) or (
+        num_words > 2 and _CLAUSE.search(text)
+    )
     return "\n" not in text and num_words <= _MOST_WORDS and len(text) <= _MOST_CHARACTERS and not is_sentence
 
 
 def _is_determined(text: str, prompt: str) -> bool:
-    """Whether it is one string of symbols, has no words, or only rearranges what the prompt contains."""
-    if (text.isascii() and len(text.split()) == 1) or not re.search(r"[^\W\d_]{2}", text) or text[::-1] in prompt:
+    """Whether it is one string of symbols, has no words, or only rearranges or decodes what the prompt contains."""
+    if (text.isascii() and len(text.split()) == 1) or not re.search(r"[^\W\d_]{2}|=", text) or text[::-1] in prompt:
+        return True
+    if len(text.split()) > _FEWEST_DECODED and re.sub(r"\w", "x", text) in re.sub(r"\w", "x", prompt):
         return True
     return set(_WORD.findall(text.casefold())) <= set(_WORD.findall(prompt.casefold()))

@@ -29,7 +29,7 @@ def reward_warnings(part: RewardPart, task: Task) -> Iterator[str]:
         return
     yield from _kind_warnings(part, task)
     rows, reward, forms = judgeable_rows(part, task.rows), build_reward(part), _accepted_forms(part)
-    name = part.type + (f" with the pattern {part.pattern!r}" if part.pattern else "")
+    name = part.type + (f" with the pattern {part.pattern!r:.80}" if part.pattern else "")
     rejected = [
         row
         for row in rows

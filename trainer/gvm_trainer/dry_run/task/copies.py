@@ -24,8 +24,9 @@ def copies_of_question(row: TaskRow, part: RewardPart, forms: Sequence[Form]) ->
     if not isinstance(question, str):
         question = next((message["content"] for message in reversed(question) if message["role"] == "user"), "")
     question = question[-_MAX_QUESTION_CHARACTERS:]
-    yield question
-    copies = [question]
+    if part.type == "regex" or not (row.choices or (row.form and row.form.before)):  # else it shows examples of answers
+        yield question
+    copies = [] if row.choices else [question]
     if part.type == "math":
         answers = {_spelling(expected_answer(answer)) for answer in references(row.problem.answer)}
         pieces = [] if row.choices else filter(None, (piece.strip(" ,") for piece in _BETWEEN_FORMULAS.split(question)))

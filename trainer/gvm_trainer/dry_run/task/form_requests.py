@@ -28,17 +28,22 @@ _MARK = r"[<\[]\S{1,40}?[>\]]|[^\w\s$\\'\"`]{2,4}"
 _BOX = re.compile(r"(?i)(?P<denial>(?:\bnot|n't|\bnever|\bwithout|\bno) (?:\w+ ){0,2}\W{0,2})?\\+boxed\b|\bboxed\{")
 _HASHES = re.compile(r"""(?m)(?<=[ "'`“‘])####(?![#.])|^#### *(?:-?\d[\d,.]*|[<\[{].*) *$""")
 _TAGS = re.compile(r"(?s)(<([^\W\d][\w -]{0,30})>)(.{0,200}?)(</\2>)|(\[(\w{2,30})\])(.{0,200}?)(\[/\6\])")
-_LONE_TAG = re.compile(r"(?i)<(answer)>|<(\w+)> tags?\b")
+_LONE_TAG = re.compile(
+    r"(?i)(?<![:：=#>] )(?<![:：=<])<(answer)>|<(\w+)> tags?\b"
+)  # in "Answer: <answer>" it is no tag
 _BETWEEN = re.compile(rf"between [\"'`]?({_MARK})[\"'`]? and [\"'`]?({_MARK})")
 _BEGIN_AND_END = re.compile(r"(?s)(<\|?(?:begin|start)(\w+)\|?>).{0,200}?(<\|?end\2\|?>)")
-_DOUBLED = re.compile(r"(\[\[|<<|\*\*|【)(?:[A-DX]|\.{3}|(?:your |final )*(?:answer|choice|letter))(\]\]|>>|\*\*|】)")
+_DOUBLED = re.compile(
+    r"(\[\[|<{2,3}|\*\*|【)(?:[A-DX]|\.{3}|(?:your |final )*(?:answer|choice|letter))(\]\]|>{2,3}|\*\*|】)"
+)
+_MARKER = re.compile(r"""\b(?:after|with|word|prefix) ["'`]?([A-Z][A-Z_]+:|[#=>@~-]{2,3})(?=["'`.,]| [a-z]|\s*$)""")
 _QUOTED = re.compile(r"""(?<![A-Za-z\d])(?:"([^"\n]{2,80})"|'([^'\n]{2,80})'|[`“‘「«„]([^`”’」»“\n]{2,80})[`”’」»“])""")
 _LABELLED = re.compile(
     rf"(?P<label>(?i:(?:the )?(?:final |correct )?answer is:? )"
     rf"|(?:(?i:final |correct )?\b{_WORD}|(?:最终)?答案|答え|回答)"
     rf" ?[:：] ?)\**(?P<bracket>\(?) ?(?P<placeholder>{_PLACEHOLDER})"
 )
-_PHRASE = re.compile(rf"([^#<{{]+?)(?:{_PLACEHOLDER})(\W*?)[.。]?")
+_PHRASE = re.compile(rf"((?!####)[^<{{]+?)(?:{_PLACEHOLDER})(\W*?)[.。]?")
 _JSON_KEY = re.compile(r"""[{,]\s*["'](\w+)["']\s*:\s*(?:"[^"\n]{0,60}"|[^,}\n]{0,60})""")
 _ALONE = re.compile(
     r"(?i)\bnothing else|\b(?:answer|reply|respond|output|return|give|write)\b[^.?\n]{0,30}"
@@ -46,15 +51,18 @@ _ALONE = re.compile(
 )
 _ABOUT_FORM = re.compile(
     r"(?i)\b(?:format(?:ted)?|wrap(?:ped)?|enclosed?|surround(?:ed)?|prefix(?:ed)?|(?:last|final|separate|own) line"
-    r"|(?:end|finish|conclude|begin|start)(?: \w+){0,2} with|bold|json|yaml|xml|tags?|brackets|backticks|code block)\b"
+    r"|(?:end|finish|conclude|begin|start)(?: \w+){0,3} with|bold|json|yaml|xml|tags?|brackets|braces|quotes"
+    r"|parentheses|backticks|code block)\b"
 )
-_ABOUT_RESPONSE = re.compile(r"(?i)\b(?:answer|respon[ds]e?|reply|output|result|your|put)\b")
+_ABOUT_PLACE = re.compile(r"(?i)\b(?:after|inside|within|between|followed by)\b|[<{\[#*`|~@]|=>|->|\b[A-Z]{3,}:")
+"""These only describe a form if their sentence also names the answer."""
+_ABOUT_RESPONSE = re.compile(r"(?i)\b(?:answer|respon[ds]e?|reply|output|result|your|put|line|write)\b")
 _SHARE_IF_NAMED, _SHARE_OTHERWISE = 0.02, 0.1
 
 
 def names_the_answer(form: Form) -> bool:
     """Whether the form is certainly meant for an answer, and not for a part of the question."""
-    return form.innermost in (BOX, HASHES, BARE) or bool(_ANSWER_WORD.search(form.before))
+    return form.innermost in (BOX, HASHES, BARE) or bool(_ANSWER_WORD.search(form.around(" ")))
 
 
 def recurring_forms(prompts: Sequence[str]) -> set[Form]:
@@ -84,9 +92,10 @@ def unclear_request(prompts: Sequence[str], recurring: Collection[Form]) -> str:
     sentences = Counter(
         sentence.strip()
         for prompt in prompts
-        if _ABOUT_FORM.search(prompt) and requested_form(prompt, recurring) in (None, BARE)
+        if requested_form(prompt, recurring) in (None, BARE)
         for sentence in set(re.split(r"(?<=[.?!])\s|\n", prompt))
-        if _ABOUT_FORM.search(sentence) and _ABOUT_RESPONSE.search(sentence)
+        if (_ABOUT_FORM.search(sentence) and _ABOUT_RESPONSE.search(sentence))
+        or (_ABOUT_PLACE.search(sentence) and _ANSWER_WORD.search(sentence) and len(sentence.split()) > 3)
     )
     least = min(len(prompts), max(2, _SHARE_OTHERWISE * len(prompts)))
     return next((sentence for sentence, count in sentences.most_common(1) if count >= least), "")
@@ -114,8 +123,9 @@ def _enclosing(prompt: str) -> Iterator[tuple[Form, str]]:
             yield Form(f"<{name}>", f"</{name}>"), tag[0]
     for marks in (*_BETWEEN.finditer(prompt), *_BEGIN_AND_END.finditer(prompt), *_DOUBLED.finditer(prompt)):
         yield Form(marks[1], marks.groups()[-1]), marks[0]
-    for entry in _JSON_KEY.finditer(prompt) if "json" in prompt.lower() or '{"answer"' in prompt else ():
-        yield Form(f'{{"{entry[1]}": "', '"}'), entry[0]
+    for entry in _JSON_KEY.finditer(prompt):
+        if "json" in prompt.lower() or _ANSWER_WORD.fullmatch(entry[1]):
+            yield Form(f'{{"{entry[1]}": "', '"}'), entry[0]
 
 
 def _introducing(prompt: str) -> Iterator[tuple[Form, str]]:
@@ -123,10 +133,15 @@ def _introducing(prompt: str) -> Iterator[tuple[Form, str]]:
         text = next(filter(None, quotation.groups())).strip()
         if label := re.match(r"(\w[\w ]{0,30}[:：]) ?(?!\()", text.replace("*", "")):
             yield Form(label[1] + " " * label[1].endswith(":")), text
-        elif (parts := _PHRASE.fullmatch(text)) and _ANSWER_WORD.search(parts[1]):
+        elif (parts := _PHRASE.fullmatch(text)) and (
+            _ANSWER_WORD.search(parts[1]) or re.fullmatch(r"[#=>-]{2,} ", parts[1])
+        ):
             yield Form(parts[1], parts[2]), text
+    for marker in _MARKER.finditer(prompt):
+        yield Form(f"{marker[1]} "), marker[0]
     for line in _LABELLED.finditer(prompt):
         placeholder = line["placeholder"]
         is_tag = f"</{placeholder[1:]}" in prompt or placeholder.startswith(('{"', "{'"))
-        if not is_tag and (_ANSWER_WORD.search(line["label"] + placeholder) or placeholder.startswith("<")):
+        is_to_fill = _ANSWER_WORD.search(line["label"] + placeholder) or re.search(r"^<| or |[/|]", placeholder)
+        if is_to_fill and not is_tag:
             yield Form(line["label"] + line["bracket"], ")" * bool(line["bracket"])), line[0]

@@ -34,8 +34,7 @@ HASHES = Form("#### ")
 def pattern_for(forms: Sequence[Form]) -> str:
     """A pattern that captures the answer in any of these forms. Empty if the whole response is the answer."""
     forms = list(dict.fromkeys(form.innermost for form in forms))
-    marked = [form for form in forms if form != BARE]
-    if not marked:
+    if set(forms) <= {BARE}:
         return ""
     if forms == [BOX]:
         return rf"{_BOX_OPENING}({_BALANCED}*)\}}"
@@ -43,8 +42,9 @@ def pattern_for(forms: Sequence[Form]) -> str:
         return "#### (.+)"
     if len(forms) == 1 and forms[0].after.endswith(">"):
         return f"(?s){_literal(forms[0].before)}(.*?){_literal(forms[0].after)}"
-    opening, closing = _any_of([*map(_opening, marked)]), _any_of([*map(_closing, forms)])
-    start = rf"(?:.*{opening})?" if BARE in forms else f".*{opening}"
+    openings, closing = [_opening(form) for form in forms if form.before], _any_of([*map(_closing, forms)])
+    start = f".*{_any_of(openings)}" if openings else ""
+    start = f"(?:{start})?" if 0 < len(openings) < len(forms) else start
     return rf"(?is)\A{start}[\s*]*+({_BALANCED if BOX in forms else '.'}{{1,{_LONGEST_ANSWER}}}?)[ *]*+{closing}"
 
 

@@ -44,18 +44,21 @@ def instruction_warnings(task: Task) -> Iterator[str]:
         )
 
 
-def label_warnings(task: Task) -> Iterator[str]:
-    """Warnings about prompts that lead a model to write something other than the row's answer."""
-    field, rows = f"{task.problems.field_name}.answerField", [row for row in task.rows if row.final]
-    if request := unclear_request(["\n".join(row.problem.written) for row in rows], task.forms) or unclear_request(
-        [row.text for row in rows], task.forms
-    ):
+def form_warnings(task: Task) -> Iterator[str]:
+    """A warning if the rows, or the job's templates, seem to ask for a form of the answer that is not recognised."""
+    in_rows = unclear_request(["\n".join(row.problem.written) for row in task.rows], task.forms)
+    if request := in_rows or unclear_request([row.text for row in task.rows], task.forms):
         yield SpecWarning(
             "spec.reward",
             f"cannot tell which form of the answer the prompts ask for with {request!r:.160}",
             "try such a response with gvm score --job; if it is rejected, set reward.pattern, or give gvm init a "
             "--reward of your own",
         )
+
+
+def label_warnings(task: Task) -> Iterator[str]:
+    """Warnings about prompts that lead a model to write something other than the row's answer."""
+    field, rows = f"{task.problems.field_name}.answerField", [row for row in task.rows if row.final]
     if 2 * len(unmatched := [row for row in rows if _offers_other_answers(row)]) > len(rows):
         yield SpecWarning(
             field,

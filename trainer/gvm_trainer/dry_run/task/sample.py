@@ -12,6 +12,7 @@ from gvm_trainer.dry_run.task.forms import BARE, Form
 from gvm_trainer.prompts.cells import Message
 from gvm_trainer.prompts.problems import Problem, Problems
 from gvm_trainer.prompts.template import filled_in, with_system_prompt
+from gvm_trainer.rewards.math.grammar import split_choice
 
 _NUM_SAMPLED, _MOST_COUNTED = 500, 100_000
 _END_CHARACTERS = 3000
@@ -84,9 +85,13 @@ class Task:
         messages = self._messages(problem)
         text, final = _spoken(messages), final_answer(problem.answer)
         form = requested_form(text, self.forms)
-        if form and (final.startswith(("{", form.before.strip() or "{"))):  # the answer includes its form
+        if form and final.startswith(("{", form.before.strip() or "{")):  # the answer includes its form
             form = BARE
-        return TaskRow(problem, messages, text, form, final, answer_kind(problem.answer, " ".join(problem.texts)))
+        elif form and messages[-1]["role"] == "assistant" and messages[-1]["content"].rstrip().endswith(form.before):
+            form = Form("", form.after)  # the response continues that message
+        row = TaskRow(problem, messages, text, form, final, answer_kind(problem.answer, " ".join(problem.texts)))
+        # Only `math` takes both "B" and "Oslo" for "B. Oslo".
+        return row._replace(kind=AnswerKind.MATHEMATICS) if split_choice(final[:200])[0] in row.choices else row
 
     def where(self, rows: Sequence[TaskRow]) -> str:
         """How a message counts some of the sampled rows."""
