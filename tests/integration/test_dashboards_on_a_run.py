@@ -15,20 +15,34 @@ import time
 import pytest
 from dashboards import Watched, board, rules
 from needed import HAS_PROMETHEUS, NO_PROMETHEUS
-from real_runs import metrics
-from short_run import run
+from real_runs import check_records, metrics
+from short_run import gvm_run
 from tools.dashboards.substitution import targets
 
-__all__ = ["run"]
+__all__ = ["gvm_run"]
 
-pytestmark = pytest.mark.skipif(not HAS_PROMETHEUS, reason=NO_PROMETHEUS)
+OF_OTHER_JOBS = r"gvm_(reward_part|reward_metric|source|episode|mirror|masked|pass_at|teacher|allocation_(floor|cap))"
 
-OF_OTHER_JOBS = r"gvm_(reward_part|reward_metric|source|episode|mirror|masked|pass_at|teacher)"
+
+@pytest.fixture(scope="module")
+def run(gvm_run):
+    """Policy gvm fills more panels than the recommended job, which tests/smoke runs."""
+    return gvm_run
+
+
+def test_the_budget_is_met_on_average_with_a_price_and_replay(run) -> None:
+    check_records(run.run_dir, iterations=run.num_iterations)
+    last, budget = metrics(run.run_dir)[-1], run.num_iterations * run.samples_per_iteration
+    assert 0.8 * budget < last["samples_total"] < 1.2 * budget
+    assert last["price"] > 0
+    assert last["num_replayed"] > 0
 
 
 @pytest.fixture(scope="module")
 def seen(run) -> Watched:
     """The run as Prometheus saw it, up to the last moment at which the learner was scraped."""
+    if not HAS_PROMETHEUS:
+        pytest.skip(NO_PROMETHEUS)
     found = run.prometheus.ask("query_range", query="gvm_iteration", start=run.started, end=time.time(), step=1)
     assert found["result"], "the learner was never scraped"
     return Watched(
@@ -45,12 +59,12 @@ def test_the_training_dashboard_draws_all_that_was_measured_and_nothing_else(run
     wanted = [each for each in queries if not re.search(r"realised|gradient_noise", each.expr)]
     assert len(wanted) > 80
     assert 0 < len(queries) - len(wanted) < 7
-    # This job has no reward parts, sources, tools, mirror, mask, pass@k, teacher or operator.
+    # This job has no reward parts, sources, tools, mirror, mask, pass@k, teacher, two stages or operator.
     absent = [each for each in wanted if re.search(OF_OTHER_JOBS, each.expr) or "status" in each.legend]
-    assert len(seen.without_numbers(absent)) == len(absent) == 17
+    assert len(seen.without_numbers(absent)) == len(absent) == 19
     if not metrics(run.run_dir)[1].get("decisions"):  # levers only set themselves with allocation.cost: total
         absent += [each for each in wanted if "gvm_lever_setting" in each.expr]
-        assert len(seen.without_numbers(absent)) == 18
+        assert len(seen.without_numbers(absent)) == 20
     (empty,) = seen.without_numbers([each for each in wanted if each not in absent])
     assert empty.startswith("KL divergence (to reference): "), "it is not measured without a klCoefficient"
 

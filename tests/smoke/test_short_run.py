@@ -1,10 +1,13 @@
-"""What a short run says and leaves: budgets that are met, a policy, a report, every sample, and no process."""
+"""What a short run of the recommended job says and leaves: groups, a policy, a report, samples, and no process."""
 
 import json
 import re
+from collections import Counter, defaultdict
 
 import pyarrow.dataset as ds
 from real_runs import check_final_checkpoint, check_records, ledger, metrics, processes_of
+
+from gvm_api.figures.summary import percent
 
 
 def test_the_terminal_and_the_log_follow_the_run(run) -> None:
@@ -18,11 +21,28 @@ def test_records_plans_and_ledger_count_the_same_samples(run) -> None:
     check_records(run.run_dir, iterations=run.num_iterations)
 
 
-def test_the_budget_is_met_on_average_with_a_price_and_replay(run) -> None:
-    last, budget = metrics(run.run_dir)[-1], run.num_iterations * run.samples_per_iteration
-    assert 0.8 * budget < last["samples_total"] < 1.2 * budget
-    assert last["price"] > 0
-    assert last["num_replayed"] > 0
+def test_one_prompt_in_eight_gets_a_group_of_four(run) -> None:
+    for iteration in range(1, run.num_iterations + 1):
+        plan = json.loads((run.run_dir / f"plans/{iteration:06}.json").read_text())
+        assert Counter(plan["sample_sizes"]) == {0: 112, 4: 16}
+    assert len(set(plan["accept_rates"])) > 1, "earlier results tell the prompts apart"
+
+
+def test_the_groups_with_a_gradient_are_those_with_both_verdicts(run) -> None:
+    verdicts = defaultdict(set)
+    for row in ds.dataset(sorted((run.run_dir / "samples").glob("*.parquet"))).to_table().to_pylist():
+        verdicts[row["iteration"], row["prompt_id"]].add(row["outcome"])
+    mixed = Counter(iteration for (iteration, _), seen in verdicts.items() if seen >= {"accepted", "rejected"})
+    assert [line["num_with_gradient"] for line in metrics(run.run_dir)[1:]] == [mixed[at] for at in (1, 2, 3, 4)]
+    assert f"{percent(mixed.total() / len(verdicts))} of the sampled groups" in run.output
+
+
+def test_the_displays_are_those_of_the_recommended_job(run) -> None:
+    plots = {path.stem for path in (run.run_dir / "plots").iterdir()}
+    assert {"groups_with_gradient", "prompts_sampled"} <= plots
+    assert plots.isdisjoint({"floor_and_cap", "price", "kl"})
+    assert max(abs(line["kl"] or 0) for line in metrics(run.run_dir)[1:]) < 1e-6
+    assert "KL to old policy" not in run.output
 
 
 def test_the_final_checkpoint_is_a_hugging_face_folder_that_answers(run) -> None:

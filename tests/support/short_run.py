@@ -38,13 +38,30 @@ def scrape_config(run_dir: Path) -> dict[str, Any]:
 
 @pytest.fixture(scope="session")
 def run(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Run]:
-    folder = tmp_path_factory.mktemp("smoke")
+    """The recommended job, with 128 prompts that all come back in every iteration."""
+    yield from _watched_run(
+        request,
+        tmp_path_factory.mktemp("smoke"),
+        dataset={"limit": 128},
+        algorithm={"name": "grpo", "updatesPerIteration": 1, "replay": {"responsesPerIteration": 0}},
+        allocation={"policy": "gvm_select"},
+    )
+
+
+@pytest.fixture(scope="session")
+def gvm_run(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Run]:
+    """The job of `make run`: RAFT++ with policy gvm, which has a price, a predictor and replay."""
+    yield from _watched_run(request, tmp_path_factory.mktemp("gvm"), dataset={}, algorithm={}, allocation={})
+
+
+def _watched_run(request, folder, *, dataset, algorithm, allocation) -> Iterator[Run]:
     run_dir, started = folder / "run", time.time()
     file = short_job(
         folder,
         "watched",
-        algorithm={"maxIterations": 4, "promptsPerIteration": 128},
-        allocation={"samplesPerPrompt": 0.5},
+        dataset=dataset,
+        algorithm={"maxIterations": 4, "promptsPerIteration": 128, **algorithm},
+        allocation={"samplesPerPrompt": 0.5, **allocation},
         evaluation={"everyIterations": 1},
         learner={"reportTo": ["tensorboard"]},
     )
