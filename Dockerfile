@@ -4,7 +4,7 @@ ARG BASE_IMAGE=python:3.11-slim
 # A base that brings torch or vLLM: set the REQUIREMENTS of what it brings to nothing.
 ARG TRAINER_BASE=${BASE_IMAGE}
 ARG ROLLOUT_BASE=${BASE_IMAGE}
-# With nvcc and a C++ compiler: Triton, FlashInfer and DeepSpeed's offloading compile kernels when they are first used.
+# With nvcc and a C++ compiler: Triton and FlashInfer compile kernels when they are first used.
 ARG CUDA_BASE=nvidia/cuda:13.0.2-devel-ubuntu24.04
 ARG TORCH_REQUIREMENTS=requirements/torch.txt
 ARG TRAINER_REQUIREMENTS=requirements/trainer.txt

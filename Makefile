@@ -93,7 +93,7 @@ $(AGENTS): | $(READY)
 	$(BIN)/python -m pip install --quiet --no-deps --target $@ openai-agents==0.30.0 griffelib==2.5.0
 
 gpu: ## on a machine with NVIDIA GPUs: tests, a job (MODEL=folder) and benchmarks, into docs/gpu-results.md
-	@ls /proc/driver/nvidia/gpus/* >/dev/null 2>&1 || { echo "make: no NVIDIA GPU here; run make gpu on a machine that has one"; exit 1; }
+	@PATH="$$PATH:/usr/lib/wsl/lib" nvidia-smi -L >/dev/null 2>&1 || { echo "make: no NVIDIA GPU here; run make gpu on a machine that has one"; exit 1; }
 	$(call environment,$(VENV)-cuda,cuda dev)
 	$(VENV)-cuda/bin/python -m benchmarks.gpu $(if $(MODEL),--model $(MODEL))
 

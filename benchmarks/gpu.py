@@ -28,6 +28,7 @@ from benchmarks.real_shapes import write_policy
 from benchmarks.servers import ONE_GPU, SHARED_GPU
 
 from gvm_api.spec import API_VERSION, KIND
+from gvm_cli.local_gpus import VARIABLE
 from gvm_cli.run import gpus
 
 ROOT = Path(__file__).parents[1]
@@ -101,7 +102,7 @@ def run(part: str, folder: Path, arguments: argparse.Namespace) -> Outcome:
         (file := folder / f"{part}.json").write_text(json.dumps(job))
         command = ["gvm_cli.main", "run", str(file), "--run-dir", str(folder / part)]
         if len(found := gpus.visible_gpus()) == 1:  # named twice, so that server and learner share it
-            environment = {**os.environ, gpus.VARIABLE: ",".join(found * 2)}
+            environment = {**os.environ, VARIABLE: ",".join(found * 2)}
     elif part in VARIANTS:
         command = [*VARIANTS[part], "--device", arguments.device]
     else:

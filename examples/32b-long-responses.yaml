@@ -34,7 +34,7 @@ spec:
     replicas: 4
     maxResponseTokens: 32000
     resources:
-      requests: {cpu: 16, memory: 256Gi}
+      requests: {cpu: 16, memory: 256Gi, ephemeral-storage: 64Gi}
       limits: {cpu: 32, memory: 384Gi, nvidia.com/gpu: 4}
     engineArgs:
       gpu-memory-utilization: 0.9
@@ -56,7 +56,7 @@ spec:
     microBatchTokens: 49152
     sharedMemory: 64Gi
     resources:
-      requests: {cpu: 64, memory: 1024Gi}
+      requests: {cpu: 64, memory: 1024Gi, ephemeral-storage: 64Gi}
       limits: {cpu: 128, memory: 1536Gi, nvidia.com/gpu: 8}
     maxUnavailable: 0
   allocator:

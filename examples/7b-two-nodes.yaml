@@ -32,7 +32,7 @@ spec:
     replicas: 4
     maxResponseTokens: 3072
     resources:
-      requests: {cpu: 8, memory: 64Gi}
+      requests: {cpu: 8, memory: 64Gi, ephemeral-storage: 17Gi}
       limits: {cpu: 16, memory: 128Gi, nvidia.com/gpu: 2}  # the GPUs of a server share the model (tensor parallel)
     engineArgs:
       gpu-memory-utilization: 0.9
@@ -50,7 +50,7 @@ spec:
     microBatchTokens: 122880                # large, because the nodes exchange the whole model for each
     sharedMemory: 64Gi
     resources:
-      requests: {cpu: 64, memory: 512Gi}
+      requests: {cpu: 64, memory: 512Gi, ephemeral-storage: 17Gi}
       limits: {cpu: 128, memory: 1024Gi, nvidia.com/gpu: 8}
     env:
     - {name: NCCL_DEBUG, value: WARN}

@@ -36,7 +36,7 @@ spec:
     imagePullSecrets:
     - name: images
     resources:
-      requests: {cpu: 4, memory: 32Gi}
+      requests: {cpu: 4, memory: 32Gi, ephemeral-storage: 5Gi}
       limits: {cpu: 8, memory: 64Gi, nvidia.com/gpu: 1}
     env:
     - {name: HF_HUB_OFFLINE, value: "1"}    # servers need nothing from the hub
@@ -53,7 +53,7 @@ spec:
     imagePullSecrets:
     - name: images
     resources:
-      requests: {cpu: 4, memory: 32Gi}
+      requests: {cpu: 4, memory: 32Gi, ephemeral-storage: 8Gi}
       limits: {cpu: 8, memory: 64Gi, nvidia.com/gpu: 1}
     gradientCheckpointing: true
     env:

@@ -38,7 +38,7 @@ spec:
     replicas: 1
     maxResponseTokens: 3072
     resources:
-      requests: {cpu: 4, memory: 32Gi}
+      requests: {cpu: 4, memory: 32Gi, ephemeral-storage: 8Gi}
       limits: {cpu: 8, memory: 64Gi, nvidia.com/gpu: 1}
   learner:
     processesPerNode: 1                     # one per GPU
@@ -49,7 +49,7 @@ spec:
     maxGradNorm: 0.031                      # corresponds to 1 in TRL and verl
     gradientCheckpointing: true
     resources:
-      requests: {cpu: 4, memory: 64Gi}
+      requests: {cpu: 4, memory: 64Gi, ephemeral-storage: 11Gi}
       limits: {cpu: 8, memory: 128Gi, nvidia.com/gpu: 1}
   allocator:
     resources: {requests: {cpu: 500m, memory: 1Gi}, limits: {cpu: 2, memory: 4Gi}}

@@ -30,7 +30,7 @@ spec:
     replicas: 2
     requestRetries: 10                      # other servers draw the samples of a lost one
     resources:
-      requests: {cpu: 4, memory: 32Gi}
+      requests: {cpu: 4, memory: 32Gi, ephemeral-storage: 8Gi}
       limits: {cpu: 8, memory: 64Gi, nvidia.com/gpu: 1}
     nodeSelector: &spot-nodes
       node.example.com/capacity: spot
@@ -45,7 +45,7 @@ spec:
     processesPerNode: 2
     gradientCheckpointing: true
     resources:
-      requests: {cpu: 8, memory: 64Gi}
+      requests: {cpu: 8, memory: 64Gi, ephemeral-storage: 11Gi}
       limits: {cpu: 16, memory: 128Gi, nvidia.com/gpu: 2}
     nodeSelector: *spot-nodes
     tolerations: *spot-taints

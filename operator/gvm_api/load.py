@@ -16,7 +16,7 @@ from gvm_api.base import IS_RECORDED, section_of
 from gvm_api.errors import InvalidJobError as InvalidJobError
 from gvm_api.errors import SpecError
 from gvm_api.job_file import earlier_releases, recorded
-from gvm_api.job_file.overrides import overridden, override_warnings
+from gvm_api.job_file.overrides import overridden, override_warnings, with_larger_micro_batch
 from gvm_api.job_file.unused_fields import unused_fields
 from gvm_api.spec import API_VERSION, KIND, GVMTrainingJob
 
@@ -63,8 +63,9 @@ def load_with_warnings(path: Path, overrides: Sequence[str] = ()) -> tuple[GVMTr
         InvalidJobError: as for `load_job`.
     """
     manifest = with_overrides(_manifest(_text(path), source=str(path), is_recorded=False), overrides)
+    manifest, raised = with_larger_micro_batch(manifest, overrides)
     job = validate_job(manifest)
-    return job, [*override_warnings(overrides), *job_warnings(job, manifest)]
+    return job, [*override_warnings(overrides), *raised, *job_warnings(job, manifest)]
 
 
 def with_overrides(manifest: dict[str, Any], overrides: Sequence[str]) -> dict[str, Any]:

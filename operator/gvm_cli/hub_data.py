@@ -11,7 +11,12 @@ from gvm_trainer.prompts.files.arrow import batch_rows
 from gvm_trainer.prompts.files.formats import one_line
 
 _DEADLINE_SECONDS = 60.0
+_MAX_CONFIGS = 20
 _BATCH_ROWS, _MAX_BYTES = 100, 2**27
+
+
+class UnknownConfigError(ValueError):
+    """The data set exists, but its configuration is wrong, or has to be chosen."""
 
 
 class HubPreview(NamedTuple):
@@ -26,6 +31,7 @@ def preview(data: DataSpec, *, max_rows: int) -> HubPreview:
     """Stream the split in a process of its own, because `datasets` has no deadline and leaves threads behind.
 
     Raises:
+        UnknownConfigError: the message lists the configurations.
         ValueError: it cannot be read. The message is the cause.
     """
     with multiprocessing.Pool(1) as pool:
@@ -52,7 +58,22 @@ def _stream(data: DataSpec, max_rows: int) -> HubPreview:
                 split = (dataset.info.splits or {}).get(data.split)
                 return HubPreview(rows, split.num_examples or None if split else None)
     except Exception as error:  # noqa: BLE001 - there are many kinds, and not all of them can be pickled
+        if type(error) is ValueError and (configs := _configs_to_choose_from(data)):
+            fault = f"has no configuration {data.config!r}" if data.config else "has several configurations"
+            listed = ", ".join(configs[:_MAX_CONFIGS]) + ", …" * (len(configs) > _MAX_CONFIGS)
+            raise UnknownConfigError(f"{data.path} {fault}; give --dataset-config with one of {listed}") from None
         raise ValueError(one_line(error)[:300]) from None
     if not rows:
         raise ValueError("it has no rows")
     return HubPreview(rows, len(rows))
+
+
+def _configs_to_choose_from(data: DataSpec) -> list[str]:
+    """The data set's configurations if `data` selects none of them. Empty if it does, or if the hub does not tell."""
+    from datasets import get_dataset_config_names, get_dataset_default_config_name
+
+    try:
+        configs: list[str] = get_dataset_config_names(data.path)
+        return [] if (data.config or get_dataset_default_config_name(data.path)) in configs else configs
+    except Exception:  # noqa: BLE001 - the caller reports why the data set cannot be read
+        return []

@@ -1,14 +1,17 @@
 """What is installed beside the command: the files in its wheel, and the packages that `gvm setup` adds."""
 
-import shutil
+import os
 from importlib.metadata import PackageNotFoundError, version
 from importlib.util import find_spec
 from pathlib import Path
 
 import typer
 
+from gvm_api import resolved
 from gvm_api.errors import SpecError
-from gvm_api.spec import JobSpec
+from gvm_api.spec import JobSpec, PodSpec
+from gvm_cli.compilers import flashinfer_problem, triton_problem
+from gvm_cli.local_gpus import detect_gpus
 
 _FOR_A_RUN = ("vllm", "torch", "deepspeed", "transformers", "mpmath")
 
@@ -44,6 +47,8 @@ def installation_problem(spec: JobSpec, *, has_gpus: bool) -> SpecError | None:
     for name in _FOR_A_RUN:
         if find_spec(name) is None:
             return missing_package(name)
+    if has_gpus and (problem := _gpu_problem(spec)):
+        return problem
     if not vllm_needs_gpu():
         return None
     if has_gpus and not spec.rollout.resources.num_gpus:
@@ -52,8 +57,37 @@ def installation_problem(spec: JobSpec, *, has_gpus: bool) -> SpecError | None:
             "the installed vLLM only runs on GPUs, and spec.rollout requests none",
             "set resources: {limits: {nvidia.com/gpu: 1}}, or run gvm setup --device cpu",
         )
-    if not has_gpus and not shutil.which("nvidia-smi"):  # WSL has this program, but no list of GPUs in /proc
+    if not has_gpus:
         return SpecError(
             "", "the installed vLLM only runs on GPUs, and this machine has none", "run gvm setup --device cpu"
         )
     return None
+
+
+def _gpu_problem(spec: JobSpec) -> SpecError | None:
+    """Why the GPUs that the job would get cannot run it, or which compiler they lack."""
+    servers, learner = spec.rollout, spec.learner
+    for_servers, for_learner = (role.replicas * role.resources.num_gpus for role in (servers, learner))
+    if not (for_servers or for_learner) or (local := detect_gpus()).driver is None:
+        return None
+    used = local.devices[: for_servers + (0 if servers.colocate else for_learner)]
+    dtype = resolved.dtype(spec.model, on_gpu=True)
+    for gpu in used:
+        if reason := gpu.why_unusable(dtype):
+            fix = "choose other GPUs with CUDA_VISIBLE_DEVICES"
+            fix += "" if gpu.why_unusable("float32") else ", or set model.dtype: float32"
+            return SpecError("spec.rollout.resources, spec.learner.resources", reason, fix)
+    uses_nccl = max(for_learner, servers.resources.num_gpus) > 1 or spec.weight_sync.backend == "nccl"
+    if uses_nccl and any(gpu.is_mig_slice for gpu in used):
+        fix = "use whole GPUs, or one slice for the learner and for each server, and weightSync.backend: http"
+        return SpecError("spec.rollout.resources, spec.learner.resources", "NCCL cannot connect MIG slices", fix)
+    problems = [triton_problem(_environment(role)) for role in (servers, learner) if role.resources.num_gpus]
+    if dtype == "bfloat16":  # FlashInfer has no float32
+        problems += [flashinfer_problem(gpu, servers.engine_args, _environment(servers)) for gpu in used[:for_servers]]
+    return next(filter(None, problems), None)
+
+
+def _environment(role: PodSpec) -> dict[str, str]:
+    """The variables of a role's processes, except those whose values refer to others."""
+    given = {entry["name"]: entry.get("value") for entry in role.env}
+    return {**os.environ, **{name: value for name, value in given.items() if value and "$(" not in value}}

@@ -74,7 +74,7 @@ def patiently(load: Callable[[], T], outage: Outage) -> T:
             result = load()
         except OutageError:  # another service has already used up its deadline
             raise
-        except (OSError, ValueError) as error:
+        except Exception as error:  # the hub's clients also raise the errors of their HTTP libraries
             if (transient := as_transient(error)) is None or any(map(_is_refusal, with_causes(error))):
                 raise
             time.sleep(outage.failed(" ".join(str(error).split())[:400], transient))

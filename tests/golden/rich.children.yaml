@@ -715,6 +715,8 @@ spec:
           value: 0.0.0.0
         - name: GVM_PORT
           value: '8000'
+        - name: VLLM_USE_FLASHINFER_SAMPLER
+          value: '0'
         - name: GVM_GPU_IMAGE
           value: registry.example/rollout:1.2
         - name: HF_HOME

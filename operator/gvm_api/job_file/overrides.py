@@ -48,6 +48,25 @@ def _texts(path: str, text: str) -> list[str]:
     return re.split(r'"(?:\\.|[^"\\])*"', text) if text.startswith(("[", "{")) else [text]
 
 
+def with_larger_micro_batch(manifest: dict[str, Any], overrides: Sequence[str]) -> tuple[dict[str, Any], list[str]]:
+    """The manifest with a micro-batch that holds the sequences that `--set` has lengthened, and a warning about that.
+
+    `gvm init` sizes the micro-batch for the machine, so a script that changes the lengths cannot know it.
+    """
+    changed = {override.partition("=")[0].rpartition(".")[2] for override in overrides}
+    if "microBatchTokens" in changed or not changed & {"maxPromptTokens", "maxResponseTokens"}:
+        return manifest, []
+    try:
+        spec = manifest["spec"]
+        sizes = spec["dataset"]["maxPromptTokens"], spec["rollout"]["maxResponseTokens"]
+        if (longest := sum(sizes)) <= spec["learner"]["microBatchTokens"]:
+            return manifest, []
+    except (KeyError, TypeError):  # validation knows the defaults, and names wrong values
+        return manifest, []
+    warning = f"--set: learner.microBatchTokens is raised to {longest}, the longest sequence, which takes more memory"
+    return overridden(manifest, [f"learner.microBatchTokens={longest}"]), [warning]
+
+
 def overridden(manifest: dict[str, Any], overrides: Sequence[str]) -> dict[str, Any]:
     """A copy of the manifest with these changes, in their order.
 

@@ -39,6 +39,9 @@ def init(
     gpu: Annotated[
         str, typer.Option(help=f"Their type: {', '.join(GPUS)}. Default: this machine's, or else {DEFAULT_GPU}.")
     ] = "",
+    host_memory: Annotated[
+        str, typer.Option(help="Memory of each node, such as 32Gi. Default: this machine's, or else 4 times its GPUs'.")
+    ] = "",
     lora: Annotated[bool, typer.Option("--lora", help="Train an adapter even if all weights would fit.")] = False,
     algorithm: Annotated[
         str, typer.Option(help="grpo, or raftpp for GVM-RAFT++. Default: grpo on GPUs and for graded rewards.")
@@ -74,7 +77,7 @@ def init(
         if not dataset:
             raise ValueError("--dataset is empty; give a file, a directory or a hub ID")
         check_option(reward)
-        machine, policy = choose_machine(gpus, gpu), read_model(model)
+        machine, policy = choose_machine(gpus, gpu, host_memory), read_model(model)
         plan = plan_data(
             dataset,
             dataset_config,

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from gvm_api.figures.summary import counted
 from gvm_api.spec import DatasetSpec, EvaluationDataset
-from gvm_cli.hub_data import preview
+from gvm_cli.hub_data import UnknownConfigError, preview
 from gvm_cli.init.columns import choose_columns
 from gvm_cli.init.known_rates import rates_column
 from gvm_cli.init.plan import ANSWERS, DEFAULT_DATASET, QUESTIONS, DataPlan
@@ -44,6 +44,8 @@ def plan_data(
     else:
         try:
             first_rows, num_rows = preview(data, max_rows=_MAX_HUB_ROWS)
+        except UnknownConfigError:
+            raise
         except ValueError as error:
             return _unread(DataPlan(path=path, config=config, question=question, answer=answer), most_held_out, error)
         rows = Rows(source=path, columns=tuple(first_rows[0]), rows=first_rows)

@@ -47,6 +47,7 @@ _UNQUOTED = {
     "size",
     "cpu",
     "memory",
+    "ephemeral-storage",
 }
 """Keys whose values are never the user's text."""
 
@@ -75,8 +76,7 @@ def _hints(fields: Fields) -> Iterator[tuple[str, str]]:
     if "allocation.knownRates" not in fields:
         yield "allocation", "    # knownRates: {column: pass_rate}  # or path: an earlier run of gvm, verl or TRL"
     if "learner.resources.limits" not in fields:
-        example = "resources: {limits: {memory: 8Gi}}"
-        yield "learner", f"    # In a cluster, gvm plan's peak memory is enough for each role: {example}"
+        yield "learner", "    # In a cluster, gvm plan's peak memory is enough for each role's resources.limits.memory"
     if "evaluation.datasets" not in fields:
         columns = {key: fields[f"dataset.{key}"] for key in ("promptField", "answerField")}
         example = _flow("", {"name": "heldout", "path": "eval.jsonl", **columns})

@@ -3,6 +3,7 @@
 import itertools
 import math
 from collections.abc import Iterator
+from dataclasses import replace
 from functools import cache
 from typing import Any, TypeVar
 
@@ -12,17 +13,16 @@ from pydantic.alias_generators import to_snake
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_cli.init.machine import Machine
 from gvm_cli.init.plan import Fields
+from gvm_cli.init.resources import VALUE_BYTES, pod_gibibytes, resources
 from gvm_cli.plan.duration import training
 from gvm_cli.plan.estimate import estimate, learner_parts
 from gvm_cli.plan.gpus import GPUS, GPUS_PER_NODE
-from gvm_cli.plan.learner import PROCESS_MEMORY, checkpoint_bytes, host_gibibytes, learner_memory, model_bytes
+from gvm_cli.plan.learner import learner_memory
 from gvm_cli.plan.model_shape import ModelShape
-from gvm_cli.plan.workload import default_assumptions, workload
+from gvm_cli.plan.workload import Assumptions, default_assumptions, workload
 
 Part = TypeVar("Part", bound=BaseModel)
 
-_VALUE_BYTES = 2
-"""New jobs run in bfloat16 on GPUs."""
 _MARGIN = 0.15
 """Added to the learner's memory other than weights and optimiser, for fragmentation and errors of the plan."""
 _MIN_GAIN = 1.05
@@ -47,15 +47,35 @@ _attribute = cache(to_snake)
 
 
 def cheapest_layout(job: GVMTrainingJob, shape: ModelShape, machine: Machine, *, allows_nccl: bool) -> Fields | None:
-    """The fields that give the fewest GPU hours, or None if nothing fits. GPUs that are left over count as paid."""
-    assumed, best, least = default_assumptions(job.spec), None, math.inf
-    for split in _splits(machine):
-        settings = _fastest_learner(_with(job.spec, split), shape, machine)
+    """The fields that give the fewest GPU hours, or None if nothing fits. GPUs that are left over count as paid.
+
+    Colocation decides `algorithm.maxStaleness`, which the same command must keep in every release. So it is chosen
+    first, without the learner's savings, which change between releases.
+    """
+    assumed = default_assumptions(job.spec)
+    plain = _cheapest(job, shape, machine, _splits(machine), replace(assumed, counts_savings=False), allows_nccl)
+    if plain is None:
+        return None
+    splits = (split for split in _splits(machine) if ("rollout.colocate" in split) == ("rollout.colocate" in plain))
+    return _cheapest(job, shape, machine, splits, assumed, allows_nccl)
+
+
+def _cheapest(
+    job: GVMTrainingJob,
+    shape: ModelShape,
+    machine: Machine,
+    splits: Iterator[Fields],
+    assumed: Assumptions,
+    allows_nccl: bool,
+) -> Fields | None:
+    best, least = None, math.inf
+    for split in splits:
+        settings = _fastest_learner(with_fields(job.spec, split), shape, machine, assumed)
         if settings is None:
             continue
-        with_learner = _with(job.spec, split | settings)
+        with_learner = with_fields(job.spec, split | settings)
         for servers in _servers(with_learner, shape, machine, allows_nccl=allows_nccl):
-            spec = _with(with_learner, servers)
+            spec = with_fields(with_learner, servers)
             planned = estimate(job.model_copy(update={"spec": spec}), shape, machine.gpu, assumed)
             unusual = (
                 spec.rollout.colocate,
@@ -67,11 +87,7 @@ def cheapest_layout(job: GVMTrainingJob, shape: ModelShape, machine: Machine, *,
             cost = planned.seconds * _MIN_GAIN ** sum(unusual)
             if cost < least and planned.servers_fit and _fits_host(spec, shape, machine):
                 best, least = split | settings | servers, cost
-    if best is None:
-        return None
-    spec = _with(job.spec, best)
-    learner_gib, server_gib = _host_gibibytes(spec, shape)
-    return best | _resources(spec, learner_gib, server_gib) | {"storage.size": f"{_volume_gibibytes(spec, shape)}Gi"}
+    return best
 
 
 def unsized_layout(job: GVMTrainingJob, machine: Machine) -> Fields:
@@ -81,7 +97,8 @@ def unsized_layout(job: GVMTrainingJob, machine: Machine) -> Fields:
     num_servers = machine.num_gpus - num_nodes * per_node
     fields = _split(num_nodes, per_node, colocate=not num_servers) | {"learner.gradientCheckpointing": True}
     fields |= {"rollout.replicas": max(1, num_servers), "rollout.resources.limits": {"nvidia.com/gpu": 1}}
-    return fields | _resources(_with(job.spec, fields), 64 * per_node, 32)
+    gibibytes = 64 * per_node, 32
+    return fields | resources(with_fields(job.spec, fields), gibibytes, usual=gibibytes)
 
 
 def _splits(machine: Machine) -> Iterator[Fields]:
@@ -103,19 +120,20 @@ def _split(num_nodes: int, per_node: int, *, colocate: bool) -> Fields:
     }
 
 
-def _fastest_learner(base: JobSpec, shape: ModelShape, machine: Machine) -> Fields | None:
-    card, assumed, best, least = GPUS[machine.gpu], default_assumptions(base), None, math.inf
+def _fastest_learner(base: JobSpec, shape: ModelShape, machine: Machine, assumed: Assumptions) -> Fields | None:
+    card, best, least = GPUS[machine.gpu], None, math.inf
     states = [state for state in _STATES if state["learner.zeroStage"] < 3 or not base.rollout.colocate]
-    states = [state for state in states if _ONCE not in state or base.learner.resources.num_gpus > 1]
+    if base.learner.processes_per_node == 1 or not assumed.counts_savings:
+        states = [state for state in states if _ONCE not in state]
     sizes = dict.fromkeys(max(tokens, base.longest_sequence) for tokens in _MICRO_BATCHES)
     for state, activations, tokens in itertools.product(states, _ACTIVATIONS, sizes):
         fields = {**state, **activations, "learner.microBatchTokens": tokens}
-        spec = _with(base, fields)
-        memory = learner_memory(spec, shape, value_bytes=_VALUE_BYTES)
+        spec = with_fields(base, fields)
+        memory = learner_memory(spec, shape, value_bytes=VALUE_BYTES)
         peak = sum(learner_parts(memory, is_shared=spec.rollout.colocate).values())
         if peak + _MARGIN * (peak - memory.persistent) > card.memory:
             continue
-        work = workload(spec, shape, assumed, value_bytes=_VALUE_BYTES)
+        work = workload(spec, shape, assumed, value_bytes=VALUE_BYTES)
         seconds = training(spec, shape, card, work, assumed).seconds
         if seconds * _MIN_GAIN < least and _fits_host(spec, shape, machine):
             best, least = fields, seconds
@@ -136,53 +154,19 @@ def _servers(spec: JobSpec, shape: ModelShape, machine: Machine, *, allows_nccl:
             yield fields | {"weightSync.backend": "nccl"}
 
 
-def _host_gibibytes(spec: JobSpec, shape: ModelShape) -> tuple[int, int]:
-    """Of a learner's pod, and of a server, which holds the weights while it loads them or sleeps."""
-    server = _VALUE_BYTES * shape.num_parameters + PROCESS_MEMORY * max(1, spec.rollout.resources.num_gpus)
-    return host_gibibytes(spec, shape, value_bytes=_VALUE_BYTES), math.ceil(server / 2**30)
+def node_gibibytes(spec: JobSpec, shape: ModelShape, machine: Machine) -> int:
+    """Host memory of a node with one of the learner's pods, and with the servers next to it."""
+    learner_gib, server_gib = pod_gibibytes(spec, shape, per_process=machine.process_memory)
+    free = machine.nodes[0] - (0 if spec.rollout.colocate else spec.learner.processes_per_node)
+    num_servers = min(spec.rollout.replicas, free // max(1, spec.rollout.resources.num_gpus))
+    return learner_gib + num_servers * server_gib
 
 
 def _fits_host(spec: JobSpec, shape: ModelShape, machine: Machine) -> bool:
-    """Whether a node has the memory for one of the learner's pods, and for the servers next to it."""
-    learner_gib, server_gib = _host_gibibytes(spec, shape)
-    free = machine.nodes[0] - (0 if spec.rollout.colocate else spec.learner.processes_per_node)
-    num_servers = min(spec.rollout.replicas, free // max(1, spec.rollout.resources.num_gpus))
-    return (learner_gib + num_servers * server_gib) * 2**30 <= machine.node_memory
+    return node_gibibytes(spec, shape, machine) * 2**30 <= machine.node_memory
 
 
-def _resources(spec: JobSpec, learner_gib: int, server_gib: int) -> Fields:
-    """Memory is requested as planned, and limited to half as much again."""
-    fields: Fields = {}
-    for name, role, gib in (("rollout", spec.rollout, server_gib), ("learner", spec.learner, learner_gib)):
-        num_gpus = role.resources.num_gpus
-        fields[f"{name}.resources.requests"] = {
-            "cpu": (2 if spec.rollout.colocate else 4) * num_gpus,
-            "memory": f"{gib}Gi",
-        }
-        fields[f"{name}.resources.limits"] = {
-            "cpu": 8 * num_gpus,
-            "memory": f"{gib * 3 // 2}Gi",
-            **role.resources.limits,
-        }
-    return fields | {
-        "allocator.resources.requests": {"cpu": "500m", "memory": "1Gi"},
-        "allocator.resources.limits": {"cpu": 2, "memory": "4Gi"},
-    }
-
-
-def _volume_gibibytes(spec: JobSpec, shape: ModelShape) -> int:
-    """The kept checkpoints, one that is being written, the final model, the samples, and a tenth more."""
-    size = (spec.storage.keep_last + spec.storage.keep_best + 1) * checkpoint_bytes(
-        spec, shape, value_bytes=_VALUE_BYTES
-    )
-    size += model_bytes(spec, shape, value_bytes=_VALUE_BYTES)
-    num_samples = (
-        spec.algorithm.max_iterations * spec.algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt
-    )
-    return 10 * math.ceil(1.1 * (size + 4 * num_samples * spec.longest_sequence) / 2**30 / 10)
-
-
-def _with(part: Part, fields: Fields) -> Part:
+def with_fields(part: Part, fields: Fields) -> Part:
     """A copy with other values. It is not validated, which would take too long for thousands of candidates."""
     changes: dict[str, Any] = {}
     sections: dict[str, Fields] = {}
@@ -192,5 +176,5 @@ def _with(part: Part, fields: Fields) -> Part:
             sections.setdefault(_attribute(name), {})[rest] = value
         else:
             changes[_attribute(name)] = value
-    changes |= {name: _with(getattr(part, name), inner) for name, inner in sections.items()}
+    changes |= {name: with_fields(getattr(part, name), inner) for name, inner in sections.items()}
     return part.model_copy(update=changes)

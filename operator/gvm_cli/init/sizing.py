@@ -1,4 +1,4 @@
-"""Fits a recipe to the GPUs, and says what was chosen. Pure, except that transformers may count the parameters."""
+"""Fits a recipe to the machine, and says what was chosen. Pure, except that transformers may count the parameters."""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -6,19 +6,24 @@ from dataclasses import replace
 from gvm_api.figures.summary import counted
 from gvm_api.load import parse_job
 from gvm_api.spec import GVMTrainingJob, JobSpec
+from gvm_cli.init.cpu_sizing import sized_for_cpus
 from gvm_cli.init.job_text import job_text
-from gvm_cli.init.layout import cheapest_layout, unsized_layout
+from gvm_cli.init.layout import cheapest_layout, node_gibibytes, unsized_layout, with_fields
 from gvm_cli.init.machine import Machine
 from gvm_cli.init.plan import Fields
 from gvm_cli.init.recipe import Recipe, num_short_prompts, recipe_fields
+from gvm_cli.init.resources import DISK, sized_resources
 from gvm_cli.job_advice import repeats_advice
 from gvm_cli.plan.estimate import estimate
-from gvm_cli.plan.gpus import GB, GPUS
+from gvm_cli.plan.gpus import GPUS
+from gvm_cli.plan.learner import PROCESS_MEMORY
 from gvm_cli.plan.model_shape import ModelShape
 from gvm_cli.plan.tables import run_cost
 from gvm_cli.plan.workload import default_assumptions
 
 _FEW_SAMPLES_PER_GPU = 128
+_PROCESS_MEMORIES = (PROCESS_MEMORY, PROCESS_MEMORY // 2, PROCESS_MEMORY // 4, 0)
+"""The allowance for a process is not measured, so it shrinks before a job is refused."""
 
 
 def sized_job(recipe: Recipe, machine: Machine) -> tuple[str, list[str]]:
@@ -27,12 +32,22 @@ def sized_job(recipe: Recipe, machine: Machine) -> tuple[str, list[str]]:
     Raises:
         ValueError: nothing fits. The message says what would.
     """
-    fields, notes = _on_gpus(recipe, machine) if machine.num_gpus else (recipe_fields(recipe, 0), [])
+    fields, notes = _on_gpus(recipe, machine) if machine.num_gpus else _on_cpus(recipe, machine)
     return job_text(fields), [*_budget_notes(recipe, _job(fields).spec, machine), *notes]
 
 
 def _job(fields: Fields) -> GVMTrainingJob:
     return parse_job(job_text(fields), source="the new job")
+
+
+def _on_cpus(recipe: Recipe, machine: Machine) -> tuple[Fields, list[str]]:
+    fields = recipe_fields(recipe, 0)
+    try:
+        shape = recipe.model.shape()
+    except ValueError as error:
+        return fields, [f"Its memory is not known: {error}. Check it with gvm plan."]
+    sized, note = sized_for_cpus(_job(fields).spec, shape, recipe.model, machine)
+    return fields | sized, [note]
 
 
 def _on_gpus(recipe: Recipe, machine: Machine) -> tuple[Fields, list[str]]:
@@ -43,9 +58,11 @@ def _on_gpus(recipe: Recipe, machine: Machine) -> tuple[Fields, list[str]]:
         shape = recipe.model.shape()
     except ValueError as error:
         return _unsized(recipe, machine, f"{error}. Check it with gvm plan before you run it.")
-    if (fields := _first_that_fits(recipe, shape, machine)) is None:
-        raise ValueError(_nothing_fits(recipe, shape, machine))
-    return fields, list(_layout_notes(recipe, fields, shape, machine))
+    for process_memory in _PROCESS_MEMORIES:
+        tighter = replace(machine, process_memory=process_memory)
+        if fields := _first_that_fits(recipe, shape, tighter):
+            return fields, list(_layout_notes(recipe, fields, shape, tighter))
+    raise ValueError(_nothing_fits(recipe, shape, machine))
 
 
 def _unsized(recipe: Recipe, machine: Machine, explanation: str) -> tuple[Fields, list[str]]:
@@ -63,23 +80,32 @@ def _first_that_fits(recipe: Recipe, shape: ModelShape, machine: Machine) -> Fie
         variants.append(replace(recipe, lora=True, thinking_tokens=recipe.thinking_tokens // 2))
     for variant in variants:
         fields = recipe_fields(variant, machine.num_gpus)
-        if layout := cheapest_layout(_job(fields), shape, machine, allows_nccl=not needs_adapter):
-            return fields | layout
+        job = _job(fields)
+        if layout := cheapest_layout(job, shape, machine, allows_nccl=not needs_adapter):
+            spec = with_fields(job.spec, layout)
+            return fields | layout | sized_resources(spec, shape, recipe.model, per_process=machine.process_memory)
     return None
 
 
 def _nothing_fits(recipe: Recipe, shape: ModelShape, machine: Machine) -> str:
+    """The refusal, with the memory that is the limit and a machine that would do."""
+    refusal = (
+        f"--gpus {machine.num_gpus}: nothing fits {shape.num_parameters / 1e9:.1f}B parameters into {_named(machine)}, "
+        "not even LoRA"
+    )
+    roomy = replace(machine, host_memory=2**60)
+    if fields := _first_that_fits(replace(recipe, lora=True), shape, roomy):
+        needed = node_gibibytes(_job(fields).spec, shape, roomy)
+        return (
+            f"{refusal}, because host memory is the limit: the weights and their copies alone exceed "
+            f"{machine.described_memory}; it would fit with {needed} GiB, or a smaller model"
+        )
     counts = [count for count in (2, 4, 8, 16, 32) if count > machine.num_gpus]
     more = [Machine(num_gpus=count, gpu=machine.gpu) for count in counts]
     larger = [Machine(num_gpus=count, gpu=gpu) for count in (machine.num_gpus, *counts) for gpu in GPUS]
     fitting = (next((m for m in options if _first_that_fits(recipe, shape, m)), None) for options in (more, larger))
     would = dict.fromkeys(f"--gpus {other.num_gpus} --gpu {other.gpu}" for other in fitting if other)
-    host = f" and this machine's {machine.host_memory / GB:.0f} GB of host memory" if machine.host_memory else ""
-    return (
-        f"--gpus {machine.num_gpus}: nothing fits {shape.num_parameters / 1e9:.1f}B parameters into {_named(machine)}"
-        f"{host}, not even LoRA; it would fit with {', or '.join([*would, 'a smaller model'])}"
-        + (", given enough host memory" if host else "")
-    )
+    return f"{refusal}, because GPU memory is the limit; it would fit with {', or '.join([*would, 'a smaller model'])}"
 
 
 def _named(machine: Machine) -> str:
@@ -102,8 +128,17 @@ def _layout_notes(recipe: Recipe, fields: Fields, shape: ModelShape, machine: Ma
         f"weight sync by {spec.weight_sync.backend}": True,
     }
     yield f"Sized for {_named(machine)}: {split}; {'; '.join(text for text, applies in settings.items() if applies)}."
-    learner, server = (role.resources.requests["memory"] for role in (spec.learner, spec.rollout))
-    yield f"It needs {learner} of host memory per learner pod, {server} per server, and a {spec.storage.size} volume."
+    learner, server = spec.learner.resources.requests, spec.rollout.resources.requests
+    yield (
+        f"It needs {learner['memory']} of host memory and {learner[DISK]} of the node's disk per learner pod, "
+        f"{server['memory']} and {server[DISK]} per server, and a {spec.storage.size} volume. That is "
+        f"{node_gibibytes(spec, shape, machine)} GiB of memory on a node, of {machine.described_memory}."
+    )
+    if machine.process_memory < PROCESS_MEMORY:
+        yield (
+            f"Warning: host memory is tight. It leaves each process {machine.process_memory // 2**30} GiB or a little "
+            f"more for libraries and data, where we usually allow {PROCESS_MEMORY // 2**30}. gvm doctor tries the job."
+        )
     yield (
         f"{run_cost(planned)} This assumes responses of {assumed.response_tokens:,} tokens; see gvm plan --gpu "
         f"{machine.gpu}."

@@ -15,6 +15,7 @@ from gvm_cli.plan.model_shape import ModelShape
 
 _SERVER, _LEARNER, _OTHERS = GB, round(0.7 * GB), round(0.3 * GB)
 """Bytes of Python and its libraries: in a server, in a learner process, and in allocator and rewards together."""
+_COPY, _LIBRARIES = "learner: copy for a checkpoint", "Python and libraries"
 _LAST_RESORT = "train an adapter (model.lora, with ten times the learningRate) or a smaller model"
 _CACHE = "VLLM_CPU_KVCACHE_SPACE"
 """The variable with a server's KV cache in GiB. The operator sets it to 1 unless the job does."""
@@ -40,6 +41,11 @@ class CpuEstimate:
         """The sums."""
         return Room(memory=sum(self.memory.values()), disk=sum(self.disk.values()))
 
+    @property
+    def least_memory(self) -> int:
+        """The bytes that are calculated, without the copy that is only made if there is room for it."""
+        return self.needs.memory - self.memory[_LIBRARIES] - self.memory[_COPY]
+
 
 def estimate_on_cpus(spec: JobSpec, shape: ModelShape) -> CpuEstimate:
     """What the job needs if its micro-batches are full of sequences of full length."""
@@ -51,10 +57,10 @@ def estimate_on_cpus(spec: JobSpec, shape: ModelShape) -> CpuEstimate:
     one = replace(one, activations=round(filled * one.activations))
     cache = {entry.get("name"): entry.get("value") for entry in spec.rollout.env}.get(_CACHE)
     memory = {f"learner: {name}": num_learners * size for name, size in one.parts().items()} | {
-        "learner: copy for a checkpoint": 12 * num_trained(spec, shape),
+        _COPY: 12 * num_trained(spec, shape),
         "servers: weights, old and new": num_servers * 2 * value_bytes * shape.num_parameters,
         "servers: KV cache": num_servers * (int(cache) if cache and cache.isdecimal() else 1) * 2**30,
-        "Python and libraries": num_servers * _SERVER + num_learners * _LEARNER + _OTHERS,
+        _LIBRARIES: num_servers * _SERVER + num_learners * _LEARNER + _OTHERS,
     }
     storage = spec.storage
     num_written = math.ceil(spec.algorithm.max_iterations / storage.checkpoint_every_iterations)

@@ -13,6 +13,7 @@ from gvm_api.spec.running import RELAY_FAN_OUT
 from gvm_cli.plan.gpus import PCIE, Gpu
 from gvm_cli.plan.learner import LearnerMemory, num_trained
 from gvm_cli.plan.model_shape import ModelShape
+from gvm_cli.plan.operations import attention_operations, forward_operations, num_multiplied
 from gvm_cli.plan.servers import ServerMemory
 from gvm_cli.plan.traffic import bytes_between_ranks, bytes_through_host
 from gvm_cli.plan.workload import Assumptions, Workload
@@ -54,7 +55,7 @@ def sampling(
     at_once = max(1.0, min(spec.rollout.concurrency, own, server.cache / (server.cache_per_token * length)))
     step = {
         "memory bandwidth of the servers": (server.weights + at_once * length * server.cache_per_token) / bandwidth,
-        "arithmetic of the servers": 2 * _multiplied(shape) * at_once / (peak * num_gpus),
+        "arithmetic of the servers": 2 * num_multiplied(shape) * at_once / (peak * num_gpus),
         "the servers' overhead for each token": assumed.step_seconds,
     }
     bound = max(step, key=lambda name: step[name])
@@ -69,7 +70,7 @@ def sampling(
     elif work.num_rounds > 1:
         steps_left = max(steps_left, work.num_rounds * longest - round(num_steps))
     tail = steps_left * alone
-    prefill = _forward(shape, assumed.prompt_tokens) * own * assumed.prompt_tokens / (peak * num_gpus)
+    prefill = forward_operations(shape, assumed.prompt_tokens) * own * assumed.prompt_tokens / (peak * num_gpus)
     fix = "rollout.maxResponseTokens bounds it" if tail > together else "more rollout.replicas help"
     if tail > together and work.num_rounds > 1 and spec.allocation.schedule == "sequential":
         fix = f"a lower allocation.maxSamples means fewer than {work.num_rounds} rounds, and {fix}"
@@ -88,10 +89,10 @@ def training(spec: JobSpec, shape: ModelShape, gpu: Gpu, work: Workload, assumed
     rate = _operations_per_second(spec, gpu, assumed) * learner.replicas * learner.processes_per_node
     arithmetic = _training_operations(spec, shape, work, assumed) / rate
     sent = bytes_between_ranks(
-        spec, shape, tokens_trained=work.tokens_trained, value_bytes=resolved.value_bytes(spec.model, on_gpu=True)
+        spec, shape, tokens_trained=work.tokens_packed, value_bytes=resolved.value_bytes(spec.model, on_gpu=True)
     )
     traffic = max(sent / (_LINK_SHARE * gpu.link), work.bytes_between_nodes / assumed.interconnect)
-    offloading = _offloading_seconds(spec, shape, work)
+    offloading = _offloading_seconds(spec, shape, work, assumed)
     seconds = arithmetic + traffic + offloading
     bound = "arithmetic of the learner; more learner.processesPerNode or learner.replicas help"
     if offloading > max(arithmetic, traffic):
@@ -109,24 +110,30 @@ def training(spec: JobSpec, shape: ModelShape, gpu: Gpu, work: Workload, assumed
 
 def _training_operations(spec: JobSpec, shape: ModelShape, work: Workload, assumed: Assumptions) -> float:
     length = assumed.prompt_tokens + assumed.response_tokens
-    per_token = training_passes(spec) * _forward(shape, length)
-    if spec.model.lora is not None:  # attention has no weights whose gradients an adapter would save
-        per_token += _attention(shape, length)
-    if shape.teacher is not None:
-        per_token += _forward(shape.teacher, length)
+    trained = work.tokens_trained * _operations_per_token(spec, shape, length)
+    trained -= work.tokens_shared * _operations_per_token(spec, shape, assumed.prompt_tokens)
     scored = 0.0
     if spec.allocation.measures_grad_norms:  # forwards, and backwards to the embeddings
         scored = 2 * assumed.accept_rate * work.num_samples * length
-    if spec.algorithm.old_logprobs == "learner":
-        scored += work.tokens_trained
     predicted = spec.algorithm.prompts_per_iteration * assumed.prompt_tokens * spec.predicts_accept_rates
-    return per_token * work.tokens_trained + _forward(shape, length) * (scored + predicted)
+    return trained + forward_operations(shape, length) * (scored + predicted)
 
 
-def _offloading_seconds(spec: JobSpec, shape: ModelShape, work: Workload) -> float:
+def _operations_per_token(spec: JobSpec, shape: ModelShape, length: int) -> float:
+    """All passes of policy, reference and teacher over a trained token, in a sequence of this length."""
+    num_passes = training_passes(spec) + (spec.algorithm.old_logprobs == "learner")
+    operations = num_passes * forward_operations(shape, length)
+    if spec.model.lora is not None:  # attention has no weights whose gradients an adapter would save
+        operations += attention_operations(shape, length)
+    return operations + (0 if shape.teacher is None else forward_operations(shape.teacher, length))
+
+
+def _offloading_seconds(spec: JobSpec, shape: ModelShape, work: Workload, assumed: Assumptions) -> float:
     """Transfers between a GPU and its host, and the optimiser's steps on the CPU."""
     learner, value_bytes = spec.learner, resolved.value_bytes(spec.model, on_gpu=True)
-    moved = bytes_through_host(spec, shape, tokens_trained=work.tokens_trained, value_bytes=value_bytes)
+    moved = bytes_through_host(
+        spec, shape, tokens_trained=work.tokens_packed, value_bytes=value_bytes, counts_savings=assumed.counts_savings
+    )
     updated = 0 if learner.offload == "none" else spec.algorithm.updates_per_iteration * num_trained(spec, shape)
     return (moved / (_LINK_SHARE * PCIE) + updated / _CPU_ADAM_RATE) / (learner.replicas * learner.processes_per_node)
 
@@ -169,18 +176,3 @@ def sync_share(spec: JobSpec) -> float:
 
 def _operations_per_second(spec: JobSpec, gpu: Gpu, assumed: Assumptions) -> float:
     return assumed.compute_share * (gpu.float32 if resolved.value_bytes(spec.model, on_gpu=True) == 4 else gpu.bfloat16)
-
-
-def _forward(shape: ModelShape, length: int) -> float:
-    """Operations per token of a forward pass over sequences of this length."""
-    return 2 * _multiplied(shape) + _attention(shape, length)
-
-
-def _attention(shape: ModelShape, length: int) -> float:
-    """Those of them that multiply queries with keys, and scores with values, for a token in the middle."""
-    return 4 * shape.num_heads * shape.head_dim * shape.keys_seen(length / 2)
-
-
-def _multiplied(shape: ModelShape) -> int:
-    """Parameters that are multiplied with each token. Of two vocabulary matrices, the input's is only looked up."""
-    return shape.num_active - (0 if shape.is_tied else shape.vocabulary_parameters)

@@ -113,13 +113,13 @@ def offloaded_bytes(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> in
     return size
 
 
-def host_gibibytes(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> int:
+def host_gibibytes(spec: JobSpec, shape: ModelShape, *, value_bytes: int, per_process: int = PROCESS_MEMORY) -> int:
     """Host memory for one pod. Its peak is while it loads the model, or copies its state for a checkpoint."""
     learner, weights = spec.learner, value_bytes * shape.num_parameters
     loading = weights * (1 if learner.zero_stage == 3 else learner.processes_per_node)
     saving = weights + 12 * num_trained(spec, shape) // learner.replicas
     peak = max(loading, saving + offloaded_bytes(spec, shape, value_bytes=value_bytes))
-    return math.ceil((peak + (learner.processes_per_node + 1) * PROCESS_MEMORY) / 2**30)  # one more for the rewards
+    return math.ceil((peak + (learner.processes_per_node + 1) * per_process) / 2**30)  # one more for the rewards
 
 
 def checkpoint_bytes(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> int:

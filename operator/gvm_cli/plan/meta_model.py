@@ -28,6 +28,7 @@ def inspect_model(config: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, 
 
     from gvm_trainer.engine.model.language_part import auto_class, is_other_part
     from gvm_trainer.engine.model.model_check import layer_configs
+    from gvm_trainer.engine.model.packed_attention import use_packed_attention
 
     kind = config.get("model_type")
     if not isinstance(kind, str) or kind not in CONFIG_MAPPING:
@@ -64,6 +65,7 @@ def inspect_model(config: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, 
         "num_active": sum(trained.values()) - in_experts + in_experts * size.num_experts_used // size.num_experts,
         "largest_layer": max(layers.values(), default=0),
         "linear_widths": dict(linear_widths),
+        "takes_rows": use_packed_attention(model),
         "is_tied": head.weight is model.get_input_embeddings().weight,
     }
 

@@ -99,6 +99,8 @@ class ModelShape:
     softcaps_attention: bool
     num_frozen: int = 0
     """Those of `num_parameters` in a vision encoder."""
+    takes_rows: bool = False
+    """Whether the learner is known to pack its sequences without padding, which sharing prefixes needs."""
     teacher: "ModelShape | None" = None
     """The teacher, if the job's learner loads one next to this model."""
 
@@ -139,7 +141,7 @@ def model_shape(config: Mapping[str, Any]) -> ModelShape:
         return replace(shape, architecture=kind, num_parameters=shape.num_parameters + frozen, num_frozen=frozen)
     if kind in _FAMILIES:
         family = _FAMILIES[kind]
-        return _shape(kind, family, config, _counts(family, config))
+        return _shape(kind, family, config, _counts(family, config) | {"takes_rows": True})
     try:
         return _shape(kind, _Family(), *inspect_model(config))
     except ModuleNotFoundError as error:

@@ -64,6 +64,7 @@ def facts(shape: ModelShape, found: Estimate, spec: JobSpec, assumed: Assumption
         f"The policy ({shape.architecture}) has {shape.num_parameters:,} parameters.",
         f"An iteration draws {work.num_samples:,} samples, generates {work.tokens_generated:,} tokens and trains on "
         f"about {work.tokens_trained:,}. A weight sync sends {_gigabytes(work.bytes_per_sync)} GB to the servers.",
+        *([f"Shared prompts save {work.tokens_shared:,} of the trained tokens."] * bool(work.tokens_shared)),
         f"A server holds {at_once:,} sequences of full length at once{room}.",
         *([f"A prompt is sampled in up to {work.num_rounds} rounds, one after the other."] * (work.num_rounds > 1)),
         *([_traffic(found, assumed)] if work.bytes_between_nodes else []),

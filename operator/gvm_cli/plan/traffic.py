@@ -43,15 +43,17 @@ def bytes_between_ranks(spec: JobSpec, shape: ModelShape, *, tokens_trained: int
     return round(num_updates * per_update * (num_ranks - 1) / num_ranks)
 
 
-def bytes_through_host(spec: JobSpec, shape: ModelShape, *, tokens_trained: int, value_bytes: int) -> int:
-    """Bytes that all processes together copy between GPU and host, for offloading."""
+def bytes_through_host(
+    spec: JobSpec, shape: ModelShape, *, tokens_trained: int, value_bytes: int, counts_savings: bool = True
+) -> int:
+    """Bytes that all processes together copy between GPU and host, for offloading. See `Assumptions` for the flag."""
     learner, trained = spec.learner, num_trained(spec, shape)
     num_micro_batches = micro_batches_per_update(spec, tokens_trained)
     stage = resolved.zero_stage(learner, is_bfloat16=value_bytes == 2)
     per_update = 0
     if learner.offload != "none":  # the float32 gradients leave, and the new weights return
-        per_update += (4 + value_bytes) * trained
-        if stage == 3 or (stage == 2 and value_bytes == 4):  # the sum of the gradients is kept on the host
+        per_update += (4 * counts_savings + value_bytes) * trained
+        if stage == 3 or (stage == 2 and value_bytes == 4) or not counts_savings:  # their sum is kept on the host
             per_update += 2 * 4 * num_micro_batches * trained
     if learner.offload == "all":
         per_update += 2 * value_bytes * num_micro_batches * shape.num_parameters

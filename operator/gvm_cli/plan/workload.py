@@ -8,6 +8,7 @@ from gvm_api.rounds import most_rounds, usual_width
 from gvm_api.spec import BUILT_IN, JobSpec, PolicyFacts
 from gvm_cli.plan.learner import num_trained
 from gvm_cli.plan.model_shape import ModelShape
+from gvm_cli.plan.shared_prompts import COPY_SIZE, shared_tokens
 from gvm_cli.plan.traffic import bytes_between_nodes
 
 ACCEPT_RATE = 0.5
@@ -40,6 +41,8 @@ class Assumptions:
     """Bytes per second that NCCL sends from one pod to the others."""
     disk: float = 2e9
     """Bytes per second at which a model's files are read or written."""
+    counts_savings: bool = True
+    """False: no prompts are shared, and offloaded gradients pass through the host after every micro-batch."""
 
 
 def default_assumptions(spec: JobSpec) -> Assumptions:
@@ -58,6 +61,10 @@ class Workload:
     tokens_generated: int
     tokens_trained: int
     """Of new and replayed responses, with their prompts."""
+    tokens_shared: int
+    """The part of `tokens_trained` that is not computed, because another sample has the same prompt."""
+    tokens_packed: int
+    """The room that `tokens_trained` take in micro-batches."""
     bytes_per_sync: int
     """Sent to all servers together."""
     num_rounds: int
@@ -72,19 +79,34 @@ def workload(spec: JobSpec, shape: ModelShape, assumed: Assumptions, *, value_by
     tokens = allocation.tokens_per_prompt or allocation.samples_per_prompt * assumed.response_tokens
     mean_size = tokens / assumed.response_tokens
     num_samples = max(1, round(num_prompts * mean_size))
-    # Half of an adapter is sent in float32.
-    sent = 4 * num_trained(spec, shape) if spec.syncs_adapter else value_bytes * shape.num_parameters
     num_new = num_samples * (assumed.trained_share or _trained_share(spec, mean_size, assumed.accept_rate))
     num_replayed = _num_replayed(spec, num_samples, mean_size, assumed.accept_rate)
     trained = round((num_new + num_replayed) * (assumed.prompt_tokens + assumed.response_tokens))
+    shared = shared_tokens(
+        spec,
+        shape,
+        num_new=num_new,
+        num_replayed=num_replayed,
+        group_size=_trained_per_prompt(spec, mean_size, assumed.accept_rate) if assumed.counts_savings else 1,
+        lengths=(assumed.prompt_tokens, assumed.response_tokens),
+    )
+    packed = trained - round((1 - COPY_SIZE) * shared)
     return Workload(
         num_samples=num_samples,
         tokens_generated=round(num_prompts * tokens),
         tokens_trained=trained,
-        bytes_per_sync=sent * spec.rollout.replicas,  # the workers of a server share one download
+        tokens_shared=shared,
+        tokens_packed=packed,
+        # The workers of a server share one download.
+        bytes_per_sync=synced_bytes(spec, shape, value_bytes=value_bytes) * spec.rollout.replicas,
         num_rounds=most_rounds(spec, mean_size),
-        bytes_between_nodes=bytes_between_nodes(spec, shape, tokens_trained=trained, value_bytes=value_bytes),
+        bytes_between_nodes=bytes_between_nodes(spec, shape, tokens_trained=packed, value_bytes=value_bytes),
     )
+
+
+def synced_bytes(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> int:
+    """Bytes that a server gets in a weight sync. Half of an adapter is sent in float32."""
+    return 4 * num_trained(spec, shape) if spec.syncs_adapter else value_bytes * shape.num_parameters
 
 
 def _trained_share(spec: JobSpec, mean_size: float, accept_rate: float) -> float:
@@ -104,6 +126,15 @@ def _trained_share(spec: JobSpec, mean_size: float, accept_rate: float) -> float
     if is_graded or (algorithm.kl_coefficient > 0 and not filters):
         return kept
     return kept * max(0.0, 1 - all_accepted - all_rejected)
+
+
+def _trained_per_prompt(spec: JobSpec, mean_size: float, accept_rate: float) -> float:
+    """Mean number of a prompt's samples that are trained on, if any is. RAFT only takes the accepted ones."""
+    discards_pilot = spec.pilot_reuse == "discard" and spec.allocation.parity != "reference"
+    width = usual_width(spec, mean_size - discards_pilot * spec.allocation.pilot_samples)
+    if spec.algorithm.family != "raft" or spec.algorithm.teacher is not None:
+        return width
+    return width * accept_rate / (1 - _unanimous(spec, 1 - accept_rate, width))
 
 
 def _unanimous(spec: JobSpec, rate: float, width: int) -> float:

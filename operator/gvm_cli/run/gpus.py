@@ -1,21 +1,15 @@
 """Assigns this machine's GPUs to the processes of a run, like a cluster's device plugin."""
 
-import os
-from collections.abc import Iterable, Mapping, Sequence
-from pathlib import Path
+from collections.abc import Mapping, Sequence
 
 from gvm_api.errors import SpecError
 from gvm_api.load import InvalidJobError
-
-VARIABLE = "CUDA_VISIBLE_DEVICES"
-_DRIVER = Path("/proc/driver/nvidia/gpus")
+from gvm_cli.local_gpus import VARIABLE, detect_gpus
 
 
 def visible_gpus() -> list[str]:
-    """The GPUs in CUDA_VISIBLE_DEVICES, or all that NVIDIA's driver lists. Empty without a driver."""
-    if (named := os.environ.get(VARIABLE)) is not None:
-        return [gpu.strip() for gpu in named.split(",") if gpu.strip()]
-    return [str(index) for index in range(len(list(_DRIVER.glob("*"))))]
+    """How CUDA_VISIBLE_DEVICES names each GPU that a run may use."""
+    return [gpu.id for gpu in detect_gpus().devices]
 
 
 def share_gpus(wanted: Mapping[str, int], gpus: Sequence[str]) -> dict[str, str]:
@@ -69,22 +63,3 @@ def in_turns(servers: Mapping[str, int], learner: str, gpus: Sequence[str]) -> d
         )
     shared = share_gpus(servers, gpus)
     return {**shared, learner: ",".join(shared.values())}
-
-
-def check_numbers(shares: Iterable[str]) -> None:
-    """Check that learners with ZeRO 1 or 2 get their GPUs as numbers, because DeepSpeed cannot read other names there.
-
-    Raises:
-        InvalidJobError: one of them is a UUID.
-    """
-    gpus = [gpu for share in shares for gpu in share.split(",") if gpu]
-    if unread := [gpu for gpu in gpus if not gpu.isdecimal()]:
-        raise InvalidJobError(
-            [
-                SpecError(
-                    VARIABLE,
-                    f"with learner.zeroStage 1 and 2, and 0 in bfloat16, DeepSpeed only reads numbers, not {unread[0]}",
-                    "number the GPUs, or set zeroStage: 3",
-                )
-            ]
-        )

@@ -16,7 +16,7 @@ from typing import Any
 
 import httpx
 
-from gvm_api import env, names, resolved
+from gvm_api import env, names
 from gvm_api.errors import SpecError
 from gvm_api.figures.early_stop import recorded_stop_message
 from gvm_api.figures.summary import counted, unchanged_message
@@ -27,6 +27,7 @@ from gvm_api.spec.running import STOP_SECONDS
 from gvm_api.status import JobProgress, JobStatus, RoleStatus
 from gvm_api.tokens import read_token
 from gvm_api.wire import Progress
+from gvm_cli import local_gpus
 from gvm_cli.records import run_directory
 from gvm_cli.run import gpus, ports, processes, temporary
 from gvm_cli.run.processes import Process
@@ -138,13 +139,8 @@ class LocalRun:
         spec, visible = self.job.spec, gpus.visible_gpus()
         wanted = dict.fromkeys(servers, spec.rollout.resources.num_gpus)
         if spec.rollout.sleeps:
-            shared = gpus.in_turns(wanted, learners[0], visible)
-        else:
-            shared = gpus.share_gpus(wanted | dict.fromkeys(learners, spec.learner.resources.num_gpus), visible)
-        is_bfloat16 = resolved.dtype(spec.model, on_gpu=True) == "bfloat16"
-        if resolved.zero_stage(spec.learner, is_bfloat16=is_bfloat16) in (1, 2):
-            gpus.check_numbers(shared.get(name, "") for name in learners)
-        return shared
+            return gpus.in_turns(wanted, learners[0], visible)
+        return gpus.share_gpus(wanted | dict.fromkeys(learners, spec.learner.resources.num_gpus), visible)
 
     @property
     def page_url(self) -> str:
@@ -284,7 +280,7 @@ class LocalRun:
         own = {env.HOST: "127.0.0.1", env.PORT: str(self._ports[name])} if name in self._ports else {}
         variables = {"JOB_COMPLETION_INDEX": index} if role == names.LEARNER else {}
         if name in self._gpus:
-            variables[gpus.VARIABLE] = self._gpus[name]
+            variables[local_gpus.VARIABLE] = self._gpus[name]
         for entry in container["env"]:
             key, reference = entry["name"], entry.get("valueFrom", {}).get("secretKeyRef", {})
             if reference.get("name") == names.token_secret(self.job.metadata.name):

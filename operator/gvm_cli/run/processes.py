@@ -9,6 +9,7 @@ import re
 import signal
 import subprocess
 import sys
+import sysconfig
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -123,6 +124,12 @@ def expand(command: Sequence[str], env: Mapping[str, str]) -> list[str]:
     return [_VARIABLE.sub(lambda m: m[0][1:] if m[1] else env.get(m[2], m[0]), part) for part in command]
 
 
+_DEFAULTS = {
+    "PYTHONUNBUFFERED": "1",  # so that output appears at once, and before the error that ends the process
+    "CUDA_DEVICE_ORDER": "PCI_BUS_ID",  # so that CUDA numbers the GPUs as nvidia-smi does
+}
+
+
 def start(name: str, command: Sequence[str], env: Mapping[str, str], *, log: Path) -> Process:
     """Start a command; `python` is this interpreter. Output is appended to `log`.
 
@@ -132,13 +139,14 @@ def start(name: str, command: Sequence[str], env: Mapping[str, str], *, log: Pat
     argv = expand(command, env)
     if argv[0] == "python":
         argv[0] = sys.executable
+    # FlashInfer runs ninja, which is beside this interpreter even if its environment is not activated.
+    path = os.pathsep.join([os.environ.get("PATH", os.defpath), sysconfig.get_path("scripts")])
     log.parent.mkdir(parents=True, exist_ok=True)
     with log.open("ab") as out:
         log_start = out.tell()
         popen = subprocess.Popen(
             argv,
-            # Unbuffered, so that output appears at once, and before the error that ends the process.
-            env={"PYTHONUNBUFFERED": "1", **os.environ, **env},
+            env={**_DEFAULTS, **os.environ, "PATH": path, **env},
             stdin=subprocess.DEVNULL,
             stdout=out,
             stderr=subprocess.STDOUT,

@@ -3,15 +3,17 @@
 import os
 import signal
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Annotated, Literal
 
 import typer
 
+from gvm_cli.compilers import flashinfer_problem, triton_problem
+from gvm_cli.local_gpus import LocalGpus, detect_gpus
 from gvm_cli.packages import bundled
 from gvm_cli.setup import pins, pip
-from gvm_cli.setup.system import SetupError, System, check_driver, nvidia_driver
+from gvm_cli.setup.system import SetupError, System, check_driver
 
 
 def setup(
@@ -36,13 +38,16 @@ def setup(
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # so that the installer ends too
     try:
         System.here().check()
-        chosen = _detect_device() if device == "auto" else device
+        gpus = LocalGpus() if device == "cpu" else detect_gpus()
+        chosen = _device_for(gpus) if device == "auto" else device
+        problems = _gpu_problems(gpus) if chosen == "cuda" else []
         folder = bundled("requirements")
         wanted, present = pins.read(folder, [chosen]), pip.installed()
         changes = _changes(wanted, present)
         what = f"the learner and vLLM for {'CPUs' if chosen == 'cpu' else 'NVIDIA GPUs'} in {sys.prefix}"
         if dry_run:
             typer.echo("\n".join([f"changes for {what}:" if changes else f"nothing to change for {what}", *changes]))
+            _warn(problems)
             return
         if changes:
             _check_environment(is_system_allowed=system)
@@ -54,15 +59,35 @@ def setup(
     except KeyboardInterrupt as error:
         typer.echo("gvm: interrupted; run the same command to continue", err=True)
         raise typer.Exit(130) from error
-    typer.echo(f"ready: {what}\nnext: gvm example arithmetic, or gvm init for your own model and data")
+    if problems:
+        typer.echo(f"installed {what}")
+        _warn(problems)
+    else:
+        typer.echo(f"ready: {what}\nnext: gvm example arithmetic, or gvm init for your own model and data")
 
 
-def _detect_device() -> str:
-    driver = None if os.environ.get("CUDA_VISIBLE_DEVICES") == "" else nvidia_driver()
-    if driver is None:
+def _device_for(gpus: LocalGpus) -> str:
+    if gpus.driver is None:
         return "cpu"
-    check_driver(driver)
+    if reason := gpus.devices[0].why_unusable("float32"):
+        raise SetupError(f"{reason}; use --device cpu")
+    check_driver(gpus.driver)
     return "cuda"
+
+
+def _gpu_problems(gpus: LocalGpus) -> list[str]:
+    """What would keep the usual job from starting, and pip cannot install."""
+    problems: list[object] = [triton_problem(os.environ)]
+    for gpu in gpus.devices[:1]:
+        problems.append(flashinfer_problem(gpu, {}, os.environ))
+        if reason := gpu.why_unusable("bfloat16"):
+            problems.append(f"{reason}; the jobs of gvm init will not run on it")
+    return [str(problem) for problem in problems if problem]
+
+
+def _warn(problems: Sequence[str]) -> None:
+    for problem in problems:
+        typer.echo(f"gvm: warning: {problem}", err=True)
 
 
 def _changes(wanted: Mapping[str, str], present: Mapping[str, str]) -> list[str]:

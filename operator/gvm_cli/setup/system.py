@@ -2,8 +2,6 @@
 
 import ctypes
 import platform
-import shutil
-import subprocess
 import sysconfig
 from dataclasses import dataclass
 
@@ -63,21 +61,9 @@ class System:
         raise SetupError(f"training needs {needed}, and this is {found}. {_IMAGE}")
 
 
-def nvidia_driver() -> str | None:
-    """The driver's version, or None if no NVIDIA GPU can be used here."""
-    if not shutil.which("nvidia-smi"):
-        return None
-    command = ["nvidia-smi", "--query-gpu=driver_version", "--format=csv,noheader"]
-    try:
-        done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
-    except subprocess.TimeoutExpired as error:
-        raise SetupError("nvidia-smi did not answer within a minute; choose with --device cpu or cuda") from error
-    return done.stdout.split()[0] if done.returncode == 0 and done.stdout.strip() else None
-
-
 def check_driver(version: str) -> None:
-    """Raise SetupError if this NVIDIA driver cannot run the pins for GPUs."""
-    if _numbers(version) < _numbers(DRIVER):
+    """Raise SetupError if this NVIDIA driver is known to be too old for the pins for GPUs."""
+    if _numbers(version) and _numbers(version) < _numbers(DRIVER):
         raise SetupError(
             f"torch and vLLM are built for CUDA 13, which needs NVIDIA driver {DRIVER} or newer, and this one is "
             f"{version}; update it, or use --device cpu. With CUDA's forward compatibility package, use --device cuda"

@@ -62,8 +62,7 @@ def rollout(job: GVMTrainingJob, site: Site) -> dict[str, Any]:
         **spec.rollout.engine_args,
     }
     variables = {"VLLM_SERVER_DEV_MODE": "1", "VLLM_NO_USAGE_STATS": "1", **_LISTEN}
-    if not on_gpu:
-        variables |= _CPU_SERVER
+    variables |= _GPU_SERVER if on_gpu else _CPU_SERVER
     if spec.code is not None:  # also if they do not mount it, because an adapter may name a model there
         variables[env.CODE_PATH] = spec.code.path
     command = ["python", "-c", _SERVE, *_flags(args)]
@@ -109,6 +108,8 @@ _SERVE = (
 _LISTEN = {env.HOST: "0.0.0.0", env.PORT: str(PORT)}
 # The pod's UID, because an attempt has several pods if somebody deletes one, and their reports must not be mixed up.
 _LEARNER_ID = {"name": env.LEARNER_ID, "valueFrom": {"fieldRef": {"fieldPath": "metadata.uid"}}}
+# vLLM's warm-up would compile this sampler with nvcc. Requests with a seed, as all of ours are, never use it.
+_GPU_SERVER = {"VLLM_USE_FLASHINFER_SAMPLER": "0"}
 _CPU_SERVER = {
     "VLLM_CPU_KVCACHE_SPACE": "1",  # GiB; vLLM's default is half of the machine's memory
     "VLLM_CPU_OMP_THREADS_BIND": "nobind",  # pinned threads would compete with the learner for the same cores

@@ -9,15 +9,18 @@ import pytest
 import yaml
 from benchmarks.plan.models import CONFIGS
 from benchmarks.plan.times import against_logs, against_peer
+from nvidia_stand_in import nvidia_smi
 from typer.testing import CliRunner
 
-from gvm_api.load import parse_job
+from gvm_api.load import load_with_warnings, parse_job
 from gvm_cli.init.machine import Machine, choose_machine
-from gvm_cli.init.model import read_model
+from gvm_cli.init.model import Model, read_model
 from gvm_cli.init.plan import DataPlan, RewardPlan
 from gvm_cli.init.recipe import Recipe
 from gvm_cli.init.sizing import sized_job
 from gvm_cli.main import app
+from gvm_cli.plan.cpus import estimate_on_cpus
+from gvm_cli.plan.model_shape import model_shape
 from gvm_cli.plan.workload import Assumptions
 from gvm_operator.decision.acceptance import VALID, accept
 from gvm_operator.decision.observed import Observed
@@ -39,11 +42,9 @@ def model_folder(parent, name):
     return folder
 
 
-def detected(folder, monkeypatch, listed):
-    (program := folder / "nvidia-smi").write_text(f"#!/bin/sh\necho '{listed}'\n")
-    program.chmod(0o755)
-    monkeypatch.setenv("PATH", str(folder))
-    return choose_machine(1, "")
+def detected(folder, monkeypatch, *gpus, num_gpus=1, **options):
+    nvidia_smi(folder, monkeypatch, *gpus, **options)
+    return choose_machine(num_gpus, "")
 
 
 def sized(parent, name, machine, num_rows=500_000, lengths=(), **options):
@@ -138,11 +139,11 @@ def test_the_command_writes_the_recipe_and_validate_names_what_wastes_it(tmp_pat
         ("NVIDIA L4, 23034", "L4", "detected"),
         ("NVIDIA H200, 143771", "H200", "detected"),
         ("NVIDIA RTX A6000, 49140", "L40S", "the closest"),
-        ("No devices were found", "A100-80", "assumed; give"),
+        (None, "A100-80", "assumed; give"),
     ],
 )
 def test_the_gpu_is_detected(tmp_path, monkeypatch, listed, gpu, origin):
-    machine = detected(tmp_path, monkeypatch, listed)
+    machine = detected(tmp_path, monkeypatch, *filter(None, [listed]))
     assert (machine.gpu, machine.origin[: len(origin)]) == (gpu, origin)
 
 
@@ -150,6 +151,108 @@ def test_a_job_for_a_smaller_gpu_than_all_known_ones_is_unsized(tmp_path, monkey
     _, notes = sized(tmp_path, "Qwen2.5-0.5B", detected(tmp_path, monkeypatch, "NVIDIA GeForce RTX 3060, 12288"))
     assert re.match("The job is unsized.*RTX 3060 has 12 GB", notes[-1])
     assert "A100" not in " ".join(notes)
+
+
+@pytest.mark.parametrize(
+    ("gpu", "reason"),
+    [
+        ("Tesla T4, 15360, 7.5", "T4 has compute capability 7.5, and bfloat16 needs 8.0"),
+        ("Tesla V100-SXM2-32GB, 32768, 7.0", "has compute capability 7.0, and CUDA 13 needs 7.5"),
+    ],
+)
+def test_a_gpu_that_cannot_run_the_job_is_refused_unless_the_job_is_for_more(tmp_path, monkeypatch, gpu, reason):
+    with pytest.raises(ValueError, match=reason):
+        detected(tmp_path, monkeypatch, gpu)
+    assert reason in detected(tmp_path, monkeypatch, gpu, num_gpus=8).problem
+
+
+def test_a_mig_slice_is_sized_by_its_profile_and_never_as_the_whole_gpu(tmp_path, monkeypatch):
+    hidden = "NVIDIA A100-SXM4-80GB, [Insufficient Permissions], 8.0"
+    assert detected(tmp_path, monkeypatch, hidden, slices=["3g.40gb"]).gpu == "A100-40"
+    assert "MIG 2g.20gb" in detected(tmp_path, monkeypatch, hidden, slices=["2g.20gb"]).problem
+    assert "does not tell the memory" in detected(tmp_path, monkeypatch, hidden).problem
+
+
+@pytest.mark.parametrize(("size", "num_bytes"), [("32Gi", 2**35), ("32 GiB", 2**35), ("32", 2**35), ("1.5tb", 15e11)])
+def test_host_memory_is_read_as_people_write_it(size, num_bytes):
+    assert choose_machine(1, "L4", size).node_memory == num_bytes
+
+
+@pytest.mark.parametrize("size", ["lots", "0", "-4Gi", "34359738368"])
+def test_other_host_memory_is_refused(size):
+    with pytest.raises(ValueError, match=r"--host-memory .* is not a size"):
+        choose_machine(1, "L4", size)
+
+
+def test_little_host_memory_gets_a_warning_and_is_refused_only_for_calculated_bytes(tmp_path):
+    text, notes = sized(tmp_path, "Qwen2.5-1.5B", choose_machine(1, "RTX-4090", "32Gi"))
+    spec = parse_job(text, source="job").spec
+    assert sum(int(role.resources.requests["memory"][:-2]) for role in (spec.learner, spec.rollout)) <= 32
+    assert "host memory is tight" in " ".join(notes)
+    with pytest.raises(ValueError, match=r"host memory is the limit: .* the 4 GiB of --host-memory") as raised:
+        sized(tmp_path, "Qwen2.5-1.5B", choose_machine(1, "RTX-4090", "4Gi"))
+    enough = re.search(r"would fit with (\d+) GiB", str(raised.value))[1]
+    assert "tight" not in " ".join(sized(tmp_path, "Qwen2.5-1.5B", choose_machine(1, "RTX-4090", enough))[1])
+    with pytest.raises(ValueError, match="GPU memory is the limit"):
+        sized(tmp_path, "Qwen2.5-14B", choose_machine(1, "RTX-4090", "1Ti"))
+
+
+def sized_hub_model(config, machine):
+    model, data = Model(path="org/model", config=config), DataPlan(path="org/data", question="q", answer="a")
+    text, notes = sized_job(
+        Recipe(model=model, data=data, reward=RewardPlan(type="math", note=""), algorithm="grpo"), machine
+    )
+    return parse_job(text, source="job").spec, " ".join(notes)
+
+
+def test_135m_parameters_fit_in_8_gib_on_cpus():
+    sizes = {"hidden_size": 576, "intermediate_size": 1536, "num_hidden_layers": 30, "vocab_size": 49_152}
+    config = sizes | {"model_type": "llama", "num_attention_heads": 9, "num_key_value_heads": 3}
+    config |= {"tie_word_embeddings": True}
+    for gib, recomputes in ((8, True), (24, False)):
+        spec, said = sized_hub_model(config, choose_machine(0, "", f"{gib}Gi"))
+        assert estimate_on_cpus(spec, model_shape(config)).needs.memory <= gib * 2**30
+        assert (spec.learner.gradient_checkpointing, "Warning" in said) == (recomputes, False)
+    with pytest.raises(ValueError, match="--host-memory 2Gi: host memory is the limit"):
+        sized_hub_model(config, choose_machine(0, "", "2Gi"))
+    assert "Warning" in sized_hub_model(config, Machine(num_gpus=0, host_memory=2**31))[1]
+
+
+def test_pods_request_disk_for_the_download_and_the_synced_weights():
+    spec, said = sized_hub_model(CONFIGS["Qwen2-7B"] | {"dtype": "bfloat16"}, Machine(num_gpus=1, gpu="H100"))
+    # Three copies of 14.2 GiB, and 2 GiB of caches for each role.
+    assert [role.resources.requests["ephemeral-storage"] for role in (spec.learner, spec.rollout)] == ["45Gi", "2Gi"]
+    assert "45Gi of the node's disk" in said
+
+
+@pytest.mark.parametrize(
+    ("name", "num_gpus", "gpu", "staleness"),
+    [("Qwen2.5-1.5B", 2, "A100-80", 1), ("Qwen2.5-14B", 2, "H100", 1), ("Qwen2.5-14B", 8, "H100", 0)],
+)
+def test_the_learners_savings_do_not_change_the_staleness_of_release_0_6(tmp_path, name, num_gpus, gpu, staleness):
+    text, _ = sized(tmp_path, name, Machine(num_gpus=num_gpus, gpu=gpu))
+    assert parse_job(text, source="job").spec.algorithm.max_staleness == staleness
+
+
+def test_gradients_cross_gpus_once_where_they_fit_and_longer_responses_enlarge_the_micro_batch(tmp_path):
+    (file := tmp_path / "job.yaml").write_text(sized(tmp_path, "Qwen2.5-1.5B", Machine(num_gpus=4, gpu="H100"))[0])
+    job, warnings = load_with_warnings(file, ["rollout.maxResponseTokens=30000"])
+    assert (job.spec.learner.reduce_once_per_update, job.spec.learner.micro_batch_tokens) == (True, 31_024)
+    assert "microBatchTokens is raised to 31024" in warnings[0]
+
+
+def test_a_hub_data_set_that_needs_a_configuration_is_refused_with_its_names(tmp_path, monkeypatch):
+    """`datasets` reads a folder with a card in the same way as a repository."""
+    for name in ("main", "socratic"):
+        (tmp_path / f"{name}.jsonl").write_text('{"question": "1+1?", "answer": "2"}\n')
+    configs = "".join(f"- {{config_name: {name}, data_files: {name}.jsonl}}\n" for name in ("main", "socratic"))
+    (tmp_path / "README.md").write_text(f"---\nconfigs:\n{configs}---\n")
+    monkeypatch.setattr("gvm_cli.init.data.is_here", lambda _: False)
+    file, model = tmp_path / "job.yaml", model_folder(tmp_path, "Qwen2.5-0.5B")
+    for options in ([], ["--dataset-config=mian"]):
+        done = gvm("init", file, "--model", model, "--dataset", tmp_path, "--gpus=0", *options)
+        assert (done.exit_code, file.exists()) == (2, False)
+        assert "give --dataset-config with one of main, socratic" in done.stderr
 
 
 def test_long_prompts_get_room_and_a_full_batch_or_a_note(tmp_path):

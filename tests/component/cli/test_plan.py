@@ -515,7 +515,9 @@ def test_a_teacher_takes_memory_and_time_on_the_learner(tmp_path: Path, stage: i
     more = {"teacher": size, "peak": alone["learner_memory"]["peak"] + size}
     assert taught["learner_memory"] == alone["learner_memory"] | more
     # Its one pass has 7.07 billion parameters, and attention in 28 layers of width 3,584 over 2,048 tokens.
-    operations = taught["iteration"]["tokens_trained"] * (2 * 7.07e9 + 2 * 28 * 3584 * 2048)
+    operations = (taught["iteration"]["tokens_trained"] - taught["iteration"]["tokens_shared"]) * (
+        2 * 7.07e9 + 2 * 28 * 3584 * 2048
+    )
     added = taught["stages"][1]["seconds"] - alone["stages"][1]["seconds"]
     assert added == pytest.approx(operations / (2 * 0.4 * 312e12), rel=0.03)
 

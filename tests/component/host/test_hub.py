@@ -12,6 +12,7 @@ from pathlib import Path
 from queue import Queue
 from types import SimpleNamespace
 
+import httpx2
 import pytest
 from cluster_in_memory import new_job
 from flaky_hub import CUT, FlakyHub
@@ -115,6 +116,15 @@ def test_a_rate_limit_is_waited_out_for_as_long_as_the_hub_says(hub: FlakyHub, m
             locate(MODEL, outage=outage)
         patiently(lambda: list(_hub_rows(DatasetSpec(path="org/model"))), outage)
     assert slept.count(255) == 2
+
+
+def test_a_dropped_connection_to_a_data_set_is_an_outage(hub: FlakyHub, monkeypatch) -> None:
+    def drop(*_, **__):
+        raise httpx2.RemoteProtocolError("Server disconnected without sending a response.")
+
+    monkeypatch.setattr("datasets.load_dataset", drop)
+    with pytest.raises(OutageError, match="Server disconnected"):
+        patiently(lambda: list(_hub_rows(DatasetSpec(path="org/data"))), Outage("the hub", deadline_seconds=1))
 
 
 class Allocator(BaseHTTPRequestHandler):

@@ -8,6 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from nvidia_stand_in import nvidia_smi
 
 from gvm_cli.packages import vllm_needs_gpu
 from gvm_cli.setup.system import SetupError, System
@@ -75,6 +76,16 @@ def test_a_driver_that_is_too_old_is_named_with_the_ways_out(tmp_path: Path) -> 
     done = gvm_setup(tmp_path, "--dry-run")
     assert done.returncode == 1
     assert "driver 580 or newer, and this one is 535.104.05; update it, or use --device cpu" in done.stderr
+
+
+def test_setup_names_a_missing_compiler_and_refuses_a_gpu_without_cuda_13(tmp_path: Path, monkeypatch) -> None:
+    nvidia_smi(tmp_path, monkeypatch, "NVIDIA L4, 23034, 8.9")
+    monkeypatch.delenv("CC", raising=False)
+    done = gvm_setup(tmp_path, "--dry-run")
+    assert (done.returncode, "lacks a C compiler (gcc or clang)" in done.stderr) == (0, True), done.stderr
+    nvidia_smi(tmp_path, monkeypatch, "Tesla V100, 32768, 7.0")
+    done = gvm_setup(tmp_path, "--dry-run")
+    assert (done.returncode, "CUDA 13 needs 7.5; use --device cpu" in done.stderr) == (1, True), done.stderr
 
 
 def test_the_packages_of_a_python_that_is_no_virtual_environment_are_left_alone(tmp_path: Path) -> None:

@@ -9,7 +9,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, TypeVar
 
-import httpx
 import numpy as np
 
 from gvm_api import env
@@ -312,12 +311,10 @@ def _with_label_names(row: Row, labels: Mapping[str, Sequence[str]]) -> Row:
 def _hub_rows(data: DataSpec) -> Iterator[Row]:
     # Imported here, because this takes seconds and local data does not need it.
     from datasets import load_dataset
-    from datasets.exceptions import DatasetsError
 
     try:
         dataset = load_dataset(data.path, name=data.config, split=data.split)
-    except (OSError, ValueError, DatasetsError, httpx.HTTPError, StopIteration) as error:
-        # `datasets` raises StopIteration for a file without rows.
+    except Exception as error:  # also those of its HTTP library, and StopIteration for a file without rows
         raise SpecError(
             "",
             f"{data.path!r} (config {data.config}, split {data.split}) does not exist here and cannot be loaded from "

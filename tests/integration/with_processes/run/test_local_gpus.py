@@ -41,12 +41,10 @@ def test_a_process_that_requests_no_gpu_sees_none(tmp_path: Path, monkeypatch: p
     assert gpus_seen(tmp_path) == ["0,1", "2,3", ""]
 
 
-def test_gpus_that_deepspeed_cannot_read_are_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_gpus_may_be_named_by_their_uuids(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CUDA_VISIBLE_DEVICES", ",".join(f"GPU-{i}a" for i in range(5)))
-    for stage in (0, 2):  # in bfloat16, stage 0 runs as stage 2
-        with pytest.raises(InvalidJobError, match=r"CUDA_VISIBLE_DEVICES: .* numbers, not GPU-4a; .* zeroStage: 3"):
-            run_of(gpu_job(zeroStage=stage), tmp_path)
-    run_of(gpu_job(zeroStage=3), tmp_path)
+    run_of(gpu_job(), tmp_path).execute()
+    assert gpus_seen(tmp_path) == ["GPU-0a,GPU-1a", "GPU-2a,GPU-3a", "GPU-4a"]
 
 
 def test_servers_that_may_wait_for_a_dead_learner_s_weights_restart_with_it(

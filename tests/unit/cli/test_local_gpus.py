@@ -1,0 +1,128 @@
+"""The detection of this machine's GPUs, and what is checked before a job starts on them."""
+
+import os
+import re
+
+import pytest
+from nvidia_stand_in import nvidia_smi
+
+from gvm_api.load import validate_job
+from gvm_cli.local_gpus import LocalGpus, detect_gpus
+from gvm_cli.packages import installation_problem
+from gvm_cli.run.gpus import visible_gpus
+from gvm_operator.children import containers
+from gvm_operator.children.site import Images, cluster_site
+
+T4, L4, H100, B200 = "Tesla T4, 15360, 7.5", "NVIDIA L4, 23034, 8.9", "H100, 81559, 9.0", "B200, 183359, 10.0"
+GPU = {"resources": {"limits": {"nvidia.com/gpu": 1}}}
+
+
+def gpu_job(rollout=None, **sections):
+    spec = {"model": {"path": "org/model"}, "dataset": {"path": "org/data"}, "learner": GPU}
+    spec |= {"rollout": GPU | {"colocate": True, "replicas": 1} | (rollout or {})} | sections
+    header = {"apiVersion": "gvm.rlhflow.dev/v1alpha1", "kind": "GVMTrainingJob", "metadata": {"name": "job"}}
+    return validate_job(header | {"spec": spec})
+
+
+def program(path, script="exit 0"):
+    path.parent.mkdir(exist_ok=True)
+    path.write_text(f"#!/bin/sh\n{script}\n")
+    path.chmod(0o755)
+
+
+@pytest.fixture
+def problem(tmp_path, monkeypatch):
+    """What keeps a job from starting on these GPUs, on a machine with gcc and Python.h, but without CUDA's toolkit."""
+    program(tmp_path / "gcc")
+    (tmp_path / "Python.h").touch()
+    monkeypatch.setattr("gvm_cli.compilers.sysconfig.get_path", lambda *_: str(tmp_path))
+    monkeypatch.setenv("CUDA_HOME", str(tmp_path))
+    for name in ("CC", "CXX"):
+        monkeypatch.delenv(name, raising=False)
+
+    def check(*gpus, job=None, **options):
+        nvidia_smi(tmp_path, monkeypatch, *gpus, **options)
+        return str(installation_problem((job or gpu_job()).spec, has_gpus=True) or "")
+
+    return check
+
+
+@pytest.mark.parametrize(
+    ("named", "expected"),
+    [
+        (None, [("1", "NVIDIA L4"), ("0", "Tesla T4")]),
+        ("0", [("0", "Tesla T4")]),
+        ("GPU-1a, 0", [("GPU-1a", "NVIDIA L4"), ("0", "Tesla T4")]),
+        ("1,-1,0", [("1", "NVIDIA L4")]),
+        ("-1", []),
+        ("", []),
+    ],
+)
+def test_gpus_are_those_that_cuda_would_show_and_usable_ones_come_first(tmp_path, monkeypatch, named, expected):
+    nvidia_smi(tmp_path, monkeypatch, T4, L4)
+    if named is not None:
+        monkeypatch.setenv("CUDA_VISIBLE_DEVICES", named)
+    assert [(gpu.id, gpu.name) for gpu in detect_gpus().devices] == expected
+
+
+def test_wsl_has_its_nvidia_smi_outside_the_path_and_a_container_may_have_none(tmp_path, monkeypatch):
+    nvidia_smi(tmp_path, monkeypatch, L4)
+    monkeypatch.setenv("PATH", os.devnull)
+    monkeypatch.setattr("gvm_cli.local_gpus._WSL_PROGRAMS", str(tmp_path))
+    assert (visible_gpus(), detect_gpus().driver) == (["0"], "580.82.07")
+    (tmp_path / "nvidia-smi").unlink()
+    assert detect_gpus() == LocalGpus()
+    for name in ("nvidia3", "nvidia5", "nvidiactl"):
+        (tmp_path / name).touch()
+    assert visible_gpus() == ["0", "1"]
+
+
+def test_mig_slices_take_the_place_of_their_gpu_and_cannot_use_nccl(problem):
+    apart = {"colocate": False}
+    assert problem(H100, job=gpu_job(apart), slices=["3g.40gb", "1c.3g.40gb"]) == ""
+    assert [(gpu.id, gpu.memory) for gpu in detect_gpus().devices] == [("MIG-0def", 40e9), ("MIG-1def", 40e9)]
+    with_nccl = gpu_job(apart, weightSync={"backend": "nccl"})
+    assert "NCCL cannot connect MIG slices" in problem(H100, job=with_nccl, slices=["3g.40gb"] * 2)
+
+
+def test_only_the_gpus_that_the_job_gets_must_support_its_type(problem):
+    assert problem(T4, L4) == ""
+    assert "bfloat16 needs 8.0; choose other GPUs" in problem(T4, L4, job=gpu_job({"colocate": False}))
+    assert problem(T4, job=gpu_job(model={"path": "org/model", "dtype": "float32"})) == ""
+
+
+def test_what_triton_lacks_is_named_with_the_command_that_installs_it(problem, tmp_path, monkeypatch):
+    monkeypatch.setattr("platform.freedesktop_os_release", lambda: {"ID": "rocky", "ID_LIKE": "rhel centos fedora"})
+    program(tmp_path / "gcc", "echo 'fatal error: assert.h: No such file' >&2; exit 1")
+    assert "assert.h" in problem(L4)
+    (tmp_path / "gcc").unlink()
+    (tmp_path / "Python.h").unlink()
+    assert re.search(
+        r"C compiler .* and Python's headers .*; run sudo dnf install gcc .*python3\.\d+-devel", problem(L4)
+    )
+
+
+@pytest.mark.parametrize(
+    ("gpu", "engine_args", "needs_nvcc"),
+    [
+        (H100, {}, False),
+        (H100, {"kv-cache-dtype": "fp8"}, False),
+        (L4, {"kv-cache-dtype": "fp8"}, True),
+        (L4, {"attention-backend": "FLASHINFER"}, True),
+        (B200, {}, True),
+        (B200, {"attention-backend": "TRITON_ATTN"}, False),
+    ],
+)
+def test_nvcc_is_only_needed_for_flashinfers_attention(problem, tmp_path, gpu, engine_args, needs_nvcc):
+    job = gpu_job({"engineArgs": engine_args})
+    assert ("lacks nvcc" in problem(gpu, job=job)) == needs_nvcc
+    program(tmp_path / "bin/nvcc")
+    assert ("lacks a C++ compiler" in problem(gpu, job=job)) == needs_nvcc
+    program(tmp_path / "c++")
+    assert problem(gpu, job=job) == ""
+
+
+def test_servers_on_gpus_do_not_compile_flashinfers_sampler():
+    job = gpu_job()
+    server = containers.rollout(job, cluster_site(job, Images()))
+    assert {"name": "VLLM_USE_FLASHINFER_SAMPLER", "value": "0"} in server["env"]
