@@ -30,7 +30,6 @@ spec:
     replay: {responsesPerIteration: 0}
   allocation:
     policy: gvm_select
-    cost: total
     samplesPerPrompt: 0.5                   # a group of four for one prompt in eight: 2,048 samples
     knownRates: {column: llama8b_solve_rate}
     measureVariance: false                  # saves time; gvm_select does not use it

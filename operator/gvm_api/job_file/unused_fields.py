@@ -12,6 +12,7 @@ from pydantic.alias_generators import to_camel
 
 from gvm_api import resolved
 from gvm_api.errors import SpecWarning
+from gvm_api.rounds import selection_uses_prices
 from gvm_api.spec import BUILT_IN, JobSpec, PodSpec
 from gvm_api.spec.training import WITH_BASELINES
 
@@ -88,6 +89,8 @@ def _allocation(spec: JobSpec) -> Iterator[_Unused]:
         )
     elif allocation.selects:
         yield unused("prior discount discountPer memory", "with policy gvm_select, which fits these to the results")
+        if allocation.cost == "total" and not selection_uses_prices(spec):
+            yield unused("cost", "with policy gvm_select, because this job fixes the group size and the replay")
     else:
         yield unused("exploration", f"with policy {policy}, only with gvm_select and gvm")
     weighs_costs = policy in ("gvm", "gvm_select") or spec.predicts_accept_rates or spec.algorithm.fits_baseline

@@ -569,7 +569,7 @@ def test_gpus_that_take_turns_are_idle_for_half_of_their_hours(tmp_path: Path) -
         ([], 3 / 5),  # with uniformly distributed rates, 0 to 4 accepted samples are equally likely
         (["algorithm.klCoefficient=0.01"], 1),
         (["evaluation.metric=reward"], 1),
-        (["algorithm.name=raftpp", "algorithm.replay=null"], 0.5),
+        (["algorithm.name=raftpp", "algorithm.replay=null", "allocation.cost=total"], 0.5),
         (["algorithm.name=raftpp", "algorithm.replay.responsesPerIteration=512"], 0.5 + 0.25 * 89 / 90),
     ],
 )

@@ -10,6 +10,7 @@ from gvm_api.load import job_warnings, load_with_warnings, validate_job
 UNIFORM = {"allocation/policy": "uniform"}
 TWO_STAGES = {f"allocation/{name}": value for name, value in PAPER.items()}
 REFERENCE = {**TWO_STAGES, "allocation/parity": "reference"}
+GROUPS = {"algorithm/name": "grpo", "allocation/policy": "gvm_select", "algorithm/replay/responsesPerIteration": 0}
 HELD_OUT = {"evaluation/datasets": [{"name": "a", "path": "a.jsonl"}]}
 CASES = [
     # the field and its value, a job in which it has no effect, and one in which it has
@@ -33,6 +34,10 @@ CASES = [
     ("allocation/beta", 3.0, {**TWO_STAGES, "allocation/alpha": 0}, TWO_STAGES),
     ("allocation/gradNorm", {"parameters": "head"}, UNIFORM, {**UNIFORM, "allocation/schedule": "two_stage"}),
     ("allocation/exploration", 0.2, TWO_STAGES, {}),
+    ("allocation/cost", "total", GROUPS, {**GROUPS, "algorithm/name": "raftpp"}),
+    ("allocation/cost", "total", GROUPS, {**GROUPS, "algorithm/replay/responsesPerIteration": None}),
+    ("allocation/cost", "total", GROUPS, {**GROUPS, "allocation/policy": "gvm"}),
+    ("allocation/cost", "total", {**GROUPS, "algorithm/name": "raftpp", "allocation/minSamples": 2}, {}),
     ("allocation/groupSize", 16, {}, {"allocation/policy": "greso"}),
     ("allocation/samplesPerPrompt", 2, {"allocation/tokensPerPrompt": 100}, {}),
     ("allocation/discount", 0.5, UNIFORM, {}),
