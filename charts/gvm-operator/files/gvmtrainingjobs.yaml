@@ -1031,7 +1031,7 @@ spec:
                     type: string
                     description: 'What policies gvm_select and gvm economise. generated: only the tokens of responses. total: also prefill and training, at `prices`. Samples then share a prefill if that
                       pays, responses are only replayed while that pays (unless algorithm.replay.responsesPerIteration is set), and gvm''s predictor reads only as many prompts as pay for it. The budget
-                      still counts samples or generated tokens.'
+                      still counts samples or generated tokens. It has no effect on GRPO with gvm_select and no replay.'
                     enum:
                     - generated
                     - total
