@@ -4,6 +4,7 @@ import re
 from collections import Counter
 from collections.abc import Sequence
 
+from gvm_trainer.dry_run.task.answer_kinds import recurring_labels
 from gvm_trainer.dry_run.task.form_requests import names_the_answer
 from gvm_trainer.dry_run.task.forms import BARE, BOX, Form, pattern_for
 from gvm_trainer.dry_run.task.sample import TaskRow
@@ -12,8 +13,7 @@ from gvm_trainer.rewards.math.answers import readings
 IN_A_BOX = r"Please reason step by step, and put your final answer within \boxed{}."
 _OTHERWISE = "Unless the question asks for another form,"
 _ASKS_FOR_REASONS = re.compile(r"(?i)step.by.step|\b(?:explain|justify|show) your\b|\bthink (?:carefully|first|about)")
-_LABEL = re.compile(r"[\w -]{1,30}")
-_MOST_LABELS, _MOST_FORMS = 12, 24
+_MOST_FORMS = 24
 _FEW = 0.05
 """The share of rows that may differ from the others without changing the prompts of all."""
 
@@ -63,7 +63,5 @@ def _is_open(rows: Sequence[TaskRow]) -> bool:
 
 
 def _listed_labels(rows: Sequence[TaskRow]) -> str:
-    """Empty unless the answers are a few labels that recur, because a list would otherwise give them away."""
-    labels = sorted({row.final for row in rows})
-    are_labels = 1 < len(labels) <= min(_MOST_LABELS, len(rows) / 2) and all(map(_LABEL.fullmatch, labels))
-    return ", ".join(labels) if are_labels else ""
+    labels = recurring_labels([row.final for row in rows])
+    return ("; " if "," in "".join(labels) else ", ").join(labels)

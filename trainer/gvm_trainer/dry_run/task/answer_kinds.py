@@ -27,6 +27,7 @@ _WORD = re.compile(r"[\u3040-\u9fff]|[^\W_\u3040-\u9fff]+")
 _CLAUSE = re.compile(r"\b(?:is|are|was|were|equals|gives|because|therefore)\b")
 _ASKS_FOR_A_LIST = re.compile(r"""(?i)\b(?:list|array|json|sort|sorted)\b|\[["']""")
 _MOST_WORDS, _MOST_CHARACTERS, _MOST_READ = 12, 100, 4000
+_MOST_LABELS = 12
 _FEWEST_DECODED = 3
 """With more words than this, their lengths match those of a passage in the prompt only if it is their cipher."""
 
@@ -76,6 +77,14 @@ def answer_kind(answer: Any, prompt: str) -> AnswerKind:
     if (_is_short(text) and not has_syntax) or _is_determined(text, prompt):
         return AnswerKind.PLAIN
     return AnswerKind.CODE if has_syntax and len(_SYNTAX.findall(text)) > text.count("=") else AnswerKind.PROSE
+
+
+def recurring_labels(finals: Sequence[str]) -> list[str]:
+    """The different answers, if they are so few and so short that a prompt can list them without giving any away."""
+    labels = sorted(set(finals))
+    text = "".join(labels)
+    are_few = 1 < len(labels) <= min(_MOST_LABELS, len(finals) / 2)
+    return labels if are_few and all(labels) and len(text) <= _MOST_LABELS * 30 and text.isprintable() else []
 
 
 def are_written_lists(answers: Sequence[Any]) -> bool:

@@ -53,7 +53,7 @@ def _opening(form: Form) -> str:
         return _BOX_OPENING
     if key := re.fullmatch(r'\{(".+"): "', form.before):
         return rf'{_literal(key[1])}\s*:\s*"?'
-    return re.sub(r"[ ]?[:：]$", r"[ *]*[:：]", _literal(form.before.strip(" *") or form.before))
+    return re.sub(r"[ ]?[:：]$", r"[\\s*]*[:：]", _literal(form.before.strip(" *") or form.before))
 
 
 def _closing(form: Form) -> str:

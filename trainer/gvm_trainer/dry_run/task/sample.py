@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple
 
-from gvm_trainer.dry_run.task.answer_kinds import AnswerKind, answer_kind, final_answer
+from gvm_trainer.dry_run.task.answer_kinds import AnswerKind, answer_kind, final_answer, recurring_labels
 from gvm_trainer.dry_run.task.form_requests import recurring_forms, requested_form
 from gvm_trainer.dry_run.task.forms import BARE, Form
 from gvm_trainer.prompts.cells import Message
@@ -90,6 +90,8 @@ class Task:
         elif form and messages[-1]["role"] == "assistant" and messages[-1]["content"].rstrip().endswith(form.before):
             form = Form("", form.after)  # the response continues that message
         row = TaskRow(problem, messages, text, form, final, answer_kind(problem.answer, " ".join(problem.texts)))
+        if row.kind == AnswerKind.PROSE and final in self._labels:
+            return row._replace(kind=AnswerKind.PLAIN)
         # Only `math` takes both "B" and "Oslo" for "B. Oslo".
         return row._replace(kind=AnswerKind.MATHEMATICS) if split_choice(final[:200])[0] in row.choices else row
 
@@ -104,6 +106,10 @@ class Task:
         numbers = self.problems.chosen or list(self.problems.spread(_NUM_SAMPLED).values())
         return list(filter(None, map(self.problems.at, numbers[:_NUM_SAMPLED])))
 
+    @cached_property
+    def _labels(self) -> list[str]:
+        return recurring_labels([final_answer(problem.answer) for problem in self._sample])
+
     def _messages(self, problem: Problem) -> list[Message]:
         question = problem.question
         messages = [{"role": "user", "content": question}] if isinstance(question, str) else question
@@ -115,7 +121,8 @@ class Task:
 
 def _spoken(messages: Sequence[Message]) -> str:
     texts = [message["content"] for message in messages if message["role"] in ("system", "user")]
-    return "\n".join(
+    spoken = "\n".join(
         text if len(text) <= 2 * _END_CHARACTERS else f"{text[:_END_CHARACTERS]}\n{text[-_END_CHARACTERS:]}"
         for text in texts
     )
+    return re.sub(r"[^\S\n]", " ", spoken.replace("\r\n", "\n"))  # French has no-break spaces before colons
