@@ -31,6 +31,7 @@ from gvm_cli.run.resuming import (
 )
 from gvm_cli.run.signals import end_on_signals
 from gvm_cli.terminal import exit_on_problems, new_console, printable
+from gvm_operator.children.unknown_keys import refuse_unknown_keys, unknown_keys
 
 
 def run(
@@ -67,7 +68,7 @@ def run(
     """
     if new and resume:
         raise InvalidJobError(["--resume: cannot be combined with --new; remove one of them"])
-    job, warnings = read_here(file, overrides)
+    job, warnings = read_here(file, overrides, may_have_run=True)
     base = run_dir or Path("runs") / job.metadata.name
     if resume:
         chosen = run_directory.choose_to_resume(base, job=job, is_named=run_dir is not None)
@@ -91,6 +92,8 @@ def run_job(
     as_json: bool = False,
 ) -> None:
     """Check the job, and run it in the chosen directory. `warnings` are those about its file."""
+    if not chosen.resumes:
+        refuse_unknown_keys(job)
     files = RunDirectory(chosen.path)
     # A dry run would judge a run of an earlier release by prompts that it does not get.
     keeps_prompts = chosen.resumes and not files.adapts_rows()
@@ -109,7 +112,7 @@ def run_job(
             if is_of_first_release(job):  # the warnings are about what the file would mean for a new run
                 warnings = [_first_release_warning(job, chosen.path)]
             warnings += _check_length(job, files)
-        warn([*warnings, *remarks])
+        warn([*warnings, *(key.warning for key in unknown_keys(job)), *remarks])
         _execute(job, chosen, quiet=quiet, as_json=as_json)
 
 

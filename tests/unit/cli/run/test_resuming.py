@@ -97,3 +97,9 @@ def test_a_folder_with_only_a_job_file_is_not_taken_for_a_run(started: list) -> 
 def test_changes_to_a_recorded_job_get_the_warnings_of_set(started: list) -> None:
     result = CliRunner().invoke(app, ["resume", "./run", "--set=learner.image=mine,algorithm.maxIterations=9"])
     assert "'algorithm.maxIterations=9' is part of this value" in result.stderr
+
+
+def test_a_misspelt_key_for_kubernetes_refuses_a_new_run_but_only_warns_one_that_resumes(started: list) -> None:
+    new, resumed = (gvm_run("--set", "learner.affinity={nodeAfinity: {}}", *more) for more in ([], ["--resume"]))
+    assert (new.exit_code, resumed.exit_code, started) == (2, 0, [("run", True, 9)])
+    assert "spec.learner.affinity.nodeAfinity: unknown field" in resumed.stderr
