@@ -28,11 +28,11 @@ def _norms(shape: ModelShape, e: int) -> int:
 
 
 def _attention(shape: ModelShape, e: int, length: int) -> int:
-    """Queries, keys, values and output. Soft-capped products are kept too, with a mask and repeated keys and values.
+    """Queries, keys, values and output. Soft-capped products are kept too, with repeated keys and values.
 
     Values that a fused matrix computed also keep its other outputs, from before the rotation.
     """
     a, p = shape.num_heads * shape.head_dim, shape.num_pairs * shape.head_dim
     if shape.softcaps_attention:
-        return 4 * e * a + (8 * shape.num_heads + 1) * length
+        return 4 * e * a + 8 * shape.num_heads * length
     return (3 if shape.is_fused else 2) * e * (a + p) + 4 * shape.num_heads

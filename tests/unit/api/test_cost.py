@@ -44,7 +44,7 @@ def example(name, **changes):
 def test_the_gpu_like_prices_are_what_gvm_plan_charges_for_more_tokens_in_the_papers_job() -> None:
     def gpu_seconds(samples_per_prompt):
         job = example(PAPER, allocation={"samplesPerPrompt": samples_per_prompt}, algorithm={"oldLogprobs": "rollout"})
-        assumed = Assumptions(prompt_tokens=512, response_tokens=1536, accept_rate=1)
+        assumed = Assumptions(prompt_tokens=512, response_tokens=1536, accept_rate=1, counts_savings=False)
         found = estimate(job, model_shape(QWEN_1_5B), "A100-80", assumed)
         return found.num_server_gpus * found.stages[0].seconds, found.num_learner_gpus * found.stages[1].seconds
 
@@ -52,6 +52,7 @@ def test_the_gpu_like_prices_are_what_gvm_plan_charges_for_more_tokens_in_the_pa
     assert prices_of(example(PAPER).spec, QWEN_1_5B) == GPU_LIKE
     priced = GPU_LIKE.of(trained=512 + 1536) / GPU_LIKE.of(generated=1536, prefilled=512)
     # Prices leave out attention, which adds 5.7 % here, and the traffic between the learner's GPUs, which adds 2.4 %.
+    # They also leave out shared prompts, so that existing jobs keep their allocation.
     assert training / sampling == pytest.approx(1.081 * priced, rel=0.01)
     assert GPU_LIKE.trained / GPU_LIKE.prefilled == pytest.approx(5)  # checkpointing and a KL term
 

@@ -87,6 +87,7 @@ def test_mig_slices_take_the_place_of_their_gpu_and_cannot_use_nccl(problem):
 
 def test_only_the_gpus_that_the_job_gets_must_support_its_type(problem):
     assert problem(T4, L4) == ""
+    assert "CUDA 13 needs 7.5" in problem("Tesla V100-SXM2-32GB, 32768, [N/A]")
     assert "bfloat16 needs 8.0; choose other GPUs" in problem(T4, L4, job=gpu_job({"colocate": False}))
     assert problem(T4, job=gpu_job(model={"path": "org/model", "dtype": "float32"})) == ""
 
