@@ -9,7 +9,8 @@ from gvm_api.spec.reward import RewardPart
 from gvm_cli.init.plan import RewardPlan
 from gvm_trainer.dry_run.episodes import Attempt, made_up_attempts
 from gvm_trainer.dry_run.findings import Finding
-from gvm_trainer.dry_run.prompts import Example, example_of, lost_text, shown_messages, shown_prompt
+from gvm_trainer.dry_run.prompts import Example, example_of
+from gvm_trainer.dry_run.rendered import lost_text, shown_messages, shown_prompt
 from gvm_trainer.dry_run.rewards import verdict_findings
 from gvm_trainer.dry_run.task import Task, task_warnings
 from gvm_trainer.dry_run.task.answers import judgeable_rows

@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Literal, NamedTuple
 import numpy as np
 
 from gvm_trainer.dry_run.findings import STEP_SECONDS, Finding, Request, not_installed, of_loading
-from gvm_trainer.dry_run.prompts import Example, shown_prompt
+from gvm_trainer.dry_run.prompts import Example
+from gvm_trainer.dry_run.rendered import shown_prompt
 from gvm_trainer.environments.startup import start_workers
 from gvm_trainer.images.placement import ModelInput
 from gvm_trainer.prompt import Prompt

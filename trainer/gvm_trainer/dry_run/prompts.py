@@ -1,20 +1,16 @@
 """Checks all rows as the learner does, and chooses a few of each data set for the later steps."""
 
 import itertools
-import re
-import textwrap
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from gvm_api.errors import SpecWarning
 from gvm_api.spec import JobSpec
 from gvm_api.spec.reward import RewardPart
 from gvm_trainer.dry_run.findings import Finding, Request
+from gvm_trainer.dry_run.rendered import lost_text, shown_messages, shown_prompt
 from gvm_trainer.dry_run.task import Task, task_remarks, task_warnings
 from gvm_trainer.dry_run.task.answers import right_response
-from gvm_trainer.images.placement import ModelInput, placed_in
 from gvm_trainer.prompt import Prompt
-from gvm_trainer.prompts.cells import IMAGE_MARK, Message
 from gvm_trainer.prompts.file_checks import check_files, check_problems, is_here
 from gvm_trainer.prompts.job_problems import JobProblems, read_problems
 from gvm_trainer.prompts.problems import TOOLS_COLUMN, VARIABLES_COLUMN, Problem, Problems
@@ -26,7 +22,6 @@ if TYPE_CHECKING:
 _READING_SECONDS = 240.0
 """Enough for several million rows."""
 _NUM_EXAMPLES = 3
-_LONGEST_SHOWN = 3000
 
 
 class Example(NamedTuple):
@@ -124,30 +119,6 @@ def _examples(
     return examples
 
 
-def shown_prompt(where: str, token_ids: ModelInput, tokenizer: "PreTrainedTokenizerBase") -> Finding:
-    """A prompt as its tokens spell it, which also shows what the tokenizer has lost."""
-    text = str(tokenizer.decode(list(token_ids), skip_special_tokens=False, clean_up_tokenization_spaces=False))
-    if placed := placed_in(token_ids):
-        placeholder = str(tokenizer.decode([tuple(token_ids)[placed[0].start]]))
-        text = re.sub(
-            f"({re.escape(placeholder)})+", lambda run: f"[{run[0].count(placeholder)} × {placeholder}]", text
-        )
-    return Finding("shown", f"{where}, as the model reads it ({len(token_ids)} tokens):\n{_quoted(text)}")
-
-
-def shown_messages(where: str, messages: Sequence[Message]) -> Finding:
-    """A prompt for which there is no tokenizer."""
-    text = "\n".join(f"{message['role']}: {message['content']}" for message in messages).replace(IMAGE_MARK, "[image]")
-    return Finding("shown", f"{where}, as the model reads it, apart from the chat template:\n{_quoted(text)}")
-
-
-def _quoted(text: str) -> str:
-    if len(text) > _LONGEST_SHOWN:
-        half = _LONGEST_SHOWN // 2
-        text = f"{text[:half]}[… {len(text) - 2 * half} characters …]{text[-half:]}"
-    return textwrap.indent(text.removesuffix("\n"), "  | ", lambda _: True)
-
-
 def _system_prompts(spec: JobSpec, problems: JobProblems) -> list[str | None]:
     """The system prompt of each training set, and then of each evaluation set that was read."""
     sources = [data.source_in(spec.dataset) for data in spec.evaluation.datasets if data.name in problems.evaluation]
@@ -157,32 +128,6 @@ def _system_prompts(spec: JobSpec, problems: JobProblems) -> list[str | None]:
 
 def _spread(numbers: Sequence[int]) -> list[int]:
     return sorted({numbers[(len(numbers) - 1) * at // (_NUM_EXAMPLES - 1)] for at in range(_NUM_EXAMPLES) if numbers})
-
-
-def lost_text(
-    problems: Problems, pairs: Sequence[tuple[Problem, Prompt]], tokenizer: "PreTrainedTokenizerBase"
-) -> Iterator[str]:
-    """Columns that the chat template cuts or changes, and characters that the tokenizer does not know."""
-    for problem, prompt in pairs:
-        where, text = problems.rows.where(problem.number), "".join(prompt.text.split())
-        cells = dict(zip((each.column for each in problems.placeholders), problem.values, strict=True))
-        if isinstance(problem.question, str) and "{prompt}" in problems.template:
-            cells[problems.data.prompt_field] = problem.question
-        for column, value in cells.items():
-            if not all("".join(part.split()) in text for part in value.split(IMAGE_MARK)):
-                yield SpecWarning(
-                    f"{problems.field_name}.path",
-                    f"{where}: the chat template cuts or changes the column {column!r}",
-                    "check spec.model.chatTemplate",
-                )
-        unknown = tokenizer.unk_token_id
-        if unknown is not None and unknown in prompt.token_ids and str(tokenizer.unk_token) not in prompt.text:
-            is_frame = unknown in (tokenizer.bos_token_id, tokenizer.eos_token_id)
-            if not is_frame:
-                yield SpecWarning(
-                    f"{problems.field_name}.path",
-                    f"{where}: the tokenizer does not know some characters, so the model reads {tokenizer.unk_token}",
-                )
 
 
 def _unseen_columns(problems: Problems, *, has_tools: bool) -> list[str]:

@@ -1,0 +1,68 @@
+"""Shows a prompt as the model reads it, and finds what was lost on the way."""
+
+import re
+import textwrap
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING
+
+from gvm_api.errors import SpecWarning
+from gvm_trainer.dry_run.findings import Finding
+from gvm_trainer.images.placement import ModelInput, placed_in
+from gvm_trainer.prompt import Prompt
+from gvm_trainer.prompts.cells import IMAGE_MARK, Message
+from gvm_trainer.prompts.problems import Problem, Problems
+
+if TYPE_CHECKING:
+    from transformers import PreTrainedTokenizerBase
+
+_LONGEST_SHOWN = 3000
+
+
+def shown_prompt(where: str, token_ids: ModelInput, tokenizer: "PreTrainedTokenizerBase") -> Finding:
+    """A prompt as its tokens spell it, which also shows what the tokenizer has lost."""
+    text = str(tokenizer.decode(list(token_ids), skip_special_tokens=False, clean_up_tokenization_spaces=False))
+    if placed := placed_in(token_ids):
+        placeholder = str(tokenizer.decode([tuple(token_ids)[placed[0].start]]))
+        text = re.sub(
+            f"({re.escape(placeholder)})+", lambda run: f"[{run[0].count(placeholder)} × {placeholder}]", text
+        )
+    return Finding("shown", f"{where}, as the model reads it ({len(token_ids)} tokens):\n{_quoted(text)}")
+
+
+def shown_messages(where: str, messages: Sequence[Message]) -> Finding:
+    """A prompt for which there is no tokenizer."""
+    text = "\n".join(f"{message['role']}: {message['content']}" for message in messages).replace(IMAGE_MARK, "[image]")
+    return Finding("shown", f"{where}, as the model reads it, apart from the chat template:\n{_quoted(text)}")
+
+
+def _quoted(text: str) -> str:
+    if len(text) > _LONGEST_SHOWN:
+        half = _LONGEST_SHOWN // 2
+        text = f"{text[:half]}[… {len(text) - 2 * half} characters …]{text[-half:]}"
+    return textwrap.indent(text.removesuffix("\n"), "  | ", lambda _: True)
+
+
+def lost_text(
+    problems: Problems, pairs: Sequence[tuple[Problem, Prompt]], tokenizer: "PreTrainedTokenizerBase"
+) -> Iterator[str]:
+    """Columns that the chat template cuts or changes, and characters that the tokenizer does not know."""
+    for problem, prompt in pairs:
+        where, text = problems.rows.where(problem.number), "".join(prompt.text.split())
+        cells = dict(zip((each.column for each in problems.placeholders), problem.values, strict=True))
+        if isinstance(problem.question, str) and "{prompt}" in problems.template:
+            cells[problems.data.prompt_field] = problem.question
+        for column, value in cells.items():
+            if not all("".join(part.split()) in text for part in value.split(IMAGE_MARK)):
+                yield SpecWarning(
+                    f"{problems.field_name}.path",
+                    f"{where}: the chat template cuts or changes the column {column!r}",
+                    "check spec.model.chatTemplate",
+                )
+        unknown = tokenizer.unk_token_id
+        if unknown is not None and unknown in prompt.token_ids and str(tokenizer.unk_token) not in prompt.text:
+            is_frame = unknown in (tokenizer.bos_token_id, tokenizer.eos_token_id)
+            if not is_frame:
+                yield SpecWarning(
+                    f"{problems.field_name}.path",
+                    f"{where}: the tokenizer does not know some characters, so the model reads {tokenizer.unk_token}",
+                )
