@@ -70,8 +70,8 @@ class RegisterJob(Contract):
 
     allocation: Annotated[AllocationSpec, BeforeValidator(_with_parity_of_first_release)]
     family: Family | None = None
-    """How the samples will be used, see `RulesRequest.family`. A policy that does not support it is rejected here,
-    before anything is sampled. None if it is not known yet."""
+    """How the samples will be used, see `RulesRequest.family`. Later requests need not repeat it. A policy that does
+    not support it is rejected here, before anything is sampled. None keeps that of an earlier registration."""
 
 
 class Mutation(Contract):
@@ -224,7 +224,8 @@ class RulesRequest(Mutation):
     """Average cost of the iteration, in samples, or in generated tokens with `tokensPerPrompt`."""
 
     family: Family = "raft"
-    """How the samples will be used. raft averages accepted responses; rloo compares them with rejected ones."""
+    """How the samples will be used. raft averages accepted responses; rloo compares them with rejected ones. If it is
+    left out, the registered family applies, and raft without one."""
 
     seed: Count
     """Seed of the run. Determines the prompts' price factors and which prompts are explored."""

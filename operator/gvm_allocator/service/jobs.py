@@ -9,7 +9,7 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
 from gvm_allocator.allocation.policies import check_policy
 from gvm_allocator.allocation.sequential.realised import realised
@@ -38,6 +38,8 @@ from gvm_api.wire import (
     RulesRequest,
     Snapshot,
 )
+
+_Request = TypeVar("_Request", RulesRequest, GradientsRequest)
 
 
 class _Moment(NamedTuple):
@@ -89,18 +91,18 @@ class Jobs:
             return self._state(name).posterior.num_prompts
 
     def register(self, name: str, allocation: AllocationSpec, family: Family | None = None) -> None:
-        """Register a job, or change its settings. Earlier results are kept.
+        """Register a job, or change its settings. Earlier results are kept, and so is its family if none is given.
 
         Raises:
             ValueError: the policy does not exist here, or does not fit the other settings or the algorithm.
         """
-        check_policy(allocation, family)
         with self._lock:
             state = self._states.pop(name, None) or self._store.load(name)
+            check_policy(allocation, family or (state.family if state else None))
             ledger = Ledger() if state is None else state.ledger
             if state is not None:
                 ledger.follow(state.allocation, allocation)
-            self._store.save_allocation(name, allocation, ledger.totals)
+            self._store.save_allocation(name, allocation, ledger.totals, family)
             self._without_discount.discard(name)
             if "discount" not in allocation.model_fields_set:
                 self._without_discount.add(name)
@@ -154,7 +156,7 @@ class Jobs:
             first = state.ledger.recall("rules", request)
             if first is not None:
                 return Rules.model_validate_json(first), True
-            rules = make_rules(state.allocation, state.posterior, state.ledger.totals, request)
+            rules = make_rules(state.allocation, state.posterior, state.ledger.totals, _with_family(request, state))
             state.ledger.grant(request.budget, rules)
             self._record(name, state, "rules", request, rules.model_dump_json(), [])
             return rules, False
@@ -171,8 +173,9 @@ class Jobs:
             first = state.ledger.recall("gradients", request)
             if first is not None:
                 return GradientsResponse.model_validate_json(first).model_copy(update={"is_repeat": True})
-            state.posterior.observe_gradients(request, state.allocation)
-            response = realised(state.allocation, state.posterior, request)
+            complete = _with_family(request, state)
+            state.posterior.observe_gradients(complete, state.allocation)
+            response = realised(state.allocation, state.posterior, complete)
             changed = list(dict.fromkeys(measured.id for measured in request.gradients))
             self._record(name, state, "gradients", request, response.model_dump_json(), changed)
             return response
@@ -305,6 +308,13 @@ class Jobs:
             except BaseException:
                 self._states.pop(name, None)  # memory may be ahead of the database
                 raise
+
+
+def _with_family(request: _Request, state: JobState) -> _Request:
+    """The request with the registered family, unless it names one."""
+    if state.family is None or "family" in request.model_fields_set:
+        return request
+    return request.model_copy(update={"family": state.family})
 
 
 def _unknown(name: str) -> NotFoundError:

@@ -12,6 +12,7 @@ from gvm_allocator.allocation.rows import COLUMNS, RETIRED_COLUMNS
 from gvm_allocator.service.ledger import Entry, Identity, Kind, Ledger
 from gvm_allocator.service.state import JobState
 from gvm_api.load import describe_problem
+from gvm_api.spec import Family
 from gvm_api.wire import Count, LedgerTotals, PromptId, Snapshot
 
 _Number = Annotated[float, Field(allow_inf_nan=False)]
@@ -30,6 +31,7 @@ class _State(BaseModel):
     models: tuple[tuple[_Number, ...], ...] = ()
     entries: tuple[tuple[Kind, Count, Count, str, str, str], ...] = ()
     totals: LedgerTotals | None = Field(default=None)
+    family: Family | None = None
 
 
 def take_snapshot(state: JobState) -> Snapshot:
@@ -45,6 +47,8 @@ def take_snapshot(state: JobState) -> Snapshot:
     }
     if models := posterior.models():
         content["models"] = models
+    if state.family is not None:
+        content["family"] = state.family
     return Snapshot(allocation=state.allocation, state=content)
 
 
@@ -69,4 +73,4 @@ def restore_snapshot(snapshot: Snapshot) -> JobState:
     rows = [[row[at[column]] if column in at else 0 for column in COLUMNS] for row in content.rows]
     entries = tuple(Entry(identity=Identity(*e[:4]), digest=e[4], answer=e[5]) for e in content.entries)
     posterior = Posterior.from_rows(content.ids, rows, content.visits, content.models)
-    return JobState(snapshot.allocation, posterior, Ledger(content.totals, entries))
+    return JobState(snapshot.allocation, posterior, Ledger(content.totals, entries), content.family)

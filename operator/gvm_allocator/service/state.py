@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from gvm_allocator.allocation.posterior import Posterior
 from gvm_allocator.service.ledger import Ledger
-from gvm_api.spec import AllocationSpec
+from gvm_api.spec import AllocationSpec, Family
 
 
 @dataclass(frozen=True, slots=True)
@@ -14,3 +14,5 @@ class JobState:
     allocation: AllocationSpec
     posterior: Posterior
     ledger: Ledger
+    family: Family | None = None
+    """As registered, for requests that name none."""

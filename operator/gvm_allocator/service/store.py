@@ -21,12 +21,12 @@ from gvm_allocator.service.ledger import Entry, Identity, Ledger
 from gvm_allocator.service.state import JobState
 from gvm_api.base import IS_RECORDED
 from gvm_api.job_file.recorded import upgraded_allocation
-from gvm_api.spec import AllocationSpec
+from gvm_api.spec import AllocationSpec, Family
 from gvm_api.wire import LedgerTotals, Progress
 
 logger = logging.getLogger(__name__)
 
-FORMAT = 3
+FORMAT = 4
 """Version of the tables, kept in the file as `user_version`. Raise it with every change to them, and let
 `_update_columns` bring older files up to date."""
 
@@ -37,7 +37,7 @@ _DAMAGED = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
 _SCHEMA = f"""
 CREATE TABLE IF NOT EXISTS jobs (
     name TEXT PRIMARY KEY, allocation TEXT NOT NULL, totals TEXT NOT NULL, progress TEXT,
-    visits TEXT NOT NULL DEFAULT '[]', models TEXT NOT NULL DEFAULT '[]'
+    visits TEXT NOT NULL DEFAULT '[]', models TEXT NOT NULL DEFAULT '[]', family TEXT
 ) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS mutations (
     job TEXT NOT NULL, kind TEXT NOT NULL, iteration INTEGER NOT NULL, block INTEGER NOT NULL,
@@ -104,7 +104,7 @@ class Store:
 
     def load(self, name: str) -> JobState | None:
         """A job's state, or None if it is not registered."""
-        query = "SELECT allocation, totals, visits, models FROM jobs WHERE name = ?"
+        query = "SELECT allocation, totals, family, visits, models FROM jobs WHERE name = ?"
         if (found := self._db.execute(query, [name]).fetchone()) is None:
             return None
         prompts = self._db.execute(
@@ -117,8 +117,9 @@ class Store:
         entries = tuple(Entry(identity=Identity(*m[:4]), digest=m[4], answer=m[5]) for m in mutations)
         return JobState(
             _allocation(found[0]),
-            Posterior.from_rows([row[0] for row in prompts], [row[1:] for row in prompts], *map(json.loads, found[2:])),
+            Posterior.from_rows([row[0] for row in prompts], [row[1:] for row in prompts], *map(json.loads, found[3:])),
             Ledger(LedgerTotals.model_validate_json(found[1]), entries),
+            found[2],
         )
 
     def load_allocation(self, name: str) -> AllocationSpec | None:
@@ -126,12 +127,14 @@ class Store:
         found = self._db.execute("SELECT allocation FROM jobs WHERE name = ?", [name]).fetchone()
         return None if found is None else _allocation(found[0])
 
-    def save_allocation(self, name: str, allocation: AllocationSpec, totals: LedgerTotals) -> None:
-        """Add a job, or change its settings and totals."""
+    def save_allocation(
+        self, name: str, allocation: AllocationSpec, totals: LedgerTotals, family: Family | None = None
+    ) -> None:
+        """Add a job, or change its settings and totals. Without a `family`, it keeps the one that it has."""
         self._db.execute(
-            "INSERT INTO jobs (name, allocation, totals) VALUES (?, ?, ?) "
-            "ON CONFLICT (name) DO UPDATE SET allocation = excluded.allocation, totals = excluded.totals",
-            [name, allocation.model_dump_json(), totals.model_dump_json()],
+            "INSERT INTO jobs (name, allocation, totals, family) VALUES (?, ?, ?, ?) ON CONFLICT (name) DO UPDATE SET "
+            "allocation = excluded.allocation, totals = excluded.totals, family = coalesce(excluded.family, family)",
+            [name, allocation.model_dump_json(), totals.model_dump_json(), family],
         )
 
     def save_mutation(self, name: str, state: JobState, entry: Entry, changed: list[str]) -> None:
@@ -152,7 +155,7 @@ class Store:
         with self._transaction():
             self._db.execute("DELETE FROM mutations WHERE job = ?", [name])
             self._db.execute("DELETE FROM prompts WHERE job = ?", [name])
-            self.save_allocation(name, state.allocation, state.ledger.totals)
+            self.save_allocation(name, state.allocation, state.ledger.totals, state.family)
             self._insert_entries(name, state.ledger.entries)
             self._upsert_prompts(name, state.posterior, state.posterior.ids)
             self._save_estimates(name, state.posterior)
@@ -223,6 +226,8 @@ class Store:
             if column not in self._columns(table):
                 kind = "TEXT NOT NULL DEFAULT '[]'" if table == "jobs" else "NOT NULL DEFAULT 0"
                 self._db.execute(f"ALTER TABLE {table} ADD COLUMN {column} {kind}")
+        if "family" not in self._columns("jobs"):
+            self._db.execute("ALTER TABLE jobs ADD COLUMN family TEXT")
         for column in self._columns("prompts").intersection(RETIRED_COLUMNS):
             self._db.execute(f"ALTER TABLE prompts DROP COLUMN {column}")
 
