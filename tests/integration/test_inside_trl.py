@@ -14,8 +14,8 @@ NUM_ROWS, GROUP = 24, 4
 SMALL = {"use_cpu": True, "bf16": False, "gradient_checkpointing": False, "report_to": "none", "disable_tqdm": True}
 
 
-def train(folder, *, resume=None, order=range(NUM_ROWS), config=None, **options) -> list[list[int]]:
-    """The rows that this process sampled in each batch."""
+def train(folder, *, resume=None, order=range(NUM_ROWS), config=None, then=None, **options) -> list[list[int]]:
+    """The rows that this process sampled in each batch. `then` changes the trainer for a second `train()`."""
     from datasets import Dataset
     from trl import GRPOConfig
 
@@ -39,6 +39,9 @@ def train(folder, *, resume=None, order=range(NUM_ROWS), config=None, **options)
     model = str(EXAMPLES / "arithmetic/policy")
     trainer = GVMTrainer(model, [style, right], args, rows, rows.take(3), **{"accept_by": "right"} | options)
     trainer.train(resume_from_checkpoint=resume and str(resume))
+    if then is not None:
+        then(trainer)
+        trainer.train()
     return batches
 
 
@@ -81,6 +84,25 @@ def test_an_unusable_option_is_named(option, tmp_path) -> None:
         train(tmp_path, **option)
 
 
+def test_a_second_stage_trains_on_the_replaced_rows_through_the_replaced_collator(tmp_path) -> None:
+    def second_stage(trainer):
+        trainer.train_dataset = trainer.train_dataset.select(range(20, 24))
+        trainer.data_collator = lambda rows: [row | {"row": row["row"] + 100} for row in rows]
+
+    batches = train(tmp_path, config={"max_steps": 2}, then=second_stage)
+
+    assert len(batches) == 4
+    assert set(batches[2] + batches[3]) <= {120, 121, 122, 123}
+
+
+@pytest.mark.parametrize(
+    ("name", "value"), [("shuffle_dataset", False), ("_get_train_sampler", lambda rows: rows), ("train_dataset", [])]
+)
+def test_an_attribute_that_cannot_be_honoured_is_refused(name, value, tmp_path) -> None:
+    with pytest.raises(ValueError, match=f"^{name}: .* is not supported"):
+        train(tmp_path, config={"max_steps": 1}, then=lambda trainer: setattr(trainer, name, value))
+
+
 def test_a_threshold_that_no_reward_reaches_gets_a_warning(tmp_path, caplog) -> None:
     train(tmp_path, accept_threshold=2, config={"max_steps": 5})
 
@@ -88,12 +110,12 @@ def test_a_threshold_that_no_reward_reaches_gets_a_warning(tmp_path, caplog) -> 
 
 
 def test_options_that_cannot_take_full_effect_are_named(run, tmp_path, caplog) -> None:
-    config = {"max_steps": 11, "shuffle_dataset": False}
+    config = {"max_steps": 11}
 
     train(tmp_path, resume=run[1], known_rates="rate", accept_threshold=0.5, config=config)
 
     named = [each.message.partition(":")[0] for each in caplog.records if each.name.startswith("gvm_trl")]
-    assert named == ["shuffle_dataset", "accept_threshold", "known_rates"]
+    assert named == ["accept_threshold", "known_rates"]
 
 
 @pytest.mark.parametrize(

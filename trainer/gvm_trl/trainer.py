@@ -51,8 +51,36 @@ class GVMTrainer(GRPOTrainer):  # type: ignore[misc]  # TRL has no type hints
         **kwargs: Any,
     ) -> None:
         super().__init__(*args, **kwargs)
-        dataset = self.train_dataset
+        if candidates_per_prompt < 1:
+            raise ValueError(f"candidates_per_prompt: {candidates_per_prompt} is not valid; give 1 or more")
+        self._accept_by, self._accept_threshold = accept_by, accept_threshold
+        self._known_rates, self._candidates_per_prompt = known_rates, candidates_per_prompt
+        self._estimated: tuple[Dataset, int] | None = None
+        """The data set and the group size that the selector's estimates belong to."""
+        self._chosen: list[int] = []
+        self._follow_attributes()
+
+    def get_train_dataloader(self) -> Any:
+        """As in GRPOTrainer, each `train()` uses the attributes as they are then."""
+        self._follow_attributes()
+        return super().get_train_dataloader()
+
+    def _follow_attributes(self) -> None:
+        """Prepare to choose from `train_dataset`, with new estimates if it has been replaced."""
         self._num_groups = self.args.generation_batch_size // self.num_generations
+        self._check_attributes()
+        dataset = self.train_dataset
+        self._acceptance = Acceptance(self.reward_func_names, self._accept_by, self._accept_threshold)
+        self._num_candidates = round(self._candidates_per_prompt * self._num_groups)
+        self._selectable = self._remove_unused_columns(dataset, description="Training")
+        if self._estimated != (dataset, self.num_generations):  # a Dataset is only equal to itself
+            self._known, self._prompts_checksum = _known(dataset, self._known_rates), _checksum(dataset)
+            self._selector = Selector(self._known, group_size=self.num_generations, seed=self.args.seed)
+            self._estimated = dataset, self.num_generations
+
+    def _check_attributes(self) -> None:
+        """Refuse what GRPOTrainer would honour, but choosing the prompts rules out."""
+        dataset = self.train_dataset
         if not isinstance(dataset, Dataset):
             raise ValueError(f"train_dataset: {type(dataset).__name__} is not supported; give a datasets.Dataset")
         if len(dataset) < self._num_groups:
@@ -60,17 +88,11 @@ class GVMTrainer(GRPOTrainer):  # type: ignore[misc]  # TRL has no type hints
                 f"train_dataset: has {len(dataset)} rows, but a batch has {self._num_groups} prompts; add rows, or "
                 "lower the batch size"
             )
-        if candidates_per_prompt < 1:
-            raise ValueError(f"candidates_per_prompt: {candidates_per_prompt} is not valid; give 1 or more")
-        if not self.args.shuffle_dataset:
-            logger.warning("shuffle_dataset: False has no effect, because gvm_select decides the order of the prompts")
-        self._acceptance = Acceptance(self.reward_func_names, accept_by, accept_threshold)
-        self._known = _known(dataset, known_rates)
-        self._num_candidates = round(candidates_per_prompt * self._num_groups)
-        self._selector = Selector(self._known, group_size=self.num_generations, seed=self.args.seed)
-        self._prompts_checksum = _checksum(dataset)
-        self._selectable = self._remove_unused_columns(dataset, description="Training")
-        self._chosen: list[int] = []
+        reason = "because gvm_select decides the order of the prompts; remove it, or use GRPOTrainer"
+        if not self.shuffle_dataset:
+            raise ValueError(f"shuffle_dataset: False is not supported, {reason}")
+        if getattr(self._get_train_sampler, "__func__", None) is not GRPOTrainer._get_train_sampler:
+            raise ValueError(f"_get_train_sampler: a sampler of your own is not supported, {reason}")
 
     def _generate_and_score_completions(self, inputs: list[dict[str, Any]]) -> Any:
         if self.model.training:
@@ -78,7 +100,8 @@ class GVMTrainer(GRPOTrainer):  # type: ignore[misc]  # TRL has no type hints
                 self._chosen = self._selector.choose(self._num_groups, num_candidates=self._num_candidates)
             (chosen,) = broadcast_object_list([self._chosen])
             by_process = np.repeat(chosen, self.num_generations).reshape(-1, len(inputs))  # a group may span two
-            inputs = self._selectable.__getitems__(by_process[self.accelerator.process_index].tolist())
+            rows = by_process[self.accelerator.process_index].tolist()
+            inputs = self.data_collator(self._selectable.__getitems__(rows))
         return super()._generate_and_score_completions(inputs)
 
     def _calculate_rewards(self, *args: Any, **kwargs: Any) -> torch.Tensor:
