@@ -89,6 +89,10 @@ class EvaluationScore(Figures):
     fingerprint: str | None = None
     """Identifies the set's rows and settings. Scores with different fingerprints are never compared."""
 
+    code: str | None = None
+    """Identifies the user's code for rewards and the environment. Scores with different code are never compared. None
+    if the job has no such code, and before release 0.7.0."""
+
     pass_at: dict[str, float | None] | None = None
     """By k: the chance that at least one of k samples is accepted, averaged over prompts."""
 

@@ -1,5 +1,6 @@
 """What a run records about the content of its inputs, so that later commands need not derive it again."""
 
+import hashlib
 from pathlib import Path
 from typing import ClassVar, Self
 
@@ -101,6 +102,13 @@ class RunInputs(_File):
     """By name of the set."""
     code: str = ""
     """Checksum of the user's modules for rewards and the environment."""
+    columns: dict[str, str] = Field(default_factory=dict)
+    """Checksums of the training set's columns that this code reads, by name. Empty before release 0.7.0."""
+
+    @property
+    def code_fingerprint(self) -> str | None:
+        """The short form of `code` that scores record."""
+        return hashlib.sha256(self.code.encode()).hexdigest()[:12] if self.code else None
 
     @property
     def initial_model(self) -> ModelInput:
@@ -108,7 +116,9 @@ class RunInputs(_File):
         return self.replaced_model or self.model
 
     def code_warnings(self, before: "RunInputs") -> list[str]:
-        """An edit may leave all rewards as they were, so it does not discard the scores and the best model."""
+        """A warning if the user's code is not the one that judged the earlier scores."""
         if not before.code or before.code == self.code:
             return []
-        return ["the code of the reward or the environment has changed, so earlier scores may not be comparable"]
+        return [
+            "the code of the reward or the environment has changed, so new scores are not comparable with earlier ones"
+        ]

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -21,6 +22,7 @@ from gvm_cli.main import app
 from gvm_trainer.disk.checksums import SUMS, write_sums
 
 RUN = RunDirectory(Path("runs/sums"))
+JUDGE = {"reward": {"type": "python", "function": "judge:score", "workers": 1, "timeoutSeconds": 60}}
 LONGER = "--set=algorithm.maxIterations=4"
 
 
@@ -186,6 +188,41 @@ def test_scores_on_an_earlier_set_neither_stop_the_run_nor_stay_the_best():
     assert (first > 0, later) == (True, [0, 0, 0])
     assert RUN.best_model.samefile(RUN.checkpoint(4) / "model")
     assert "the best model of sums, from iteration 4" in succeeds("export", RUN.path, "out").stdout
+    assert list(RUN.find_checkpoints()) == [1, 4], "the best on the earlier set is not lost"
+
+
+@pytest.mark.parametrize("is_of_earlier_release", [False, True])
+def test_scores_of_a_lenient_reward_count_for_nothing_once_it_is_corrected(is_of_earlier_release, monkeypatch):
+    monkeypatch.syspath_prepend(Path.cwd())
+    Path("judge.py").write_text("def score(completion, answer):\n    return 1.0\n")
+    train(JUDGE | {"evaluation.stop": {"atAccuracy": 1.0}})
+    if is_of_earlier_release:
+        RUN.metrics.write_text(re.sub(r', ?"code": ?"\w+"', "", RUN.metrics.read_text()))
+        assert "code" not in RUN.metrics.read_text()
+    Path("judge.py").write_text("def score(completion, answer):\n    return 0.0  # corrected\n")
+    table = " ".join(succeeds("resume", RUN.path, "--set=algorithm.maxIterations=3").stdout.split())
+    changed = "the code of the reward or the environment has changed, so only scores from iteration 2 on count"
+    assert changed in table
+    assert "a decline" not in table
+    assert "the best model of sums, from iteration 3" in succeeds("export", RUN.path, "out").stdout
+    assert changed in Path("out/README.md").read_text()
+    assert list(RUN.find_checkpoints()) == [1, 3]
+
+
+def test_a_changed_column_prevents_resuming_only_if_the_reward_reads_it(monkeypatch):
+    def write_rows(**columns):
+        rows = [{"prompt": f"{n}+1=", "answer": "x", **columns} for n in range(project.NUM_ROWS)]
+        Path("sums.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows))
+
+    monkeypatch.syspath_prepend(Path.cwd())
+    Path("judge.py").write_text("def score(completions, target, **kwargs):\n    return [target[0] in completions[0]]\n")
+    project.write_project(Path(), JUDGE | {"evaluation.datasets": [], "algorithm.maxIterations": 1})
+    write_rows(target="1", note="a")
+    succeeds("run", "job.yaml")
+    write_rows(target="", note="a")
+    assert "the column 'target' of 'sums.jsonl', which the reward" in refusal("resume", RUN.path, LONGER)
+    write_rows(target="1", note="b")
+    succeeds("resume", RUN.path, "--set=algorithm.maxIterations=2")
 
 
 @pytest.mark.slow

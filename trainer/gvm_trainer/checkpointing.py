@@ -177,6 +177,11 @@ class Checkpointer:
         """Say what will be lost if there is no time for a checkpoint."""
         self.reporter.warn(f"stopping after a checkpoint; if it is killed first, the run will {self._resumption()}")
 
+    async def prune(self, state: RunState) -> None:
+        """Delete the checkpoints that are not to be kept, and link the best one."""
+        self.checkpoints.former_best = state.former_best_iteration
+        await asyncio.to_thread(self.checkpoints.prune, state.best_iteration)
+
     def _resumption(self) -> str:
         return RunDirectory(self.run_dir).resumption()
 
@@ -188,6 +193,7 @@ class Checkpointer:
             tokens_total=state.tokens_total,
             elapsed_seconds=state.elapsed_seconds,
             best_iteration=state.best_iteration,
+            former_best_iteration=state.former_best_iteration,
             prompt_order=dict(state.order.state()),
             data_checksum=self.training.checksum,
             adapts_rows=self.training.adapts_rows,
@@ -238,35 +244,34 @@ class Checkpointer:
     async def _resume(self, found: Path) -> RunState:
         logger.info("resuming from checkpoint %s", found)
         saved = await self._load(found)
-        evaluations = [line for line in RunModels(RunDirectory(self.run_dir), self.spec).saved_lines if line.eval]
-        evaluations = [line for line in evaluations if line.iteration <= saved.iteration]
-        best_iteration = self._best_kept(evaluations, saved)
-        # A lower keepLast has to help before the disk is full again.
-        await asyncio.to_thread(self.checkpoints.prune, best_iteration)
-        self.records.keep_job(self.job_file)
-        await self.allocator.restore(saved.allocator, saved.allocator_journal)
-        await self.allocator.register(self.spec.allocation, self.spec.algorithm.family)
-        # Iterations after the checkpoint are repeated, but the time they took still counts.
-        started = self.started - max(saved.elapsed_seconds, self.records.elapsed_seconds())
-        self._rewind_records(saved)
+        before = RunInputs.read(found) or self.inputs
+        if before.code_fingerprint and before.code != self.inputs.code:
+            self.records.name_code(before.code_fingerprint)
+        lines = RunModels(RunDirectory(self.run_dir), self.spec).saved_lines
         if (ahead := saved.ahead) is not None:
             ahead = replace(ahead, groups=[replace(g, prompt=self.training.restored(g.prompt)) for g in ahead.groups])
-        return RunState(
+        state = RunState(
             order=prompt_order(self.spec, self.training.sizes, saved.prompt_order),
             iteration=saved.iteration,
             ahead=ahead,
             samples_total=saved.samples_total,
             tokens_total=saved.tokens_total,
-            evaluations=evaluations,
-            best_iteration=best_iteration,
-            started=started,
+            evaluations=[line for line in lines if line.eval and line.iteration <= saved.iteration],
+            best_iteration=saved.best_iteration,
+            former_best_iteration=saved.former_best_iteration,
+            # Iterations after the checkpoint are repeated, but the time they took still counts.
+            started=self.started - max(saved.elapsed_seconds, self.records.elapsed_seconds()),
         )
-
-    def _best_kept(self, evaluations: Sequence[IterationRecord], saved: LoopState) -> int | None:
-        """The checkpoint's own choice may still be in the mirror, and stays until another one can replace it."""
-        best = best_of(evaluations, self.spec.evaluation)
+        # The checkpoint's own choice may still be in the mirror, and stays until another one can replace it.
         kept = {*RunDirectory(self.run_dir).find_checkpoints(), saved.best_iteration}
-        return (best.latest_among(kept) if best else None) or saved.best_iteration
+        if (best := best_of(state.evaluations, self.spec.evaluation)) and (iteration := best.latest_among(kept)):
+            state.choose_best(iteration, self.spec.evaluation)
+        await self.prune(state)  # a lower keepLast has to help before the disk is full again
+        self.records.keep_job(self.job_file)
+        await self.allocator.restore(saved.allocator, saved.allocator_journal)
+        await self.allocator.register(self.spec.allocation, self.spec.algorithm.family)
+        self._rewind_records(saved)
+        return state
 
     async def _load(self, found: Path) -> LoopState:
         """Read all of a checkpoint, and write nothing."""

@@ -33,6 +33,8 @@ class Evaluator:
     reporter: Reporter
     records: Records
     held_out: Mapping[str, PromptSet]
+    code: str | None = None
+    """See `EvaluationScore.code`."""
 
     async def run(self, iteration: int) -> dict[str, EvaluationScore]:
         """The scores of all held-out sets, by name. Their responses are recorded as those after `iteration`."""
@@ -62,6 +64,7 @@ class Evaluator:
         about_set = {
             "reward_part": part,
             "fingerprint": prompts.record and prompts.record.fingerprint,
+            **({"code": self.code} if self.code else {}),
             "num_in_training": prompts.num_in_training if prompts.record else None,
         }
         deciding = (parts or self.spec.reward.deciding_first)[0]

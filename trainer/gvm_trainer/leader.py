@@ -171,7 +171,16 @@ async def lead(
                     partial(open_environment, stack, spec, tokenizer, text, reward, services, warn=reporter.warn),
                     outage_of("the environment", condition="EnvironmentWorking"),
                 )
-            inputs, warnings = complete_inputs(inputs, checkpoints.latest(), held_out, code=reward.checksum + own_code)
+            inputs, warnings = await asyncio.to_thread(
+                complete_inputs,
+                spec,
+                inputs,
+                checkpoints.latest(),
+                training,
+                held_out,
+                code=reward.checksum + own_code,
+                columns=reward.columns,
+            )
         known_rates = await _known_rates(spec, checkpoints, reporter)
         with as_invalid_input():
             estimator = estimator_of(spec, prices=prices)
@@ -211,7 +220,13 @@ async def lead(
             updater=updater,
             policy_sync=policy_sync,
             evaluator=Evaluator(
-                spec=spec, client=client, environment=environment, reporter=reporter, records=records, held_out=held_out
+                spec=spec,
+                client=client,
+                environment=environment,
+                reporter=reporter,
+                records=records,
+                held_out=held_out,
+                code=inputs.code_fingerprint,
             ),
             checkpointer=Checkpointer(
                 spec=spec,

@@ -73,7 +73,7 @@ class TrainingLoop:
             scores = await self.evaluator.run(state.iteration)
             state.note_scores(scores, self.spec.evaluation)
             self.reporter.add_scores(scores)
-            await asyncio.to_thread(self.checkpointer.checkpoints.prune, state.best_iteration)
+            await self.checkpointer.prune(state)
         with stopping.deferred(self.checkpointer.announce_stop):
             with suppress(StoppedError):
                 while state.iteration < self.spec.algorithm.max_iterations and not self._stop_message(state):
@@ -114,8 +114,9 @@ class TrainingLoop:
             return ""
         name = self.spec.evaluation.datasets[0].name
         latest, record = state.evaluations[-1].scores.get(name), self.evaluator.held_out[name].record
-        if latest and record and latest.fingerprint not in (None, record.fingerprint):
-            return ""  # the set has changed, and has no score yet
+        has_other_set = latest and record and latest.fingerprint not in (None, record.fingerprint)
+        if has_other_set or (latest and latest.code not in (None, self.evaluator.code)):
+            return ""  # there is no score yet that still counts
         return recorded_stop_message(self.spec, [*state.evaluations, IterationRecord(iteration=state.iteration)])
 
     async def _iterate(self, state: RunState) -> None:

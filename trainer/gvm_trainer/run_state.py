@@ -4,6 +4,7 @@ import time
 from dataclasses import dataclass, field
 
 from gvm_api.figures.best import best_of
+from gvm_api.figures.evaluations import scores_of
 from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_api.spec import EvaluationSpec
 from gvm_trainer.prompts.mixture import MixtureOrder
@@ -30,6 +31,8 @@ class RunState:
     """The records that have scores."""
     best_iteration: int | None = None
     """The checkpoint to keep as the best."""
+    former_best_iteration: int | None = None
+    """The best one before the evaluation set or the reward last changed. It is kept too, as it may still be better."""
     started: float = field(default_factory=time.monotonic)
     """When the run would have started on the monotonic clock, had it never been interrupted."""
 
@@ -48,4 +51,10 @@ class RunState:
         """Remember this iteration's scores, and the iteration itself if it is the best so far."""
         self.evaluations.append(IterationRecord(iteration=self.iteration, eval=scores))
         if (best := best_of(self.evaluations, evaluation)) is not None:
-            self.best_iteration = best.latest_among({self.best_iteration, self.iteration}) or best.iteration
+            self.choose_best(best.latest_among({self.best_iteration, self.iteration}) or best.iteration, evaluation)
+
+    def choose_best(self, iteration: int, evaluation: EvaluationSpec) -> None:
+        """Replace the best iteration. If the previous one's score no longer counts, it becomes the former best."""
+        if self.best_iteration not in (None, *scores_of(self.evaluations, evaluation.datasets[0].name)):
+            self.former_best_iteration = self.best_iteration
+        self.best_iteration = iteration

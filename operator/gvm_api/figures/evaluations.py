@@ -59,14 +59,18 @@ def read_results(run: RunDirectory, iteration: int) -> dict[str, SetResults]:
 
 
 def scores_of(lines: Sequence[IterationRecord], name: str) -> dict[int, EvaluationScore]:
-    """By iteration, the scores on a set since its rows or settings last changed.
+    """By iteration, the scores on a set since its rows, its settings or the reward's code last changed.
 
-    A score of an earlier release has no fingerprint. It is taken to have the first one that was recorded after it,
+    A score of an earlier release has no fingerprints. It is taken to have the first ones that were recorded after it,
     unless its numbers of rows and samples show otherwise.
     """
     scores = {line.iteration: line.scores[name] for line in lines if name in line.scores}
     first = next((score.fingerprint for score in scores.values() if score.fingerprint), None)
-    keys = [(each.fingerprint or first, each.num_rows or each.num_prompts, each.samples) for each in scores.values()]
+    first_code = next((score.code for score in scores.values() if score.code), None)
+    keys = [
+        (score.fingerprint or first, score.code or first_code, score.num_rows or score.num_prompts, score.samples)
+        for score in scores.values()
+    ]
     start = max((index + 1 for index, key in enumerate(keys) if key != keys[-1]), default=0)
     return dict(list(scores.items())[start:])
 
@@ -75,6 +79,17 @@ def superseded(lines: Sequence[IterationRecord], name: str) -> list[int]:
     """The iterations whose scores `scores_of` leaves out."""
     current = scores_of(lines, name)
     return [line.iteration for line in lines if name in line.scores and line.iteration not in current]
+
+
+def scoring_change(lines: Sequence[IterationRecord], name: str) -> str:
+    """Why `scores_of` leaves out earlier scores, as a clause. Empty if it has all of them."""
+    if not (earlier := superseded(lines, name)):
+        return ""
+    scores, since = {line.iteration: line.scores.get(name) for line in lines}, min(scores_of(lines, name))
+    before, after = scores[earlier[-1]], scores[since]
+    is_code = before and after and before.code and before.code != after.code
+    what = "the code of the reward or the environment" if is_code else "the set"
+    return f"{what} has changed, so only scores from iteration {since:,} on count"
 
 
 def values_of(lines: Sequence[IterationRecord], name: str, metric: Metric) -> dict[int, float]:

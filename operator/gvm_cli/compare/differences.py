@@ -59,6 +59,12 @@ def _inputs(run: Run) -> Iterator[tuple[_Input, object]]:
             yield _Input(field, named.revision, f"{named.path!r} had other weights"), (model.weights, model.adapter)
     data = (settings.identity(settings.prompts(run)), spec.algorithm.trains_on_reward)
     yield _Input("spec.dataset.path", data, f"{spec.dataset.paths!r} had other prompts"), inputs.training
+    for column, checksum in inputs.columns.items():
+        yield _Input("spec.dataset.path", data, f"the column {column!r} had other values"), checksum
+    if inputs.code:
+        environment = spec.environment and (spec.environment.tools, spec.environment.class_, spec.environment.agent)
+        functions = (tuple(part.function for part in spec.reward.resolved_parts), environment)
+        yield _Input("spec.reward", functions, "the reward or the environment had other code"), inputs.code
 
 
 def step_differences(runs: Sequence[Run], last: int | None) -> Iterator[SpecWarning]:

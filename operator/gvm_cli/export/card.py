@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from gvm_api import yaml_format
-from gvm_api.figures.evaluations import change, scores_of, values_of
+from gvm_api.figures.evaluations import change, scores_of, scoring_change, values_of
 from gvm_api.figures.health.judgement import findings
 from gvm_api.figures.intervals import score_text
 from gvm_api.figures.summary import UNCHANGED, unchanged_message
@@ -32,8 +32,12 @@ def model_card(
     name: str,
     form: Format,
     notes: Sequence[str],
+    program: str = "",
 ) -> str:
-    """The text of README.md. `name` is the model's repository or folder, and `notes` say how to sample from it."""
+    """The text of README.md.
+
+    `name` is the model's repository or folder, `notes` say how to sample from it, and `program` is its `snippet`.
+    """
     algorithm = spec.algorithm
     methods = [algorithm.name] * algorithm.trains_on_reward + ["distillation"] * (algorithm.teacher is not None)
     metadata = {
@@ -56,6 +60,7 @@ def model_card(
         "## Prompts",
         "It was trained on prompts of this form, and may do worse on others.",
         _fenced(yaml_format.dump(_prompts(spec)), "yaml"),
+        *(["## Use", _fenced(program, "python")] if program else []),
         "## Sampling",
         " ".join(notes),
         "## Evaluation",
@@ -131,6 +136,8 @@ def evaluation(run: RunDirectory, spec: JobSpec, lines: Sequence[IterationRecord
             elif is_best and len(values.keys() - {0}) > 1:
                 said.append("the best of the run's evaluations, and so probably too high")
             yield "; ".join(filter(None, [*said, score.overlap_remark]))
+        if chosen.iteration in scores and (changed := scoring_change(lines, data.name)):
+            yield f"{_name(data.name)}: {changed}"
 
 
 def _code(text: str) -> str:

@@ -11,6 +11,7 @@ from gvm_api.run_models import Chosen, NoSuchModelError, RunModels
 from gvm_cli.export import card, hub, writing
 from gvm_cli.export.base import check_base, find_base
 from gvm_cli.export.serving import adapt_for_serving
+from gvm_cli.export.snippet import snippet
 from gvm_cli.export.writing import Format
 from gvm_cli.job_checks import warn
 from gvm_cli.packages import missing_package
@@ -97,9 +98,9 @@ def _write(
     with writing.new_folder(directory) as folder:
         writing.write_model(chosen, folder, job.spec, base, form=form)
         notes = adapt_for_serving(folder, job.spec)
-        text = card.model_card(
-            run, job.spec, lines, chosen, base, name=repository or directory.resolve().name, form=form, notes=notes
-        )
+        name = repository or directory.resolve().name
+        program = snippet(folder, job.spec, name=name)
+        text = card.model_card(run, job.spec, lines, chosen, base, name=name, form=form, notes=notes, program=program)
         (folder / "README.md").write_text(text, encoding="utf-8")
     warn(card.health_warnings(job.spec, lines, chosen))
     if chosen.role == "latest":

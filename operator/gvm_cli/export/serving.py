@@ -39,7 +39,7 @@ def adapt_for_serving(folder: Path, spec: JobSpec) -> list[str]:
 
 
 def _adapt_model(folder: Path, spec: JobSpec) -> Iterator[str]:
-    config = _read(folder / "config.json")
+    config = read_settings(folder / "config.json")
     text = config.get("text_config", {})
     if "torch_dtype" not in config or ("rope_parameters" in text and "rope_theta" not in text):
         from gvm_trainer.checkpoints import model_files
@@ -58,24 +58,25 @@ def _adapt_model(folder: Path, spec: JobSpec) -> Iterator[str]:
 
 
 def _set_defaults(folder: Path, spec: JobSpec, *, temperature: float, top_p: float) -> Iterator[str]:
-    inherited = _read(file := folder / "generation_config.json")
+    inherited = read_settings(file := folder / "generation_config.json")
     defaults = {name: inherited[name] for name in _KEPT if name in inherited}
     if temperature:
         defaults |= {"do_sample": True, "temperature": temperature, "top_p": top_p, "top_k": 0}
     else:  # transformers could not save the model again with a temperature of 0
         yield "Ask vLLM for temperature 0; transformers is greedy by default."
     named = inherited.get("eos_token_id")
-    ends = [*(named if isinstance(named, list) else [named]), _tokenizer_end(folder), *spec.rollout.stop_token_ids]
+    ends = [*(named if isinstance(named, list) else [named]), tokenizer_end(folder), *spec.rollout.stop_token_ids]
     defaults["eos_token_id"] = [end for end in dict.fromkeys(ends) if end is not None] or None
     file.write_text(json.dumps(defaults, indent=2) + "\n")
 
 
-def _tokenizer_end(folder: Path) -> int | None:
+def tokenizer_end(folder: Path) -> int | None:
     """vLLM stops at this token too, but transformers only at those in generation_config.json."""
-    end = _read(folder / "tokenizer_config.json").get("eos_token")
-    added = _read(folder / "tokenizer.json").get("added_tokens", ())
+    end = read_settings(folder / "tokenizer_config.json").get("eos_token")
+    added = read_settings(folder / "tokenizer.json").get("added_tokens", ())
     return next((token["id"] for token in added if token["content"] == end), None)
 
 
-def _read(file: Path) -> dict[str, Any]:
+def read_settings(file: Path) -> dict[str, Any]:
+    """The content of one of a model's JSON files. Empty if it has no such file."""
     return dict(json.loads(file.read_bytes())) if file.exists() else {}

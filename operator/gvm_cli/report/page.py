@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 
 from gvm_api.figures.early_stop import recorded_stop_message
-from gvm_api.figures.evaluations import superseded
+from gvm_api.figures.evaluations import scoring_change
 from gvm_api.figures.health.judgement import findings
 from gvm_api.figures.summary import unchanged_message
 from gvm_api.status import TERMINAL
@@ -89,9 +89,9 @@ def _remarks(run: Run) -> list[str]:
     elif run.status.phase not in TERMINAL and not run.is_whole:
         remarks.append(f"The run has not finished ({run.status.phase}); this report shows its progress so far.")
     for name in run.evaluation_sets:
-        (since, _, _), (_, latest, _) = run.curve(name)[0], run.curve(name)[-1]
-        if superseded(run.lines, name):
-            remarks.append(f"The set {name} has changed, so its results are shown from iteration {since.iteration:,}.")
+        _, latest, _ = run.curve(name)[-1]
+        if changed := scoring_change(run.lines, name):
+            remarks.append(f"For {name}, {changed}.")
         if latest.overlap_remark:
             remarks.append(f"In {name}, {latest.overlap_remark}.")
     if run.num_unreadable:

@@ -6,7 +6,7 @@ from rich.table import Table
 from rich.text import Text
 
 from gvm_api.figures.derived import gradient_share
-from gvm_api.figures.evaluations import change, scores_of, values_of
+from gvm_api.figures.evaluations import change, scores_of, scoring_change, values_of
 from gvm_api.figures.health.judgement import findings
 from gvm_api.figures.intervals import score_text
 from gvm_api.figures.summary import counted, largest_stages, percent
@@ -57,7 +57,7 @@ def _held_out(run: RunDirectory, spec: JobSpec, lines: Sequence[IterationRecord]
     last = scores[max(scores)]
     accuracy, reward = (_course(run, lines, name, metric) for metric in METRICS)
     return {
-        f"accuracy {name}": f"{accuracy}\n{last.overlap_remark}".strip(),
+        f"accuracy {name}": "\n".join(filter(None, [accuracy, scoring_change(lines, name), last.overlap_remark])),
         f"{last.label('reward')} {name}": "equal to the accuracy" if reward and reward == accuracy else reward,
     }
 
@@ -81,7 +81,8 @@ def _training(lines: Sequence[IterationRecord]) -> dict[str, str]:
     said = [counted(num_samples, "response") + (f" with {counted(num_tokens, 'token')}" if num_tokens else "")]
     if (with_gradient := gradient_share(lines)) is not None:
         said.append(f"{percent(with_gradient)} of the sampled groups gave a gradient")
-    if len(rewards := [line.reward_mean for line in lines if line.reward_mean is not None]) > 1:
+    has_one_reward = len({score.code for line in lines for score in line.scores.values()} - {None}) <= 1
+    if has_one_reward and len(rewards := [line.reward_mean for line in lines if line.reward_mean is not None]) > 1:
         said.append(f"mean reward {rewards[0]:.3f} at first, {rewards[-1]:.3f} at the end")
     return {
         "training samples": "\n".join(said),

@@ -78,7 +78,9 @@ def check_goes_on(spec: JobSpec, run: RunDirectory) -> None:
     """
     lines = run.read_metrics().records
     check_longer(spec, iteration=max(run.find_checkpoints()), name=str(run.path))
-    if why := stop_reason(spec, lines):
+    # Only the learner can tell whether the user's code has been edited, after which the scores no longer count.
+    has_code = (inputs := RunInputs.read(run.path)) is not None and bool(inputs.code)
+    if not has_code and (why := stop_reason(spec, lines)):
         raise InvalidJobError(
             [SpecError("spec.evaluation.stop", f"would end {run.path} at once, because {why}", STOP_AGAIN)]
         )

@@ -18,9 +18,12 @@ from transformers import AutoModelForCausalLM, AutoTokenizer
 from typer.testing import CliRunner, Result
 from upload_hub import TOKEN, UploadHub
 
+from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import LoraSpec, ModelSpec
 from gvm_cli.main import app
 from gvm_trainer.engine.model.adapter import adapter_parameters, add_adapter, weights, write_adapter
+from gvm_trainer.prompts.prompt_set import load_prompts
+from gvm_trainer.prompts.tokenizer import load_tokenizer
 
 TOKENS = torch.tensor([[1, 5, 6, 7]])
 LAST = Path("run/checkpoints/iteration-000004")
@@ -147,6 +150,42 @@ def test_a_lora_run_gives_the_trained_model_in_either_format(run: None, written:
     assert any("lora_A" in name for name in load_file(file)) == (wanted == "adapter")
     assert torch.allclose(logits("out"), model(TOKENS).logits, atol=1e-5)
     assert not torch.allclose(logits("out"), logits("moved"), atol=1e-2)
+    asked = run_snippet()
+    assert torch.allclose(asked["model"](TOKENS).logits, model(TOKENS).logits, atol=1e-5)
+
+
+def run_snippet(question: str = "12+25=") -> dict:
+    """The variables of the card's program after it has run."""
+    (code,) = (each.content for each in MarkdownIt().parse(Path("out/README.md").read_text()) if each.info == "python")
+    variables: dict = {}
+    exec(code.replace("Your question", question), variables)
+    return variables
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        {"dataset": {"useChatTemplate": False, "systemPrompt": "7;", "promptTemplate": "1+{prompt}#{prompt}"}},
+        {
+            "dataset": {"useChatTemplate": True, "systemPrompt": "7;", "promptTemplate": "{prompt};"},
+            "model": {
+                "chatTemplate": "{% for m in messages %}{{ m.content }}#{% endfor %}{{ end * add_generation_prompt }}",
+                "chatTemplateKwargs": {"end": "=="},
+            },
+        },
+    ],
+)
+def test_the_cards_program_asks_as_training_did_and_ends_at_a_stop_text(run: None, settings: dict) -> None:
+    settings["dataset"]["maxPromptTokens"] = 32
+    record({}, **settings, rollout={"stop": list("0123456789+=;#"), "maxResponseTokens": 30})
+    spec = RunDirectory(Path("run")).read_job().spec
+    training, _ = load_prompts(spec, tokenizer := load_tokenizer(spec.model))
+    (LAST / "SHA256SUMS").unlink()
+    tokenizer.save_pretrained(LAST / "model")  # as the learner does
+    assert export().exit_code == 0
+    asked = run_snippet(training.prompts[12].question)
+    assert asked["ids"] == list(training.prompts[12].token_ids)
+    assert asked["output"].shape[1] == len(asked["ids"]) + 1
 
 
 @pytest.fixture

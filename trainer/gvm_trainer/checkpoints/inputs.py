@@ -46,7 +46,7 @@ def check_inputs(spec: JobSpec, before: RunInputs, now: RunInputs) -> list[str]:
         if changed := changed_files(old.files, new.files):
             warnings.append(f"{field}: these files of {new.base!r} have changed since the run started: {changed}")
     first_before, first_now = (next(iter(each.evaluation), None) for each in (before, now))
-    anew = "the best checkpoint is chosen anew, and the earlier one is deleted"
+    anew = "the best checkpoint is chosen anew, and the earlier one is kept until the next such change"
     if first_before and first_now and first_before != first_now:
         warnings.append(f"spec.evaluation.datasets: the first set is now {first_now}, not {first_before}, so {anew}")
     for name, data in now.evaluation.items():

@@ -51,6 +51,8 @@ class LoopState(Contract):
     best_accuracy: float | None = Field(default=None, exclude=True)
     """Only in formats up to 4."""
     best_iteration: int | None
+    former_best_iteration: int | None = None
+    """See `RunState.former_best_iteration`."""
     prompt_order: dict[str, Any]
     data_checksum: str = ""
     """`PromptSet.checksum` of the training prompts, which `prompt_order` and the allocator refer to."""
@@ -83,6 +85,7 @@ class Checkpoints:
         self.root = self._run.checkpoints
         self.keep_last, self.keep_best = keep_last, keep_best
         self.best: int | None = None
+        self.former_best: int | None = None
         self.linked: int | None = None
         """The iteration whose model checkpoints/best is."""
         self._held: set[int] = set()
@@ -189,6 +192,7 @@ class Checkpoints:
         latest = self.latest()
         needed_bytes = None if latest is None else folder_bytes(latest)
         final = _commit(self._run.checkpoint(state.iteration), write_all, needed_bytes=needed_bytes)
+        self.former_best = state.former_best_iteration
         self.prune(state.best_iteration)
         return final
 
@@ -227,7 +231,8 @@ class Checkpoints:
 
     def kept(self, iterations: Sequence[int]) -> set[int]:
         """Those of ascending iterations whose checkpoints the job wants to keep."""
-        return {*iterations[-self.keep_last :], *(each for each in iterations if self.keep_best and each == self.best)}
+        best = {self.best, self.former_best} if self.keep_best else set()
+        return {*iterations[-self.keep_last :], *(iteration for iteration in iterations if iteration in best)}
 
     @asynccontextmanager
     async def held(self, iteration: int) -> AsyncIterator[bool]:

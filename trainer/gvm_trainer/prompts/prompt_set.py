@@ -245,12 +245,12 @@ class _LazyPrompts(Sequence[Prompt]):
     """The prompts of the rows with these numbers, rendered when they are asked for."""
 
     def __init__(self, problems: Problems, numbers: Sequence[int], renderer: PromptRenderer, *, source: str) -> None:
-        self.problems, self._numbers, self.renderer, self._source = problems, numbers, renderer, source
+        self.problems, self.numbers, self.renderer, self._source = problems, numbers, renderer, source
         self._remembered: dict[int, Prompt] = {}
         self._num_tokens = 0
 
     def __len__(self) -> int:
-        return len(self._numbers)
+        return len(self.numbers)
 
     @overload
     def __getitem__(self, index: int) -> Prompt: ...
@@ -258,17 +258,17 @@ class _LazyPrompts(Sequence[Prompt]):
     def __getitem__(self, index: slice) -> tuple[Prompt, ...]: ...
     def __getitem__(self, index: int | slice) -> Prompt | tuple[Prompt, ...]:
         if isinstance(index, slice):
-            return tuple(map(self._prompt, self._numbers[index]))
-        return self._prompt(self._numbers[index])
+            return tuple(map(self._prompt, self.numbers[index]))
+        return self._prompt(self.numbers[index])
 
     def problem_at(self, index: int) -> Problem:
         """What the prompt at this index is rendered from."""
-        return self._problem(self._numbers[index])
+        return self._problem(self.numbers[index])
 
     def that_may_contain(self, pattern: re.Pattern[str]) -> Iterator[Prompt]:
         """The first prompt for each sequence of roles, for the templates' tokens, and those whose rows match."""
         seen = set()
-        for problem in map(self._problem, self._numbers):
+        for problem in map(self._problem, self.numbers):
             roles = () if isinstance(problem.question, str) else tuple(each["role"] for each in problem.question)
             if roles not in seen or any(map(pattern.search, problem.texts)):
                 seen.add(roles)

@@ -1,7 +1,7 @@
 """Makes and writes the record of a run's inputs: inputs.json and training_prompts.bin."""
 
 import os
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 
 import numpy as np
@@ -14,6 +14,7 @@ from gvm_api.spec import JobSpec
 from gvm_host.model_fingerprint import describe_model
 from gvm_host.user_code import mounted_path
 from gvm_trainer.disk.storage import writing
+from gvm_trainer.prompts.columns import column_checksums
 from gvm_trainer.prompts.prompt_set import PromptSet
 
 
@@ -32,11 +33,23 @@ def describe_inputs(
 
 
 def complete_inputs(
-    inputs: RunInputs, checkpoint: Path | None, evaluation: Mapping[str, PromptSet], *, code: str
+    spec: JobSpec,
+    inputs: RunInputs,
+    checkpoint: Path | None,
+    training: PromptSet,
+    evaluation: Mapping[str, PromptSet],
+    *,
+    code: str,
+    columns: Collection[str] | None,
 ) -> tuple[RunInputs, list[str]]:
-    """Add what is known once the checkpoint to resume from and the user's code are there. Also returns warnings."""
+    """Add what is known once the checkpoint to resume from and the user's code are there. Also returns warnings.
+
+    Raises:
+        SpecError: one of the `columns` that the code reads has changed, see `column_checksums`.
+    """
     inputs = inputs.model_copy(update={"code": code})
     before = (RunInputs.read(checkpoint) if checkpoint else None) or inputs
+    inputs = inputs.model_copy(update={"columns": column_checksums(spec, training, columns, before.columns)})
     if not before.initial_model.has_weights_of(inputs.model):
         inputs = inputs.model_copy(update={"replaced_model": before.initial_model})
     return inputs, [*inputs.code_warnings(before), *earlier_training(inputs, evaluation)]

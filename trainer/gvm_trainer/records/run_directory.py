@@ -86,6 +86,15 @@ class Records:
         if not is_recorded:
             self.write_metrics(saved)
 
+    def name_code(self, code: str) -> None:
+        """Add `EvaluationScore.code` to the scores that lack it, because an earlier release recorded them."""
+        records = [json.loads(line) for line, _ in self._run.read_metrics(needs_newline=True).lines]
+        scores = [score for record in records for score in (record.get("eval") or {}).values()]
+        if unnamed := [score for score in scores if isinstance(score, dict) and "code" not in score]:
+            for score in unnamed:
+                score["code"] = code
+            replace_text(self.metrics, "".join(f"{json.dumps(record)}\n" for record in records))
+
     def remove_samples(self, *, after_iteration: int) -> None:
         """Remove the samples of iterations that will be repeated, so that nobody takes them for the run's own."""
         run = self._run

@@ -67,6 +67,16 @@ class PythonReward:
         """Changes if the user edits the function's files."""
         return imports.checksum(self._path)
 
+    def columns(self) -> list[str] | None:
+        """The names under which the function may read a row's columns. None if it may read any."""
+        convention, parameters = self.convention, self._parameters
+        if convention.kind != "verl" and parameters.reads_any and not convention.is_positional:
+            return None
+        if convention.kind == "trl":
+            return parameters.names
+        of_verl = ["data_source", "extra_info"]
+        return [name for name in of_verl if convention.kind == "verl" or name in convention.roles.values()]
+
     def __call__(self, completion: str, answer: Any, context: Context = NO_CONTEXT) -> Any:
         """Score one completion."""
         steps = self._score(completion, answer, context)

@@ -1,5 +1,6 @@
 """Finds out from the names of a function's parameters how it is to be called."""
 
+import dis
 import functools
 import inspect
 import re
@@ -79,6 +80,16 @@ class Parameters:
         except TypeError:
             return False
         return self.takes_any or not self._all or {*names, *self._arguments} <= set(self._all)
+
+    @property
+    def reads_any(self) -> bool:
+        """Whether it may use keywords that it does not name. Many functions take **kwargs only to ignore them."""
+        function = self._function
+        if not self.takes_any or not inspect.isfunction(function) or hasattr(function, "__wrapped__"):
+            return self.takes_any
+        (name,) = (each.name for each in self._all.values() if each.kind is each.VAR_KEYWORD)
+        operands = (each.argval for each in dis.get_instructions(function))
+        return any(name in operand if isinstance(operand, tuple) else name == operand for operand in operands)
 
     @property
     def are_settings(self) -> bool:

@@ -69,6 +69,8 @@ class Verifier:
         self.spec = reward
         self.checksum = ""
         """Checksum of the user's files as they were imported. "" for built-in rewards."""
+        self.columns: set[str] | None = set()
+        """The names under which the parts may read a row's columns. None if one may read any."""
         self.needs_answer = True
         self._max_iterations = job.algorithm.max_iterations if job else 1
         self._only_reports = job is not None and not job.algorithm.trains_on_reward
@@ -154,6 +156,8 @@ class Verifier:
         self._parts = {each.name: Part(self.spec, at, hidden, services) for at, each in parts}
         infos = [await part.info() for part in self._parts.values()]
         self.checksum = "-".join(info.checksum for info in infos if info.checksum)
+        reads_any = any(info.columns is None for info in infos)
+        self.columns = None if reads_any else {name for info in infos for name in info.columns or ()}
         self.needs_answer = any(info.needs_answer for info in infos)
 
     async def _close(self) -> None:

@@ -1,7 +1,7 @@
 """Loads a part of the reward inside a worker process."""
 
 import resource
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -29,6 +29,8 @@ class RewardInfo(NamedTuple):
     checksum: str = ""
     needs_answer: bool = True
     warnings: Mapping[Occasion, str] = {}
+    columns: Sequence[str] | None = ()
+    """See `PythonReward.columns`."""
 
 
 def load(part: RewardPart, field: str, has_threads: bool) -> tuple[Callable[..., Any], RewardInfo]:
@@ -41,10 +43,10 @@ def load(part: RewardPart, field: str, has_threads: bool) -> tuple[Callable[...,
         async def ask(*arguments: Any) -> Score:
             return as_score(await service(*arguments))
 
-        return ask, RewardInfo(needs_answer=False)
+        return ask, RewardInfo(needs_answer=False, columns=None)
     reward = build_reward(part, field)
     if isinstance(reward, PythonReward):
-        info = RewardInfo(reward.checksum(), reward.convention.needs_answer, reward.warnings)
+        info = RewardInfo(reward.checksum(), reward.convention.needs_answer, reward.warnings, reward.columns())
         if reward.is_async:
             return partial(_await_function, reward), info
         call = partial(_call_function, reward)
