@@ -71,10 +71,13 @@ def interrupt_run(folder: Path) -> None:
     end = time.monotonic() + _LIMIT_SECONDS
     while not Path(CHECKPOINT).exists() and process.poll() is None and time.monotonic() < end:
         time.sleep(0.02)
-    process.send_signal(signal.SIGINT)
+    for _ in range(2):  # the second one stops it before it writes another checkpoint
+        process.send_signal(signal.SIGINT)
+        time.sleep(0.02)
     process.wait()
     log = Path("run/logs/learner-0.log").read_text()
-    if not Path(CHECKPOINT).exists() or json.loads(Path("run/status.json").read_text())["phase"] != "Suspended":
+    begun = sorted(Path("run/checkpoints").glob("*iteration-*"), key=lambda path: path.name[-6:])
+    if begun[-1:] != [Path(CHECKPOINT)] or json.loads(Path("run/status.json").read_text())["phase"] != "Suspended":
         raise SystemExit("the run was not interrupted in time; try again\n" + log)
     shutil.rmtree("run/logs")
     Path("run/.lock").unlink()

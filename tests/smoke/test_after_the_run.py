@@ -3,7 +3,7 @@
 import json
 import re
 
-from real_runs import ROOT, metrics
+from real_runs import metrics
 from typer.testing import CliRunner
 
 from gvm_cli.main import app
@@ -28,8 +28,9 @@ def test_the_responses_of_evaluations_are_those_that_were_counted(run) -> None:
 
 
 def test_the_exported_model_answers_in_transformers(run, tmp_path, monkeypatch, capsys) -> None:
-    (program,) = re.findall(r"```python\n(.*?)```", (ROOT / "docs/after-training.md").read_text(), flags=re.DOTALL)
     monkeypatch.chdir(tmp_path)
     assert CliRunner().invoke(app, ["export", str(run.run_dir), "my-model"]).exit_code == 0
-    exec(program, {})
+    (program,) = re.findall(r"```python\n(.*?)```", (tmp_path / "my-model/README.md").read_text(), flags=re.DOTALL)
+    greedy = program.replace("do_sample=True", "do_sample=True, min_p=1.0")
+    exec(greedy.replace("Your question", "12+25="), {})
     assert re.search(r"#\d+$", capsys.readouterr().out)
