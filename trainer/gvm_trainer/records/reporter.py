@@ -5,6 +5,7 @@ A failure to report never fails the run.
 
 import asyncio
 import logging
+import sys
 import time
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
@@ -12,6 +13,8 @@ from contextlib import asynccontextmanager, contextmanager, suppress
 
 from gvm_api import names, wire
 from gvm_api.cost import Prices
+from gvm_api.figures.health.finding import Finding
+from gvm_api.figures.health.judgement import relevant_records
 from gvm_api.figures.spending import cost_of
 from gvm_api.figures.summary import (
     RECENT_ITERATIONS,
@@ -51,6 +54,7 @@ class Reporter:
         mirror: reads the state of `storage.mirror`.
         best_iteration: reads the iteration of checkpoints/best, which is written in the background.
         troubles: where other threads and tasks leave messages for `trouble`.
+        judge: turns the run's records into findings about its health.
     """
 
     def __init__(
@@ -67,11 +71,15 @@ class Reporter:
         mirror: Callable[[], Mirror | None] = lambda: None,
         best_iteration: Callable[[], int | None] = lambda: None,
         troubles: dict[LearnerCondition, str] | None = None,
+        judge: Callable[[Sequence[IterationRecord]], Sequence[Finding]] = lambda _: (),
     ) -> None:
         self._allocator, self._client = allocator, client
         self._records, self._metrics, self._trackers = records, metrics, trackers
         self._progress = wire.Progress(phase="Starting", learner_id=learner_id, max_iterations=max_iterations)
         self._recent: deque[IterationRecord] = deque(maxlen=RECENT_ITERATIONS)
+        self._judge = judge
+        self._relevant: list[IterationRecord] = []
+        """The records that `judge` needs."""
         self._retries = {names.ROLLOUT: 0, names.ALLOCATOR: 0}
         self._prices = prices
         self._conclusion = ""
@@ -232,6 +240,8 @@ class Reporter:
         scores = list(line.scores.values())
         evaluated = {"accuracy": scores[0].accuracy, "eval_reward": _mean_reward(scores[0])} if scores else {}
         self._recent.append(line)
+        earlier = self._relevant or self._records.newest(sys.maxsize)  # a resumed run needs older ones than it shows
+        self._relevant = relevant_records([*(each for each in earlier if each.iteration < line.iteration), line])
         self._work_total = line.work_total if line.iteration else Work()
         saved = {kind: variance_saved(self._recent, kind) for kind in VARIANCES}
         self._progress = self._progress.model_copy(
@@ -244,6 +254,7 @@ class Reporter:
                 "unjudged_message": line.unjudged_message or "",
                 "variance_reduction": saved["predicted"],
                 "realised_variance_reduction": saved["realised"],
+                "findings": tuple(self._judge(self._relevant)),
                 **evaluated,
             }
         )
@@ -258,12 +269,16 @@ class Reporter:
             response_lengths: length of each training sample, in tokens.
         """
         self._records.write_metrics(line)
+        known = {finding.reason for finding in self._progress.findings}
         self.show(line)
         self._metrics.count(line, response_lengths)
         self._trackers.log(line)
         summary = summary_line(line, self._progress.max_iterations)
         for text in (summary, *remarks(line, self._recent)):
             logger.info("%s", text)
+        for finding in self._progress.findings:
+            if finding.reason not in known:
+                logger.warning("%s", finding.public_text)
         if (trouble := tool_trouble(line)) or line.num_tool_calls is not None:
             self.trouble("EnvironmentWorking", trouble)
 

@@ -1,8 +1,10 @@
 """Reads the answers that responses give, leniently. This explains a reward's verdicts, and never makes one."""
 
+import math
 import re
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
+from operator import itemgetter
 from statistics import fmean
 from typing import Any
 
@@ -66,17 +68,16 @@ def excerpt(text: str) -> str:
 
 def common_answers(groups: Sequence[Group], reward: Judge) -> dict[str, CommonAnswer | None]:
     """`top_answer` and `top_reference` of an evaluation set's score. Each prompt has the same weight."""
-    given: dict[str, float] = defaultdict(float)
-    expected: dict[str, float] = defaultdict(float)
+    given: list[tuple[str, float]] = []
+    expected: list[tuple[str, float]] = []
     are_references: list[bool] = []
     for group in groups:
-        right = sorted({plain_form(text) for text in reference_texts(group.prompt.answer)})
-        for text in right:
-            expected[text] += 1
+        right = {plain_form(text): text for text in reference_texts(group.prompt.answer)}
+        expected += [(text, 1.0) for text in right.values()]
         for rollout in group.rollouts:
-            answer = plain_form(given_answer(rollout.text, reward))
-            given[answer] += 1 / len(group.rollouts)
-            are_references += [answer in right] if rollout.is_accepted else []
+            answer = given_answer(rollout.text, reward)
+            given.append((answer, 1 / len(group.rollouts)))
+            are_references += [plain_form(answer) in right] if rollout.is_accepted else []
     # A user's reward may use the answer column for something else, such as the target of a puzzle.
     compares = reward.needs_answer or (bool(are_references) and fmean(are_references) >= 0.9)
     # The outcome of an episode may lie in its actions, so that all of them rightly end with "Done."
@@ -87,6 +88,13 @@ def common_answers(groups: Sequence[Group], reward: Judge) -> dict[str, CommonAn
     }
 
 
-def _most_common(counts: Mapping[str, float], num_prompts: int) -> CommonAnswer | None:
-    text = max(counts, key=counts.__getitem__, default=None)
-    return None if text is None else CommonAnswer(text=excerpt(text), fraction=round(counts[text] / num_prompts, 9))
+def _most_common(answers: Sequence[tuple[str, float]], num_prompts: int) -> CommonAnswer | None:
+    """The heaviest of these pairs of answer and weight, in the first spelling that occurs."""
+    by_form: dict[str, list[tuple[str, float]]] = defaultdict(list)
+    for answer, weight in answers:
+        by_form[plain_form(answer)].append((answer, weight))
+    totals = [(alike[0][0], math.fsum(weight for _, weight in alike)) for alike in by_form.values()]
+    if not totals:
+        return None
+    answer, total = max(totals, key=itemgetter(1))
+    return CommonAnswer(text=excerpt(answer), fraction=round(total / num_prompts, 9))

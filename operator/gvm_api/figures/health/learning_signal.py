@@ -9,10 +9,7 @@ from gvm_api.figures.summary import accept_rate, percent
 from gvm_api.iteration import IterationRecord
 from gvm_api.spec import JobSpec
 
-_WARM_UP = (
-    "Read some with `gvm samples RUN --outcome rejected`. If they are wrong, use easier prompts or a stronger model, "
-    'or warm the model up with TRL\'s SFTTrainer: see "The model never succeeds" in docs/troubleshooting.md'
-)
+_WARM_UP = """warm the model up with TRL's SFTTrainer: see "The model never succeeds" in docs/troubleshooting.md"""
 _TEST_THE_REWARD = "Try a wrong response with `gvm score --job FILE`. If it is rejected, use harder prompts or stop"
 _HARDER = "Use harder prompts, or stop the run"
 _TOO_RARE = 0.01
@@ -54,7 +51,7 @@ def no_gradient(spec: JobSpec, lines: Sequence[IterationRecord], *, is_explained
     evidence = f"{share.text('prompt')} had none, and {percent(rate)} of their responses were accepted"
     summary = "almost no prompt has a gradient"
     if rate <= 1 - _MOSTLY:
-        advice = "Correct the fault above first" if is_explained else _advice_for_failures(spec, share)
+        advice = _advice_for_failures(spec, share, is_explained=is_explained)
         return Finding(
             reason="AllRejected", summary=f"{summary}, because responses fail", evidence=evidence, advice=advice
         )
@@ -73,9 +70,12 @@ def no_gradient(spec: JobSpec, lines: Sequence[IterationRecord], *, is_explained
     )
 
 
-def _advice_for_failures(spec: JobSpec, share: Share) -> str:
+def _advice_for_failures(spec: JobSpec, share: Share, *, is_explained: bool) -> str:
+    if is_explained:
+        return f"Correct the fault above. If that does not help, {_WARM_UP}"
     if not _is_graded(share.lines) or spec.counts_rewards:
-        return _WARM_UP
+        read = "Read some with `gvm samples RUN --outcome rejected`"
+        return f"{read}. If they are wrong, use easier prompts or a stronger model, or {_WARM_UP}"
     threshold = spec.reward.deciding.threshold
     return (
         f"Rewards differ ({_rewards(share.lines[-1])}), but only reaching reward.acceptThreshold {threshold:g} counts. "

@@ -69,7 +69,7 @@ def cut_off(lines: Sequence[IterationRecord]) -> Finding | None:
     if (share := high_share(lines, _cut_off_and_rejected, limit=0.6, healthy=0.55)) is None:
         return None
     # A limit of a few tokens is intended if the answer comes first. Many such responses are then accepted.
-    if share.cases < 0.85 * sum((line.truncated_fraction or 0.0) * line.num_judged for line in share.lines):
+    if share.cases < 0.92 * sum((line.truncated_fraction or 0.0) * line.num_judged for line in share.lines):
         return None
     evidence = f"{share.text('response')} reached the token limit and were rejected"
     return Finding(

@@ -4,6 +4,7 @@ import asyncio
 import json
 import logging
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any, cast
 
@@ -11,8 +12,10 @@ import pytest
 from cluster_in_memory import new_job
 from drawn_samples import rollout_of
 from featured_records import featured
+from health_records import PYTHON, iterations, job_spec
 
 from gvm_api.cost import Prices
+from gvm_api.figures.health.judgement import findings
 from gvm_api.iteration import Decision, IterationRecord, Replayed, Resent, Synced, Updated, Work
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.wire import Progress, Waiting
@@ -94,6 +97,7 @@ class Told:
             metrics=self.metrics,
             trackers=Trackers([self.sink]),
             prices=Prices(prefilled=0.5, trained=3.0),
+            judge=partial(findings, job_spec(reward=PYTHON)),
         )
 
     def value(self, name: str, **labels: str) -> float | None:
@@ -303,3 +307,18 @@ def test_tools_that_raise_are_a_trouble_with_one_warning_until_they_no_longer_do
         asyncio.run(told.reporter.succeeded())
     heard = [(each.troubles["EnvironmentWorking"][:8], each.message[:8]) for each in told.listener.heard]
     assert heard == [("3 of 150", "3 of 150"), ("7 of 150", "3 of 150"), ("", "")]
+
+
+def test_a_finding_is_logged_once_and_a_resumed_learner_reports_the_same(tmp_path, caplog):
+    lines = [*iterations(1), *iterations(14, first=2, accepted=1.0, tied=1.0)]
+    first = Told(tmp_path)
+    for line in lines:
+        first.reporter.write(line, [])
+    assert caplog.text.count("The reward accepts everything") == 1
+
+    resumed = Told(tmp_path)
+    for line in lines[-10:]:
+        resumed.reporter.show(line)
+    asyncio.run(resumed.reporter.succeeded())
+    (finding,) = resumed.listener.heard[-1].findings
+    assert "up from 40 % in iteration 1" in finding.evidence

@@ -36,7 +36,7 @@ def test_different_answers_stay_different(one, other):
     [
         (RewardSpec(type="exact"), ["b", "B.", "<think>Hm.</think> b"]),
         (RewardSpec(type="exact", pattern=r"Team: (\w+)"), ["One. Team: b", "Two. Team: B", "Team: b"]),
-        (RewardSpec(type="math"), ["First\n\\boxed{B}", "Then\nthe answer is B.", "#### B"]),
+        (RewardSpec(type="math"), ["First\n\\boxed{b}", "Then\nthe answer is B.", "#### B"]),
     ],
 )
 def test_answers_are_counted_without_the_reasoning_before_them(reward, texts):
@@ -45,7 +45,7 @@ def test_answers_are_counted_without_the_reasoning_before_them(reward, texts):
 
 
 def test_a_function_has_a_baseline_only_if_it_accepts_the_references():
-    assert most_common([group("yes", "Yes", outcome="accepted")], PYTHON) == [("yes", 1), ("yes", 1)]
+    assert most_common([group("yes", "Yes", outcome="accepted")], PYTHON) == [("Yes", 1), ("yes", 1)]
     assert most_common([group("24", "4*6", outcome="accepted")], PYTHON) == [("4*6", 1), None]
     assert most_common([group({"tests": []}, "\ud83d")], PYTHON) == [("?", 1), None]
 
