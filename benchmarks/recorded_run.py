@@ -1,6 +1,6 @@
 """Simulates gvm_select with the budget of `gvm init` on the log of a real run. Prints a Markdown table.
 
-    python -m benchmarks.recorded_run LOG [--seeds 3] [--only NAME ...]
+    python -m benchmarks.recorded_run LOG [--other-rates TABLE] [--seeds 3] [--only TEXT ...]
 
 Gains are gradient signal per cost over uniform groups of 8, as `gvm simulate --log` scores them, with their standard
 deviation over seeds. They are not training results.
@@ -19,13 +19,16 @@ from gvm_api.load import validate_job
 from gvm_cli.simulate.gains import SCORINGS
 from gvm_cli.simulate.jobs import SimulatedJob
 from gvm_cli.simulate.log_simulation import forecast_log_loss, simulate_jobs
-from gvm_cli.simulate.logged_rates import LoggedRates
+from gvm_cli.simulate.logged_rates import RATES, LoggedRates
 from gvm_cli.simulate.logged_world import Known, LoggedPool
 from gvm_trainer.rollout_logs import Acceptance, read_log
 
 _EXAMPLE = Path(__file__).parents[1] / "examples/qwen2.5-math-1.5b.yaml"
 _ITERATIONS, _SAMPLES = 90, 2048
 _SMALL_POOL, _LARGE_POOL = 14_500, 150_000
+_RESULTS = 50
+"""Per problem and model in the table of `--other-rates`."""
+_ALGORITHMS = {"grpo": "GRPO", "raftpp": "RAFT++"}
 
 
 def _known(rates: Callable[[FloatArray], FloatArray]) -> Known:
@@ -34,6 +37,27 @@ def _known(rates: Callable[[FloatArray], FloatArray]) -> Known:
     def known(pool: LoggedPool, generator: np.random.Generator) -> tuple[FloatArray, FloatArray]:
         accepted = generator.binomial(8, rates(pool.first_rates))
         return accepted.astype(float), np.full(accepted.size, 8.0)
+
+    return known
+
+
+def _of_another_model(file: Path) -> Known:
+    """Each prompt gets another model's rate on a problem that was equally hard for the policy, worth eight results."""
+    table = np.genfromtxt(file, delimiter=",", names=True)
+    counts = table["policy_t06"].astype(int)
+    accepted = np.arange(_RESULTS + 1)[:, None]
+    likelihood = RATES**accepted * (1 - RATES) ** (_RESULTS - accepted)
+    seen, prior = np.bincount(counts, minlength=_RESULTS + 1), np.ones(RATES.size)
+    for _ in range(200):  # fit the distribution of the policy's true rates on the table's problems
+        posterior = likelihood * prior / (likelihood @ prior)[:, None]
+        prior = seen @ posterior / seen.sum()
+
+    def known(pool: LoggedPool, generator: np.random.Generator) -> tuple[FloatArray, FloatArray]:
+        nearest, problems = np.abs(RATES - pool.first_rates[:, None]).argmin(axis=1), np.empty(len(pool.prompts), int)
+        for at in np.unique(nearest):
+            chances = posterior[counts, at]
+            problems[nearest == at] = generator.choice(len(counts), (nearest == at).sum(), p=chances / chances.sum())
+        return 8 * table["level"][problems] / _RESULTS, np.full(len(problems), 8.0)
 
     return known
 
@@ -57,12 +81,12 @@ class Row(NamedTuple):
 
 ROWS = {
     f"{title}, {pool:,} prompts{rates}": Row(algorithm, pool, known)
-    for algorithm, title in (("grpo", "GRPO"), ("raftpp", "RAFT++"))
+    for algorithm, title in _ALGORITHMS.items()
     for pool, rates, known in (
         (_SMALL_POOL, "", None),
         (_LARGE_POOL, "", None),
-        (_LARGE_POOL, ", known rates", _known(lambda p: p)),
-        (_LARGE_POOL, ", reversed known rates", _known(lambda p: 1 - p)),
+        (_LARGE_POOL, ", the policy's own rates", _known(lambda p: p)),
+        (_LARGE_POOL, ", reversed rates", _known(lambda p: 1 - p)),
     )
 }
 
@@ -71,13 +95,18 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("log", type=Path)
     parser.add_argument("--seeds", type=int, default=3)
-    parser.add_argument("--only", nargs="+", choices=ROWS, default=list(ROWS), metavar="NAME")
+    parser.add_argument("--other-rates", type=Path, help="accepted responses of the policy and of another model")
+    parser.add_argument("--only", nargs="+", default=[""], metavar="TEXT", help="the rows whose names contain one")
     options = parser.parse_args()
+    rows = dict(ROWS)
+    for algorithm, title in _ALGORITHMS.items() if options.other_rates else ():
+        name = f"{title}, {_LARGE_POOL:,} prompts, another model's rates"
+        rows[name] = Row(algorithm, _LARGE_POOL, _of_another_model(options.other_rates))
     rates = LoggedRates.fitted(read_log(options.log, Acceptance()))
     titles = ["job", *(each.title for each in SCORINGS.values()), "log loss"]
     print(f"| {' | '.join(titles)} |\n|{'---|' * len(titles)}")
-    for name in options.only:
-        row, job = ROWS[name], read_job(_EXAMPLE)
+    for name in (name for name in rows if any(text in name for text in options.only)):
+        row, job = rows[name], read_job(_EXAMPLE)
         job["spec"] |= row.settings
         jobs = [SimulatedJob(label=name, spec=validate_job(job).spec)]
         gains = simulate_jobs(jobs, rates, seeds=range(options.seeds), pool=row.pool, known=row.known).gains[name]
