@@ -25,16 +25,10 @@ MINIMAL: dict[str, Any] = {
 }
 
 
-def expected_failure(page: Path) -> pytest.MarkDecorator:
-    """These pages have yet to drop a `cost: total` that has no effect."""
-    is_outdated = page.name in ("README.md", "convergence.md") and "gvm_select, cost: total" in page.read_text()
-    return pytest.mark.xfail(is_outdated, reason=f"{page.name} sets cost: total for groups without replay")
-
-
 def shown_jobs() -> list[Any]:
     """Job files, whole or in part, with the page that shows them."""
     return [
-        pytest.param(job, id=f"{page.relative_to(ROOT)}-{number}", marks=expected_failure(page))
+        pytest.param(job, id=f"{page.relative_to(ROOT)}-{number}")
         for page in PAGES
         for number, block in enumerate(re.findall(r"```yaml\n(.*?)```", page.read_text(), flags=re.DOTALL))
         if "spec" in (job := yaml.safe_load(block)) and job.get("kind") in (None, "GVMTrainingJob")
@@ -55,7 +49,6 @@ def test_a_job_that_a_page_shows_is_valid_and_sets_nothing_without_effect(job: d
     assert unused_fields(validate_job(whole).spec, whole["spec"]) == []
 
 
-@expected_failure(ROOT / "README.md")
 def test_the_readme_shows_a_part_of_an_example() -> None:
     (block,) = re.findall(r"```yaml\n(.*?)```", (ROOT / "README.md").read_text(), flags=re.DOTALL)
     shown, examples = yaml.safe_load(block), (yaml.safe_load(path.read_text()) for path in ROOT.glob("examples/*.yaml"))
