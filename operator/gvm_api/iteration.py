@@ -345,9 +345,6 @@ class Sampled(Figures):
     truncated_fraction: float | None = None
     """Share of samples cut off at maxResponseTokens."""
 
-    tied_fraction: float | None = None
-    """Share of the sampled prompts whose samples all got the same reward. Null before release 0.7.0."""
-
     num_prompts: int | None = None
     """Prompts considered in the iteration, including those that got no sample."""
 

@@ -21,7 +21,6 @@ def iteration(number, *, accepted=0.4, tied=0.5, prompts=16, samples=4, causes=N
         "reward_mean": accepted,
         "reward_std": (accepted * (1 - accepted)) ** 0.5,
         "zero_gradient_fraction": tied,
-        "tied_fraction": tied,
         "truncated_fraction": (causes or {}).get("cut_off", 0.0),
         "rejections": rejections,
     }

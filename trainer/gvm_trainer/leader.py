@@ -12,6 +12,7 @@ from transformers import PreTrainedTokenizerBase
 
 from gvm_api import env
 from gvm_api.cost import prices_of
+from gvm_api.figures.health.judgement import findings
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.status import LearnerCondition
 from gvm_api.trial import TRIAL
@@ -161,6 +162,7 @@ async def lead(
             mirror=lambda: None if mirror is None else mirror.state(),
             best_iteration=lambda: checkpoints.linked,
             troubles=troubles,
+            judge=partial(findings, spec),
         )
         if warning:
             reporter.warn(warning)
@@ -213,7 +215,6 @@ async def lead(
             reward_watch=RewardWatch(
                 spec,
                 text,
-                settings.run_dir,
                 needs_positive_rewards=estimator.advantage.needs_positive_rewards,
                 warnings=lambda: reward.warnings,
             ),

@@ -139,6 +139,7 @@ class TrainingLoop:
         if scores:
             state.note_scores(scores, spec.evaluation)
         line = reporter.record(state, batch, trained, synced, scores, num_dropped=self.training.num_dropped)
+        line = line.model_copy(update={"rejections": await asyncio.to_thread(self.reward_watch.rejections, batch)})
         if (
             state.best_iteration == state.iteration
             or spec.checkpoints_after(state.iteration)

@@ -19,6 +19,8 @@ import httpx
 from gvm_api import env, names
 from gvm_api.errors import SpecError
 from gvm_api.figures.early_stop import recorded_stop_message
+from gvm_api.figures.health.finding import with_warning
+from gvm_api.figures.health.judgement import findings
 from gvm_api.figures.summary import counted, unchanged_message
 from gvm_api.load import InvalidJobError
 from gvm_api.run_directory import RunDirectory
@@ -185,6 +187,7 @@ class LocalRun:
             self._set_progress(self._progress())
             lines = self._files.read_metrics().records
             message = unchanged_message(lines) or recorded_stop_message(self.job.spec, lines)
+            message = with_warning(message, findings(self.job.spec, lines))
             self._set(phase="Succeeded", completion_time=_now(), message=message)
         except (RunFailedError, InvalidJobError) as error:
             self._set(phase="Failed", completion_time=_now(), message=str(error).splitlines()[0])

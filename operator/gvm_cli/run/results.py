@@ -1,7 +1,8 @@
-"""The closing table of `gvm run`. It has at most ten rows, and leaves everything else to the report."""
+"""The closing table of `gvm run`. It has about ten rows, and leaves everything else to the report."""
 
 from collections.abc import Mapping, Sequence
 
+from rich.constrain import Constrain
 from rich.table import Table
 from rich.text import Text
 
@@ -17,6 +18,9 @@ from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_cli.records.figures import duration, total
 from gvm_cli.run.baseline import baseline_facts
 from gvm_cli.terminal import printable
+
+_WARNING_COLUMNS = 100
+"""A pipe has no width, and a finding in one line would stretch the table."""
 
 
 def closing_rows(
@@ -45,8 +49,11 @@ def closing_table(rows: Mapping[str, str]) -> Table:
     table.add_column(overflow="fold")
     table.add_column(overflow="fold")
     for name, value in rows.items():
-        style = "yellow" if name == "warning" else ""
-        table.add_row(Text(printable(name)), Text(printable(value)), style=style)  # brackets in them are not markup
+        label, text = Text(printable(name)), Text(printable(value))  # brackets in them are not markup
+        if name == "warning":
+            table.add_row(label, Constrain(text, _WARNING_COLUMNS), style="yellow")
+        else:
+            table.add_row(label, text)
     return table
 
 

@@ -21,7 +21,7 @@ from gvm_cli.export import card
 from gvm_cli.records.run import read_run
 from gvm_cli.report import page
 from gvm_cli.run.display import Display
-from gvm_cli.run.results import closing_rows
+from gvm_cli.run.results import closing_rows, closing_table
 from gvm_cli.status.view import detail
 from gvm_operator.decision import conditions, reports
 
@@ -65,6 +65,12 @@ def test_table_report_and_card_show_the_finding_and_no_improvement(files):
         assert finding in text
         assert VERDICT in text
         assert "improvement" not in text
+
+
+def test_a_finding_does_not_stretch_the_table_in_a_pipe():
+    console = Console(record=True, width=10_000)
+    console.print(closing_table({"warning": FINDING}))
+    assert max(map(len, console.export_text().splitlines())) < 120 < len(FINDING)
 
 
 def test_the_live_page_follows_the_findings_also_when_the_run_goes_back(files):

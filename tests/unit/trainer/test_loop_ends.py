@@ -112,7 +112,7 @@ def third_iteration(
         spec=spec,
         training=PromptSet(prompts=(PROMPT,), num_dropped=0),
         schedule=cast(Any, schedule or ScheduleWithoutVerdicts()),
-        reward_watch=RewardWatch(spec, nobody, Path(), needs_positive_rewards=False),
+        reward_watch=RewardWatch(spec, nobody, needs_positive_rewards=False),
         updater=cast(Any, updater),
         policy_sync=cast(Any, SimpleNamespace(send_ahead=lambda **_: at_once())),
         evaluator=nobody,

@@ -52,7 +52,6 @@ def sample_metrics(groups: Sequence[Group], sampling_seconds: float) -> Sampled:
         reward_std=float(np.std(rewards)) if rewards else None,
         response_tokens_mean=_mean([s.num_generated for s in samples]),
         truncated_fraction=_mean([s.finish_reason == "length" for s in samples]),
-        tied_fraction=_mean([len({s.reward for s in g.rollouts if s.is_judged}) < 2 for g in groups if g.rollouts]),
         num_prompts=len(groups),
         num_timeouts=sum(s.outcome == "timeout" for s in samples),
         num_errors=sum(s.outcome == "error" for s in samples),

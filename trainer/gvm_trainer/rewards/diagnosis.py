@@ -1,80 +1,57 @@
-"""Says why a reward accepts nothing, or little."""
+"""Finds out why responses were rejected, other than for a wrong answer."""
 
 import re
-import shlex
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
-from dataclasses import dataclass
 from itertools import islice
-from pathlib import Path
 from typing import Any
 
+from gvm_api.iteration import RejectionCause
 from gvm_api.spec.reward import RewardPart, RewardSpec
 from gvm_trainer.rewards import thinking
-from gvm_trainer.rewards.built_in import references
+from gvm_trainer.rewards.given_answers import declared_answer, given_answer, plain_form, reference_texts, visible_text
 from gvm_trainer.rewards.math import tex, units
-from gvm_trainer.rewards.math.answers import after_hashes, expected_answer, inside_tags, readings
+from gvm_trainer.rewards.math.answers import readings
 from gvm_trainer.rewards.worker import build_reward
 
-LAST_NUMBER = r"(-?\d+(?:,\d{3})*(?:\.\d+)?)\D*$"
-_MOST = 0.5
-_MOST_WORDS = 8  # a longer line is a sentence, such as "There are 3 boxes, so she has 15 coins."
 _MOST_TRIED = 32  # patterns run here without a time limit, on texts that the workers have judged
 _MOST_READ = 2000
+_ENDING_CHARACTERS = 100
 _DECIMAL_COMMA = re.compile(r"-?(?![1-9]\d{0,2},\d{3}(?!\d))\d[\d.]*,\d+(?![\d,])(?:\s*[^\d\s,].*)?")
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
-class JudgedResponse:
-    """A response as the reward saw it. `reward` is None after a timeout or an error."""
+def rejection_causes(
+    response: str, answer: Any, reward: RewardSpec | RewardPart, *, removed_tokens: Collection[str] = ()
+) -> Iterator[RejectionCause]:
+    """The causes that apply to a complete, rejected response. `removed_tokens`: see `ResponseText.removed_tokens`."""
+    expected = reference_texts(answer)
+    right = {plain_form(text) for text in expected} - {""}
+    unreadable = _why_unreadable(response, reward, removed_tokens)
+    if unreadable:
+        yield unreadable
+    if not unreadable and has_other_form(response, answer, reward):
+        yield "other_form"
+    elif _with_unknown_unit(response, answer, reward):
+        yield "unknown_unit"
+    elif (unreadable or not _extracts_answer(reward)) and _ends_with_one_of(right, response):
+        yield "within_text"
+    if reward.is_built_in and any(map(_DECIMAL_COMMA.fullmatch, expected)):
+        yield "decimal_comma"
 
-    text: str
-    answer: Any
-    is_cut_off: bool
-    reward: float | None
-    is_accepted: bool
-    removed_tokens: Collection[str] = ()
-    """See `ResponseText.removed_tokens`."""
 
+def has_other_form(response: str, answer: Any, reward: RewardSpec | RewardPart) -> bool:
+    """Whether the response gives a right answer, but spells it differently.
 
-def diagnose(responses: Iterable[JudgedResponse], reward: RewardSpec | RewardPart, run_dir: Path | str) -> str | None:
-    """A remark that names the likely causes with their shares of the rejected responses, the largest first.
-
-    None if some responses are accepted, and no single cause rejects more than half of all.
+    A user's reward may ask for more than the answer, so only a response that is nothing else counts.
     """
-    num_judged = num_containing = 0
-    rejected: list[float] = []
-    counts: Counter[str] = Counter()
-    for response in responses:  # one at a time, because their texts may take gigabytes
-        num_judged += response.reward is not None
-        if response.reward is not None and not response.is_accepted:
-            rejected.append(response.reward)
-            counts.update(_causes(response, reward))
-            num_containing += _contains_answer(response)
-    if not rejected:
-        return None
-    total = num_judged if len(rejected) == num_judged else f"these {len(rejected)}"
-    found = [
-        f"{count} of {total} ({100 * count / len(rejected):.0f} %) {cause}"
-        for cause, count in counts.most_common()
-        if len(rejected) == num_judged or count > _MOST * num_judged
-    ]
-    if len(rejected) < num_judged:
-        if not found:
-            return None
-        sentences = [f"{len(rejected)} of {num_judged} responses were rejected", *found]
-    else:
-        threshold = _threshold(set(rejected), reward)
-        sentences = [
-            f"all {num_judged} responses were rejected" + ("" if threshold else ", so there is nothing to train on"),
-            *([*threshold, *found] or [f"{num_containing} of them contain the correct answer"]),
-        ]
-    return ". ".join([*sentences, f"`gvm samples {shlex.quote(str(run_dir))} --outcome rejected` shows them"])
+    given = given_answer(response, reward) if reward.needs_answer else thinking.reply(response) or ""
+    expected = reference_texts(answer)
+    return given.strip() not in expected and plain_form(given) in {plain_form(text) for text in expected} - {""}
 
 
 def thoughts_remark(responses: Iterable[tuple[str, Any]], reward: RewardSpec | RewardPart) -> str | None:
     """A warning if `reward.pattern` fits more of these (text, answer) only with their thoughts than without."""
-    if reward.pattern is None or reward.include_thinking is not None or thinking.is_included(reward):
+    if not _hides_thoughts(reward):
         return None
     whole = reward.model_copy(update={"include_thinking": True})
     finished = ((text, answer) for text, answer in responses if thinking.reply(text) not in (None, text))
@@ -89,14 +66,8 @@ def thoughts_remark(responses: Iterable[tuple[str, Any]], reward: RewardSpec | R
 
 def unknown_words_remark(rejected: Iterable[tuple[str, Any]], reward: RewardSpec | RewardPart) -> str | None:
     """A warning that counts the (text, answer) that `math` has only rejected for the words after the right number."""
-    if reward.type != "math" or reward.pattern is not None:
-        return None
-    affected = []
-    for text, answer in islice(rejected, _MOST_READ):
-        for reading in readings((thinking.reply(text) or "")[-1000:])[:1]:
-            value, unit = units.split_unit(tex.normalise(reading[:100]))
-            if not units.is_known(unit, value) and value in map(expected_answer, references(answer)):
-                affected.append(reading)
+    candidates = (_with_unknown_unit(text, answer, reward) for text, answer in islice(rejected, _MOST_READ))
+    affected = list(filter(None, candidates))
     if not affected:
         return None
     return (
@@ -111,67 +82,54 @@ def _fits(reward: RewardSpec | RewardPart, text: str, answer: Any) -> bool:
     return bool(re.search(reward.pattern or "", text if reward.include_thinking else thinking.reply(text) or ""))
 
 
-def _causes(response: JudgedResponse, reward: RewardSpec | RewardPart) -> Iterator[str]:
-    if response.is_cut_off:
-        yield "were cut off; raise rollout.maxResponseTokens"
-    elif tags := _removed_tags(response, reward):
-        yield (
-            f"had the special token {tags[0]!r} removed before the reward saw them; if it is the answer tag, set "
-            "reward.skipSpecialTokens: false"
-        )
-    elif fix := _why_no_answer(response, reward):
-        yield f"have no answer that the reward can find; {fix}"
-    if reward.is_built_in and any(_DECIMAL_COMMA.fullmatch(text) for text in _references(response)):
-        yield "have a decimal comma in their reference, as in 3,5; write 3.5 in the data set"
+def _hides_thoughts(reward: RewardSpec | RewardPart) -> bool:
+    """Whether a pattern does not see the thoughts, although the job has not said so."""
+    return reward.pattern is not None and reward.include_thinking is None and not thinking.is_included(reward)
 
 
-def _removed_tags(response: JudgedResponse, reward: RewardSpec | RewardPart) -> list[str]:
-    tokens = sorted(response.removed_tokens)
+def _extracts_answer(reward: RewardSpec | RewardPart) -> bool:
+    return reward.type == "math" or reward.pattern is not None
+
+
+def _with_unknown_unit(response: str, answer: Any, reward: RewardSpec | RewardPart) -> str | None:
+    """The declared answer, if it is the right number followed by words that `math` does not know."""
+    if reward.type != "math" or reward.pattern is not None:
+        return None
+    for reading in readings((thinking.reply(response) or "")[-1000:])[:1]:
+        value, unit = units.split_unit(tex.normalise(reading[:100]))
+        if not units.is_known(unit, value) and value in reference_texts(answer):
+            return reading
+    return None
+
+
+def _why_unreadable(
+    response: str, reward: RewardSpec | RewardPart, removed_tokens: Collection[str]
+) -> RejectionCause | None:
+    text = visible_text(response, reward)
     if reward.pattern is not None:
-        return [token for token in tokens if token in reward.pattern.replace("\\", "")]
-    return [] if reward.type == "math" and _declares_answer(response.text) else tokens
-
-
-def _why_no_answer(response: JudgedResponse, reward: RewardSpec | RewardPart) -> str | None:
+        if any(token in reward.pattern.replace("\\", "") for token in removed_tokens):
+            return "special_token"
+    elif removed_tokens and not (reward.type == "math" and declared_answer(response)):
+        return "special_token"
     if not reward.is_built_in:
         return None
-    text = response.text if thinking.is_included(reward) else thinking.reply(response.text)
     if text is None:
-        return "they never close their thoughts"
-    if reward.pattern is not None:
-        is_found = re.search(reward.pattern.replace("{answer}", ".{1,100}?"), text)
-        return None if is_found else "reward.pattern does not match them; correct it, or ask for that format"
-    if reward.type == "exact":
-        return (
-            "without reward.pattern, the whole response has to equal the reference"
-            if _contains_answer(response)
-            else None
-        )
-    if _declares_answer(text):
+        return "open_thoughts"
+    if reward.pattern is None:
+        return "undeclared" if reward.type == "math" and declared_answer(text) is None else None
+    any_answer = re.compile(reward.pattern.replace("{answer}", ".{1,100}?"))
+    if any_answer.search(text):
         return None
-    return rf"ask for \boxed{{}} in dataset.systemPrompt, or take the last number with reward.pattern '{LAST_NUMBER}'"
+    return "answer_in_thoughts" if _hides_thoughts(reward) and any_answer.search(response) else "no_match"
 
 
-def _declares_answer(reply: str) -> bool:
-    """Whether a reply says which part of it is the answer, or is nothing but a short answer."""
-    return any(len(reading.split()) <= _MOST_WORDS for reading in readings(reply))
-
-
-def _threshold(rewards: Collection[float], reward: RewardSpec | RewardPart) -> list[str]:
-    if len(rewards) < 2 and max(rewards) <= 0:
-        return []
-    return [
-        f"The highest reward is {max(rewards):g}, below reward.acceptThreshold {reward.accept_threshold:g}; lower the "
-        "threshold if it is too strict"
-    ]
-
-
-def _contains_answer(response: JudgedResponse) -> bool:
-    return any(text in response.text for text in _references(response))
-
-
-def _references(response: JudgedResponse) -> list[str]:
-    try:
-        return [after_hashes(inside_tags(text)).strip() for text in references(response.answer)]
-    except TypeError:  # an object, which only the user's function understands
-        return []
+def _ends_with_one_of(answers: Collection[str], response: str) -> bool:
+    """Whether one of these plain forms occurs near the end of the reply, and not as a part of a word or number."""
+    reply = " ".join((thinking.reply(response) or "").casefold().split())
+    return any(
+        re.compile(rf"(?<![\w.-]){re.escape(text)}(?!\w|[.,]\d)").search(
+            reply, max(0, len(reply) - len(text) - _ENDING_CHARACTERS)
+        )
+        for text in answers
+        if text in reply
+    )

@@ -48,7 +48,7 @@ def reference_texts(answer: Any) -> list[str]:
     """A row's right answers, without the solution around them. Empty for an object, which only users' code knows."""
     try:
         return [expected_answer(text).strip() for text in references(answer)]
-    except TypeError:
+    except (TypeError, AttributeError):  # the latter for a list of dates, for example
         return []
 
 

@@ -1,20 +1,24 @@
 """Detects a reward that no longer works: a run whose samples cannot be judged costs money and trains nothing."""
 
+import random
 import shlex
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence
-from pathlib import Path
 
 from gvm_api.figures.summary import EPISODE_FAULT
+from gvm_api.iteration import Rejection, RejectionCause
 from gvm_api.spec import JobSpec
 from gvm_api.spec.reward import RewardPart
-from gvm_trainer.rewards.diagnosis import JudgedResponse, diagnose, thoughts_remark, unknown_words_remark
+from gvm_trainer.rewards.diagnosis import has_other_form, rejection_causes
+from gvm_trainer.rewards.given_answers import excerpt, reference_texts
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rewards.scale import constant_values, lenient_threshold
 from gvm_trainer.samples import Group, Rollout, SampledBatch
 
 _TOO_MANY = 0.5
 _IN_A_ROW = 3
+_MOST_READ = 256
+"""Rejected responses per iteration. The learner reads them itself, and must not hold up training."""
 
 
 def unjudged_message(rollouts: Sequence[Rollout]) -> str | None:
@@ -51,14 +55,14 @@ class RewardWatch:
         self,
         spec: JobSpec,
         text: ResponseText,
-        run_dir: Path,
         *,
         needs_positive_rewards: bool,
         warnings: Callable[[], list[str]] = list,
     ) -> None:
-        self._spec, self._reward, self._text, self._run_dir = spec, spec.reward, text, run_dir
+        self._spec, self._reward, self._text = spec, spec.reward, text
         self._needs_positive_rewards = needs_positive_rewards
         self._warnings, self._warned = warnings, set[str]()
+        self._parts = {part.name: part for part in spec.reward.resolved_parts}
         self._num_poor = 0
         self._too_lenient: set[str] = set()
 
@@ -73,7 +77,7 @@ class RewardWatch:
         return fault
 
     def remarks(self, batch: SampledBatch) -> list[str]:
-        """What the user should know about the rewards, although the run can go on. Nothing is said twice."""
+        """Settings of the reward that may not be what the user meant. Nothing is said twice."""
         found = [warning for warning in self._warnings() if warning not in self._warned]
         self._warned.update(found)
         if not self._spec.algorithm.trains_on_reward:
@@ -95,6 +99,23 @@ class RewardWatch:
             )
         return found
 
+    def rejections(self, batch: SampledBatch) -> dict[RejectionCause, Rejection]:
+        """How often responses were rejected for something other than a wrong answer, by cause."""
+        rejected = [(group, each) for group in batch.groups for each in group.rollouts if each.outcome == "rejected"]
+        read = random.Random(batch.iteration).sample(rejected, min(len(rejected), _MOST_READ))
+        num_judged = sum(group.num_judged for group in batch.groups)
+        examples: dict[RejectionCause, list[str]] = defaultdict(list)
+        for group, rollout in read:
+            for cause in self._causes(group, rollout):
+                examples[cause].append(_example(group, rollout) if self._spec.storage.save_samples else "")
+        causes = {
+            cause: Rejection(fraction=len(texts) / len(read) * len(rejected) / num_judged, example=texts[0])
+            for cause, texts in examples.items()
+        }
+        if num_cut_off := sum(rollout.finish_reason != "stop" for _, rollout in rejected):
+            causes["cut_off"] = Rejection(fraction=num_cut_off / num_judged)
+        return causes
+
     def _remarks_on(self, part: RewardPart, field: str, batch: SampledBatch) -> Iterator[str]:
         asked = [(group, group.prompt.rewards or self._reward.deciding_first) for group in batch.groups]
         decided = [(group, rollout) for group, names in asked if names[0] == part.name for rollout in group.rollouts]
@@ -103,36 +124,20 @@ class RewardWatch:
             if remark := lenient_threshold(accepted, part, field):
                 self._too_lenient.add(part.name)
                 yield remark
-        if batch.iteration == 1:
+        if batch.iteration == 1 and self._reward.parts:  # a constant sum is a finding about the run's health
             judged = [each for group, names in asked if part.name in names for each in group.rollouts if each.is_judged]
-            responses = (self._judged(group, rollout, part.name) for group, rollout in decided)
-            values = [self._value(rollout, part) for rollout in judged]
-            groups = [group for group, names in asked if part.name in names]
-            texts = ((each.text, group.prompt.answer) for group in groups for each in group.rollouts if each.is_judged)
-            remark = thoughts_remark(texts, part) or diagnose(responses, part, self._run_dir)
-            if remark := remark or constant_values(values, part):
-                yield remark
-            rejected = (
-                (each.text, group.prompt.answer)
-                for group, each in decided
-                if each.outcome == "rejected" and each.finish_reason == "stop"
-            )
-            if remark := unknown_words_remark(rejected, part):
+            if remark := constant_values([self._value(rollout, part) for rollout in judged], part):
                 yield remark
 
     def _value(self, rollout: Rollout, part: RewardPart) -> float | None:
         return rollout.reward_parts.get(part.name) if self._reward.parts else rollout.reward
 
-    def _judged(self, group: Group, rollout: Rollout, part: str) -> JudgedResponse:
-        is_cut_off = rollout.finish_reason != "stop"
-        return JudgedResponse(
-            text=rollout.text,
-            answer=group.prompt.answer,
-            is_cut_off=is_cut_off,
-            reward=rollout.reward_parts.get(part, rollout.reward) if rollout.is_judged else None,
-            is_accepted=rollout.is_accepted,
-            removed_tokens=self._text.removed_tokens(rollout.token_ids, is_cut_off=is_cut_off),
-        )
+    def _causes(self, group: Group, rollout: Rollout) -> list[RejectionCause]:
+        part = self._parts[(group.prompt.rewards or self._reward.deciding_first)[0]]
+        if rollout.finish_reason != "stop":  # what it lacks says nothing, but an answer that it has does
+            return ["other_form"] if has_other_form(rollout.text, group.prompt.answer, part) else []
+        removed = () if rollout.episode else self._text.removed_tokens(rollout.token_ids, is_cut_off=False)
+        return list(rejection_causes(rollout.text, group.prompt.answer, part, removed_tokens=removed))
 
     def _unjudged_fault(self, batch: SampledBatch, unjudged: Sequence[Rollout]) -> str | None:
         iteration, rollouts, num_unjudged = batch.iteration, batch.rollouts, len(unjudged)
@@ -167,6 +172,11 @@ class RewardWatch:
         options = {"function": self._reward.function, "pattern": self._reward.pattern}
         given = "".join(f" --{name} {shlex.quote(value)}" for name, value in options.items() if value)
         return f"correct {field}, and try it on a response with `gvm score --reward {self._reward.type}{given}`"
+
+
+def _example(group: Group, rollout: Rollout) -> str:
+    expected = [f"for {excerpt(text)!r}" for text in reference_texts(group.prompt.answer)[:1]]
+    return " ".join([repr(excerpt(rollout.text)), *expected])
 
 
 def _is_ruled(batch: SampledBatch) -> bool:

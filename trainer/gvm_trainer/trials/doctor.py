@@ -26,7 +26,7 @@ from gvm_trainer.prompts.prompt_set import remarks
 from gvm_trainer.run_state import RunState
 from gvm_trainer.samples import SampledBatch, TrainingSample
 from gvm_trainer.trials import machines
-from gvm_trainer.trials.steps import begin, sample_evenly, say
+from gvm_trainer.trials.steps import begin, reward_remarks, sample_evenly, say
 from gvm_trainer.weight_sync.control import open_http
 
 _NUM_PROMPTS, _NUM_SAMPLES = 8, 2
@@ -142,7 +142,7 @@ def _reward(loop: TrainingLoop, batch: SampledBatch) -> Check:
     check = Check(name="reward", found=f"{found}, {len(unjudged)} not judged" if unjudged else found)
     if fault := loop.reward_watch.fault(batch):
         return check.failed(fault)
-    notes = [f"{unjudged[0].message}; correct the reward"] if unjudged else loop.reward_watch.remarks(batch)
+    notes = [f"{unjudged[0].message}; correct the reward"] if unjudged else reward_remarks(loop, batch)
     return check.warned("; ".join(notes)) if notes else check
 
 

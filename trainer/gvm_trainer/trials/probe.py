@@ -18,7 +18,7 @@ from gvm_trainer.prompts.mixture import largest_draw
 from gvm_trainer.samples import Group, TrainingSample
 from gvm_trainer.trials.forecast import forecast
 from gvm_trainer.trials.pool import Pool
-from gvm_trainer.trials.steps import begin, sample_evenly, say
+from gvm_trainer.trials.steps import begin, reward_remarks, sample_evenly, say
 
 _USUAL_WIDTH = 8
 
@@ -61,7 +61,7 @@ async def probe(loop: TrainingLoop) -> None:
             accepted_token_share=pool.response_tokens[pool.accepted].sum() / max(1, pool.response_tokens.sum()),
             prices=asdict(prices),
             forecast=found,
-            remarks=loop.reward_watch.remarks(batch),
+            remarks=reward_remarks(loop, batch),
         )
     )
 

@@ -1,10 +1,16 @@
 """The steps that both trials take: loading the servers, sampling evenly, and saying what was found."""
 
+import shlex
+
 from gvm_api.base import Contract
+from gvm_api.figures.health.judgement import findings
+from gvm_api.figures.health.rejections import leading_cause
+from gvm_api.iteration import IterationRecord
 from gvm_api.stopping import StoppingRule
 from gvm_api.trial import as_line
 from gvm_trainer.loop import TrainingLoop
 from gvm_trainer.prompts.mixture import largest_draw
+from gvm_trainer.records.iteration_metrics import sample_metrics
 from gvm_trainer.run_state import RunState
 from gvm_trainer.samples import Group, PlanFigures, SampledBatch
 from gvm_trainer.schedules.base import SamplingPlan
@@ -32,6 +38,23 @@ async def sample_evenly(loop: TrainingLoop, state: RunState, *, num_prompts: int
         batch = await loop.schedule.sample(plan)
     await loop.reporter.sampled(batch)
     return batch
+
+
+def reward_remarks(loop: TrainingLoop, batch: SampledBatch) -> list[str]:
+    """The findings that a run would have after this batch. Without any, a guess at why nothing was accepted."""
+    spec, remarks = loop.spec, loop.reward_watch.remarks(batch)
+    line = IterationRecord.of(
+        sample_metrics(batch.groups, batch.sampling_seconds),
+        iteration=1,
+        num_samples_main=len(batch.rollouts),
+        rejections=loop.reward_watch.rejections(batch),
+    )
+    texts = [finding.text.removesuffix(".") for finding in findings(spec, [line])]
+    if not texts and line.accept_rate == 0 and spec.algorithm.trains_on_reward:
+        texts = ["; ".join(filter(None, [f"all {line.num_judged} responses were rejected", leading_cause(line)]))]
+    if texts:
+        texts[-1] += f". `gvm samples {shlex.quote(str(loop.checkpointer.run_dir))}` shows the responses"
+    return [*remarks, *texts]
 
 
 def say(finding: Contract) -> None:

@@ -102,12 +102,10 @@ def _accepted(line: IterationRecord) -> Count:
 
 
 def _without_gradient(spec: JobSpec, line: IterationRecord) -> Count:
-    """A KL term or a fitted baseline gives every prompt a gradient, which says nothing about the reward."""
-    num, algorithm = sampled_prompts(line), spec.algorithm
-    shares = [line.zero_gradient_fraction or 0.0]
-    if algorithm.advantage is None and num:
-        if algorithm.needs_groups:
-            shares.append(line.tied_fraction or 0.0)
-        if line.reward_mean == line.accept_rate or (line.reward_std == 0 and line.accept_rate == 0):
-            shares.append(1 - _accepted(line).cases / num)  # at least these have no accepted response
-    return Count(max(shares) * num, num)
+    """A fitted baseline gives failing prompts a gradient too, but that alone leads nowhere."""
+    num = sampled_prompts(line)
+    without = (line.zero_gradient_fraction or 0.0) * num
+    is_binary = line.reward_mean == line.accept_rate or line.reward_std == 0
+    if is_binary and line.accept_rate is not None and spec.algorithm.advantage is None:
+        without = max(without, num - _accepted(line).cases)  # at least so many have no accepted response
+    return Count(without, num)

@@ -104,7 +104,10 @@ def _right_answers_rejected(lines: Sequence[IterationRecord]) -> Finding | None:
 
 def _no_answer_found(lines: Sequence[IterationRecord]) -> Finding | None:
     for cause in _UNREADABLE:
-        if share := high_share(lines, partial(_of_all, cause), limit=0.5, healthy=0.35):
+        limit = (
+            0.95 if cause == "special_token" else 0.5
+        )  # if some are accepted without it, the reward does not need it
+        if share := high_share(lines, partial(_of_all, cause), limit=limit, healthy=0.35):
             return Finding(
                 reason="NoAnswerFound",
                 summary="the reward finds no answer in most responses",

@@ -1,12 +1,10 @@
-"""The remark on why a reward accepts nothing, or little."""
-
-from dataclasses import replace
-from typing import Any
+"""Why a response was rejected, other than for a wrong answer."""
 
 import pytest
 
+from gvm_api.figures.health.rejections import LAST_NUMBER
 from gvm_api.spec import RewardSpec
-from gvm_trainer.rewards.diagnosis import LAST_NUMBER, JudgedResponse, diagnose, unknown_words_remark
+from gvm_trainer.rewards.diagnosis import rejection_causes, unknown_words_remark
 from gvm_trainer.rewards.math import MathReward
 from gvm_trainer.rewards.pattern import AnswerPattern
 
@@ -14,71 +12,46 @@ MATH = RewardSpec(type="math")
 EXACT = RewardSpec(type="exact", pattern=r"#(\d+)$")
 REGEX = RewardSpec(type="regex", pattern=r"<\|a\|>{answer}")
 PYTHON = RewardSpec(type="python", function="my_rewards:score")
-
-
-def rejected(text: str, answer: Any = "27", **others: Any) -> JudgedResponse:
-    plain = JudgedResponse(text=text, answer=answer, is_cut_off=False, reward=0.0, is_accepted=False)
-    return replace(plain, **others)
-
-
-ACCEPTED = rejected("#### 27", reward=1.0, is_accepted=True)
-UNJUDGED = rejected("#### 27", reward=None)
-
-
-def test_the_causes_are_named_with_their_shares_and_the_largest_first() -> None:
-    responses = [rejected("He has\nmany."), *[rejected("First\nwe", is_cut_off=True)] * 17, UNJUDGED]
-    assert diagnose(responses, MATH, "runs/my run") == (
-        "all 18 responses were rejected, so there is nothing to train on. "
-        "17 of 18 (94 %) were cut off; raise rollout.maxResponseTokens. "
-        r"1 of 18 (6 %) have no answer that the reward can find; ask for \boxed{} in dataset.systemPrompt, or take "
-        f"the last number with reward.pattern '{LAST_NUMBER}'. "
-        "`gvm samples 'runs/my run' --outcome rejected` shows them"
-    )
+WHOLE = RewardSpec(type="exact")
 
 
 @pytest.mark.parametrize(
-    ("reward", "response", "says"),
+    ("reward", "response", "answer", "causes"),
     [
-        (EXACT, rejected("3;27", removed_tokens={"#", "<pad>"}), "had the special token '#' removed"),
-        (REGEX, rejected("27", removed_tokens={"<|a|>"}), "had the special token '<|a|>' removed"),
-        (MATH, rejected("3*9\n27", removed_tokens={"<answer>"}), "had the special token '<answer>' removed"),
-        (PYTHON, rejected("27", {"target": 27}, removed_tokens={"#"}), "had the special token '#' removed"),
-        (EXACT, rejected("3;27", removed_tokens={"<pad>"}), "have no answer that the reward can find; reward.pattern"),
-        (REGEX, rejected("27"), "have no answer that the reward can find; reward.pattern"),
-        (MATH, rejected(r"<think>\boxed{27}"), "have no answer that the reward can find; they never close"),
-        (RewardSpec(type="exact"), rejected("It is 27"), "have no answer that the reward can find; without reward.p"),
-        (PYTHON, rejected("First", is_cut_off=True), "were cut off"),
-        *((MATH, rejected("#### 3.5", answer), "have a decimal comma") for answer in ("3,5", "0,125", "-12,50 €")),
-        (MATH, rejected("#### 1234.5", ["1.234,5"]), "have a decimal comma"),
+        (WHOLE, "Billing.", "billing", ["other_form"]),
+        (PYTHON, "**Billing**", ["shipping", "billing"], ["other_form"]),
+        (EXACT, "7+5;#1200", "1,200", ["other_form"]),
+        (WHOLE, "It is 27.", "9*3\n#### 27", ["within_text"]),
+        (PYTHON, "The answer is 27.", "27", ["within_text"]),
+        (EXACT, "3;27", "27", ["no_match", "within_text"]),
+        (REGEX, "26", "27", ["no_match"]),
+        (MATH, "He has 9 boxes.\nNow 27 are left.", "27", ["undeclared", "within_text"]),
+        (MATH, r"<think>\boxed{26}", "27", ["open_thoughts"]),
+        (RewardSpec(type="exact", pattern="<a>(.*)</a>"), "<think><a>4</a></think> Done.", "4", ["answer_in_thoughts"]),
+        (MATH, r"\boxed{12 \text{ Quokka}}", "12", ["unknown_unit"]),
+        *((MATH, "#### 3.5", answer, ["decimal_comma"]) for answer in ("3,5", "0,125", "-12,50 €", ["1.234,5"])),
+        *((MATH, "27 - 1\n#### 26", answer, []) for answer in ("27", "1,234", "1,2,3", "1, 2", "")),
+        *((WHOLE, response, "27", []) for response in ("It is 127", "It is -27", "It is 27.5", "It is 0.27")),
+        (PYTHON, "27", {"target": 27}, []),
     ],
 )
-def test_each_cause_is_recognised(reward: RewardSpec, response: JudgedResponse, says: str) -> None:
-    assert f"train on. 2 of 2 (100 %) {says}" in str(diagnose([response] * 2, reward, "run"))
+def test_each_cause_is_recognised_and_a_wrong_answer_has_none(reward, response, answer, causes):
+    assert list(rejection_causes(response, answer, reward)) == causes
 
 
 @pytest.mark.parametrize(
-    ("answer", "num_containing"), [("27", 2), ("9*3\n#### 27", 2), ("1,234", 0), ("1,2,3", 0), ("1, 2", 0), ("", 0)]
+    ("reward", "response", "token", "is_cause"),
+    [
+        (EXACT, "3;27", "#", True),
+        (REGEX, "27", "<|a|>", True),
+        (MATH, "3*9\n27", "<answer>", True),
+        (PYTHON, "27", "#", True),
+        (EXACT, "3;27", "<pad>", False),
+        (MATH, "#### 26", "<pad>", False),
+    ],
 )
-def test_without_a_cause_the_responses_that_contain_the_answer_are_counted(answer: str, num_containing: int) -> None:
-    remark = diagnose([rejected("27 - 1\n#### 26", answer)] * 2, MATH, "run")
-    assert f"train on. {num_containing} of them contain the correct answer. `gvm samples run" in str(remark)
-
-
-def test_rewards_that_all_stay_below_the_threshold_are_remarked_upon() -> None:
-    remark = diagnose([rejected("27", reward=0.25 * i) for i in range(3)], PYTHON, "run")
-    assert "rejected. The highest reward is 0.5, below reward.acceptThreshold 1; lower" in str(remark)
-    assert "acceptThreshold" not in str(diagnose([rejected("26")] * 3, PYTHON, "run")), "all alike: merely wrong"
-
-
-def test_if_some_are_accepted_only_a_cause_that_rejects_most_is_named() -> None:
-    said = ("So Ben buys 3 x 9 = 27 stickers, all of them new.", "He has 9 boxes.\nNow 27 are left.")
-    responses = [*map(rejected, said), ACCEPTED]
-    assert str(diagnose(responses, MATH, "run")).startswith("2 of 3 responses were rejected. 2 of these 2 (100 %) have")
-    assert [MathReward(AnswerPattern(LAST_NUMBER))(text, "27") for text in said] == [1.0, 1.0]
-    assert diagnose(responses[1:], MATH, "run") is None
-    assert diagnose(responses, PYTHON, "run") is None
-    assert diagnose([rejected("#### 26")] * 9 + [ACCEPTED], MATH, "run") is None
-    assert diagnose([UNJUDGED], MATH, "run") is None
+def test_a_removed_special_token_is_a_cause_if_the_reward_may_need_it(reward, response, token, is_cause):
+    assert ("special_token" in rejection_causes(response, "27", reward, removed_tokens={token})) == is_cause
 
 
 @pytest.mark.parametrize(
@@ -101,8 +74,3 @@ def test_rejections_for_unknown_words_are_counted_only_if_the_number_is_right() 
     rejected = [(rf"\boxed{{{number} \text{{ Quokka}}}}", "12") for number in (12, 12, 13)]
     assert "math rejected 2 of" in unknown_words_remark(rejected, RewardSpec())
     assert unknown_words_remark(rejected[2:], RewardSpec()) is None
-
-
-def test_the_share_that_was_cut_off_is_one_of_the_rejected_responses() -> None:
-    responses = [*[rejected("First", is_cut_off=True)] * 4, rejected("#### 3"), replace(ACCEPTED, is_cut_off=True)]
-    assert "5 of 6 responses were rejected. 4 of these 5 (80 %) were cut off" in diagnose(responses, MATH, "run")

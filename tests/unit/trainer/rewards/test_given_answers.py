@@ -1,6 +1,7 @@
 """The most common answer of a model, and of an evaluation set."""
 
 from dataclasses import replace
+from datetime import date
 
 import pytest
 from drawn_samples import named, rollout_of
@@ -48,6 +49,7 @@ def test_a_function_has_a_baseline_only_if_it_accepts_the_references():
     assert most_common([group("yes", "Yes", outcome="accepted")], PYTHON) == [("Yes", 1), ("yes", 1)]
     assert most_common([group("24", "4*6", outcome="accepted")], PYTHON) == [("4*6", 1), None]
     assert most_common([group({"tests": []}, "\ud83d")], PYTHON) == [("?", 1), None]
+    assert most_common([group([date(2020, 1, 1)], "soon")], PYTHON) == [("soon", 1), None]
 
 
 def test_the_last_words_of_an_episode_are_no_answer_unless_they_are_judged():

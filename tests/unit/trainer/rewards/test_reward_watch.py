@@ -1,8 +1,9 @@
 """When a reward has failed, and what is said of it."""
 
-from pathlib import Path
+from dataclasses import replace
 from types import SimpleNamespace
 
+import pytest
 from drawn_samples import named, rollout_of
 
 from gvm_api.spec import JobSpec, RewardSpec
@@ -29,9 +30,7 @@ def batch(iteration: int, rollouts: list[Rollout], rule: StoppingRule | None = N
 def watch_of(reward: RewardSpec = PYTHON, algorithm: str = "raftpp") -> RewardWatch:
     fields = {"model": {"path": "m"}, "dataset": {"path": "d"}, "reward": reward, "algorithm": {"name": algorithm}}
     text = SimpleNamespace(removed_tokens=lambda *_, **__: ())
-    return RewardWatch(
-        JobSpec.model_validate(fields), text, Path("runs/a"), needs_positive_rewards=algorithm == "maxrl"
-    )
+    return RewardWatch(JobSpec.model_validate(fields), text, needs_positive_rewards=algorithm == "maxrl")
 
 
 def faults(*iterations: list[Rollout], reward: RewardSpec = PYTHON) -> list[str | None]:
@@ -53,7 +52,7 @@ def test_an_iteration_without_one_verdict_is_the_end_and_says_what_the_reward_di
 def test_a_teacher_alone_needs_no_verdicts_but_it_needs_episodes() -> None:
     algorithm, allocation = {"teacher": {"path": "t"}, "rewardWeight": 0}, {"policy": "uniform"}
     spec = JobSpec(model={"path": "m"}, dataset={"path": "d"}, algorithm=algorithm, allocation=allocation)
-    watch = RewardWatch(spec, None, Path("runs/a"), needs_positive_rewards=False)
+    watch = RewardWatch(spec, None, needs_positive_rewards=False)
     broken = [rollout_of("error", "a", 9, message="environment: reset raised KeyError")]
 
     assert watch.fault(batch(1, samples(errors=3) + broken)) is None
@@ -115,12 +114,28 @@ def test_a_negative_reward_only_matters_where_the_advantage_divides_by_rewards()
     assert watch_of(algorithm="grpo").fault(batch(1, negative)) is None
 
 
-def test_the_first_iteration_says_why_nothing_is_accepted_and_where_to_look() -> None:
-    cut = [rollout_of("rejected", "a", i, finish_reason="length" if i else "stop") for i in range(4)]
-    (remark,) = watch_of().remarks(batch(1, cut))
-    assert "3 of 4 (75 %) were cut off" in remark
-    assert "gvm samples runs/a " in remark
-    assert watch_of().remarks(batch(2, cut)) == watch_of().remarks(batch(1, judged(0.0, 1.0))) == []
+def test_rejections_are_counted_by_cause_as_shares_of_the_judged_responses() -> None:
+    rollouts = [
+        *[rollout_of("rejected", text="Yes.")] * 600,
+        *[rollout_of("rejected", text="no")] * 600,
+        *[rollout_of("rejected", finish_reason="length")] * 400,
+        *[rollout_of("accepted", finish_reason="length"), rollout_of("error")] * 400,
+    ]
+    sampled = replace(batch(1, []), groups=[Group(prompt=named("a", answer="yes"), rollouts=tuple(rollouts))])
+    causes = watch_of(RewardSpec(type="exact")).rejections(sampled)
+    assert {cause: rejection.fraction for cause, rejection in causes.items()} == {
+        "cut_off": 0.2,
+        "other_form": pytest.approx(0.3, abs=0.05),
+    }
+    assert causes["other_form"].example == "'Yes.' for 'yes'"
+    assert watch_of().rejections(batch(1, samples(errors=2))) == {}
+
+
+def test_a_cut_off_response_can_be_rejected_for_the_form_of_its_answer() -> None:
+    rollouts = (rollout_of("rejected", text="Yes, because", finish_reason="length"),)
+    sampled = replace(batch(1, []), groups=[Group(prompt=named("a", answer="yes"), rollouts=rollouts)])
+    assert set(watch_of(RewardSpec(type="exact", pattern=r"^(\w+)")).rejections(sampled)) == {"cut_off", "other_form"}
+    assert set(watch_of(RewardSpec(type="exact", pattern=r"#(\w+)")).rejections(sampled)) == {"cut_off"}
 
 
 def test_partial_credit_that_is_not_trained_on_is_remarked_upon() -> None:
@@ -153,11 +168,3 @@ def test_a_part_that_is_constant_is_remarked() -> None:
     shorter, never = watch.remarks(batch(1, graded(1, 0, 1, 0, shorter=0.0)))
     assert shorter.startswith("reward part shorter: all 4 responses got the value 0")
     assert never.startswith("reward part never: all 4 responses got no value")
-
-
-def test_a_pattern_that_needs_the_thoughts_gets_one_warning() -> None:
-    watch = watch_of(RewardSpec(type="exact", pattern="<answer>(.*?)</answer>"))
-    rollouts = [rollout_of("rejected", "a", n, text="<think><answer>4</answer></think> Done.") for n in range(8)]
-    (remark,) = watch.remarks(batch(1, rollouts))
-    assert "includeThinking: true" in remark
-    assert watch.remarks(batch(2, rollouts)) == []

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from gvm_api.figures.health.rejections import LAST_NUMBER
 from gvm_api.spec import RewardSpec
-from gvm_trainer.rewards.diagnosis import LAST_NUMBER
 from gvm_trainer.rewards.math import MathReward, is_mathematics, reference_remarks
 from gvm_trainer.rewards.math.answers import expected_answer, readings
 from gvm_trainer.rewards.pattern import AnswerPattern
