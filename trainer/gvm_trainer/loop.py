@@ -122,7 +122,7 @@ class TrainingLoop:
     async def _iterate(self, state: RunState) -> None:
         spec, reporter = self.spec, self.reporter
         reporter.restart_stopwatch()
-        batch = state.ahead or await interruptible(self._sample(state))
+        batch = await interruptible(self._sample(state)) if state.ahead is None else state.ahead
         if spec.algorithm.max_staleness and batch.iteration < spec.algorithm.max_iterations:
             trained, state.ahead = await self._train_while_sampling(state, batch)
         else:
