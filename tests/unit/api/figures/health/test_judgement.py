@@ -125,6 +125,14 @@ def test_records_of_earlier_releases_give_the_findings_that_their_figures_prove(
     assert reasons(GRPO, recorded()) == reasons(GRPO, [IterationRecord(iteration=1)]) == reasons(GRPO, []) == []
 
 
+@pytest.mark.parametrize(
+    "damage", [{"num_errors": 73}, {"num_sampled": -9}, {"accept_rate": -1.0}, {"accept_rate": None}]
+)
+def test_impossible_figures_in_a_record_raise_no_error(damage):
+    assert reasons(GRPO, [iteration(1, **damage), iteration(2, prompts=128)]) == []
+    assert set(reasons(GRPO, [iteration(1, **damage)])) <= {"ManyUnjudged", "AllRejected"}
+
+
 def test_the_relevant_records_give_the_same_findings_as_all():
     lines = [iteration(1), iteration(2, eval=scores(0.3, given=1.0)), *iterations(30, first=3, **PASSING)]
     kept = []
