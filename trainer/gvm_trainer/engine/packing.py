@@ -39,9 +39,11 @@ def micro_batches(
     return balanced(lengths, work, max_tokens, num_ranks)
 
 
-def balanced(lengths: Sequence[int], work: Sequence[float], max_tokens: int, num_ranks: int) -> Packing:
-    """Like `micro_batches` without padding, for items whose work is given."""
-    fewest = -(-sum(min(length, max_tokens) for length in lengths) // max_tokens)
+def balanced(
+    lengths: Sequence[int], work: Sequence[float], max_tokens: int, num_ranks: int, *, at_least: int = 0
+) -> Packing:
+    """Like `micro_batches` without padding, for items whose work is given. There are `at_least` so many batches."""
+    fewest = max(-(-sum(min(length, max_tokens) for length in lengths) // max_tokens), at_least)
     while True:
         count = -(-fewest // num_ranks) * num_ranks
         batches = _spread(lengths, work, max_tokens, count)

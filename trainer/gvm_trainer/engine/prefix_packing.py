@@ -1,7 +1,8 @@
 """Packs micro-batches in which shared prefixes are computed once. The samples of a prompt stay together."""
 
+import math
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import NamedTuple
 
 import numpy as np
@@ -46,13 +47,15 @@ def pack_groups(
     by_prompt: defaultdict[bytes, list[int]] = defaultdict(list)
     for index, parts in enumerate(sizes.parts):
         by_prompt[parts[0][: sizes.first_scored[index]].tobytes()].append(index)
-    bundles = [sizes.bundle(indices) for indices in by_prompt.values()]
+    groups = [sizes.bundle(indices) for indices in by_prompt.values()]
     work = [sum(sequence_work(len(part), width) for part in parts) for parts in sizes.parts]
     best, least_time = None, (1 - _LEAST_SAVING) * _time([[[work[i] for i in b] for b in rank] for rank in separate])
     room = max(max_tokens - sizes.common_size, 1)
-    limit = min(room, -(-sum(bundle.size for bundle in bundles) // num_ranks))
+    share = min(room, sum(group.size for group in groups) / num_ranks)
     for divisor in (1, 2, 4) if num_ranks > 1 else (1,):
-        bundles = [piece for bundle in bundles for piece in sizes.divided(bundle, max(limit // divisor, 1))]
+        bundles = [
+            piece for group in groups for piece in sizes.divided(group, math.ceil(divisor * group.size / share), room)
+        ]
         ranks = balanced([b.size for b in bundles], [b.work for b in bundles], room, num_ranks)
         time = _time([[[sizes.common_work, *(bundles[i].work for i in batch)] for batch in rank] for rank in ranks])
         if time < least_time:
@@ -70,9 +73,8 @@ class _Sizes:
         for sequence, parts in zip(sequences, self.parts, strict=True):
             length, scored = sum(map(len, parts)), np.flatnonzero(sequence.is_scored)
             self._num_unscored.append(length - len(scored))
-            self.first_scored.append(
-                length - len(sequence.response_token_ids) + int(scored[0]) if len(scored) else length
-            )
+            first = length - len(sequence.response_token_ids) + int(scored[0]) if len(scored) else length
+            self.first_scored.append(min(first, len(parts[0])))
         # The first and the last in sorted order have the least in common. Each part keeps a token to predict from.
         flat = [part for parts in self.parts for part in parts]
         first, last = (extreme(flat, key=lambda part: part.tobytes()) for extreme in (min, max))
@@ -90,15 +92,16 @@ class _Sizes:
             unscored[owners[at]] -= num_saved
             size += len(parts[at]) - (1 - _COPY_SIZE) * num_saved
             work += sequence_work(len(parts[at]), self._width) - sequence_work(num_saved, self._width)
-        return _Bundle(indices, int(np.ceil(size)), work)
+        return _Bundle(indices, math.ceil(size), work)
 
-    def divided(self, bundle: _Bundle, limit: int) -> Iterator[_Bundle]:
-        """The bundle in the fewest equal pieces that are within the limit, or in single sequences."""
-        pieces, count = [bundle], -(-bundle.size // limit)
-        while any(piece.size > limit and len(piece.indices) > 1 for piece in pieces):
-            splits = np.array_split(bundle.indices, min(count, len(bundle.indices)))
-            pieces, count = [self.bundle(split.tolist()) for split in splits], count + 1
-        yield from pieces
+    def divided(self, bundle: _Bundle, count: int, room: int) -> list[_Bundle]:
+        """A prompt's samples in at least `count` similar pieces, each within `room` unless it is a single sequence."""
+        if len(bundle.indices) == 1 or (count == 1 and bundle.size <= room):
+            return [bundle]
+        prompt_size = max(int((1 - _COPY_SIZE) * self.first_scored[bundle.indices[0]]) - self.common_size, 0)
+        sizes = [self.bundle([index]).size - prompt_size for index in bundle.indices]
+        (pieces,) = balanced(sizes, sizes, max(room - prompt_size, 1), 1, at_least=min(count, len(sizes)))
+        return [self.bundle([bundle.indices[at] for at in piece]) for piece in pieces if piece]
 
 
 def _time(work: Sequence[Sequence[Sequence[float]]]) -> float:

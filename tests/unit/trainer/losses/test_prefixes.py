@@ -82,6 +82,18 @@ def test_a_group_is_divided_rather_than_leave_ranks_waiting():
     assert [len(rank[0]) for rank in packed(groups(1, 8, prompt=1000, response=300), 16_384, num_ranks=4)] == [2] * 4
 
 
+def test_one_long_response_does_not_keep_the_others_of_its_group_apart():
+    sequences = groups(8, 16, prompt=2000, response=50)
+    sequences[::16] = [sequence(first.prompt_token_ids, range(2200)) for first in sequences[::16]]
+    assert len(packed(sequences, max_tokens=4400)[0]) <= 8 * 3
+
+
+def test_groups_are_divided_among_more_ranks_than_there_are_groups():
+    sequences = groups(3, 8, prompt=2000, response=100)
+    ranks = packed(sequences, max_tokens=16_384, num_ranks=6)
+    assert [[num_computed(sequences, batch) for batch in rank] for rank in ranks] == [[2000 + 4 * 99]] * 6
+
+
 def test_a_batch_that_would_save_under_a_tenth_is_not_shared():
     assert packed(groups(8, 4, prompt=100, response=900), max_tokens=16_384) is None  # 7.5 %
     assert packed(groups(8, 4, prompt=200, response=800), max_tokens=16_384) is not None  # 15 %
