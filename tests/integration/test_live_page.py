@@ -450,7 +450,7 @@ def test_every_chart_has_a_name_in_words_named_axes_and_a_table(run: Run, open_p
         page = open_page()
         expect(page, "#detail", "accepted")
         charts = [chart for chart in page.locator("figure.chart").all() if chart.is_visible()]
-        assert len(charts) == 15
+        assert len(charts) == 16
         for chart in charts:
             label = chart.locator(".plot").get_attribute("aria-label")
             title = chart.locator("h3").inner_text()
