@@ -51,7 +51,7 @@ def add_adapter(model: PreTrainedModel, spec: LoraSpec) -> None:
     """
     head = model.get_output_embeddings()  # type: ignore[no-untyped-call]  # transformers
     layers = [name for name, each in model.named_modules() if isinstance(each, nn.Linear | Conv1D) and each is not head]
-    layers = [name for name in layers if not is_other_part(model, name)]
+    layers = [name for name in layers if not is_other_part(model, name) and not _is_router(model.get_submodule(name))]
     adapted: set[str] = set()
     for name in spec.target_modules:
         found = {layer for layer in layers if f".{layer}".endswith(f".{name}")}
@@ -72,6 +72,11 @@ def add_adapter(model: PreTrainedModel, spec: LoraSpec) -> None:
         task_type="CAUSAL_LM",
     )
     inject_adapter_in_model(config, model, adapter_name=_NAME)
+
+
+def _is_router(layer: nn.Module) -> bool:
+    """PhiMoE's routers are linear layers that also choose experts. An adapter cannot be added to their output."""
+    return type(layer).__name__.endswith("Router")
 
 
 def weights(model: nn.Module, *, trained_only: bool = False) -> Iterator[Weight]:

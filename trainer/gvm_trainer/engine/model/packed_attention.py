@@ -25,6 +25,8 @@ _NAME = "gvm_packed"
 _LAYER_TYPES = {"full_attention", "sliding_attention"}
 _WITHOUT_ARGUMENTS = {"nemotron"}
 """Architectures whose layers do not pass on the arguments of flash attention, although they say so."""
+WINDOW_IN_MASK = {"phimoe", "qwen2_moe"}
+"""Architectures whose layers do not pass on their sliding window, because they rely on a mask."""
 
 
 def use_packed_attention(model: PreTrainedModel) -> bool:
@@ -47,7 +49,7 @@ def use_packed_attention(model: PreTrainedModel) -> bool:
 
 
 def packed_attention(
-    module: nn.Module,  # noqa: ARG001 (passed by transformers)
+    module: nn.Module,
     query: Tensor,
     key: Tensor,
     value: Tensor,
@@ -79,6 +81,7 @@ def packed_attention(
         softcap: bound of the products, applied with tanh.
     """
     q, k, v = (x[0].transpose(0, 1) for x in (query, key, value))
+    sliding_window = sliding_window or _window_in_mask(module)
     longest = max_length_q if branches is None else branches.longest_path
     window = sliding_window if sliding_window is not None and sliding_window < longest else None
     if softcap is None and dropout == 0.0 and has_flash_attention(query, value):
@@ -130,6 +133,14 @@ def _padded_attention(
     keys, values = (_batches(select_rows(x, padded.keys), padded.key_shapes) for x in (key, value))
     outputs = map(attend, queries, keys, values, branches.masks(window, query.dtype))
     return _joined(outputs).index_select(0, padded.outputs)
+
+
+def _window_in_mask(module: Any) -> int | None:
+    config = getattr(module, "config", None)
+    if config is None or config.model_type not in WINDOW_IN_MASK:
+        return None
+    is_full = hasattr(config, "layer_types") and config.layer_types[module.layer_idx] == "full_attention"
+    return None if is_full else config.sliding_window
 
 
 def has_flash_attention(query: Tensor, value: Tensor) -> bool:

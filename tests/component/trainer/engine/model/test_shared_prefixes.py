@@ -1,11 +1,14 @@
 """Shared prefixes against transformers on one sequence at a time: by family, with adapters and checkpointing."""
 
 import copy
+import re
 from dataclasses import replace
+from pathlib import Path
 
 import numpy as np
 import pytest
 import torch
+import transformers
 from transformers import AutoConfig, AutoModelForCausalLM
 
 from gvm_api.spec import LoraSpec
@@ -40,6 +43,8 @@ FAMILIES = {
     "mistral": {"sliding_window": 7},
     "mixtral": {"num_local_experts": 3, "experts_implementation": "eager"},
     "qwen2": {"use_sliding_window": True, "sliding_window": 7, "max_window_layers": 1},
+    "phimoe": {"num_local_experts": 3, "sliding_window": 7, "experts_implementation": "eager"},
+    "qwen2_moe": {"num_experts": 3, "use_sliding_window": True, "sliding_window": 7, **EXPERTS},
     "qwen3": {"head_dim": 8},
     "qwen3_moe": {"num_experts": 3, **EXPERTS},
     "gemma2": {"attn_logit_softcapping": 0.5, **WINDOW},
@@ -122,6 +127,16 @@ def test_scores_and_gradients_equal_those_of_one_sequence_at_a_time(family, how)
     for gradient, reference in zip(gradients(shared, policy), gradients(expected, model), strict=True):
         torch.testing.assert_close(gradient, reference, rtol=1e-4, atol=1e-5 * max(1.0, reference.abs().max()))
     assert model_fault(policy.float().eval(), CPU, torch.float32) is None
+
+
+def test_every_packed_architecture_that_keeps_its_window_to_itself_is_listed():
+    needed = ("create_sliding_window_causal_mask", "ForCausalLM(", "_supports_flash_attn = True", "_backend = True")
+    sources = {
+        path.parent.name: path.read_text() for path in Path(transformers.__path__[0]).glob("models/*/modeling_*")
+    }
+    windowed = {name: source for name, source in sources.items() if all(text in source for text in needed)}
+    silent = {name for name, source in windowed.items() if not re.search(r"(?m)^ +sliding_window=", source)}
+    assert silent == packed_attention.WINDOW_IN_MASK
 
 
 def test_the_decoder_reads_each_distinct_prefix_once():
