@@ -11,8 +11,9 @@ from transformers import Qwen2Config, Qwen2ForCausalLM
 
 from gvm_api.spec import AlgorithmName
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
+from gvm_trainer.engine.packing import micro_batches
 from gvm_trainer.estimator.algorithms import ALGORITHMS
-from gvm_trainer.losses.batching import TrainingBatch, collate, micro_batches
+from gvm_trainer.losses.batching import TrainingBatch, collate
 from gvm_trainer.losses.policy_loss import PolicyLoss
 from gvm_trainer.losses.stats import LossStats
 from gvm_trainer.losses.terms import Clip, TokenScores
