@@ -14,7 +14,7 @@ from gvm_api.spec import GVMTrainingJob
 from gvm_api.trial import Check, Refusal, read_findings
 from gvm_cli.job_argument import JobFile, Overrides, read_here
 from gvm_cli.job_checks import check_job
-from gvm_cli.packages import installation_problem
+from gvm_cli.packages import driver_warning, installation_problem
 from gvm_cli.run.gpus import visible_gpus
 from gvm_cli.terminal import exit_on_problems, new_console, printable
 from gvm_cli.trials.running import AsJson, InCluster, Namespace, Outcome, RunDir, Timeout, run_here, trial_job
@@ -93,6 +93,8 @@ def _before_starting(job: GVMTrainingJob, warnings: Sequence[str], *, is_here: b
     if problem := installation_problem(spec, has_gpus=bool(gpus)):
         yield _check(problem, "failed", subject="packages", otherwise="packages")
         return
+    if warning := driver_warning(spec):
+        yield _check(warning, "warning", subject="driver", otherwise="driver")
     for name, role in (("learner's GPUs", spec.learner), ("servers' GPUs", spec.rollout)):
         if role.resources.num_gpus and not gpus:
             found = f"the job requests {counted(role.resources.num_gpus, 'GPU')} for each, and this machine shows none"

@@ -6,10 +6,13 @@ import shutil
 import subprocess
 import sys
 from dataclasses import dataclass, replace
+from functools import cache
 from itertools import takewhile
 from pathlib import Path
 
 VARIABLE = "CUDA_VISIBLE_DEVICES"
+DRIVER = 580
+"""The oldest NVIDIA driver that runs CUDA 13, for which PyPI's torch and vLLM are built."""
 
 _WSL_PROGRAMS = "/usr/lib/wsl/lib"
 """Where WSL 2 has nvidia-smi. It is not on the PATH under ssh or sudo."""
@@ -34,6 +37,8 @@ class LocalGpu:
     """Bytes."""
     capability: tuple[int, int] | None = None
     is_mig_slice: bool = False
+    is_missing: bool = False
+    """Whether CUDA_VISIBLE_DEVICES gives a number beyond those of the GPUs that nvidia-smi lists."""
 
     def why_unusable(self, dtype: str) -> str:
         """Why it cannot run a model of this type. Empty if it can, or if its capability is not known."""
@@ -52,6 +57,12 @@ class LocalGpus:
     driver: str | None = None
     """Its version. Empty if nvidia-smi does not tell, and None if only CUDA_VISIBLE_DEVICES suggests a driver."""
 
+    @property
+    def has_old_driver(self) -> bool:
+        """Whether the driver is known to be older than DRIVER."""
+        major = (self.driver or "").partition(".")[0]
+        return major.isdecimal() and int(major) < DRIVER
+
 
 def detect_gpus() -> LocalGpus:
     """The GPUs in CUDA_VISIBLE_DEVICES, or else all of them, with those that support bfloat16 first."""
@@ -60,7 +71,7 @@ def detect_gpus() -> LocalGpus:
     names = list(takewhile(_DEVICE_NAME.fullmatch, (name.strip() for name in (named or "").split(","))))
     if named is not None and not names:
         return LocalGpus()
-    drivers = _query("driver_version")
+    drivers = _query("driver_version", warns=True)
     if drivers and (listed := _listed_gpus()):
         chosen = sorted(listed, key=lambda gpu: bool(gpu.why_unusable("bfloat16")))
         return LocalGpus(devices=tuple(_named_gpus(names, listed) if names else chosen), driver=drivers[0][0])
@@ -109,19 +120,21 @@ def _named_gpus(names: list[str], listed: list[LocalGpu]) -> list[LocalGpu]:
 
     def named(name: str) -> LocalGpu:
         matching = [gpu for gpu in listed if gpu.id == name or (not name.isdecimal() and gpu.uuid.startswith(name))]
-        return replace(matching[0], id=name) if matching else LocalGpu(id=name)
+        if matching:
+            return replace(matching[0], id=name)
+        return LocalGpu(id=name, is_missing=name.isdecimal() and int(name) >= len(listed))
 
     return list(map(named, names))
 
 
-def _query(*fields: str) -> list[list[str]]:
+def _query(*fields: str, warns: bool = False) -> list[list[str]]:
     """A row of values for each GPU."""
-    output = _nvidia_smi(f"--query-gpu={','.join(fields)}", "--format=csv,noheader,nounits")
+    output = _nvidia_smi(f"--query-gpu={','.join(fields)}", "--format=csv,noheader,nounits", warns=warns)
     return [[value.strip() for value in line.split(",")] for line in output.splitlines() if line.strip()]
 
 
-def _nvidia_smi(*arguments: str) -> str:
-    """Its output. Empty if it is missing, fails or hangs."""
+def _nvidia_smi(*arguments: str, warns: bool = False) -> str:
+    """Its output. Empty if it is missing, fails or hangs. `warns` is for a question that every driver can answer."""
     if (program := shutil.which("nvidia-smi") or shutil.which("nvidia-smi", path=_WSL_PROGRAMS)) is None:
         return ""
     try:
@@ -129,8 +142,16 @@ def _nvidia_smi(*arguments: str) -> str:
             [program, *arguments], capture_output=True, text=True, timeout=_TIMEOUT_SECONDS, check=True
         )
     except subprocess.TimeoutExpired:
-        print(f"gvm: warning: nvidia-smi did not answer within {_TIMEOUT_SECONDS} s; check the driver", file=sys.stderr)
+        _warn_once(f"nvidia-smi did not answer within {_TIMEOUT_SECONDS} s")
         return ""
-    except (OSError, subprocess.CalledProcessError):
+    except (OSError, subprocess.CalledProcessError) as error:
+        output = "" if isinstance(error, OSError) else f"{error.stdout} {error.stderr}"
+        if warns:
+            _warn_once(f"nvidia-smi failed ({' '.join(output.split()) or error})")
         return ""
     return done.stdout
+
+
+@cache
+def _warn_once(failure: str) -> None:
+    print(f"gvm: warning: {failure}, so this machine's GPUs are not known; check the driver", file=sys.stderr)

@@ -8,10 +8,10 @@ from pathlib import Path
 import typer
 
 from gvm_api import resolved
-from gvm_api.errors import SpecError
+from gvm_api.errors import SpecError, SpecWarning
 from gvm_api.spec import JobSpec, PodSpec
 from gvm_cli.compilers import flashinfer_problem, triton_problem
-from gvm_cli.local_gpus import detect_gpus
+from gvm_cli.local_gpus import DRIVER, VARIABLE, detect_gpus
 
 _FOR_A_RUN = ("vllm", "torch", "deepspeed", "transformers", "mpmath")
 
@@ -40,6 +40,21 @@ def exit_unless_installed(spec: JobSpec, *, has_gpus: bool) -> None:
     if problem := installation_problem(spec, has_gpus=has_gpus):
         typer.echo(f"gvm: {problem}", err=True)
         raise typer.Exit(1)
+    if has_gpus and (warning := driver_warning(spec)):
+        typer.echo(f"gvm: warning: {warning}", err=True)
+
+
+def driver_warning(spec: JobSpec) -> SpecWarning | None:
+    """The warning for a job with GPUs if the driver is too old. Other builds or a compatibility package may work."""
+    if not (spec.rollout.resources.num_gpus or spec.learner.resources.num_gpus):
+        return None
+    if not (local := detect_gpus()).has_old_driver:
+        return None
+    return SpecWarning(
+        "spec.rollout.resources, spec.learner.resources",
+        f"the torch and vLLM of gvm setup need NVIDIA driver {DRIVER} or newer, and this one is {local.driver}",
+        "update it, unless you use CUDA's forward compatibility package",
+    )
 
 
 def installation_problem(spec: JobSpec, *, has_gpus: bool) -> SpecError | None:
@@ -47,7 +62,7 @@ def installation_problem(spec: JobSpec, *, has_gpus: bool) -> SpecError | None:
     for name in _FOR_A_RUN:
         if find_spec(name) is None:
             return missing_package(name)
-    if has_gpus and (problem := _gpu_problem(spec)):
+    if has_gpus and (problem := _cpu_build_problem(spec) or _gpu_problem(spec)):
         return problem
     if not vllm_needs_gpu():
         return None
@@ -64,6 +79,16 @@ def installation_problem(spec: JobSpec, *, has_gpus: bool) -> SpecError | None:
     return None
 
 
+def _cpu_build_problem(spec: JobSpec) -> SpecError | None:
+    """The error for a role that would get GPUs, but whose package cannot use them."""
+    fix = "run gvm setup --device cuda"
+    if spec.rollout.resources.num_gpus and not vllm_needs_gpu():
+        return SpecError("spec.rollout.resources", "requests GPUs, but the installed vLLM is built for CPUs", fix)
+    if spec.learner.resources.num_gpus and version("torch").endswith("+cpu"):
+        return SpecError("spec.learner.resources", "requests GPUs, but the installed torch is built for CPUs", fix)
+    return None
+
+
 def _gpu_problem(spec: JobSpec) -> SpecError | None:
     """Why the GPUs that the job would get cannot run it, or which compiler they lack."""
     servers, learner = spec.rollout, spec.learner
@@ -73,6 +98,10 @@ def _gpu_problem(spec: JobSpec) -> SpecError | None:
     used = local.devices[: for_servers + (0 if servers.colocate else for_learner)]
     dtype = resolved.dtype(spec.model, on_gpu=True)
     for gpu in used:
+        if gpu.is_missing:
+            return SpecError(
+                "", f"{VARIABLE} names GPU {gpu.id}, which nvidia-smi does not list", "correct or unset it"
+            )
         if reason := gpu.why_unusable(dtype):
             fix = "choose other GPUs with CUDA_VISIBLE_DEVICES"
             fix += "" if gpu.why_unusable("float32") else ", or set model.dtype: float32"

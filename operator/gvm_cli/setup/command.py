@@ -10,10 +10,10 @@ from typing import Annotated, Literal
 import typer
 
 from gvm_cli.compilers import flashinfer_problem, triton_problem
-from gvm_cli.local_gpus import LocalGpus, detect_gpus
+from gvm_cli.local_gpus import DRIVER, LocalGpus, detect_gpus
 from gvm_cli.packages import bundled
 from gvm_cli.setup import pins, pip
-from gvm_cli.setup.system import SetupError, System, check_driver
+from gvm_cli.setup.system import SetupError, System
 
 
 def setup(
@@ -71,7 +71,12 @@ def _device_for(gpus: LocalGpus) -> str:
         return "cpu"
     if reason := gpus.devices[0].why_unusable("float32"):
         raise SetupError(f"{reason}; use --device cpu")
-    check_driver(gpus.driver)
+    if gpus.has_old_driver:
+        raise SetupError(
+            f"torch and vLLM are built for CUDA 13, which needs NVIDIA driver {DRIVER} or newer, and this one is "
+            f"{gpus.driver}; update it, or use --device cpu. With CUDA's forward compatibility package, use "
+            "--device cuda"
+        )
     return "cuda"
 
 

@@ -9,8 +9,6 @@ PYTHONS = ("3.11", "3.12", "3.13")
 MACHINES = ("x86_64", "aarch64")
 GLIBC = "2.31"
 """The oldest version of the C library for which all pins have wheels."""
-DRIVER = "580"
-"""The oldest NVIDIA driver that runs CUDA 13, for which PyPI's torch and vLLM are built."""
 
 _IMAGE = (
     "Use the container image instead; in a clone of the repository: "
@@ -59,15 +57,6 @@ class System:
         else:
             return
         raise SetupError(f"training needs {needed}, and this is {found}. {_IMAGE}")
-
-
-def check_driver(version: str) -> None:
-    """Raise SetupError if this NVIDIA driver is known to be too old for the pins for GPUs."""
-    if _numbers(version) and _numbers(version) < _numbers(DRIVER):
-        raise SetupError(
-            f"torch and vLLM are built for CUDA 13, which needs NVIDIA driver {DRIVER} or newer, and this one is "
-            f"{version}; update it, or use --device cpu. With CUDA's forward compatibility package, use --device cuda"
-        )
 
 
 def has_libnuma() -> bool:

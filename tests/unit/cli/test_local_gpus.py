@@ -8,7 +8,7 @@ from nvidia_stand_in import nvidia_smi
 
 from gvm_api.load import validate_job
 from gvm_cli.local_gpus import LocalGpus, detect_gpus
-from gvm_cli.packages import installation_problem
+from gvm_cli.packages import exit_unless_installed, installation_problem
 from gvm_cli.run.gpus import visible_gpus
 from gvm_operator.children import containers
 from gvm_operator.children.site import Images, cluster_site
@@ -37,6 +37,7 @@ def problem(tmp_path, monkeypatch):
     (tmp_path / "Python.h").touch()
     monkeypatch.setattr("gvm_cli.compilers.sysconfig.get_path", lambda *_: str(tmp_path))
     monkeypatch.setenv("CUDA_HOME", str(tmp_path))
+    monkeypatch.setattr("gvm_cli.packages.version", lambda _: "1.0+cu130")
     for name in ("CC", "CXX"):
         monkeypatch.delenv(name, raising=False)
 
@@ -90,6 +91,36 @@ def test_only_the_gpus_that_the_job_gets_must_support_its_type(problem):
     assert "CUDA 13 needs 7.5" in problem("Tesla V100-SXM2-32GB, 32768, [N/A]")
     assert "bfloat16 needs 8.0; choose other GPUs" in problem(T4, L4, job=gpu_job({"colocate": False}))
     assert problem(T4, job=gpu_job(model={"path": "org/model", "dtype": "float32"})) == ""
+
+
+@pytest.mark.parametrize("package", ["vLLM", "torch"])
+def test_builds_for_cpus_are_refused_for_a_job_that_gets_gpus(problem, monkeypatch, package):
+    monkeypatch.setattr("gvm_cli.packages.version", lambda name: "1.0+cpu" if name == package.lower() else "1.0")
+    assert f"the installed {package} is built for CPUs; run gvm setup --device cuda" in problem(L4)
+
+
+@pytest.mark.parametrize(("named", "is_refused"), [("1", True), ("3,0", True), ("0,3", False)])
+def test_a_gpu_that_does_not_exist_is_refused_if_the_job_would_get_it(problem, monkeypatch, named, is_refused):
+    assert problem(L4) == ""
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", named)
+    assert ("does not list" in str(installation_problem(gpu_job().spec, has_gpus=True))) == is_refused
+
+
+def test_an_old_driver_gets_a_warning(problem, tmp_path, capsys):
+    assert problem(L4) == ""
+    exit_unless_installed(gpu_job().spec, has_gpus=True)
+    assert capsys.readouterr().err == ""
+    script = tmp_path / "nvidia-smi"
+    script.write_text(script.read_text().replace("580.82.07", "550.54"))
+    exit_unless_installed(gpu_job().spec, has_gpus=True)
+    assert "driver 580 or newer, and this one is 550.54" in capsys.readouterr().err
+
+
+def test_the_error_of_nvidia_smi_is_shown_once(tmp_path, monkeypatch, capsys):
+    nvidia_smi(tmp_path, monkeypatch)
+    program(tmp_path / "nvidia-smi", "echo Driver/library version mismatch; exit 18")
+    assert detect_gpus() == detect_gpus() == LocalGpus()
+    assert capsys.readouterr().err.count("nvidia-smi failed (Driver/library version mismatch)") == 1
 
 
 def test_what_triton_lacks_is_named_with_the_command_that_installs_it(problem, tmp_path, monkeypatch):
