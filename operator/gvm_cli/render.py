@@ -26,7 +26,7 @@ def render(
     allocator_image: Annotated[str | None, typer.Option(help="Default container image for the allocator.")] = None,
     learner_image: Annotated[str | None, typer.Option(help="Default container image for the learner.")] = None,
     values: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="A file of chart values, whose jobDefaults are applied.")
+        Path | None, typer.Option(metavar="FILE", help="A file of chart values. Only its jobDefaults are applied.")
     ] = None,
     overrides: Overrides = None,
 ) -> None:
@@ -73,6 +73,8 @@ def _defaults_in(file: Path) -> JobDefaults:
         raise ValueError(one_line(f"--values: {file} cannot be read ({error}); give a file of chart values")) from error
     for section in (values, *values.values()) if isinstance(values, dict) else ():
         if isinstance(section, dict) and "jobDefaults" in section:
+            if ignored := [key for key in ("images", "imagePullSecrets") if section.get(key)]:
+                warn([f"--values: only jobDefaults are applied, not {' and '.join(ignored)}"])
             return read_job_defaults(section["jobDefaults"] or {})
     warn([f"--values: {file} has no jobDefaults"])
     return JobDefaults()

@@ -1,6 +1,7 @@
 """The settings that an administrator gives all jobs, and how they are merged under a job's own. Pure."""
 
-from collections.abc import Sequence
+import copy
+from collections.abc import Callable, Sequence
 from typing import Any, Self
 
 from pydantic import Field, ValidationError, model_validator
@@ -9,11 +10,14 @@ from gvm_api import names
 from gvm_api.base import Contract
 from gvm_api.errors import SpecError
 from gvm_api.load import spec_error
-from gvm_api.spec import GVMTrainingJob, PodSpec
+from gvm_api.spec import GVMTrainingJob, JobSpec, PodSpec
 from gvm_operator.children.labels import metadata
+from gvm_operator.children.merge import item_key
 from gvm_operator.children.unknown_keys import POD_FIELDS, unknown_keys_in
 
 Manifest = dict[str, Any]
+Entries = tuple[Manifest, ...]
+Key = Callable[[Manifest], object]
 
 _FILE_NAME = "defaults.json"
 
@@ -47,32 +51,59 @@ class JobDefaults(Contract):
 
     def applied_to(self, job: GVMTrainingJob) -> GVMTrainingJob:
         """The job with these defaults wherever it has no setting of its own."""
-        sections = {role: self._applied_to_role(getattr(job.spec, role)) for role in names.ROLES}
+        sections = {role: self._applied_to_role(role, job.spec) for role in names.ROLES}
         storage = job.spec.storage
         if self.storage_class_name and storage.storage_class_name is None:
             storage = storage.model_copy(update={"storage_class_name": self.storage_class_name})
         return job.model_copy(update={"spec": job.spec.model_copy(update={**sections, "storage": storage})})
 
-    def _applied_to_role(self, role: PodSpec) -> PodSpec:
-        template, pod = role.pod_template, role.pod_template.get("spec", {})
-        if self.service_account_name and not (pod.get("serviceAccountName") or pod.get("serviceAccount")):
-            template = {**template, "spec": {**pod, "serviceAccountName": self.service_account_name}}
+    def _applied_to_role(self, name: str, spec: JobSpec) -> PodSpec:
+        role: PodSpec = getattr(spec, name)
+        volumes, mounts = self.volumes, self.volume_mounts
+        if name == names.LEARNER and spec.rollout.colocate:  # its pod gets the servers' volumes too
+            volumes = _not_replaced(volumes, spec.rollout.volumes)
+            mounts = _not_replaced(mounts, spec.rollout.volume_mounts)
         merged = {
-            "tolerations": _merged(self.tolerations, role.tolerations, "key", "effect"),
+            "tolerations": _merged(self.tolerations, role.tolerations, _taint),
             "node_selector": {**self.node_selector, **role.node_selector},
-            "env": _merged(self.env, role.env, "name"),
+            "env": _merged(self.env, role.env),
             "env_from": (*self.env_from, *role.env_from),  # the last source of a variable wins
-            "volumes": _merged(self.volumes, role.volumes, "name"),
-            "volume_mounts": _merged(self.volume_mounts, role.volume_mounts, "mountPath"),
-            "pod_template": template,
+            "volumes": _merged(volumes, role.volumes),
+            "volume_mounts": _merged(mounts, role.volume_mounts),
+            "pod_template": self._applied_to_template(role.pod_template, "vllm" if name == names.ROLLOUT else name),
         }
         return role.model_copy(update=merged)
 
+    def _applied_to_template(self, template: Manifest, container_name: str) -> Manifest:
+        """A template's lists of unnamed items replace those of the role, so they need the defaults too."""
+        template = copy.deepcopy(template)
+        pod = template.get("spec", {})
+        if self.service_account_name and not (pod.get("serviceAccountName") or pod.get("serviceAccount")):
+            pod["serviceAccountName"] = self.service_account_name
+        if self.tolerations and _are_objects(pod.get("tolerations")):
+            pod["tolerations"] = list(_merged(self.tolerations, pod["tolerations"], _taint))
+        for container in pod["containers"] if _are_objects(pod.get("containers")) else ():
+            if container.get("name") == container_name and _are_objects(container.get("envFrom")):
+                container["envFrom"] = [*self.env_from, *container["envFrom"]]
+        return {**template, "spec": pod} if pod else template
 
-def _merged(defaults: Sequence[Manifest], entries: Sequence[Manifest], *keys: str) -> tuple[Manifest, ...]:
-    """The defaults that no entry replaces by having the same values for `keys`, followed by the entries."""
-    replaced = [[entry.get(key) for key in keys] for entry in entries]
-    return (*(default for default in defaults if [default.get(key) for key in keys] not in replaced), *entries)
+
+def _are_objects(value: Any) -> bool:
+    return isinstance(value, list) and all(isinstance(item, dict) for item in value)
+
+
+def _taint(toleration: Manifest) -> object:
+    return toleration.get("key"), toleration.get("effect")
+
+
+def _not_replaced(defaults: Sequence[Manifest], entries: Sequence[Manifest], key: Key = item_key) -> Entries:
+    """The defaults that no entry replaces by having the same key."""
+    replaced = [key(entry) for entry in entries]
+    return tuple(default for default in defaults if key(default) not in replaced)
+
+
+def _merged(defaults: Sequence[Manifest], entries: Sequence[Manifest], key: Key = item_key) -> Entries:
+    return (*_not_replaced(defaults, entries, key), *entries)
 
 
 def config_map(job: GVMTrainingJob, defaults: JobDefaults) -> Manifest:

@@ -1,5 +1,6 @@
 """Merges a user's pod template over the generated one like `kubectl patch`: by key, and by name in lists."""
 
+from pathlib import PurePosixPath
 from typing import Any
 
 _REPLACED = ("env", "volumeMounts", "volumes")
@@ -24,8 +25,8 @@ def merge(base: Any, overlay: Any, *, replaces_items: bool = False) -> Any:
         }
         return {**base, **overlay, **shared}
     if _is_named(base) and _is_named(overlay):
-        extra = {_key(item): item for item in overlay}
-        merged = [_item(item, extra.pop(_key(item), None), replaces_items) for item in base]
+        extra = {item_key(item): item for item in overlay}
+        merged = [_item(item, extra.pop(item_key(item), None), replaces_items) for item in base]
         return merged + list(extra.values())
     return overlay
 
@@ -40,6 +41,6 @@ def _is_named(value: Any) -> bool:
     return isinstance(value, list) and all(isinstance(item, dict) and "name" in item for item in value)
 
 
-def _key(item: dict[str, Any]) -> Any:
-    # A volume can be mounted at several paths.
-    return item.get("mountPath", item["name"])
+def item_key(item: dict[str, Any]) -> Any:
+    """What identifies an item in a list: its name, or the path of a mount, because a volume can have several."""
+    return PurePosixPath(str(item["mountPath"])) if "mountPath" in item else item["name"]

@@ -82,6 +82,36 @@ def test_colocated_servers_get_them_too(render):
     assert [volume["name"] for volume in pod["volumes"]].count("cache") == 1
 
 
+@pytest.mark.parametrize(
+    ("role", "main", "child"), [("learner", "learner", "a-learner-0"), ("rollout", "vllm", "a-rollout")]
+)
+def test_the_lists_of_a_pod_template_add_to_the_defaults(render, role, main, child):
+    toleration, source = {"key": "mine", "operator": "Exists"}, {"secretRef": {"name": "mine"}}
+    containers = [{"name": main, "envFrom": [source]}, {"name": "sidecar", "envFrom": [source]}]
+    template = {"spec": {"tolerations": [toleration], "containers": containers}}
+    pod, _ = pod_and_variables(render(**{role: {"podTemplate": template}})[child])
+    assert pod["tolerations"] == [*DEFAULTS["tolerations"], toleration]
+    assert [container["envFrom"] for container in pod["containers"]] == [[*DEFAULTS["envFrom"], source], [source]]
+
+
+@pytest.mark.parametrize("role", ["learner", "rollout"])
+@pytest.mark.parametrize(("name", "path"), [("mine", "/cache"), ("mine", "/cache/"), ("cache", "/cache")])
+def test_the_volumes_of_either_role_win_in_a_shared_pod(render, role, name, path):
+    volume, mount = {"name": name, "emptyDir": {}}, {"name": name, "mountPath": path}
+    roles = {"learner": {}, "rollout": {"colocate": True}}
+    roles[role] |= {"volumes": [volume], "volumeMounts": [mount]}
+    pod, _ = pod_and_variables(render(**roles)["a-learner-0"])
+    assert [entry for entry in pod["volumes"] if entry["name"] == name] == [volume]
+    assert [entry for entry in pod["containers"][0]["volumeMounts"] if "cache" in entry["mountPath"]] == [mount]
+
+
+def test_render_says_that_it_ignores_the_images_in_the_values(tmp_path):
+    (tmp_path / "job.yaml").write_text(json.dumps(new_job()))
+    (tmp_path / "values.yaml").write_text("gvm: {jobDefaults: {}, imagePullSecrets: [{name: mine}]}")
+    result = CliRunner().invoke(app, ["render", f"{tmp_path}/job.yaml", f"--values={tmp_path}/values.yaml"])
+    assert "only jobDefaults are applied, not imagePullSecrets" in result.stderr
+
+
 def test_a_retained_claim_records_where_its_reader_may_run(render):
     claim = render(storage={"claimRetentionPolicy": "Retain"})["a-run"]
     reader = json.loads(claim["metadata"]["annotations"]["gvm.rlhflow.dev/reader"])["allocator"]
