@@ -37,6 +37,9 @@ _SECTIONS = {
     "code": {"volume": "V1Volume"},
 }
 _RESOURCES = ("cpu", "memory", "ephemeral-storage")
+_GPU = "nvidia.com/gpu"
+_LIKE_GPU = re.compile(r"(.+)/g[pus]{1,3}", re.IGNORECASE)
+"""Matches gpu, gpus and gup, but none of the real resources vgpu, gpumem and gpu.shared."""
 _NO_FILES = "so in a cluster the model and the checkpoints are lost when the learner's pod ends"
 _MODEL = re.compile(r"(?:List\[)?(\w*V1\w+)\]?")
 
@@ -128,7 +131,16 @@ def _search(value: Any, model: str, location: Location) -> Iterator[UnknownKey]:
 def _unknown_resources(amounts: Collection[str], location: Location) -> Iterator[UnknownKey]:
     for name in amounts:
         if name not in _RESOURCES and "/" not in name and not name.startswith("hugepages-"):
-            yield UnknownKey((*location, name), _suggestion(name, dict.fromkeys((*_RESOURCES, "nvidia.com/gpu"), "")))
+            yield UnknownKey((*location, name), _suggestion(name, dict.fromkeys((*_RESOURCES, _GPU), "")))
+        elif _is_misspelt_gpu(name):
+            yield UnknownKey((*location, name), f"did you mean {_GPU!r}?")
+
+
+def _is_misspelt_gpu(name: str) -> bool:
+    parts = _LIKE_GPU.fullmatch(name)
+    if parts is None or name == _GPU:
+        return False
+    return bool(difflib.get_close_matches(parts[1].lower(), ["nvidia.com"], cutoff=0.75))
 
 
 @cache

@@ -11,7 +11,13 @@ from gvm_api.load import InvalidJobError, load_job, validate_job
 from gvm_cli.main import app
 from gvm_operator.children import manifests
 from gvm_operator.children.site import Images, cluster_site
-from gvm_operator.children.unknown_keys import refuse_unknown_keys, unknown_keys, without_ignored_keys
+from gvm_operator.children.unknown_keys import (
+    POD_FIELDS,
+    refuse_unknown_keys,
+    unknown_keys,
+    unknown_keys_in,
+    without_ignored_keys,
+)
 
 ROOT = Path(__file__).parents[4]
 CLAIM = {"claimName": "shared"}
@@ -97,3 +103,17 @@ def test_commands_refuse_a_new_job_with_all_its_unknown_keys(command, tmp_path, 
     assert result.exit_code == 2
     assert "spec.storage.volume.persistentVolumeclaim: unknown field" in result.stderr
     assert "spec.learner.affinity.nodeAfinity: unknown field" in result.stderr
+
+
+@pytest.mark.parametrize(
+    ("names", "fixes"),
+    [
+        ("nvidia.com/gpus nvidia.com/GPU nvidia.com/gup nvidea.com/gpu nvidia/gpu", ["did you mean 'nvidia.com/gpu'?"]),
+        ("nvidia.com/gpu nvidia.com/gpu.shared nvidia.com/mig-1g.5gb nvidia.com/gpumem nvidia.com/vgpu", []),
+        ("nvidia.com/pgpu amd.com/gpu intel.com/gpu aliyun.com/gpu rdma/ib", []),
+    ],
+)
+def test_only_near_misses_of_nvidias_gpu_are_unknown_resources(names, fixes):
+    for name in names.split():
+        keys = unknown_keys_in({"resources": {"limits": {name: 1}}}, POD_FIELDS, ())
+        assert [key.fix for key in keys] == fixes, name
