@@ -1,6 +1,6 @@
-{{/* At most 52 characters, so that the longest suffix of ours still fits a label's 63. */}}
+{{/* At most 52 characters, so that the longest suffix of ours still fits a label's 63. A subchart's name is its alias. */}}
 {{- define "gvm-operator.fullname" -}}
-{{- $name := default .Chart.Name .Values.nameOverride -}}
+{{- $name := default .Chart.Name .Values.nameOverride | lower | replace "_" "-" -}}
 {{- $full := ternary .Release.Name (printf "%s-%s" .Release.Name $name) (contains $name .Release.Name) -}}
 {{- default $full .Values.fullnameOverride | trunc 52 | trimSuffix "-" -}}
 {{- end -}}

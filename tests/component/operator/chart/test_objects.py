@@ -59,6 +59,7 @@ def test_every_object_is_found_once_and_in_the_release_s_namespace_or_a_watched_
         ("my-gvm-operator", {}, "my-gvm-operator"),
         ("lab", {}, "lab-gvm-operator"),
         ("lab", {"nameOverride": "trainer"}, "lab-trainer"),
+        ("lab", {"nameOverride": "my_gvmOperator"}, "lab-my-gvmoperator"),  # like a subchart's alias
         ("lab", {"fullnameOverride": "trainer"}, "trainer"),
     ],
 )
