@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from gvm_api import names
+from gvm_api.rounds import GROUP
 from gvm_api.spec import JobSpec
 from gvm_cli.init.plan import Fields
 
@@ -16,7 +17,6 @@ _COMMENTS = {
     "algorithm.name": "raft | raftpp | grpo | dr_grpo | rloo | maxrl",
     "algorithm.promptsPerIteration": "considered per iteration; many get no sample",
     "algorithm.maxStaleness": "servers sample while the learner trains",
-    "allocation.policy": "the baseline is uniform, with the same samples and replay",
     "allocation.cost": "count prefill and training too",
     "allocation.samplesPerPrompt": "on average",
     "allocation.measureVariance": "saves time; set it to true with policy gvm, which uses it",
@@ -26,7 +26,6 @@ _COMMENTS = {
     "learner.processesPerNode": "one per GPU",
     "learner.adamEpsilon": "the default of 1e-8 is close to the gradients",
     "learner.maxGradNorm": "corresponds to 1 in TRL and verl",
-    "learner.microBatchTokens": "lower it to save memory",
     "learner.reduceOncePerUpdate": "saves traffic between GPUs, costs memory",
     "learner.gradientCheckpointing": "saves memory, costs time",
     "weightSync.backend": "from GPU to GPU; use http if NCCL cannot connect the pods",
@@ -91,12 +90,25 @@ def _entry(path: str, fields: Fields) -> Iterator[str]:
         return
     indent, is_block = "  " * depth, bool(children) or key == "datasets"
     line = f"{indent}{key}:" + ("" if is_block else f" {_flow(key, fields[path])}")
-    yield f"{line:35} # {_COMMENTS[path]}" if path in _COMMENTS else line
+    yield f"{line:35} # {comment}" if (comment := _comment(path, fields)) else line
     for child in sorted(children, key=lambda name: name in ("resources", "limits")):
         yield from _entry(f"{path}.{child}", fields)
     for item in fields[path] if key == "datasets" else ():
         for index, (name, value) in enumerate(item.items()):
             yield f"{indent}{' ' if index else '-'} {name}: {_flow(name, value)}"
+
+
+def _comment(path: str, fields: Fields) -> str:
+    if path == "allocation.policy":
+        width = GROUP if fields["algorithm.name"] == "grpo" else 1
+        num_samples = fields["algorithm.promptsPerIteration"] * fields["allocation.samplesPerPrompt"]
+        num_prompts = max(1, round(num_samples / width))
+        rates = ", without knownRates" if "allocation.knownRates" in fields else ""
+        return f"the baseline is uniform, with samplesPerPrompt: {width} and promptsPerIteration: {num_prompts}{rates}"
+    if path == "learner.microBatchTokens":
+        least = fields["dataset.maxPromptTokens"] + fields["rollout.maxResponseTokens"]
+        return f"lower it to save memory, down to {least}" if fields[path] > least else "the longest sequence must fit"
+    return _COMMENTS.get(path, "")
 
 
 def _flow(key: str, value: Any) -> str:

@@ -97,8 +97,11 @@ def unsized_layout(job: GVMTrainingJob, machine: Machine) -> Fields:
     num_servers = machine.num_gpus - num_nodes * per_node
     fields = _split(num_nodes, per_node, colocate=not num_servers) | {"learner.gradientCheckpointing": True}
     fields |= {"rollout.replicas": max(1, num_servers), "rollout.resources.limits": {"nvidia.com/gpu": 1}}
-    gibibytes = 64 * per_node, 32
-    return fields | resources(with_fields(job.spec, fields), gibibytes, usual=gibibytes)
+    learner_gib, server_gib = 64 * per_node, 32
+    node_gib = learner_gib + server_gib * max(1, min(num_servers, machine.nodes[0] - per_node))
+    share = min(1, (machine.host_memory / 2**30 - 1) / node_gib) if machine.host_memory else 1  # 1 GiB: the allocator
+    requested = max(1, int(share * learner_gib)), max(1, int(share * server_gib))
+    return fields | resources(with_fields(job.spec, fields), requested, usual=(learner_gib, server_gib))
 
 
 def _splits(machine: Machine) -> Iterator[Fields]:

@@ -77,6 +77,8 @@ def _this_machine(num_gpus: int) -> Machine:
         )
     smallest = min(used, key=lambda device: device.memory or 0)
     machine = _closest_known(smallest, num_gpus)
+    if machine.origin and not is_for_here:
+        machine = replace(machine, origin=f"{machine.origin}; this machine has only {len(local.devices)}")
     return replace(machine, host_memory=memory_here() if is_for_here else None, problem=problem or machine.problem)
 
 

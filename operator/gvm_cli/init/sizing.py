@@ -1,5 +1,6 @@
 """Fits a recipe to the machine, and says what was chosen. Pure, except that transformers may count the parameters."""
 
+import bisect
 from collections.abc import Iterator
 from dataclasses import replace
 
@@ -22,6 +23,7 @@ from gvm_cli.plan.tables import run_cost
 from gvm_cli.plan.workload import default_assumptions
 
 _FEW_SAMPLES_PER_GPU = 128
+_UNLIMITED = 2**60
 _PROCESS_MEMORIES = (PROCESS_MEMORY, PROCESS_MEMORY // 2, PROCESS_MEMORY // 4, 0)
 """The allowance for a process is not measured, so it shrinks before a job is refused."""
 
@@ -73,18 +75,29 @@ def _unsized(recipe: Recipe, machine: Machine, explanation: str) -> tuple[Fields
 
 def _first_that_fits(recipe: Recipe, shape: ModelShape, machine: Machine) -> Fields | None:
     """All weights, or else LoRA, or else less room to think, because truncated responses destabilise training."""
-    needs_adapter = recipe.model.needs_adapter
-    variants = [] if recipe.lora or needs_adapter else [recipe]
+    variants = [] if recipe.lora or recipe.model.needs_adapter else [recipe]
     variants.append(replace(recipe, lora=True))
     if recipe.model.thinks:
         variants.append(replace(recipe, lora=True, thinking_tokens=recipe.thinking_tokens // 2))
-    for variant in variants:
-        fields = recipe_fields(variant, machine.num_gpus)
-        job = _job(fields)
-        if layout := cheapest_layout(job, shape, machine, allows_nccl=not needs_adapter):
-            spec = with_fields(job.spec, layout)
-            return fields | layout | sized_resources(spec, shape, recipe.model, per_process=machine.process_memory)
+    return next(filter(None, (_fitted(variant, shape, machine) for variant in variants)), None)
+
+
+def _fitted(recipe: Recipe, shape: ModelShape, machine: Machine) -> Fields | None:
+    fields = recipe_fields(recipe, machine.num_gpus)
+    job = _job(fields)
+    if layout := cheapest_layout(job, shape, machine, allows_nccl=not recipe.model.needs_adapter):
+        spec = with_fields(job.spec, layout)
+        return fields | layout | sized_resources(spec, shape, recipe.model, per_process=machine.process_memory)
     return None
+
+
+def _least_host_gibibytes(recipe: Recipe, shape: ModelShape, machine: Machine, *, enough: int) -> int:
+    """The smallest --host-memory that gets a job, found by bisection."""
+
+    def fits(gibibytes: int) -> bool:
+        return bool(_first_that_fits(recipe, shape, replace(machine, host_memory=gibibytes * 2**30, process_memory=0)))
+
+    return bisect.bisect_left(range(enough), True, lo=machine.node_memory // 2**30 + 1, key=fits)
 
 
 def _nothing_fits(recipe: Recipe, shape: ModelShape, machine: Machine) -> str:
@@ -93,12 +106,13 @@ def _nothing_fits(recipe: Recipe, shape: ModelShape, machine: Machine) -> str:
         f"--gpus {machine.num_gpus}: nothing fits {shape.num_parameters / 1e9:.1f}B parameters into {_named(machine)}, "
         "not even LoRA"
     )
-    roomy = replace(machine, host_memory=2**60)
-    if fields := _first_that_fits(replace(recipe, lora=True), shape, roomy):
-        needed = node_gibibytes(_job(fields).spec, shape, roomy)
+    roomy, with_lora = replace(machine, host_memory=_UNLIMITED), replace(recipe, lora=True)
+    if fields := _first_that_fits(with_lora, shape, roomy):
+        usual = node_gibibytes(_job(fields).spec, shape, roomy)
+        least = _least_host_gibibytes(with_lora, shape, machine, enough=usual)
         return (
             f"{refusal}, because host memory is the limit: the weights and their copies alone exceed "
-            f"{machine.described_memory}; it would fit with {needed} GiB, or a smaller model"
+            f"{machine.described_memory}; it would fit with {least} GiB ({usual} GiB to be safe), or a smaller model"
         )
     counts = [count for count in (2, 4, 8, 16, 32) if count > machine.num_gpus]
     more = [Machine(num_gpus=count, gpu=machine.gpu) for count in counts]
@@ -119,7 +133,10 @@ def _layout_notes(recipe: Recipe, fields: Fields, shape: ModelShape, machine: Ma
     split = f"sampling on {counted(planned.num_server_gpus, 'GPU')} overlaps training on {planned.num_learner_gpus}"
     if planned.is_shared:
         split = f"servers and learner share {counted(planned.num_gpus, 'GPU')}"
-    why = "vLLM cannot receive this model's weights" if recipe.model.needs_adapter else "all weights do not fit"
+    why = "vLLM cannot receive this model's weights"
+    if spec.model.lora and not (recipe.lora or recipe.model.needs_adapter):
+        fits_gpus = _fitted(recipe, shape, replace(machine, host_memory=_UNLIMITED))
+        why = f"all weights do not fit in {'host' if fits_gpus else 'GPU'} memory"
     settings = {
         "all weights": spec.model.lora is None,
         "LoRA" if recipe.lora else f"LoRA, because {why}": spec.model.lora is not None,

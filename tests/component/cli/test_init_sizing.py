@@ -191,10 +191,48 @@ def test_little_host_memory_gets_a_warning_and_is_refused_only_for_calculated_by
     assert "host memory is tight" in " ".join(notes)
     with pytest.raises(ValueError, match=r"host memory is the limit: .* the 4 GiB of --host-memory") as raised:
         sized(tmp_path, "Qwen2.5-1.5B", choose_machine(1, "RTX-4090", "4Gi"))
-    enough = re.search(r"would fit with (\d+) GiB", str(raised.value))[1]
+    least, enough = re.search(r"would fit with (\d+) GiB \((\d+) GiB", str(raised.value)).groups()
+    assert "tight" in " ".join(sized(tmp_path, "Qwen2.5-1.5B", choose_machine(1, "RTX-4090", least))[1])
+    with pytest.raises(ValueError, match=f"would fit with {least} GiB"):
+        sized(tmp_path, "Qwen2.5-1.5B", choose_machine(1, "RTX-4090", str(int(least) - 1)))
     assert "tight" not in " ".join(sized(tmp_path, "Qwen2.5-1.5B", choose_machine(1, "RTX-4090", enough))[1])
     with pytest.raises(ValueError, match="GPU memory is the limit"):
         sized(tmp_path, "Qwen2.5-14B", choose_machine(1, "RTX-4090", "1Ti"))
+
+
+@pytest.mark.parametrize(("gpu", "host_memory", "limit"), [("H100", "128Gi", "host"), ("RTX-4090", "1Ti", "GPU")])
+def test_the_memory_that_forces_lora_is_named(tmp_path, gpu, host_memory, limit):
+    _, notes = sized(tmp_path, "Qwen2-7B", choose_machine(1, gpu, host_memory))
+    assert f"all weights do not fit in {limit} memory" in " ".join(notes)
+
+
+@pytest.mark.parametrize("num_gpus", [1, 4])
+def test_an_unsized_job_requests_no_more_than_the_host_memory(tmp_path, num_gpus):
+    machine = Machine(num_gpus=num_gpus, host_memory=32 * 2**30, problem="its memory is not known")
+    spec = parse_job(sized(tmp_path, "Qwen2.5-0.5B", machine)[0], source="job").spec
+    pods = (spec.learner, spec.allocator, *[spec.rollout] * spec.rollout.replicas)
+    assert 28 <= sum(int(pod.resources.requests["memory"][:-2]) for pod in pods) <= 32
+
+
+def test_gpus_that_this_machine_lacks_are_not_called_detected_without_a_word(tmp_path, monkeypatch):
+    assert "has only 1" in detected(tmp_path, monkeypatch, "NVIDIA L4, 23034", num_gpus=4).origin
+
+
+@pytest.mark.parametrize("algorithm", ["grpo", "raftpp"])
+@pytest.mark.parametrize(("host_memory", "can_be_lowered"), [("1Ti", True), ("32Gi", False)])
+def test_the_changes_that_the_comments_suggest_are_valid(tmp_path, algorithm, host_memory, can_be_lowered):
+    machine = choose_machine(1, "H100" if can_be_lowered else "RTX-4090", host_memory)
+    text, _ = sized(tmp_path, "Qwen2.5-1.5B", machine, algorithm=algorithm)
+    changes = dict(re.findall(r"(?:with|and) (\w+): (\d+)", text), policy="uniform")
+    assert int(changes["samplesPerPrompt"]) * int(changes["promptsPerIteration"]) == 1024
+    assert ("lower it" in text) == can_be_lowered
+    if can_be_lowered:
+        changes["microBatchTokens"] = re.search(r"down to (\d+)", text)[1]
+    assert "without knownRates" in text
+    text = re.sub(r"(?m)^ +knownRates: .*", "", text)
+    for name, value in changes.items():
+        text = re.sub(rf"(?m)^( +{name}): \S+", rf"\1: {value}", text)
+    assert parse_job(text, source="job").spec.allocation.policy == "uniform"
 
 
 def sized_hub_model(config, machine):
