@@ -1,8 +1,8 @@
 """The places where the learner changes DeepSpeed's behaviour, because no setting does."""
 
-from contextlib import AbstractContextManager, nullcontext
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
-from unittest import mock
 
 import deepspeed
 import torch
@@ -20,12 +20,18 @@ def patch_deepspeed(device: torch.device) -> None:
         deepspeed.get_accelerator().available_memory = lambda index=None: torch.cuda.mem_get_info(index)[0]
 
 
-def choosing_optimizer(learner: LearnerSpec, config: dict[str, Any]) -> AbstractContextManager[object]:
+@contextmanager
+def choosing_optimizer(learner: LearnerSpec, config: dict[str, Any]) -> Iterator[None]:
     """The context for `deepspeed.initialize`, which gives `reduceOncePerUpdate` the optimiser of ZeRO 1 and 2.
 
     For stage 1 in bfloat16, DeepSpeed chooses that optimiser only if it is offloaded. The one that it takes otherwise
     starts with an extra step, and cannot leave the GPU for colocated servers.
     """
-    if not learner.reduce_once_per_update or config["zero_optimization"]["stage"] != 1:
-        return nullcontext()
-    return mock.patch.object(deepspeed.DeepSpeedEngine, "_do_optimizer_sanity_check", return_value=ZERO_OPTIMIZATION)
+    engine = deepspeed.DeepSpeedEngine
+    original = engine._do_optimizer_sanity_check
+    if learner.reduce_once_per_update and config["zero_optimization"]["stage"] == 1:
+        engine._do_optimizer_sanity_check = lambda *_: ZERO_OPTIMIZATION
+    try:
+        yield
+    finally:
+        engine._do_optimizer_sanity_check = original
