@@ -40,7 +40,7 @@ _SIGNS: dict[str, Callable[[psutil.Process], bool]] = {
     ALLOCATOR: lambda process: "gvm_allocator" in _words(process),
     RANK_0: lambda process: _is_rank("0", process),
     RANK_1: lambda process: _is_rank("1", process),
-    TORCHRUN: lambda process: "torch.distributed.run" in _words(process),
+    TORCHRUN: lambda process: "gvm_trainer.process.torchrun" in _words(process),
     VERIFIER: lambda process: _is_below(process, _SIGNS[RANK_0]),
 }
 

@@ -37,7 +37,7 @@ def torchrun_command(learner: LearnerSpec, *, node_rank: int, host: str, port: i
     return [
         sys.executable,
         "-m",
-        "torch.distributed.run",
+        "gvm_trainer.process.torchrun",
         f"--nnodes={learner.replicas}",
         f"--node-rank={node_rank}",
         f"--nproc-per-node={learner.processes_per_node}",

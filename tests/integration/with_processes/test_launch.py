@@ -4,6 +4,7 @@ import json
 import os
 import subprocess
 import sys
+import textwrap
 from pathlib import Path
 from typing import Any
 
@@ -34,7 +35,7 @@ def test_the_command_of_one_node_among_several() -> None:
     assert torchrun_command(learner, node_rank=2, host="job-1-learner-0", port=29500, seconds=3600) == [
         sys.executable,
         "-m",
-        "torch.distributed.run",
+        "gvm_trainer.process.torchrun",
         "--nnodes=4",
         "--node-rank=2",
         "--nproc-per-node=8",
@@ -54,7 +55,9 @@ def launch(tmp_path: Path, **environment: str) -> tuple[int, dict[str, Any]]:
     stand_in.mkdir(parents=True)
     for package in (stand_in.parent, stand_in):
         (package / "__init__.py").touch()
-    (stand_in / "run.py").write_text(STAND_IN)
+    (stand_in / "run.py").write_text(f"def main():\n{textwrap.indent(STAND_IN, '    ')}")
+    (signals := stand_in / "elastic" / "multiprocessing").mkdir(parents=True)
+    (signals / "api.py").write_text("class SignalException(Exception): ...")
     (tmp_path / "policy").mkdir()
     (tmp_path / "job.yaml").write_text(JOB)
     inherited = {k: v for k, v in os.environ.items() if k not in ("OMP_NUM_THREADS", "JOB_COMPLETION_INDEX")}
