@@ -77,7 +77,14 @@ class SamplerServer(SamplerApp):
             draw = partial(
                 self._sampler.draw, [row for row, _, _ in batch], max_tokens=max_tokens, temperature=temperature
             )
-            for (_, _, answer), response in zip(batch, await loop.run_in_executor(self._worker, draw), strict=True):
+            try:
+                responses = await loop.run_in_executor(self._worker, draw)
+            except Exception as error:  # noqa: BLE001 (each call that waits for this batch raises it)
+                for _, _, answer in batch:
+                    if not answer.done():
+                        answer.set_exception(error)
+                continue
+            for (_, _, answer), response in zip(batch, responses, strict=True):
                 if not answer.done():
                     answer.set_result(response)
 

@@ -148,7 +148,7 @@ def write_job(folder: Path, **changes: dict[str, Any]) -> Path:
     job["spec"]["model"]["path"] = str(folder)
     on_eight_gpus = {
         "algorithm": {"name": "raftpp", "maxStaleness": 0, "klCoefficient": 0.001, "replay": {}},
-        "allocation": {"policy": "gvm", "samplesPerPrompt": 0.5, "knownRates": None},
+        "allocation": {"policy": "gvm", "samplesPerPrompt": 0.5, "knownRates": None, "cost": "total"},
         "rollout": {"replicas": 4},
         "learner": {
             "processesPerNode": 4,

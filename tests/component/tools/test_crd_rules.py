@@ -79,7 +79,7 @@ def test_each_field_that_may_not_change_at_any_time_has_a_rule_that_notices_a_ch
     old = job_with({"spec/algorithm/teacher/path": "t", "spec/environment/agent": "a:b"}, RUNNING)
     nodes = dict(api_server.nodes())
     examples = {"string": "other", "integer": 7, "number": 1.5, "array": ["a:b"], "object": {"a": "b"}}
-    special = {"clipLow": 0.5, "class": "a:c", "agent": "a:c", "replay": {"maxAge": 7}}
+    special = {"clipLow": 0.5, "class": "a:c", "agent": "a:c", "replay": {"maxAge": 7}, "ignore": ["case"]}
     sections = ("spec.reward.", "spec.environment.", "spec.algorithm.", "spec.weightSync.")  # FROZEN has the others
     for path in (path for path, _ in declared_fields() if path.startswith(sections)):
         node, name = nodes[path], path.rpartition(".")[2]
