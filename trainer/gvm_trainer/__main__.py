@@ -11,7 +11,7 @@ if __name__ == "__main__":
 
     end_with_torchrun()
     exit_when_replaced()
-    gc.disable()  # it would take a quarter of the time of these imports, and find nothing
+    gc.disable()  # collections would take a quarter of the time of these imports, and free nothing
     from torch.distributed.elastic.multiprocessing.errors import record
 
     from gvm_trainer.train import main

@@ -49,10 +49,10 @@ logger = logging.getLogger(__name__)
 async def prepare(
     job: GVMTrainingJob, run_dir: Path, checkpoints: Checkpoints, startup: Startup, inputs: RunInputs
 ) -> str:
-    """Make `checkpoints.latest` the newest intact one of the volume and the mirror. Returns a warning, if any.
+    """Make `checkpoints.latest` the newest intact checkpoint on the volume or in the mirror. Returns any warning.
 
     Raises:
-        InvalidInputError: it is another job's, there are only damaged ones, or the mirror cannot be used.
+        InvalidInputError: the checkpoint is another job's, all checkpoints are damaged, or the mirror is unusable.
         OutageError: the mirror is needed, and fails.
     """
     with as_invalid_input():
@@ -62,8 +62,8 @@ async def prepare(
         notes = [await asyncio.to_thread(checkpoints.set_damaged_aside, partial(startup.stage, "verifying"))]
     except InvalidInputError as error:
         all_damaged, notes = error, ["all checkpoints were damaged, so the run continues from the mirror"]
-    if (found := checkpoints.latest()) is not None:
-        notes.append(check_identity(job, inputs, run_dir, found))
+    if (checkpoint := checkpoints.latest()) is not None:
+        notes.append(check_identity(job, inputs, run_dir, checkpoint))
     if bucket is not None:
         outage = startup.outage("the mirror", has_worked=(run_dir / OWNER).exists(), condition="Mirrored")
         notes.append(await restore(bucket, job, inputs, run_dir, checkpoints, outage, startup.stage))
@@ -75,7 +75,7 @@ async def prepare(
 def uploader_of(
     spec: JobSpec, run_dir: Path, checkpoints: Checkpoints, troubles: dict[LearnerCondition, str]
 ) -> Uploader | None:
-    """None if the job has no mirror. `troubles` gets the result of each upload."""
+    """The uploader for the job's mirror, or None if it has none. `troubles` gets the result of each upload."""
     if spec.storage.mirror is None:
         return None
     bucket, on_trouble = connect(spec.storage.mirror), partial(troubles.__setitem__, "Mirrored")
@@ -135,8 +135,8 @@ class Checkpointer:
         Raises:
             InvalidInputError: the checkpoint cannot be used. The records and the job file are unchanged then.
         """
-        found = self.checkpoints.latest()
-        state = await (self._begin() if found is None else self._resume(found))
+        checkpoint = self.checkpoints.latest()
+        state = await (self._begin() if checkpoint is None else self._resume(checkpoint))
         await asyncio.to_thread(write_inputs, RunDirectory(self.run_dir), self.inputs, self.training)
         self._wake_mirror()
         return state
@@ -157,7 +157,7 @@ class Checkpointer:
         self._unsaved = self._loop_state(state, line, empty), await asyncio.to_thread(copy_parts, self.parts)
 
     async def save_on_stop(self) -> None:
-        """Save the remembered iteration if the weights are still its own, without the allocator or the servers."""
+        """Save the remembered iteration if the weights have not changed since. Needs no allocator or servers."""
         await self.saving.finish()
         if self._unsaved is not None and self._unsaved[0].step == self.collective.engine.num_updates:
             saved, write_parts = self._unsaved
@@ -165,8 +165,8 @@ class Checkpointer:
             journal = tuple(entry for entry in self.allocator.journal if entry.iteration <= last_sampled)
             latest = self.checkpoints.latest()
             earlier = saved if latest is None else await asyncio.to_thread(self.checkpoints.load, latest)
-            of_allocator = {"allocator": earlier.allocator, "allocator_journal": journal}
-            await self._start(saved.model_copy(update=of_allocator), write_parts)
+            allocator_fields = {"allocator": earlier.allocator, "allocator_journal": journal}
+            await self._start(saved.model_copy(update=allocator_fields), write_parts)
             await self.saving.finish()
         self.reporter.warn(f"stopped; the run will {self._resumption()}")
         if self.mirror is not None:
@@ -211,7 +211,7 @@ class Checkpointer:
         await self.saving.start(self.checkpoints, saved, begin, on_saved=self._wake_mirror)
 
     def check(self) -> None:
-        """Raise what has gone wrong in the background, see `BackgroundSave.check` and `Uploader.check`."""
+        """Raise any error from the background tasks; see `BackgroundSave.check` and `Uploader.check`."""
         self.saving.check()
         if self.mirror is not None:
             self.mirror.check()
@@ -241,12 +241,12 @@ class Checkpointer:
         self.records.remove_samples(after_iteration=0)
         return RunState(order=prompt_order(spec, self.training.sizes), started=self.started)
 
-    async def _resume(self, found: Path) -> RunState:
-        logger.info("resuming from checkpoint %s", found)
-        saved = await self._load(found)
-        before = RunInputs.read(found) or self.inputs
-        if before.code_fingerprint and before.code != self.inputs.code:
-            self.records.name_code(before.code_fingerprint)
+    async def _resume(self, checkpoint: Path) -> RunState:
+        logger.info("resuming from checkpoint %s", checkpoint)
+        saved = await self._load(checkpoint)
+        saved_inputs = RunInputs.read(checkpoint) or self.inputs
+        if saved_inputs.code_fingerprint and saved_inputs.code != self.inputs.code:
+            self.records.name_code(saved_inputs.code_fingerprint)
         lines = RunModels(RunDirectory(self.run_dir), self.spec).saved_lines
         if (ahead := saved.ahead) is not None:
             ahead = replace(ahead, groups=[replace(g, prompt=self.training.restored(g.prompt)) for g in ahead.groups])
@@ -262,7 +262,7 @@ class Checkpointer:
             # Iterations after the checkpoint are repeated, but the time they took still counts.
             started=self.started - max(saved.elapsed_seconds, self.records.elapsed_seconds()),
         )
-        # The checkpoint's own choice may still be in the mirror, and stays until another one can replace it.
+        # The best checkpoint on record may exist only in the mirror. It stays the best until another can replace it.
         kept = {*RunDirectory(self.run_dir).find_checkpoints(), saved.best_iteration}
         if (best := best_of(state.evaluations, self.spec.evaluation)) and (iteration := best.latest_among(kept)):
             state.choose_best(iteration, self.spec.evaluation)
@@ -273,9 +273,9 @@ class Checkpointer:
         self._rewind_records(saved)
         return state
 
-    async def _load(self, found: Path) -> LoopState:
+    async def _load(self, checkpoint: Path) -> LoopState:
         """Read all of a checkpoint, and write nothing."""
-        saved = await asyncio.to_thread(self.checkpoints.load, found)
+        saved = await asyncio.to_thread(self.checkpoints.load, checkpoint)
         if self.training.is_adaptable and saved.adapts_rows != self.training.adapts_rows:
             # It was restored from a mirror after the prompts were loaded. The next attempt finds it in time.
             raise RuntimeError("the run began with another release; the learner restarts with the prompts that it had")
@@ -284,9 +284,9 @@ class Checkpointer:
         if is_shorter or not self.training.continues(saved.data_checksum, is_earlier_release=saved.format < 2):
             raise InvalidInputError.wrapping(other_prompts(self.spec))
         self.reporter.stage("resuming")
-        await self.collective.call(self.collective.engine.load_state, str(found))
+        await self.collective.call(self.collective.engine.load_state, str(checkpoint))
         for part in self.parts:
-            await asyncio.to_thread(part.load, found)
+            await asyncio.to_thread(part.load, checkpoint)
         return saved
 
     def _rewind_records(self, saved: LoopState) -> None:

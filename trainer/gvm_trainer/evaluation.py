@@ -61,15 +61,15 @@ class Evaluator:
         result = score(groups, samples=dataset.samples, pass_at=dataset.pass_at)
         part = parts[0] if len(parts) == 1 < len(self.spec.reward.parts) else None
         prompts = self.held_out[dataset.name]
-        about_set = {
+        set_fields = {
             "reward_part": part,
             "fingerprint": prompts.record and prompts.record.fingerprint,
             **({"code": self.code} if self.code else {}),
             "num_in_training": prompts.num_in_training if prompts.record else None,
         }
         deciding = (parts or self.spec.reward.deciding_first)[0]
-        reward = next(each for each in self.spec.reward.resolved_parts if each.name == deciding)
-        return result.model_copy(update=about_set | common_answers(groups, reward)), by_prompt(groups)
+        reward = next(candidate for candidate in self.spec.reward.resolved_parts if candidate.name == deciding)
+        return result.model_copy(update=set_fields | common_answers(groups, reward)), by_prompt(groups)
 
     async def _sample(self, dataset: EvaluationDataset, on_progress: Callable[[float], None]) -> list[Group]:
         prompts = self.held_out[dataset.name].prompts  # tokenised when they are first read
@@ -121,8 +121,8 @@ def by_prompt(groups: Sequence[Group]) -> SetResults:
 
 def score(groups: Sequence[Group], *, samples: int, pass_at: Sequence[int] = ()) -> EvaluationScore:
     """Results of judged groups of different prompts, which have `samples` samples for each of their rows."""
-    flat = [rollout for group in groups for rollout in group.rollouts]
-    num_tokens = sum(r.num_generated for r in flat)
+    rollouts = [rollout for group in groups for rollout in group.rollouts]
+    num_tokens = sum(r.num_generated for r in rollouts)
     results = by_prompt(groups)
     accuracies, reward = list(results.accuracies.values()), results.reward_estimate()
     # Exact fractions, so that equally many accepted responses are a tie.
@@ -135,19 +135,19 @@ def score(groups: Sequence[Group], *, samples: int, pass_at: Sequence[int] = ())
         standard_error=statistics.stdev(accuracies) / math.sqrt(len(groups)) if len(groups) > 1 else None,
         pass_at={str(k): statistics.fmean(_passes(group, k) for group in groups) for k in sorted(pass_at)} or None,
         num_prompts=len(groups),
-        num_rows=len(flat) // samples,
+        num_rows=len(rollouts) // samples,
         samples=samples,
-        num_unjudged=sum(not r.is_judged for r in flat),
-        num_timeouts=sum(r.outcome == "timeout" for r in flat),
-        num_errors=sum(r.outcome == "error" for r in flat),
-        unjudged_message=unjudged_message(flat),
-        response_tokens_mean=num_tokens / len(flat),
+        num_unjudged=sum(not r.is_judged for r in rollouts),
+        num_timeouts=sum(r.outcome == "timeout" for r in rollouts),
+        num_errors=sum(r.outcome == "error" for r in rollouts),
+        unjudged_message=unjudged_message(rollouts),
+        response_tokens_mean=num_tokens / len(rollouts),
         tokens_prompt=sum(len(group.prompt.token_ids) * len(group.rollouts) for group in groups) // samples,
         tokens_generated=num_tokens,
     )
 
 
 def _passes(group: Group, k: int) -> float:
-    """The share of all choices of k rollouts that contain an accepted one: pass@k without bias (Chen et al., 2021)."""
+    """Unbiased pass@k: the fraction of all subsets of k rollouts that contain an accepted one (Chen et al., 2021)."""
     num = len(group.rollouts)
     return 1 - math.comb(num - group.num_accepted, k) / math.comb(num, k)

@@ -132,7 +132,7 @@ def _threads(learner: LearnerSpec) -> int:
 
 
 def _num_cpus(cpu_max: Path = Path("/sys/fs/cgroup/cpu.max")) -> float:
-    """CPUs that this process may use. A limit of Kubernetes is a share of the time on all cores."""
+    """CPUs that this process may use. A Kubernetes CPU limit is a share of the time on all cores."""
     num_cores = len(os.sched_getaffinity(0))
     try:
         quota, period = cpu_max.read_text().split()

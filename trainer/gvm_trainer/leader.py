@@ -169,7 +169,7 @@ async def lead(
         text = ResponseText(tokenizer, spec.reward, spec.rollout.stop)
         with as_invalid_input():
             async with startup.reporting(allocator):
-                environment, own_code = await when_available(
+                environment, environment_checksum = await when_available(
                     partial(open_environment, stack, spec, tokenizer, text, reward, services, warn=reporter.warn),
                     outage_of("the environment", condition="EnvironmentWorking"),
                 )
@@ -180,7 +180,7 @@ async def lead(
                 checkpoints.latest(),
                 training,
                 held_out,
-                code=reward.checksum + own_code,
+                code=reward.checksum + environment_checksum,
                 columns=reward.columns,
             )
         known_rates = await _known_rates(spec, checkpoints, reporter)
@@ -264,7 +264,7 @@ async def lead(
 
 
 def _services(spec: JobSpec, settings: env.LearnerEnv, troubles: dict[LearnerCondition, str]) -> Services | None:
-    """None for `gvm doctor`, which reports a judge or a tool that fails instead of waiting for it."""
+    """The services, or None under `gvm doctor`, which reports a failing judge or tool instead of waiting for it."""
     if os.environ.get(TRIAL) == "doctor":
         return None
     return Services(settings.run_dir, deadline_seconds=spec.run_policy.outage_seconds, troubles=troubles)

@@ -51,7 +51,7 @@ class TrainingLoop:
     checkpointer: Checkpointer
     reporter: Reporter
     warnings: Sequence[str] = ()
-    """About the inputs. They are given when training starts, because the status only shows the latest message."""
+    """Warnings about the inputs. They are issued when training starts, as the status shows only the latest message."""
 
     async def run(self) -> None:
         """Train until maxIterations or `evaluation.stop`, and write the model.
@@ -177,23 +177,23 @@ class TrainingLoop:
             prompts, iteration=batch.iteration + 1, policy_version=state.served_version, first_score=state.first_score
         )
         plan = await interruptible(planning, when=lambda: self._is_resumable(state) or self._cannot_wait_for_samples())
-        begun = time.perf_counter()
+        started = time.perf_counter()
         async with beside(self.schedule.sample(plan)) as sampling:
             trained = await self._train(batch)
-            training_seconds = time.perf_counter() - begun
+            training_seconds = time.perf_counter() - started
             if self.spec.syncs_after(batch.iteration):
                 with self.reporter.timed("sync"), suppress(StoppedError):
                     await interruptible(self.policy_sync.send_ahead(version=batch.iteration))
             try:
                 with self.reporter.timed("main"):
-                    following = await interruptible(sampling, when=self._cannot_wait_for_samples)
+                    next_batch = await interruptible(sampling, when=self._cannot_wait_for_samples)
             except StoppedError:
                 if not self._may_change_samples():
                     raise
                 state.order = prompt_order(self.spec, self.training.sizes, order_before)
                 return trained, None
-        self.reporter.stopwatch.hide("main", min(training_seconds, following.sampling_seconds))
-        return trained, await self._checked(await self.schedule.finish(following))
+        self.reporter.stopwatch.hide("main", min(training_seconds, next_batch.sampling_seconds))
+        return trained, await self._checked(await self.schedule.finish(next_batch))
 
     async def sync(self, state: RunState, groups: Sequence[Group] = ()) -> Synced:
         """Load the policy of `state` into the servers, and compare them with the learner on the groups' tokens."""
@@ -206,9 +206,9 @@ class TrainingLoop:
         return synced
 
     async def _next_prompts(self, state: RunState) -> list[Prompt]:
-        drawn = state.order.draw(self.spec.algorithm.prompts_per_iteration)
+        indices = state.order.draw(self.spec.algorithm.prompts_per_iteration)
         with self.reporter.timed("plan"):  # they are tokenised now
-            return await asyncio.to_thread(lambda: [self.training.prompts[i] for i in drawn])
+            return await asyncio.to_thread(lambda: [self.training.prompts[i] for i in indices])
 
     async def _checked(self, batch: SampledBatch) -> SampledBatch:
         """End the run if the reward does not work, before a checkpoint contains unusable rollouts."""

@@ -32,13 +32,13 @@ class Prompt:
     source: str = ""
     """Name of the evaluation set, or of the entry of `dataset.sources`. Otherwise empty."""
     rewards: Sequence[str] = field(default=(), compare=False)
-    """The parts of the reward that judge it, of which the first decides acceptance. Empty: all."""
+    """The reward parts that judge this prompt, of which the first decides acceptance. Empty means all parts."""
 
     @property
     def images(self) -> tuple[Image, ...]:
-        """Its images, in their order."""
-        return tuple(each.image for each in placed_in(self.token_ids))
+        """The prompt's images, in order."""
+        return tuple(placed.image for placed in placed_in(self.token_ids))
 
     def for_training(self) -> Self:
-        """The prompt without what is only needed until its rollouts have been judged."""
+        """The prompt without the fields that are needed only until its rollouts have been judged."""
         return replace(self, row={}, question="", messages=(), variables={}, rewards=())

@@ -24,7 +24,7 @@ class RunState:
     ahead: SampledBatch | None = None
     """The next iteration's rollouts, if they were drawn while the learner trained."""
     first_score: EvaluationScore | None = None
-    """Of the initial policy on the first held-out set. It is not in checkpoints, because later results replace it."""
+    """The initial policy's score on the first held-out set. Not checkpointed, because later results replace it."""
     samples_total: int = 0
     tokens_total: int = 0
     evaluations: list[IterationRecord] = field(default_factory=list)
@@ -32,7 +32,7 @@ class RunState:
     best_iteration: int | None = None
     """The checkpoint to keep as the best."""
     former_best_iteration: int | None = None
-    """The best one before the evaluation set or the reward last changed. It is kept too, as it may still be better."""
+    """The best iteration before the evaluation set or the reward last changed. Kept too, as it may still be better."""
     started: float = field(default_factory=time.monotonic)
     """When the run would have started on the monotonic clock, had it never been interrupted."""
 

@@ -53,7 +53,7 @@ class EpisodeRecord:
     num_tool_errors: int = 0
     """Calls that raised an exception, which the policy then got as their result."""
     tool_error: str = ""
-    """The first of them, in one line."""
+    """The first tool error, in one line."""
     num_tool_tokens: int = 0
     """Tokens between the policy's turns."""
     tool_seconds: float = 0.0
@@ -207,7 +207,7 @@ class Variances:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PlanFigures:
-    """What the allocation says of an iteration as a whole. Each schedule sets the figures that it has."""
+    """Allocation statistics for a whole iteration. Each schedule sets the figures that it has."""
 
     policy: str
     predicted_variance: Variances | None = None
@@ -273,8 +273,8 @@ class TokenSequence:
     loss_mask: Mask | None = None
     """[T]: the tokens to score; None is all of them."""
     starts: tuple[int, ...] = ()
-    """Places in the response from which on the policy saw nothing of what came before, because an agent began its
-    conversation anew. With 0 among them it did not see the prompt's tokens. The sample remains one."""
+    """Positions in the response at which the policy's context was reset, because an agent restarted its
+    conversation. If 0 is among them, the policy did not see the prompt's tokens. It still counts as one sample."""
 
     @property
     def part_lengths(self) -> list[int]:
@@ -294,7 +294,7 @@ NUM_TOKEN_FEATURES = 10
 
 
 class TokenBaseline(NamedTuple):
-    """Q = low + span·σ(intercept + coefficients·features): the advantage to expect of a sample after a token."""
+    """Q = low + span·σ(intercept + coefficients·features): a sample's expected advantage after a token."""
 
     low: float
     span: float
@@ -312,12 +312,12 @@ class TrainingSample(TokenSequence):
     rollout_logprobs: Logprobs
     """[T] log π as computed by the server that sampled the rollout."""
     advantages: NDArray[np.float64]
-    """[T]"""
+    """[T] advantage of each token."""
     weight: float
     token_baseline: TokenBaseline | None = None
     """What the loss subtracts from the advantages, with `algorithm.baseline: token`."""
     teacher_logprobs: Logprobs | None = None
-    """[T], if the teacher is on a server. One that the learner has loaded scores each micro-batch instead."""
+    """[T], if the teacher is on a server. A teacher loaded by the learner scores each micro-batch instead."""
 
     @property
     def is_replayed(self) -> bool:

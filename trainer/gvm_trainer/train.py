@@ -102,7 +102,7 @@ def _run() -> None:
 
 
 def _only_sampling(job: GVMTrainingJob) -> GVMTrainingJob:
-    """An evaluation needs no teacher. Its file keeps it, because `rewardWeight` is only valid with one."""
+    """The job without its teacher, which evaluation does not need. The file keeps it, as `rewardWeight` needs one."""
     algorithm = job.spec.algorithm.model_copy(update={"teacher": None})
     return job.model_copy(update={"spec": job.spec.model_copy(update={"algorithm": algorithm})})
 
@@ -110,19 +110,19 @@ def _only_sampling(job: GVMTrainingJob) -> GVMTrainingJob:
 def _load_prompts(
     job: GVMTrainingJob, tokenizer: PreTrainedTokenizerBase, settings: env.LearnerEnv
 ) -> tuple[PromptSet, dict[str, PromptSet]]:
-    """Data sets may come from the hub."""
+    """Load the training and held-out prompts, waiting out any outage of the hub."""
     load = partial(load_prompts, job.spec, tokenizer, adapts_rows=RunDirectory(settings.run_dir).adapts_rows())
     return with_hub(job, settings, partial(hub.patiently, load))
 
 
-def _all_gather(gang: Gang, own: list[str]) -> list[list[str]]:
-    found = [own] * gang.size
-    dist.all_gather_object(found, own, group=gang.control)
-    return found
+def _all_gather(gang: Gang, local: list[str]) -> list[list[str]]:
+    gathered = [local] * gang.size
+    dist.all_gather_object(gathered, local, group=gang.control)
+    return gathered
 
 
 def _log_bandwidth(gang: Gang) -> None:
-    """NCCL falls back from InfiniBand to sockets without a warning."""
+    """Log the bandwidth between nodes, because NCCL falls back from InfiniBand to sockets without a warning."""
     slowest = min(rank.bytes_per_second for rank in survey(gang.device, gang.control))
     if gang.is_leader:
         logger.info("an all-reduce between the learner's nodes reaches %.3g Gbit/s", slowest * 8 / 1e9)

@@ -51,38 +51,40 @@ class Updater:
         """Train, report the gradients to the allocator, and store responses for replay."""
         groups = await self._with_old_logprobs(batch.groups)
         with self._reporter.timed("train"):
-            size, of_replay = self._tuner.num_replayed(groups, self._new_samples(groups), self.replay)
-            replayed = self._replayed(batch.iteration, groups, size)
-            done = await self._updates(batch.iteration, groups, replayed, batch.plan)
+            num_replayed, replay_decisions = self._tuner.num_replayed(groups, self._new_samples(groups), self.replay)
+            replayed = self._replayed(batch.iteration, groups, num_replayed)
+            updates = await self._updates(batch.iteration, groups, replayed, batch.plan)
             sketches: Sketches = {}
             agreed = Agreement()
-            for samples, stats in done:
-                of_update = keyed(samples, stats.sketches)
-                sketches |= of_update
-                agreed += agreement(samples, of_update)
+            for samples, stats in updates:
+                update_sketches = keyed(samples, stats.sketches)
+                sketches |= update_sketches
+                agreed += agreement(samples, update_sketches)
             realised = await self._gradients.report(
                 groups, replayed, sketches, iteration=batch.iteration, policy_version=batch.policy_version
             )
         if self._spec.replays:
             self.replay.add(batch.iteration, to_replay(groups, self._estimator))
-        of_baseline, warning = self._tuner.observe_updates(groups, [(each, stats.for_baseline) for each, stats in done])
+        baseline_decisions, warning = self._tuner.observe_updates(
+            groups, [(samples, stats.for_baseline) for samples, stats in updates]
+        )
         if warning:
             self._reporter.warn(warning)
         return Trained(
             step=self._collective.engine.num_updates,
             updated=update_metrics(
-                [stats for _, stats in done], signal=agreed.signal, has_teacher=self._teacher_size > 0
+                [stats for _, stats in updates], signal=agreed.signal, has_teacher=self._teacher_size > 0
             ),
             replayed=replay_metrics(replayed, iteration=batch.iteration, replay_size=len(self.replay)),
             realised=batch.realised or realised,
-            num_with_gradient=num_with_gradient(done, has_teacher=self._teacher_size > 0),
+            num_with_gradient=num_with_gradient(updates, has_teacher=self._teacher_size > 0),
             work=training_work(
                 groups,
-                done,
+                updates,
                 measures_grad_norms=self._spec.allocation.measures_grad_norms,
                 teacher_size=self._teacher_size,
             ),
-            decisions=of_baseline | of_replay,
+            decisions=baseline_decisions | replay_decisions,
         )
 
     async def update(self, samples: Sequence[TrainingSample], position: int) -> UpdateStats:
@@ -108,7 +110,7 @@ class Updater:
         return training_samples(unfiltered(groups, self._estimator.advantage), self._estimator)
 
     def _replayed(self, iteration: int, groups: Sequence[Group], size: int) -> list[StoredResponse]:
-        """Stored responses to prompts without a new accepted one. Repeating the iteration gives the same ones."""
+        """Draw stored responses to prompts with no new accepted response. A repeated iteration draws the same ones."""
         return self.replay.draw(
             size,
             without={group.prompt.id for group in groups if group.num_accepted},
@@ -119,14 +121,14 @@ class Updater:
         self, iteration: int, groups: Sequence[Group], replayed: Sequence[StoredResponse], plan: PlanFigures
     ) -> list[tuple[list[TrainingSample], UpdateStats]]:
         """One optimiser step for each mini-batch that has something to train on."""
-        num, done = self._spec.algorithm.updates_per_iteration, []
-        shares = (np.array_split(np.arange(len(each)), num) for each in (groups, replayed))
-        for number, (new, stored) in enumerate(zip(*shares, strict=True)):
+        num_updates, completed = self._spec.algorithm.updates_per_iteration, []
+        splits = (np.array_split(np.arange(len(members)), num_updates) for members in (groups, replayed))
+        for number, (new, stored) in enumerate(zip(*splits, strict=True)):
             if samples := self._mini_batch([groups[i] for i in new], [replayed[i] for i in stored], plan):
-                position = (iteration - 1) * num + number
-                done.append((samples, await self.update(samples, position)))
-            self._reporter.fraction("train", (number + 1) / num)
-        updates = [stats for _, stats in done]
+                position = (iteration - 1) * num_updates + number
+                completed.append((samples, await self.update(samples, position)))
+            self._reporter.fraction("train", (number + 1) / num_updates)
+        updates = [stats for _, stats in completed]
         if message := skipped_message(iteration, updates):
             self._reporter.warn(message)
         if self._teacher_size and iteration == 1 and updates and not updates[0].is_skipped:
@@ -135,7 +137,7 @@ class Updater:
                 self._reporter.warn(warning)
         if fault := self._watch.fault(iteration, updates):
             raise InvalidInputError("", fault)
-        return done
+        return completed
 
     def _mini_batch(
         self, groups: Sequence[Group], stored: Sequence[StoredResponse], plan: PlanFigures
@@ -163,5 +165,5 @@ def _teacher_size(spec: JobSpec, engine: Engine) -> float:
     if teacher.size_ratio is not None or engine.teacher is None:
         return teacher.size_ratio or 1.0
     models = (engine.teacher.module.model, engine.policy.model)
-    theirs, own = (ModelSize.of(each.config.to_dict()).num_multiplied for each in models)
-    return theirs / own
+    teacher_size, policy_size = (ModelSize.of(model.config.to_dict()).num_multiplied for model in models)
+    return teacher_size / policy_size

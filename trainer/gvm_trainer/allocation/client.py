@@ -146,15 +146,15 @@ class AllocatorClient:
             raise InvalidInputError("spec.allocation", error.detail) from error
 
     async def gradients(self, request: wire.GradientsRequest) -> wire.GradientsResponse | None:
-        """Report how much gradients vary, and get the estimated error of the gradient. None as for `observe`."""
+        """Report how much gradients vary, and get the estimated error of the gradient. Returns None like `observe`."""
         answer = await self._report("/gradients", request)
         return None if answer is None else wire.GradientsResponse.model_validate(answer)
 
     async def posterior(self, ids: Sequence[str]) -> dict[str, wire.PromptPosterior]:
         """Estimates for the prompts that have been visited before."""
         answer = await self._send("POST", "/posterior", _json(wire.PosteriorRequest(prompt_ids=tuple(ids))))
-        found = wire.PosteriorResponse.model_validate(answer).prompts
-        return {p.id: p for p in found}
+        posteriors = wire.PosteriorResponse.model_validate(answer).prompts
+        return {p.id: p for p in posteriors}
 
     async def snapshot(self) -> wire.Snapshot:
         """The job's complete state."""

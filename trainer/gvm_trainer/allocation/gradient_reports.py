@@ -18,7 +18,7 @@ Sketches = dict[TrainingKey, np.ndarray]
 
 def keyed(samples: Sequence[TrainingSample], sketches: np.ndarray | None) -> Sketches:
     """The sketches of an update by the keys of its samples. Empty if there are none."""
-    return {} if sketches is None else {sample.key: each for sample, each in zip(samples, sketches, strict=True)}
+    return {} if sketches is None else {sample.key: sketch for sample, sketch in zip(samples, sketches, strict=True)}
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -50,7 +50,7 @@ class GradientReporter:
         if not usable:
             return None
         gradients = [_of_group(group, usable) for group in groups if group.rollouts]
-        gradients += [_of_stored(each, usable) for each in replayed]
+        gradients += [_of_stored(response, usable) for response in replayed]
         answer = await self.allocator.gradients(
             wire.GradientsRequest(
                 iteration=iteration,

@@ -33,10 +33,10 @@ class KnownRates:
     """Accepted and all samples, shape (prompts, 2)."""
 
     summary: str
-    """Where they are from, and how many prompts have one."""
+    """Where the rates come from, and how many prompts have one."""
 
     warnings: tuple[str, ...]
-    """For the user, once: prompts without a match, and doubts about the log."""
+    """Warnings to show once: prompts without a match, and doubts about the log."""
 
     def of(self, ids: Sequence[str]) -> tuple[Floats, Floats]:
         """Accepted and all samples of each prompt. Both are 0 if nothing is known."""
@@ -50,15 +50,18 @@ def load_known_rates(spec: JobSpec, on_progress: Progress = lambda _, __: None) 
     Raises:
         ValueError: the data set, a cell or the log is faulty, or no prompt has a rate. The message names the field.
     """
-    if (known := spec.allocation.known_rates) is None:
+    if (rates_spec := spec.allocation.known_rates) is None:
         return None
     sets = training_sets(spec)
-    keys = np.fromiter((key_of(problem.id) for each in sets for problem in each), np.uint64)
-    field = f"{FIELD}.{'path' if known.column is None else 'column'}"
+    keys = np.fromiter((key_of(problem.id) for problems in sets for problem in problems), np.uint64)
+    field = f"{FIELD}.{'path' if rates_spec.column is None else 'column'}"
     doubts: list[str] = []
     try:
-        if known.column is not None:
-            results, source = _of_column(sets, known.column, known.samples), f"the column {known.column!r}"
+        if rates_spec.column is not None:
+            results, source = (
+                _of_column(sets, rates_spec.column, rates_spec.samples),
+                f"the column {rates_spec.column!r}",
+            )
         else:
             results, source, doubts = _of_log(spec, sets, on_progress)
     except ValueError as error:
@@ -81,24 +84,24 @@ def check_known_rates(spec: JobSpec, on_progress: Progress) -> Sequence[str]:
     if has_data_here(spec):
         loaded = load_known_rates(spec, on_progress)
         return loaded.warnings if loaded else ()
-    if (known := spec.allocation.known_rates) is None or known.path is None:
+    if (rates_spec := spec.allocation.known_rates) is None or rates_spec.path is None:
         return []
     try:
-        log = read_log(Path(known.path).expanduser(), Acceptance.of(spec.reward), on_progress=on_progress)
+        log = read_log(Path(rates_spec.path).expanduser(), Acceptance.of(spec.reward), on_progress=on_progress)
     except ValueError as error:
         raise SpecError.wrapping(error, field=f"{FIELD}.path") from error
     unmatched = "its prompts were not matched, because the data set is not on this machine"
-    return [f"{FIELD}.path: {each}" for each in (*log.warnings, unmatched)]
+    return [f"{FIELD}.path: {warning}" for warning in (*log.warnings, unmatched)]
 
 
 def has_data_here(spec: JobSpec) -> bool:
     """Whether `training_sets` needs no download."""
-    held_out = [each for each in spec.evaluation.datasets if each.hold_out is not None]
-    return all(Path(each.path).expanduser().exists() for each in (*spec.dataset.sets, *held_out))
+    held_out = [dataset for dataset in spec.evaluation.datasets if dataset.hold_out is not None]
+    return all(Path(dataset.path).expanduser().exists() for dataset in (*spec.dataset.sets, *held_out))
 
 
 def training_sets(spec: JobSpec) -> Sequence[Problems]:
-    """The problems to train on. Of the evaluation sets, only those are read that take rows from them."""
+    """The problems to train on. An evaluation set is read only if it holds out rows from them."""
     return read_problems(spec, is_wanted=lambda data: getattr(data, "hold_out", None) is not None).training
 
 
@@ -110,28 +113,28 @@ def look_up(keys: NDArray[np.uint64], results: Floats, wanted: Iterable[int | No
 
 
 def _of_column(sets: Sequence[Problems], column: str, worth: int) -> Floats:
-    """Sources without the column have no known rates."""
-    has_column = [each.rows.has(column) for each in sets]
+    """Each problem's results from a column. Sources without the column have no known rates."""
+    has_column = [problems.rows.has(column) for problems in sets]
     if not any(has_column):
         rows = sets[0].rows
         raise ValueError(f"{column!r} is not a column of {rows.source}; it has: {', '.join(rows.columns)[:1000]}")
-    meaning = partial(as_results, worth=worth)
+    parse_cell = partial(as_results, worth=worth)
     results = (
-        each.rows.cell(problem.number, column, meaning) if has else (0.0, 0.0)
-        for each, has in zip(sets, has_column, strict=True)
-        for problem in each
+        problems.rows.cell(problem.number, column, parse_cell) if has else (0.0, 0.0)
+        for problems, has in zip(sets, has_column, strict=True)
+        for problem in problems
     )
     return np.fromiter(results, np.dtype((np.float64, 2)))
 
 
 def _of_log(spec: JobSpec, sets: Sequence[Problems], on_progress: Progress) -> tuple[Floats, str, list[str]]:
     """Each problem's results, where they are from in words, and warnings."""
-    known, matcher = spec.allocation.known_rates, LogMatcher(sets)
-    assert known is not None
-    assert known.path is not None
-    path, acceptance = Path(known.path).expanduser(), Acceptance.of(spec.reward)
-    log = read_log(path, acceptance, latest=known.samples, on_prompt=matcher.add, on_progress=on_progress)
+    rates_spec, matcher = spec.allocation.known_rates, LogMatcher(sets)
+    assert rates_spec is not None
+    assert rates_spec.path is not None
+    path, acceptance = Path(rates_spec.path).expanduser(), Acceptance.of(spec.reward)
+    log = read_log(path, acceptance, latest=rates_spec.samples, on_prompt=matcher.add, on_progress=on_progress)
     results = look_up(log.keys, log.results, matcher.keys(log))
-    used = f"each one's latest visits until they have {known.samples} results"
-    about = "; ".join([f"{log.keys.size:,} prompts, matched by {matcher.matched_by}", used, *log.notes])
-    return results, f"{known.path} ({about})", [*log.warnings, *matcher.warnings]
+    used = f"each one's latest visits until they have {rates_spec.samples} results"
+    details = "; ".join([f"{log.keys.size:,} prompts, matched by {matcher.matched_by}", used, *log.notes])
+    return results, f"{rates_spec.path} ({details})", [*log.warnings, *matcher.warnings]

@@ -14,7 +14,7 @@ from gvm_trainer.allocation.saved_arrays import load_arrays, save_arrays
 
 _RATES = "known_rates.safetensors"
 _CHECKSUM = "known_rates.sha256"
-"""All that releases before 0.6.0 recorded."""
+"""The only file that releases before 0.6.0 wrote."""
 _OTHER_RATES = f"{FIELD}: these are not the rates with which this run started"
 
 
@@ -66,7 +66,7 @@ def _read(checkpoint: Path) -> KnownRates:
 
 
 def _of_earlier_release(spec: JobSpec, checksum: str) -> KnownRates:
-    """That release may have read the same source differently, so only a missing one keeps its run from resuming."""
+    """Reload an older run's rates. Its release may have parsed them differently, so only a missing source fails."""
     source = spec.allocation.known_rates
     try:
         rates = load_known_rates(spec)

@@ -68,7 +68,7 @@ class Schedule(ABC):
         policy_version: int,
         first_score: EvaluationScore | None = None,
     ) -> SampledBatch:
-        """All three parts, one after the other."""
+        """Plan, sample and finish, one after the other."""
         plan = await self.plan(prompts, iteration=iteration, policy_version=policy_version, first_score=first_score)
         with self.reporter.timed("main"):
             batch = await self.sample(plan)
@@ -85,7 +85,7 @@ class Schedule(ABC):
     ) -> SamplingPlan:
         """Decide how the policy of `policy_version` samples the prompts.
 
-        `first_score` is the initial policy's on held-out prompts. Until there are results, the training prompts are
+        `first_score` is the initial policy's held-out score. Until there are results, the training prompts are
         expected to be as hard, because a weak policy would otherwise draw twice as many samples as it may.
         """
 
@@ -138,25 +138,27 @@ class Schedule(ABC):
 
     async def _report(self, groups: Sequence[Group], stage: Stage, iteration: int, policy_version: int) -> None:
         """Enter the results of a stage in the allocator's ledger."""
-        if found := outcomes(groups, stage, self.known_rates):
-            await self.allocator.observe(Requests(self.spec, iteration, policy_version).observe(stage, found))
+        if stage_outcomes := outcomes(groups, stage, self.known_rates):
+            await self.allocator.observe(Requests(self.spec, iteration, policy_version).observe(stage, stage_outcomes))
 
 
 def outcomes(groups: Sequence[Group], stage: Stage, known: KnownRates | None = None) -> tuple[wire.PromptOutcome, ...]:
     """The results of a stage for the ledger, one entry per sampled prompt."""
-    sampled = [(group, own) for group in groups if (own := group.of_stage(stage))]
+    sampled = [(group, rollouts) for group in groups if (rollouts := group.of_stage(stage))]
     accepted, samples = known.of([group.prompt.id for group, _ in sampled]) if known else np.zeros((2, len(sampled)))
-    return tuple(_outcome(*each, k, n) for each, k, n in zip(sampled, accepted.tolist(), samples.tolist(), strict=True))
+    return tuple(_outcome(*pair, k, n) for pair, k, n in zip(sampled, accepted.tolist(), samples.tolist(), strict=True))
 
 
-def _outcome(group: Group, own: Sequence[Rollout], known_accepted: float, known_samples: float) -> wire.PromptOutcome:
-    norms = [r.score.grad_norm for r in own if r.is_accepted and r.score is not None]
+def _outcome(
+    group: Group, rollouts: Sequence[Rollout], known_accepted: float, known_samples: float
+) -> wire.PromptOutcome:
+    norms = [r.score.grad_norm for r in rollouts if r.is_accepted and r.score is not None]
     return wire.PromptOutcome(
         id=group.prompt.id,
-        num_samples=len(own),
-        num_accepted=sum(r.is_accepted for r in own),
-        num_unjudged=sum(not r.is_judged for r in own),
-        num_tokens=sum(r.num_generated for r in own),
+        num_samples=len(rollouts),
+        num_accepted=sum(r.is_accepted for r in rollouts),
+        num_unjudged=sum(not r.is_judged for r in rollouts),
+        num_tokens=sum(r.num_generated for r in rollouts),
         grad_norms=tuple(norm for norm in norms if norm is not None),
         predicted_rate=group.predicted_rate,
         source=group.prompt.source,

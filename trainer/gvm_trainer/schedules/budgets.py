@@ -16,7 +16,7 @@ def pilot_sizes(ids: Sequence[str], known: Container[str], spec: AllocationSpec)
         return [0] * len(ids)
     if spec.parity == "reference":
         return [spec.pilot_samples] * len(ids)
-    return [spec.revisit_pilot_samples if each in known else spec.pilot_samples for each in ids]
+    return [spec.revisit_pilot_samples if prompt_id in known else spec.pilot_samples for prompt_id in ids]
 
 
 def main_budget(pilot_sizes: Sequence[int], spec: AllocationSpec) -> int:

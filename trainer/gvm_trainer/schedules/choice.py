@@ -2,15 +2,15 @@
 
 from gvm_api.spec import JobSpec
 from gvm_trainer.schedules.base import Schedule
-from gvm_trainer.schedules.predicted import ReadsAll, ReadsSome
+from gvm_trainer.schedules.predicted import BudgetedPredictorSchedule, FullPredictorSchedule
 from gvm_trainer.schedules.sequential import Sequential
 from gvm_trainer.schedules.two_stage.schedule import TwoStage
 
 
 def schedule_type(spec: JobSpec) -> type[Schedule]:
-    """By `allocation.schedule`, and by how acceptance rates are predicted."""
+    """The schedule class, chosen by `allocation.schedule` and by how acceptance rates are predicted."""
     if spec.allocation.schedule == "two_stage":
         return TwoStage
     if spec.predicts_accept_rates:
-        return ReadsSome if spec.allocation.cost == "total" else ReadsAll
+        return BudgetedPredictorSchedule if spec.allocation.cost == "total" else FullPredictorSchedule
     return Sequential

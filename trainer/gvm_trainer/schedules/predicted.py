@@ -1,4 +1,4 @@
-"""Schedule sequential with acceptance rates that the learner predicts, one class for each `allocation.cost`.
+"""The sequential schedule with acceptance rates that the learner predicts, one class for each `allocation.cost`.
 
 Policy gvm_select needs neither.
 """
@@ -21,7 +21,7 @@ from gvm_trainer.schedules.sequential import Sequential
 
 
 @dataclass(kw_only=True)
-class _Reading(Sequential):
+class _PredictorSchedule(Sequential):
     """Lets the model read prompts, and counts their tokens."""
 
     _tokens_read: int = field(default=0, init=False)
@@ -40,7 +40,7 @@ class _Reading(Sequential):
 
 
 @dataclass(kw_only=True)
-class ReadsAll(_Reading):
+class FullPredictorSchedule(_PredictorSchedule):
     """Reads every prompt in every iteration."""
 
     _predictor: Predictor = field(default_factory=Predictor, init=False)
@@ -78,11 +78,11 @@ class ReadsAll(_Reading):
 
 
 @dataclass(kw_only=True)
-class ReadsSome(_Reading):
+class BudgetedPredictorSchedule(_PredictorSchedule):
     """Reads as many prompts as the tuner says."""
 
     _predictor: CostAwarePredictor = field(init=False)
-    _now: Forecast | None = field(default=None, init=False)
+    _forecast: Forecast | None = field(default=None, init=False)
 
     def __post_init__(self) -> None:
         self._predictor = CostAwarePredictor([source.name for source in self.spec.dataset.sources])
@@ -98,29 +98,29 @@ class ReadsSome(_Reading):
         """See `Schedule.plan`."""
         predictor, settings = self._predictor, SamplingSettings()
         with self.reporter.timed("score"):
-            self._now = now = predictor.begin(prompts, iteration)
-            if now.by_tokens is not None:
-                settings = self.tuner.for_predicted(prompts, now.by_tokens, predictor.evidence)
+            self._forecast = forecast = predictor.begin(prompts, iteration)
+            if forecast.by_tokens is not None:
+                settings = self.tuner.for_predicted(prompts, forecast.by_tokens, predictor.evidence)
             if stride := settings.reading.stride:
-                await predictor.read(now, now.unread(range(len(prompts)))[::stride], self._read)
-            rates = _listed(predictor.rates(now))
+                await predictor.read(forecast, forecast.unread(range(len(prompts)))[::stride], self._read)
+            rates = _listed(predictor.rates(forecast))
         plan = await self._plan(prompts, settings, rates, Requests(self.spec, iteration, policy_version), first_score)
         with self.reporter.timed("score"):
-            unread = now.unread([at for at, rule in enumerate(plan.rules) if rule.first_round])
+            unread = forecast.unread([at for at, rule in enumerate(plan.rules) if rule.first_round])
             num = self.tuner.num_trial_reads(settings.reading, [prompts[at] for at in unread])
-            await predictor.read(now, unread[:num], self._read)
-        measured = predictor.measured(now) | {"expected_saving": settings.reading.saving}
-        num_read = len(now.features) - now.num_reused
+            await predictor.read(forecast, unread[:num], self._read)
+        measured = predictor.measured(forecast) | {"expected_saving": settings.reading.saving}
+        num_read = len(forecast.features) - forecast.num_reused
         return self._recorded(
             plan, predictor=Decision(value=num_read, reason=settings.reading.reason, measured=measured)
         )
 
     async def finish(self, batch: SampledBatch) -> SampledBatch:
         """See `Schedule.finish`."""
-        assert self._now is not None, "plan comes first"
+        assert self._forecast is not None, "plan comes first"
         batch = await super().finish(batch)
         with self.reporter.timed("plan", shown_as="main"):
-            return _with_fault(batch, self._predictor.learn(self._now, batch.groups))
+            return _with_fault(batch, self._predictor.learn(self._forecast, batch.groups))
 
     def save(self, directory: Path) -> None:
         """See `Schedule.save`."""

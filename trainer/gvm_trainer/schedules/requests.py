@@ -30,7 +30,7 @@ class Requests:
         focus: float = 1.0,
         known: tuple[Iterable[float], Iterable[float]] = ((), ()),
     ) -> wire.RulesRequest:
-        """Asks for stopping rules that spend the iteration's budget. `known` are accepted and all earlier samples."""
+        """Asks for stopping rules that spend the iteration's budget. `known`: earlier accepted and total counts."""
         return wire.RulesRequest(
             iteration=self.iteration,
             key="rules",

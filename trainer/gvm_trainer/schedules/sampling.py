@@ -137,7 +137,7 @@ class _Turns:
 
 async def _all(coroutines: Iterable[Coroutine[None, None, T]]) -> list[T]:
     """The results of all tasks. If one fails, its error is raised and the others are cancelled."""
-    tasks = [asyncio.create_task(each) for each in coroutines]
+    tasks = [asyncio.create_task(coroutine) for coroutine in coroutines]
     try:
         return await asyncio.gather(*tasks)
     finally:

@@ -18,7 +18,7 @@ _SPREAD = 1.5
 
 _PRIOR_TRUST, _PRIOR_INFORMATION = 0.5, 4.0
 _MOST_TRUST = 2.0
-"""A regression is too timid for a while if features begin to predict that did not before."""
+"""Upper bound on trust. Above 1, because a regression underestimates features that have just become predictive."""
 _LEAST = 0.02
 """Distance from 0 and 1 at which a rate's variance is taken, so that no single result outweighs all others."""
 
@@ -34,7 +34,7 @@ class Evidence:
     information: float = 0.0
     """Σ e²/(p q), which is also the precision of the slope."""
     squares: float = 0.0
-    """The same over all prompts with features, including those that were not sampled."""
+    """The same sum over all prompts with features, including those that were not sampled."""
     num_prompts: float = 0.0
 
     @property
@@ -60,7 +60,7 @@ class Correction:
         self._file = f"predictor-{name}-evidence.safetensors"
 
     def corrected(self, rates: FloatArray, features: FloatArray) -> FloatArray:
-        """Better rates for prompts with the given ones (m,) and these features [m, D]."""
+        """Correct the `rates` (m,) of prompts with their `features` [m, D]."""
         return np.clip(rates + self.evidence.trust * self._changes(rates, features), rates / 8.0, (rates + 7.0) / 8.0)
 
     def observe(self, rates: FloatArray, features: FloatArray, judged: FloatArray, accepted: FloatArray) -> None:
@@ -71,15 +71,15 @@ class Correction:
         changes, weights = self._changes(rates, features), 1.0 / np.maximum(rates * (1.0 - rates), _LEAST)
         if changes.any():
             # A change that all prompts share does not help to choose among them.
-            own = changes[is_judged] - np.average(changes[is_judged], weights=weights[is_judged])
-            missed = accepted[is_judged] / judged[is_judged] - rates[is_judged]
-            new = (
-                (weights[is_judged] * own * missed).sum(),
-                (weights[is_judged] * own**2).sum(),
+            centred = changes[is_judged] - np.average(changes[is_judged], weights=weights[is_judged])
+            residuals = accepted[is_judged] / judged[is_judged] - rates[is_judged]
+            sums = (
+                (weights[is_judged] * centred * residuals).sum(),
+                (weights[is_judged] * centred**2).sum(),
                 (weights * (changes - np.average(changes, weights=weights)) ** 2).sum(),
                 rates.size,
             )
-            self.evidence = Evidence(*(FORGETTING * np.array(astuple(self.evidence)) + new).tolist())
+            self.evidence = Evidence(*(FORGETTING * np.array(astuple(self.evidence)) + sums).tolist())
         self.predictor.observe(features, judged, accepted, offsets=_log_odds(rates))
 
     def save(self, directory: Path) -> None:
@@ -90,8 +90,8 @@ class Correction:
     def load(self, directory: Path) -> None:
         """Restore what `save` wrote, see `load_arrays`."""
         self.predictor.load(directory)
-        found = load_arrays(directory / self._file, "sums")
-        self.evidence = Evidence(*found["sums"].tolist()) if found else Evidence()
+        arrays = load_arrays(directory / self._file, "sums")
+        self.evidence = Evidence(*arrays["sums"].tolist()) if arrays else Evidence()
 
     def _changes(self, rates: FloatArray, features: FloatArray) -> FloatArray:
         proposed = self.predictor.predict(features, offsets=_log_odds(rates))

@@ -34,10 +34,10 @@ class Forecast:
     features: dict[int, np.ndarray] = field(default_factory=dict)
     """Hidden states by position."""
     num_reused: int = 0
-    """How many of those are from earlier iterations."""
+    """How many of the hidden states come from earlier iterations."""
 
     def unread(self, positions: Sequence[int]) -> list[int]:
-        """Those without hidden states."""
+        """The positions that have no hidden states yet."""
         return [at for at in positions if at not in self.features]
 
 
@@ -57,57 +57,57 @@ class CostAwarePredictor:
 
     def begin(self, prompts: Sequence[Prompt], iteration: int) -> Forecast:
         """The predictions that cost nothing."""
-        now = Forecast(
+        forecast = Forecast(
             iteration=iteration,
             prompts=prompts,
             outlines=outlines(prompts, self._sources),
             counts=token_counts(prompts),
         )
-        now.by_outline = self._outline.predict(now.outlines)
-        if now.by_outline is not None:
-            now.by_tokens = self._tokens.corrected(now.by_outline, now.counts)
-            now.features = self._store.of([prompt.id for prompt in prompts], iteration=iteration)
-            now.num_reused = len(now.features)
-        return now
+        forecast.by_outline = self._outline.predict(forecast.outlines)
+        if forecast.by_outline is not None:
+            forecast.by_tokens = self._tokens.corrected(forecast.by_outline, forecast.counts)
+            forecast.features = self._store.of([prompt.id for prompt in prompts], iteration=iteration)
+            forecast.num_reused = len(forecast.features)
+        return forecast
 
-    async def read(self, now: Forecast, positions: list[int], read: Read) -> None:
+    async def read(self, forecast: Forecast, positions: list[int], read: Read) -> None:
         """Add the hidden states of some prompts."""
         if positions:
-            prompts = [now.prompts[at] for at in positions]
+            prompts = [forecast.prompts[at] for at in positions]
             features = await read(prompts)
-            now.features |= zip(positions, features, strict=True)
-            self._store.add([prompt.id for prompt in prompts], features, iteration=now.iteration)
+            forecast.features |= zip(positions, features, strict=True)
+            self._store.add([prompt.id for prompt in prompts], features, iteration=forecast.iteration)
 
-    def rates(self, now: Forecast) -> FloatArray | None:
-        """With the hidden states that there are, shape (m,). None before the first results."""
-        if now.by_tokens is None:
+    def rates(self, forecast: Forecast) -> FloatArray | None:
+        """The predicted rates, using any available hidden states, shape (m,). None before the first results."""
+        if forecast.by_tokens is None:
             return None
-        rates = now.by_tokens.copy()
-        if now.features:
-            known, features = list(now.features), np.stack(list(now.features.values()))
-            rates[known] = self._hidden.corrected(rates[known], features)
+        rates = forecast.by_tokens.copy()
+        if forecast.features:
+            positions, features = list(forecast.features), np.stack(list(forecast.features.values()))
+            rates[positions] = self._hidden.corrected(rates[positions], features)
         return rates
 
-    def measured(self, now: Forecast) -> dict[str, float | None]:
-        """For the records."""
+    def measured(self, forecast: Forecast) -> dict[str, float | None]:
+        """The predictor's statistics, for the iteration's record."""
         return {
-            "num_reused": now.num_reused,
+            "num_reused": forecast.num_reused,
             "explained_by_tokens": self._tokens.evidence.explained(errors=0.0),
             "explained_by_hidden_states": self._hidden.evidence.explained(errors=0.0),
         }
 
-    def learn(self, now: Forecast, groups: Sequence[Group]) -> str:
-        """Learn from the results. Returns why a fit was given up; usually that is empty."""
+    def learn(self, forecast: Forecast, groups: Sequence[Group]) -> str:
+        """Learn from the results. Returns the reason if a fit was abandoned, and otherwise an empty string."""
         judged, accepted = first_rounds(groups)
-        self._outline.observe(now.outlines, judged, accepted)
+        self._outline.observe(forecast.outlines, judged, accepted)
         # The first results have no prediction to correct, so the fit to them stands in for one.
-        by_outline = self._outline.predict(now.outlines) if now.by_outline is None else now.by_outline
+        by_outline = self._outline.predict(forecast.outlines) if forecast.by_outline is None else forecast.by_outline
         if by_outline is not None:
-            self._tokens.observe(by_outline, now.counts, judged, accepted)
+            self._tokens.observe(by_outline, forecast.counts, judged, accepted)
         faults = [self._outline.fault, self._tokens.predictor.fault]
-        if now.features and now.by_tokens is not None:
-            known, features = list(now.features), np.stack(list(now.features.values()))
-            self._hidden.observe(now.by_tokens[known], features, judged[known], accepted[known])
+        if forecast.features and forecast.by_tokens is not None:
+            positions, features = list(forecast.features), np.stack(list(forecast.features.values()))
+            self._hidden.observe(forecast.by_tokens[positions], features, judged[positions], accepted[positions])
             faults.append(self._hidden.predictor.fault)
         return max(faults)
 

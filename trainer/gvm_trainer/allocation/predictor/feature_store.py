@@ -26,7 +26,7 @@ class FeatureStore:
     def of(self, ids: Sequence[str], *, iteration: int) -> dict[int, np.ndarray]:
         """The features that are still fresh, by position in `ids`."""
         self._kept = {key: kept for key, kept in self._kept.items() if iteration - kept[0] <= MAX_AGE}
-        return {at: self._kept[key][1] for at, key in enumerate(ids) if key in self._kept}
+        return {position: self._kept[key][1] for position, key in enumerate(ids) if key in self._kept}
 
     def add(self, ids: Sequence[str], features: np.ndarray, *, iteration: int) -> None:
         """Keep features [m, D] as far as there is room, unless they contain NaN or infinities."""
@@ -44,6 +44,6 @@ class FeatureStore:
     def load(self, directory: Path) -> None:
         """Restore what `save` wrote, see `load_arrays`."""
         self._kept = {}
-        if found := load_arrays(directory / _FILE, "ids", "iterations", "features"):
-            kept = zip(found["iterations"].tolist(), found["features"], strict=True)
-            self._kept = dict(zip(json.loads(found["ids"].tobytes()), kept, strict=True))
+        if arrays := load_arrays(directory / _FILE, "ids", "iterations", "features"):
+            kept = zip(arrays["iterations"].tolist(), arrays["features"], strict=True)
+            self._kept = dict(zip(json.loads(arrays["ids"].tobytes()), kept, strict=True))

@@ -58,7 +58,7 @@ class Predictor:
     """Log odds w·x of D standardised features and a constant, with a Gaussian estimate N(mean, precision⁻¹) of w.
 
     Args:
-        name: of its file in a checkpoint.
+        name: the name of its file in a checkpoint.
         spread: standard deviation of w·x between prompts, before any result is known.
     """
 
@@ -92,7 +92,7 @@ class Predictor:
         """Learn from an iteration's results. If that fails, everything learned so far is forgotten.
 
         Args:
-            features: of all prompts of an iteration, shape (m, D). The first ones determine centre and scale.
+            features: one row per prompt of the iteration, shape (m, D). The first call determines centre and scale.
             judged: number of judged samples of each prompt, 0 if it was not sampled, shape (m,). It must not depend on
                 the results: prompts with similar features still differ, and if failures led to more samples, the harder
                 ones would count for more.
@@ -107,13 +107,15 @@ class Predictor:
             return
         learnt = self._learnt or _nothing_learnt(features.astype(np.float64), self._spread)
         n, k = judged[is_judged].astype(np.float64), accepted[is_judged].astype(np.float64)
-        before = _drifted(FORGETTING * learnt.precision + (1.0 - FORGETTING) * _prior(learnt.mean.size, self._spread))
-        given = np.broadcast_to(offsets, judged.shape)[is_judged]
-        found = most_likely(learnt.rows(features[is_judged]), n, k, learnt.mean, before, given)
-        if found is None:
+        prior_precision = _drifted(
+            FORGETTING * learnt.precision + (1.0 - FORGETTING) * _prior(learnt.mean.size, self._spread)
+        )
+        judged_offsets = np.broadcast_to(offsets, judged.shape)[is_judged]
+        fit = most_likely(learnt.rows(features[is_judged]), n, k, learnt.mean, prior_precision, judged_offsets)
+        if fit is None:
             self._start_again("the regression did not converge")
             return
-        mean, precision = found
+        mean, precision = fit
         self._learnt = replace(learnt, mean=mean, precision=precision)
 
     def save(self, directory: Path) -> None:

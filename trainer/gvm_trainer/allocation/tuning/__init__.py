@@ -1,1 +1,1 @@
-"""What a run decides for itself with `allocation.cost: total`. `tuner` decides, by the pure rules next to it."""
+"""The settings that a run tunes itself with `allocation.cost: total`. `tuner` applies the pure rules beside it."""

@@ -47,27 +47,27 @@ class CostModel:
         return generated + self.prices.prefilled * prompt_tokens / size + self.prices.trained * trained
 
     def benefit(self, rates: FloatArray) -> FloatArray:
-        """Of a first sample, as the allocator values it: a mean around the predicted rates."""
+        """Benefit of a first sample as the allocator values it, averaged over true rates around the predicted ones."""
         a, b = STRENGTH * rates, STRENGTH * (1.0 - rates)
         solved = 1.0 if self.estimator == "rloo" else self.rejected_share / REJECTED_NOISE
         return a * b * (b + 1.0 + solved * (a + 1.0))
 
     @property
     def cost(self) -> float:
-        """Of the iteration's samples, if prompts were chosen at random."""
+        """Cost of the iteration's samples if prompts were chosen at random."""
         return self.num_samples * float(self.sample_cost(self.rates, self.prompt_tokens).mean())
 
     def chosen(self) -> "CostModel":
-        """For m typical sampled prompts: each is in it about as often as the allocator would choose it."""
+        """The model for m typical sampled prompts, each included about as often as the allocator would choose it."""
         rates, m = np.clip(self.rates, 0.01, 0.99), self.rates.size
         worth = self.benefit(rates) / self.sample_cost(rates, self.prompt_tokens)
-        taken = np.cumsum(sampled_shares(worth, np.full(m, 1.0 / m), chosen=self.share_chosen))
-        some = np.searchsorted(taken, taken[-1] * (np.arange(m) + 0.5) / m)
-        return replace(self, rates=rates[some], prompt_tokens=self.prompt_tokens[some])
+        cumulative = np.cumsum(sampled_shares(worth, np.full(m, 1.0 / m), chosen=self.share_chosen))
+        indices = np.searchsorted(cumulative, cumulative[-1] * (np.arange(m) + 0.5) / m)
+        return replace(self, rates=rates[indices], prompt_tokens=self.prompt_tokens[indices])
 
     @property
     def share_chosen(self) -> float:
-        """Of the prompts. Beyond a half, the budget goes into further rounds."""
+        """Fraction of prompts sampled, capped at 0.5. Beyond that, the budget goes into further rounds."""
         return min(self.num_samples / self.width / self.rates.size, FEW)
 
 
@@ -76,7 +76,7 @@ def sampled_shares(worth: FloatArray, shares: FloatArray, *, chosen: float) -> F
 
     Args:
         worth: benefit per cost of each kind.
-        shares: of the kinds among all prompts.
+        shares: each kind's fraction of all prompts.
     """
     squares = worth**2 / (worth**2).mean()
     low, high = 1e-7, 1e7

@@ -14,18 +14,18 @@ def duplicate_probability(groups: Sequence[Group]) -> float:
 
     It is π(response)/p on average over accepted responses. p is the prompt's estimate together with its new results.
     """
-    same, accepted = 0.0, 0.0
+    total_probability, total_rate = 0.0, 0.0
     for group in groups:
-        before = 0.5 if np.isnan(group.accept_rate) else group.accept_rate
+        prior_rate = 0.5 if np.isnan(group.accept_rate) else group.accept_rate
         for rollout in group.rollouts:
             if rollout.is_accepted:
-                same += float(np.exp(rollout.logprobs.sum(dtype=np.float64)))
-                accepted += (2.0 * before + group.num_accepted) / (2.0 + group.num_judged)
-    return min(same / accepted, 1.0) if accepted and np.isfinite(same) else 0.0
+                total_probability += float(np.exp(rollout.logprobs.sum(dtype=np.float64)))
+                total_rate += (2.0 * prior_rate + group.num_accepted) / (2.0 + group.num_judged)
+    return min(total_probability / total_rate, 1.0) if total_rate and np.isfinite(total_probability) else 0.0
 
 
 def common_share(p_duplicate: float) -> float:
-    """The share of what an accepted response teaches that another one to its prompt teaches too, if `p_duplicate` is
-    the probability that they are the same.
+    """The fraction of an accepted response's learning signal that another response to the same prompt shares, given
+    the probability `p_duplicate` that the two are identical.
     """
     return _SHARED_IF_VARIED + (1.0 - _SHARED_IF_VARIED) * p_duplicate

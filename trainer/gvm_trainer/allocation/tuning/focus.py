@@ -14,7 +14,7 @@ _FEW_RESPONSES = 16
 
 
 def choose_focus(entropy: float, *, num_responses: float) -> Decision:
-    """The focus for this mean of −log π over so many accepted responses."""
+    """The focus for `entropy`, the mean of −log π over `num_responses` accepted responses."""
     focus = round(min(max((entropy - _ALIKE) / (_VARIED - _ALIKE), 0.0), 1.0), 2)
     if num_responses < _FEW_RESPONSES:
         reason = "a first guess, because few responses have been correct"

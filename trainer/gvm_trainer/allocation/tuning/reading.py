@@ -1,7 +1,7 @@
 """Decides how many prompts the model reads to predict their acceptance rates. Pure.
 
-Reading a prompt costs a forward pass, and pays only if it leads to better samples. So the choice of prompts is played
-through for several shares of prompts that are read, with rates that vary as much as reading has explained so far.
+Reading a prompt costs a forward pass, and pays only if it leads to better samples. So prompt selection is simulated
+for several fractions of prompts read, with rates that vary as much as reading has explained so far.
 """
 
 from dataclasses import dataclass
@@ -12,12 +12,12 @@ from gvm_trainer.allocation.predictor.correction import Evidence
 from gvm_trainer.allocation.tuning.cost_model import CostModel, FloatArray, sampled_shares
 
 STRIDES = (8, 4, 2, 1)
-"""Every so many prompts may be read."""
+"""Candidate strides: embed every nth prompt."""
 
 EXPLORATION = 0.02
-"""Share of an iteration's cost for reading sampled prompts, while it is open whether reading pays."""
+"""Fraction of an iteration's cost spent on reading sampled prompts, while it is unclear whether reading pays."""
 LEAST_EXPLORATION = 0.005
-"""The same once it is known not to, in case that changes."""
+"""The fraction spent once reading is known not to pay, in case that changes."""
 
 _AT_BEST = 0.35
 """Share of a result's variance that hidden states explain if they predict as well as on any task so far."""
@@ -36,7 +36,7 @@ class Reading:
     """What is read in an iteration."""
 
     stride: int = 0
-    """Every so many prompts are read before choosing among them. 0: none."""
+    """Every nth prompt is read before prompts are selected. 0 means that none is read."""
     trial_budget: float = 0.0
     """What the iteration adds to the budget for reading prompts that have been chosen, to learn from their results."""
     saving: float = 1.0
@@ -67,8 +67,8 @@ def trial_reads(costs: FloatArray, budget: float) -> tuple[int, float]:
     """How many prompts the budget pays for, once that is enough for a batch, and what is left of it.
 
     Args:
-        costs: of reading none of the prompts, the first, the first two, and so on.
-        budget: more than reading all of them would cost is not kept.
+        costs: cumulative cost of reading no prompt, the first, the first two, and so on.
+        budget: the available budget. Any excess over the cost of reading all prompts is dropped.
     """
     budget = min(budget, float(costs[-1]))
     num = int(np.searchsorted(costs, budget, side="right")) - 1
@@ -80,21 +80,23 @@ def best_stride(model: CostModel, explained: float) -> tuple[int, float]:
     if explained < 1e-3:
         return 0, 1.0
     m = model.rates.size
-    some = np.linspace(0, m - 1, _NUM_PROMPTS).round().astype(int)
-    known, strength = np.clip(model.rates[some, None], 0.01, 0.99), 1.0 / min(explained, 0.9) - 1.0
-    rates = np.random.default_rng(0).beta(strength * known, strength * (1.0 - known), (some.size, _NUM_DRAWS))
-    benefit, cost = model.benefit(rates), model.sample_cost(rates, model.prompt_tokens[some, None])
+    subset = np.linspace(0, m - 1, _NUM_PROMPTS).round().astype(int)
+    prior_rates, strength = np.clip(model.rates[subset, None], 0.01, 0.99), 1.0 / min(explained, 0.9) - 1.0
+    rates = np.random.default_rng(0).beta(
+        strength * prior_rates, strength * (1.0 - prior_rates), (subset.size, _NUM_DRAWS)
+    )
+    benefit, cost = model.benefit(rates), model.sample_cost(rates, model.prompt_tokens[subset, None])
     # An unread prompt is chosen by the mean of what reading it could have shown.
     read, unread = (benefit.ravel(), cost.ravel()), (benefit.mean(axis=1), cost.mean(axis=1))
     chosen = model.share_chosen
-    without = _sampled(read, unread, share_read=0.0, chosen=chosen)
+    without_reading = _sampled(read, unread, share_read=0.0, chosen=chosen)
     savings = {}
     for stride in STRIDES:
-        found = _sampled(read, unread, share_read=1.0 / stride, chosen=chosen)
+        with_reading = _sampled(read, unread, share_read=1.0 / stride, chosen=chosen)
         reading = model.prices.prefilled * float(model.prompt_tokens.sum()) / stride
-        gain = (found[0] / found[1] * without[1] / without[0]) ** _GAIN_EXPONENT
-        savings[stride] = gain / (1.0 + reading / (model.num_samples * found[1]))
-    stride = max(savings, key=lambda each: savings[each])
+        gain = (with_reading[0] / with_reading[1] * without_reading[1] / without_reading[0]) ** _GAIN_EXPONENT
+        savings[stride] = gain / (1.0 + reading / (model.num_samples * with_reading[1]))
+    stride = max(savings, key=lambda candidate: savings[candidate])
     return (stride, savings[stride]) if savings[stride] >= _WORTHWHILE else (0, 1.0)
 
 
@@ -102,7 +104,7 @@ def _sampled(
     read: tuple[FloatArray, FloatArray], unread: tuple[FloatArray, FloatArray], *, share_read: float, chosen: float
 ) -> tuple[float, float]:
     """Mean benefit and cost of a sample if the share `chosen` of the prompts is sampled, as the allocator chooses."""
-    benefit, cost = (np.concatenate(both) for both in zip(read, unread, strict=True))
+    benefit, cost = (np.concatenate(pair) for pair in zip(read, unread, strict=True))
     sizes = (read[0].size, unread[0].size)
     shares = np.repeat([share_read / sizes[0], (1.0 - share_read) / sizes[1]], sizes)
     taken = sampled_shares(benefit / cost, shares, chosen=chosen)

@@ -30,7 +30,7 @@ from gvm_trainer.estimator.replay import ReplayBuffer
 from gvm_trainer.samples import Group, Prompt, TrainingSample
 
 _KEPT = 0.9
-"""Weight that an iteration's measurements keep with each later one."""
+"""Discount factor applied to the measurements at each iteration."""
 
 _LENGTHS_FILE, _DUPLICATES_FILE, _SAMPLED_FILE = "reading.safetensors", "alikeness.safetensors", "sampled.safetensors"
 
@@ -45,7 +45,7 @@ class SamplingSettings:
     """See `wire.RulesRequest.focus`; 0 under other policies than gvm_select."""
     reading: Reading = field(default_factory=lambda: Reading(reason="there are no results to predict from yet"))
     decisions: dict[str, Decision] = field(default_factory=dict)
-    """For the records."""
+    """The decisions behind these settings, for the iteration's record."""
 
 
 class Tuner:
@@ -104,7 +104,7 @@ class Tuner:
         return num
 
     def costs(self, prompts: Sequence[Prompt], settings: SamplingSettings) -> wire.SampleCosts | None:
-        """What the allocator is told."""
+        """The sample costs to send to the allocator. None without `allocation.cost: total`."""
         if not self._is_on:
             return None
         return wire.SampleCosts(
@@ -132,7 +132,7 @@ class Tuner:
     def num_replayed(
         self, groups: Sequence[Group], new: Sequence[TrainingSample], stored: ReplayBuffer
     ) -> tuple[int, dict[str, Decision]]:
-        """How many stored responses to train on next to these new ones, and the record of that."""
+        """How many stored responses to train on alongside the new samples, and the decision to record."""
         spec = self._spec
         usual = spec.num_replayed(num_samples=sum(len(group.rollouts) for group in groups))
         if not self._is_on or spec.algorithm.replay.responses_per_iteration is not None or not spec.replays:
@@ -149,7 +149,7 @@ class Tuner:
         return int(decision.value or 0), {"replay": decision}
 
     def observe_updates(self, groups: Sequence[Group], updates: Updates) -> tuple[dict[str, Decision], str | None]:
-        """Fit the next iteration's baseline and its thinning. Returns the record of this one's, and any warning."""
+        """Fit the next iteration's baseline and its thinning. Returns this iteration's decision and any warning."""
         if self._baseline is None:
             return {}, None
         return {"baseline": self._baseline.decision}, self._baseline.learn(groups, updates)
@@ -167,11 +167,11 @@ class Tuner:
         """Restore what `save` wrote. Checkpoints of earlier releases lack some of it."""
         if self._baseline is not None:
             self._baseline.load(directory)
-        if self._measures and (found := load_arrays(directory / _LENGTHS_FILE, "lengths", "allowance")):
-            self._lengths, self._reading_budget = found["lengths"], float(found["allowance"][0])
+        if self._measures and (arrays := load_arrays(directory / _LENGTHS_FILE, "lengths", "allowance")):
+            self._lengths, self._reading_budget = arrays["lengths"], float(arrays["allowance"][0])
             self._duplicates = load_arrays(directory / _DUPLICATES_FILE, "alike").get("alike", self._duplicates)
-        if self._measures and (found := load_arrays(directory / _SAMPLED_FILE, "sampled", "entropy")):
-            self._sampled, self._entropy = found["sampled"], found["entropy"]
+        if self._measures and (arrays := load_arrays(directory / _SAMPLED_FILE, "sampled", "entropy")):
+            self._sampled, self._entropy = arrays["sampled"], arrays["entropy"]
 
     def _with_width(self, sampled: CostModel) -> SamplingSettings:
         total, num_accepted = self._duplicates.tolist()

@@ -21,24 +21,26 @@ from gvm_trainer.allocation.tuning.duplicates import common_share
 _WIDTHS = {2: "two", 4: "four", 8: "eight"}
 """Spelled out, because the terminal hides messages that differ only in digits."""
 _WORTHWHILE = 1.1
-"""Prompts also differ in what they teach, which the calculation leaves out, so a smaller gain is not believed."""
+"""Smallest saving that counts. Prompts also differ in what they teach, which the calculation ignores."""
 _FEWEST_PROMPTS = 8
-"""Per update. With fewer, an update would often have no accepted response."""
+"""Minimum number of prompts per update. With fewer, an update would often have no accepted response."""
 _MOSTLY = 0.5
-"""Least share of the prompts' tokens that the prefix cache must hold."""
+"""Minimum fraction of the prompts' tokens that the prefix cache must hold."""
 
 
 def choose_width(model: CostModel, spec: JobSpec, *, p_duplicate: float) -> Decision:
     """The width with which the iteration learns most per cost.
 
     Args:
-        model: of typical sampled prompts, at width 1.
+        model: the cost model of typical sampled prompts, at width 1.
         p_duplicate: the chance that two accepted responses to a prompt are the same.
     """
-    most = min(spec.allocation.max_samples, model.num_samples / spec.algorithm.updates_per_iteration / _FEWEST_PROMPTS)
-    if not (widths := [each for each in _WIDTHS if each <= most]):
+    max_width = min(
+        spec.allocation.max_samples, model.num_samples / spec.algorithm.updates_per_iteration / _FEWEST_PROMPTS
+    )
+    if not (widths := [candidate for candidate in _WIDTHS if candidate <= max_width]):
         return Decision(value=1, reason="maxSamples or the size of an update leaves no room for groups")
-    saving, width = max((_saving(model, each, p_duplicate), each) for each in widths)
+    saving, width = max((_saving(model, candidate, p_duplicate), candidate) for candidate in widths)
     if saving < _WORTHWHILE:
         saving, width, reason = 1.0, 1, "one sample each of more prompts is the better use of the budget"
     elif _cached_share(model.prompt_tokens, spec.rollout) < _MOSTLY:
@@ -50,19 +52,19 @@ def choose_width(model: CostModel, spec: JobSpec, *, p_duplicate: float) -> Deci
 
 def _saving(model: CostModel, width: int, p_duplicate: float) -> float:
     grouped, single = (
-        information(model.rates, each, common_share(p_duplicate), model.estimator) for each in (width, 1)
+        information(model.rates, size, common_share(p_duplicate), model.estimator) for size in (width, 1)
     )
     # Groups give hard prompts more weight, which can look like a gain. The choice of prompts has that gain already.
     return min(grouped / single, 1.0) * model.cost / replace(model, width=width).cost
 
 
 def _cached_share(prompt_tokens: FloatArray, rollout: RolloutSpec) -> float:
-    """vLLM caches whole blocks, by default of 16 tokens on a GPU."""
+    """Fraction of prompt tokens in the prefix cache. vLLM caches whole blocks, by default of 16 tokens on a GPU."""
     args = {name: str(value).lower() for name, value in rollout.engine_args.items()}
     if args.get("enable-prefix-caching") == "false" or args.get("no-enable-prefix-caching") == "true":
         return 0.0
-    given = args.get("block-size", "")
-    block = max(int(given), 1) if given.isdecimal() else 16 if rollout.resources.num_gpus else CPU_BLOCK_SIZE
+    block_arg = args.get("block-size", "")
+    block = max(int(block_arg), 1) if block_arg.isdecimal() else 16 if rollout.resources.num_gpus else CPU_BLOCK_SIZE
     return float((prompt_tokens // block * block).sum() / prompt_tokens.sum())
 
 
@@ -78,10 +80,10 @@ def information(rates: FloatArray, width: int, common: float, estimator: Estimat
     """
     a, b = STRENGTH * rates, STRENGTH * (1.0 - rates)
 
-    def mean(of_p: int, of_q: int) -> float:
-        """E p^of_p·q^of_q over all prompts."""
-        above = [a + step for step in range(of_p)] + [b + step for step in range(of_q)]
-        return float((np.prod(above, axis=0) / np.prod(STRENGTH + np.arange(of_p + of_q))).mean())
+    def mean(p_power: int, q_power: int) -> float:
+        """E p^p_power·q^q_power over all prompts."""
+        factors = [a + step for step in range(p_power)] + [b + step for step in range(q_power)]
+        return float((np.prod(factors, axis=0) / np.prod(STRENGTH + np.arange(p_power + q_power))).mean())
 
     variance = mean(1, 2) / mean(1, 0) * (1.0 / common - 1.0)
     signal = noise = 0.0

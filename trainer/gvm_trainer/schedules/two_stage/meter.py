@@ -34,8 +34,10 @@ def variance_coefficients(
     """
     accept_rates = [group.accept_rate for group in groups]
     used = [group.of_stage("main") if spec.pilot_reuse == "discard" else group.rollouts for group in groups]
-    accepted = [[s for s in own if s.is_accepted] for own in used]
-    by_stage = {stage: [sum(s.stage == stage for s in own) for own in accepted] for stage in ("pilot", "main")}
+    accepted = [[s for s in rollouts if s.is_accepted] for rollouts in used]
+    by_stage = {
+        stage: [sum(s.stage == stage for s in rollouts) for rollouts in accepted] for stage in ("pilot", "main")
+    }
     spread = variance.sign_coefficients(
         by_stage["pilot"],
         by_stage["main"],
@@ -44,19 +46,19 @@ def variance_coefficients(
         pilot_reuse=spec.pilot_reuse,
         pilot_weight=Pilot.of(spec).weight,
         generator=generator,
-        has_both_stages=[{s.stage for s in own} == {"pilot", "main"} for own in used],
+        has_both_stages=[{s.stage for s in rollouts} == {"pilot", "main"} for rollouts in used],
     )
     presence = variance.presence_coefficients(
-        [len(own) for own in accepted],
-        [len(own) for own in used],
+        [len(rollouts) for rollouts in accepted],
+        [len(rollouts) for rollouts in used],
         accept_rates,
         samples_per_prompt=spec.allocation.samples_per_prompt,
         generator=generator,
     )
     rows = {
         sample.key: row
-        for own, *columns in zip(accepted, spread, presence, strict=True)
-        for sample, row in zip(own, np.hstack(columns), strict=True)
+        for rollouts, *columns in zip(accepted, spread, presence, strict=True)
+        for sample, row in zip(rollouts, np.hstack(columns), strict=True)
     }
     return np.array([rows.get(s.key, np.zeros(4)) for s in scored])
 

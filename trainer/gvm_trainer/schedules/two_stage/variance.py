@@ -91,9 +91,11 @@ def sign_coefficients(
         totals, [max(p, 1e-6) * samples_per_prompt for p in accept_rates], generator=generator
     )
     if pilot_reuse == "fixed":
-        for each, k1, k2, is_weighted in zip(columns, accepted_pilot, accepted_main, has_both_stages, strict=True):
+        for coefficients, k1, k2, is_weighted in zip(
+            columns, accepted_pilot, accepted_main, has_both_stages, strict=True
+        ):
             if is_weighted:
-                each[:, 0] *= np.sqrt((k1 + k2) * _inverse_size(k1, k2, pilot_weight))
+                coefficients[:, 0] *= np.sqrt((k1 + k2) * _inverse_size(k1, k2, pilot_weight))
     return columns
 
 
