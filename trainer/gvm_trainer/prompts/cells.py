@@ -53,7 +53,7 @@ class WrittenFloat(str):
 
 
 class Padded(list[Any]):
-    """A list from Parquet or Arrow. At any depth, its objects have a null for each entry that only others have."""
+    """A list from Parquet or Arrow. At any depth, its objects have a null for each key that only other objects have."""
 
     __slots__ = ()
 
@@ -72,18 +72,18 @@ def value_of(row: Row, column: str) -> Any:
     """
     if column in row:
         return row[column]
-    if column.endswith(ITEMS) and not isinstance(whole := value_of(row, column.removesuffix(ITEMS)), dict | None):
-        return as_listed(whole)
+    if column.endswith(ITEMS) and not isinstance(cell := value_of(row, column.removesuffix(ITEMS)), dict | None):
+        return as_listed(cell)
     name, _, entry = column.partition(".")
     inner = value_of(row, name) if entry else None
     if entries := inner if isinstance(inner, dict) else _split_conversation(as_listed(inner)):
         return value_of(entries, entry)
-    alike = [value for name, value in row.items() if folded(str(name)) == folded(column)]
-    return alike[0] if len(alike) == 1 else None
+    matches = [value for name, value in row.items() if folded(str(name)) == folded(column)]
+    return matches[0] if len(matches) == 1 else None
 
 
 def _split_conversation(value: Any) -> Row:
-    if not isinstance(value, list) or len(value) < 2 or not all(isinstance(each, dict) for each in value):
+    if not isinstance(value, list) or len(value) < 2 or not all(isinstance(message, dict) for message in value):
         return {}
     *prompt, last = map(_with_role, value)
     if last.get("role") != "assistant":
@@ -221,7 +221,7 @@ def as_listed(value: Any) -> Any:
 def _parsed(text: str, problem: str) -> Any:
     with suppress(json.JSONDecodeError):
         return parse_json(text)
-    with suppress(ValueError, SyntaxError, TypeError, RecursionError, MemoryError):  # those of `literal_eval`
+    with suppress(ValueError, SyntaxError, TypeError, RecursionError, MemoryError):  # raised by `literal_eval`
         return ast.literal_eval(text.strip())
     raise SpecError("", problem, "write the column with json.dumps")
 
@@ -273,7 +273,7 @@ def _text_of_part(part: Any, image_parts: list[Any] | None) -> str:
 
 
 def _whole(text: str) -> str:
-    """The text itself, unless it was cut within a character, which cannot be written to a file again."""
+    """The text itself. Raises if it was cut within a character, because it could not be written to a file again."""
     try:
         text.encode()
     except UnicodeEncodeError as error:

@@ -16,7 +16,7 @@ def column_checksums(
     """The checksum of each column in `read`, over the rows of the training prompts. None stands for all columns.
 
     Raises:
-        SpecError: one of them differs from the `recorded` checksums of the run that is being resumed.
+        SpecError: a checksum differs from the one `recorded` by the run that is being resumed.
     """
     sources = by_source(training)
     names = {*recorded, *(name for source in sources for name in source.problems.rows.columns)}

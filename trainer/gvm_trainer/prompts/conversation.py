@@ -13,7 +13,7 @@ Render = Callable[[list[Message], Sequence[Tool]], str]
 """Applies the chat template to messages and tools. Raises ValueError if it rejects them."""
 
 _PRUNED = ("system", "user", "assistant")
-"""Roles that every template knows, so that one which leaves them out means to."""
+"""Roles that every template knows, so a template that leaves them out does so on purpose."""
 _PROBE = "seventeen"
 _QUESTION: Message = {"role": "user", "content": "x"}
 
@@ -27,13 +27,14 @@ class Omission(NamedTuple):
 
 
 class Dialect:
-    """What a chat template expects, which is found out by trying it."""
+    """The message format that a chat template expects, detected by probing it."""
 
     def __init__(self, render: Render) -> None:
         self._render = render
 
     def message(self, message: Message) -> Message:
-        """A row's message for this template. As in vLLM, arguments become objects, and a developer the system."""
+        """Adapt a row's message to this template. As in vLLM, encoded arguments become objects, and the role
+        `developer` becomes `system`."""
         if len(message) > 2:
             message = {**as_written(message), "content": message["content"]}
         if message["role"] == "developer" and not self._knows_developer:
@@ -43,18 +44,18 @@ class Dialect:
         return message
 
     def omissions(self, messages: list[Message], tools: Sequence[Tool]) -> Iterator[Omission]:
-        """Each part that the text does not depend on. Templates may trim a message, so its own text is not sought."""
+        """The parts that do not affect the rendered text. Found with markers, because templates may trim a message."""
         marked = [
-            {**each, "content": f"{each['content']} {_PROBE}{at}x"} if each["content"].strip() else each
-            for at, each in enumerate(messages)
+            {**message, "content": f"{message['content']} {_PROBE}{at}x"} if message["content"].strip() else message
+            for at, message in enumerate(messages)
         ]
         text = self._render(marked, tools)
-        for at, each in enumerate(messages):
-            role = each["role"]
-            if each["content"].strip() and f"{_PROBE}{at}x" not in text:
+        for at, message in enumerate(messages):
+            role = message["role"]
+            if message["content"].strip() and f"{_PROBE}{at}x" not in text:
                 fix = "move its text into another message" if role in _PRUNED else "use a role that the template knows"
                 yield Omission(f"message {at + 1}, with the role {role!r}", fix, may_be_meant=role in _PRUNED)
-            for key in filter(each.get, ("tool_calls", "function_call")):
+            for key in filter(message.get, ("tool_calls", "function_call")):
                 without = {name: value for name, value in marked[at].items() if name != key}
                 if self._tried([*marked[:at], without, *marked[at + 1 :]], tools) == text:
                     yield Omission(f"the {key} of message {at + 1}, with the role {role!r}", "write them into its text")

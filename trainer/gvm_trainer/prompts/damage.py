@@ -25,15 +25,15 @@ _COMMAND = re.compile(
 
 def damaged_command(text: str) -> str:
     r"""The first command in the text that has lost its backslash, such as \frac. "" if there is none."""
-    for found in _COMMAND.finditer(text):
-        name = _LETTERS[found[0][0]] + found[0][1:]
-        if name in _SURE or _is_in_formula(text, found):
+    for match in _COMMAND.finditer(text):
+        name = _LETTERS[match[0][0]] + match[0][1:]
+        if name in _SURE or _is_in_formula(text, match):
             return f"\\{name}"
     return ""
 
 
-def _is_in_formula(text: str, found: re.Match[str]) -> bool:
-    before, after = text[max(found.start() - 200, 0) : found.start()].rpartition("\n")[2], text[found.end() :][:200]
+def _is_in_formula(text: str, match: re.Match[str]) -> bool:
+    before, after = text[max(match.start() - 200, 0) : match.start()].rpartition("\n")[2], text[match.end() :][:200]
     if after.startswith((")", ".", ":")):  # the label of a choice
         return False
     return after.startswith("{") or (before.count("$") % 2 == 1 and "$" in after.partition("\n")[0])

@@ -22,8 +22,8 @@ def check_files(spec: JobSpec, *, renders: bool = False) -> list[str]:
         ValueError: the first problem, with field, value and fix.
     """
     if not all(map(is_here, spec.dataset.sets)):
-        here = {field: data for field, data in by_field(spec).items() if is_here(data)}
-        return [remark for field, data in here.items() for remark in _alone(spec, data, field)]
+        local_sets = {field: data for field, data in by_field(spec).items() if is_here(data)}
+        return [remark for field, data in local_sets.items() for remark in _alone(spec, data, field)]
     problems = read_problems(spec, is_wanted=is_here)
     if renders and _has_tokenizer(spec.model):
         return _rendered(problems)
@@ -33,9 +33,9 @@ def check_files(spec: JobSpec, *, renders: bool = False) -> list[str]:
 def check_problems(problems: JobProblems) -> list[str]:
     """`check_files` for data sets that have been read, without a tokenizer."""
     spec = problems.spec
-    counts = [_count(each, spec) for each in (*problems.training, *problems.evaluation.values())]
-    for each, num_prompts in zip(problems.training, counts, strict=False):
-        check_number(spec, each, num_prompts)
+    counts = [_count(problem_set, spec) for problem_set in (*problems.training, *problems.evaluation.values())]
+    for problem_set, num_prompts in zip(problems.training, counts, strict=False):
+        check_number(spec, problem_set, num_prompts)
     return problems.remarks()
 
 
@@ -46,7 +46,7 @@ def _count(problems: Problems, spec: JobSpec) -> int:
 
 
 def _has_tokenizer(model: ModelSpec) -> bool:
-    """Whether it is here, and can be loaded without running the model's code."""
+    """Whether the tokenizer is on this machine, and can be loaded without running the model's code."""
     has_file = Path(model.path, "tokenizer.json").is_file()
     return has_file and not model.trust_remote_code and find_spec("transformers") is not None
 
@@ -57,7 +57,7 @@ def _rendered(problems: JobProblems) -> list[str]:
 
     try:
         tokenizer = load_tokenizer(problems.spec.model)
-    except Exception as error:  # `tokenizers` raises this very class for a damaged file
+    except Exception as error:  # `tokenizers` raises a bare Exception for a damaged file
         raise SpecError(
             "spec.model.path", f"its tokenizer cannot be loaded ({one_line(error)})", "save it again"
         ) from error
@@ -79,6 +79,6 @@ def _alone(spec: JobSpec, data: DataSpec, field: str) -> list[str]:
         problems.images = RowImages.of(
             rows, data, spec.dataset if at is None else spec.dataset.sets[at], field_name=field
         )
-    for _ in problems:  # each is checked
+    for _ in problems:  # iterating checks every row
         pass
     return [*rows.remarks_on_files(field=field), *problems.remarks()]

@@ -37,7 +37,7 @@ def image_columns(rows: Rows, data: DataSpec) -> list[str]:
 
 
 def unseen_images(rows: Rows, data: DataSpec, images: RowImages | None, *, field_name: str) -> Iterator[str]:
-    """A warning if the rows have images that the model would not get, unless `imageField: ""` says so."""
+    """A warning if the rows have images that the model would not get, unless `imageField: ""` opts out."""
     if data.image_field == "":
         return
     used = images.image_field if images else ""
@@ -79,7 +79,7 @@ def _sample(rows: Rows) -> list[Row]:
 
 
 def _is_record(cell: Any) -> bool:
-    """Whether it is an object other than an image, such as verl's extra_info."""
+    """Whether the cell is an object other than an image, such as verl's extra_info."""
     return isinstance(cell, dict) and source_in(cell) is None
 
 

@@ -65,7 +65,7 @@ class Downloads:
         self._errors: dict[str, Exception] = {}
         self._working_hosts: set[str | None] = set()
         self._decoding = threading.Lock()
-        """One image at a time, because each can take hundreds of megabytes."""
+        """Images are decoded one at a time, because each can take hundreds of megabytes."""
 
     def get(self, url: str, *, upcoming: Iterable[str] = ()) -> Path:
         """The content at a URL. If it has to be downloaded, the `upcoming` URLs are downloaded with it.

@@ -14,23 +14,23 @@ from gvm_trainer.images.image import Image
 _KEYS = ("bytes", "image", "image_url", "url", "path", "base64")
 """Where `datasets`, transformers, OpenAI and verl put an image in an object. The first that has a value counts."""
 _BASE64_STARTS = ("iVBORw0KGg", "/9j/", "UklGR", "R0lGOD")
-"""Of PNG, JPEG, WebP and GIF."""
+"""How PNG, JPEG, WebP and GIF files begin in base64."""
 
 
 def source_in(value: Any) -> Any:
     """The bytes or the text in a cell or in a part of a message. None if it has none."""
     if isinstance(value, dict):
-        return next((found for key in _KEYS if (found := source_in(value.get(key)))), None)
+        return next((source for key in _KEYS if (source := source_in(value.get(key)))), None)
     return value
 
 
 def is_inline(source: Any) -> bool:
-    """Whether it is the content of a file, and not its place."""
+    """Whether the source is the content of a file, rather than its location."""
     return isinstance(source, bytes) or (isinstance(source, str) and source.startswith(("data:", *_BASE64_STARTS)))
 
 
 def is_url(source: Any) -> bool:
-    """Whether it has to be downloaded."""
+    """Whether the source has to be downloaded."""
     return isinstance(source, str) and source[:8].lower().startswith(("http://", "https://"))
 
 
@@ -68,7 +68,7 @@ def _located(text: str, folders: Sequence[Path]) -> Path:
     if scheme not in ("", "file"):
         raise SpecError("", f"has the scheme {scheme}, which is not supported", "download it, and give its path")
     path = unquote(urlsplit(text).path) if scheme else text.strip()
-    tried = list(dict.fromkeys(folder / each for folder in folders for each in (path, path.replace("\\", "/"))))
+    tried = list(dict.fromkeys(folder / spelling for folder in folders for spelling in (path, path.replace("\\", "/"))))
     try:
         return next(file.absolute() for file in tried if file.is_file())
     except (StopIteration, OSError) as error:

@@ -27,26 +27,30 @@ class JobProblems:
     def remarks(self) -> list[str]:
         """What the user should know about files, rows and template, after all problems have been iterated."""
         sets = [*self.training, *self.evaluation.values()]
-        known = {file.resolve() for each in sets for file, _ in each.rows.files}
-        found = [
+        known_files = {file.resolve() for problems in sets for file, _ in problems.rows.files}
+        warnings = [
             remark
-            for dataset, each in zip(self.spec.dataset.sets, self.training, strict=True)
-            for remark in remarks_on_template(dataset, each.placeholders, each.rows)
+            for dataset, problems in zip(self.spec.dataset.sets, self.training, strict=True)
+            for remark in remarks_on_template(dataset, problems.placeholders, problems.rows)
         ]
-        for each in sets:
-            found += [*each.rows.remarks_on_files(field=each.field_name, known=known), *each.remarks()]
-            known |= {file.resolve() for file in each.rows.left_out}
-            built_in = [part.type for part in _parts_for(each, self.spec) if part.is_built_in]
-            if each.first_object and built_in:
-                found.append(
+        for problems in sets:
+            warnings += [
+                *problems.rows.remarks_on_files(field=problems.field_name, known=known_files),
+                *problems.remarks(),
+            ]
+            known_files |= {file.resolve() for file in problems.rows.left_out}
+            built_in = [part.type for part in _parts_for(problems, self.spec) if part.is_built_in]
+            if problems.first_object and built_in:
+                warnings.append(
                     SpecWarning(
-                        f"{each.field_name}.answerField",
+                        f"{problems.field_name}.answerField",
                         f"the reward {built_in[0]} cannot judge an answer that is an object, as in "
-                        f"{each.rows.where(each.first_object)}",
-                        f"name one of its entries, like {each.data.answer_field}.NAME, or set spec.reward.type: python",
+                        f"{problems.rows.where(problems.first_object)}",
+                        f"name one of its entries, like {problems.data.answer_field}.NAME, "
+                        "or set spec.reward.type: python",
                     )
                 )
-        return list(dict.fromkeys(found))
+        return list(dict.fromkeys(warnings))
 
 
 def _parts_for(problems: Problems, spec: JobSpec) -> list[RewardPart]:
@@ -80,14 +84,16 @@ def read_problems(spec: JobSpec, *, is_wanted: Callable[[DataSpec], bool] = lamb
         if data.hold_out is not None:
             chosen = problems.spread(data.hold_out)
             problems.chosen = sorted(chosen.values()) or None  # without any, iterating says why
-            for each in training:
-                each.held_out |= frozenset(chosen)
+            for problem_set in training:
+                problem_set.held_out |= frozenset(chosen)
         evaluation[data.name] = problems
-    for each in (*training, *evaluation.values()):
-        needs_answers = not each.keeps_unanswered and any(part.needs_answer for part in _parts_for(each, spec))
-        if needs_answers and not each.data.answer_field:
+    for problem_set in (*training, *evaluation.values()):
+        needs_answers = not problem_set.keeps_unanswered and any(
+            part.needs_answer for part in _parts_for(problem_set, spec)
+        )
+        if needs_answers and not problem_set.data.answer_field:
             raise SpecError(
-                f"{each.field_name}.answerField", "is empty, but the reward needs answers", "name their column"
+                f"{problem_set.field_name}.answerField", "is empty, but the reward needs answers", "name their column"
             )
     return JobProblems(spec=spec, training=training, evaluation=evaluation)
 
@@ -121,9 +127,9 @@ def evaluation_problems(training: Problems, data: EvaluationDataset, *, field_na
     is_same = all(getattr(data, name) == getattr(training.data, name) for name in ("path", "config", "split", "limit"))
     rows = training.rows if is_same else open_rows(data, field=field_name)
     rows.require_columns(data, field=field_name)
-    for each in training.placeholders:
+    for placeholder in training.placeholders:
         hint = ". {prompt} stands for the column that promptField names"
-        rows.require(each.column, field="spec.dataset.promptTemplate", hint=hint)
+        rows.require(placeholder.column, field="spec.dataset.promptTemplate", hint=hint)
     images = training.images and RowImages.of(rows, data, training.images.dataset, field_name=field_name)
     return replace(
         training,
@@ -148,19 +154,23 @@ def check_number(spec: JobSpec, training: Problems, num_prompts: int, *, num_dro
         "with an empty answer": training.num_unanswered,
         "held out": training.num_held_out,
     }
-    others = ", ".join(f"{num} {reason}" for reason, num in reasons.items() if num)
-    has = f"the {counted(num_prompts, 'prompt')} of {training.data.path!r}"
-    if others:
-        has += f" (skipped: {others})"
-    most = math.floor(num_prompts / share)
+    skipped = ", ".join(f"{num} {reason}" for reason, num in reasons.items() if num)
+    available = f"the {counted(num_prompts, 'prompt')} of {training.data.path!r}"
+    if skipped:
+        available += f" (skipped: {skipped})"
+    max_prompts = math.floor(num_prompts / share)
     if not num_prompts:
         fix = "lower holdOut in spec.evaluation.datasets"
     else:
-        fix = f"lower it, or set promptsPerIteration to {most} or less" if names else f"set it to {most} or less"
+        fix = (
+            f"lower it, or set promptsPerIteration to {max_prompts} or less"
+            if names
+            else f"set it to {max_prompts} or less"
+        )
     if names:
         raise SpecError(
             f"{training.field_name}.weight",
-            f"takes {math.ceil(wanted * share)} prompts of an iteration, more than {has}",
+            f"takes {math.ceil(wanted * share)} prompts of an iteration, more than {available}",
             fix,
         )
-    raise SpecError("spec.algorithm.promptsPerIteration", f"{wanted} is more than {has}", fix)
+    raise SpecError("spec.algorithm.promptsPerIteration", f"{wanted} is more than {available}", fix)

@@ -16,7 +16,7 @@ _SEAM_TOKENS = 8
 """Allowance for each text from a row: at its ends, it may change how the template's text is divided."""
 _WORD_MARGIN = 1.1
 """Words are counted one by one. That is exact for the usual tokenizers, except within runs of white space.
-A prompt that is a little longer all the same only leaves less room for its response."""
+A prompt that still exceeds the limit slightly only leaves less room for its response."""
 _PROBE = 'x"\\é\n<&y'
 """Gets longer in a chat template that escapes or repeats the text."""
 _MAX_REMEMBERED, _LONGEST_WORD = 100_000, 64
@@ -31,7 +31,7 @@ class Lengths:
         self._frames: dict[str, float] = {}
         self._words = _WordTokens(renderer.special)
         self.shortest = math.inf
-        """The fewest tokens that a prompt was found to need. For a huge one, those of its start."""
+        """The fewest tokens that a prompt was found to need. For a huge prompt, only its start is counted."""
 
     def fit(self, problems: Sequence[Problem]) -> list[bool]:
         """For each problem, whether its prompt is within the limit. Raises ValueError if one cannot be rendered."""
@@ -58,7 +58,7 @@ class Lengths:
         return _WORD_MARGIN * sum(map(self._words.__getitem__, text.split(" "))) <= room
 
     def _frame(self, problem: Problem) -> float:
-        """Most tokens that the templates add to the texts of all problems with these roles and variables."""
+        """Upper bound on the tokens that the templates add to any problem with these roles and variables."""
         short, probed = (self._renderer.text(_with_text(problem, text)) for text in ("x", _PROBE))
         if len(probed) - len(short) > len(problem.texts) * (len(_PROBE) - 1):
             return math.inf
@@ -79,7 +79,7 @@ class Lengths:
 
 
 class _WordTokens(dict[str, int]):
-    """Most tokens of a word after a space."""
+    """Caches an upper bound on the tokens of each word when it follows a space."""
 
     def __init__(self, special: SpecialText) -> None:
         self._special = special
@@ -92,7 +92,7 @@ class _WordTokens(dict[str, int]):
 
 
 def _num_bytes(text: str) -> int:
-    """In UTF-8. A tokenizer may normalise the text first, which makes a few characters much longer."""
+    """Length in UTF-8, allowing for a tokenizer's normalisation, which makes a few characters much longer."""
     if text.isascii():
         return len(text)
     return max(len(text.encode()), len(unicodedata.normalize("NFKC", text).encode()))

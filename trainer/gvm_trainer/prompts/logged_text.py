@@ -53,11 +53,21 @@ class TextMatcher:
         for start in range(len(words)):
             for beginning in (words[start : start + 1], words[start : start + 2]):
                 for length in self._lengths.get(hash(beginning), ()):
-                    if start + length <= len(words) and (found := hash(words[start : start + length])) in self._uses:
-                        spans[found] = range(start, start + length)
-        problems = [each for found in spans for each in self._by_rarest.get(found, ()) if spans.keys() >= set(each)]
-        rests = [_without(words, [spans[found] for found in problem]) for problem in problems]
-        self._candidates[key] = tuple((each, hash(rest), len(rest)) for each, rest in zip(problems, rests, strict=True))
+                    if (
+                        start + length <= len(words)
+                        and (text_hash := hash(words[start : start + length])) in self._uses
+                    ):
+                        spans[text_hash] = range(start, start + length)
+        problems = [
+            problem
+            for text_hash in spans
+            for problem in self._by_rarest.get(text_hash, ())
+            if spans.keys() >= set(problem)
+        ]
+        rests = [_without(words, [spans[text_hash] for text_hash in problem]) for problem in problems]
+        self._candidates[key] = tuple(
+            (problem, hash(rest), len(rest)) for problem, rest in zip(problems, rests, strict=True)
+        )
         self._templates |= {hash(rest): rest for rest in rests if hash(rest) in self._seen_rests}
         self._seen_rests.update(map(hash, rests))
 
@@ -70,7 +80,7 @@ class TextMatcher:
         for key, candidates in self._candidates.items():
             if not candidates:
                 continue
-            problem, rest, length = max(candidates, key=lambda each: (uses[each[1]], -each[2]))
+            problem, rest, length = max(candidates, key=lambda candidate: (uses[candidate[1]], -candidate[2]))
             if rest in templates or not length or len(self._candidates) == 1:
                 best[problem] = max(best.get(problem, (0, 0)), (uses[rest], key))
         return [best[problem][1] if problem in best else None for problem in self._problems]

@@ -14,7 +14,7 @@ from gvm_trainer.prompts.order import PromptOrder
 class MixtureOrder:
     """Draws indices into the prompts of all sources, which follow one another. Each source has epochs of its own.
 
-    A draw has each source's share, rounded up or down. Those that are furthest behind their share of all draws are
+    A draw has each source's share, rounded up or down. The sources furthest behind their share of all draws are
     rounded up, so a source with a tiny weight still has its turns.
 
     Example:

@@ -63,8 +63,10 @@ class Problem(NamedTuple):
     @property
     def written(self) -> tuple[str, ...]:
         """`texts` without the images, as a log has them."""
-        own = self.texts[: len(self.texts) - len(self.images)]
-        return tuple(part for text in own for part in text.split(IMAGE_MARK)) if self.images else own
+        without_images = self.texts[: len(self.texts) - len(self.images)]
+        return (
+            tuple(part for text in without_images for part in text.split(IMAGE_MARK)) if self.images else without_images
+        )
 
 
 @dataclass(kw_only=True)
@@ -103,12 +105,14 @@ class Problems:
 
     def __post_init__(self) -> None:
         self._has_variables = VARIABLES_COLUMN in self.rows.columns
-        used = {self.data.answer_field, *(each.column for each in self.placeholders)}
+        used = {self.data.answer_field, *(placeholder.column for placeholder in self.placeholders)}
         self._has_tools = TOOLS_COLUMN in self.rows.columns and TOOLS_COLUMN not in used
         self._answer_header = folded(self.data.answer_field)
         self._uses_of_question = self.template.count("{prompt}")
         self._uses_of_values = [
-            at for at, each in enumerate(self.placeholders) for _ in range(self.template.count(f"{{{each.name}}}"))
+            at
+            for at, placeholder in enumerate(self.placeholders)
+            for _ in range(self.template.count(f"{{{placeholder.name}}}"))
         ]
 
     def __iter__(self) -> Iterator[Problem]:
@@ -160,7 +164,7 @@ class Problems:
         if isinstance(question, str):
             texts = (question,) * self._uses_of_question
         else:
-            (*before, last), prefill = ([each["content"] for each in part] for part in without_prefill(question))
+            (*before, last), prefill = ([message["content"] for message in part] for part in without_prefill(question))
             if prefill and is_solution(prefill[0], answer):
                 raise SpecError(
                     "",
@@ -171,7 +175,9 @@ class Problems:
             texts = (*before, *[last] * self._uses_of_question, *prefill)
         values: tuple[str, ...] = ()
         if self.placeholders:
-            values = tuple(rows.cell(number, each.column, each.meaning) for each in self.placeholders)
+            values = tuple(
+                rows.cell(number, placeholder.column, placeholder.meaning) for placeholder in self.placeholders
+            )
             texts += tuple(values[at] for at in self._uses_of_values)
         row_id = str(number) if data.id_field is None else rows.text(number, data.id_field)
         row_id = f"{self.source}/{row_id}" if self.source else row_id
@@ -212,7 +218,7 @@ class Problems:
 
         Where the search starts within a stretch looks random, because a fixed step could follow a pattern in the rows.
         """
-        found: dict[tuple[str, ...], int] = {}
+        row_numbers: dict[tuple[str, ...], int] = {}
         numbers = self.rows.numbers
         parts = min(num_rows, len(numbers))
         for index in range(parts):
@@ -220,10 +226,10 @@ class Problems:
             start = int.from_bytes(hashlib.sha256(str(index).encode()).digest())
             for step in range(len(stretch)):
                 problem = self.at(stretch[(start + step) % len(stretch)])
-                if problem is not None and problem.texts not in found:
-                    found[problem.texts] = problem.number
+                if problem is not None and problem.texts not in row_numbers:
+                    row_numbers[problem.texts] = problem.number
                     break
-        return found
+        return row_numbers
 
     def remarks(self) -> Iterator[str]:
         """What the user should know about the rows, after they have been iterated."""
@@ -268,7 +274,7 @@ class Problems:
 
 
 def _are_described(tools: Sequence[Tool], question: str | list[Message], texts: Sequence[str]) -> bool:
-    """Whether the system message names all of them, or another text does so in quotes."""
+    """Whether the system message names all the tools, or another text names them in quotes."""
     has_system = not isinstance(question, str) and question[0]["role"] in ("system", "developer")
     system, whole = texts[0] if has_system and texts else "", " ".join(texts).replace("'", '"')
     return all(name in system or f'"{name}"' in whole for name in map(tool_name, tools))

@@ -66,9 +66,9 @@ class PromptSet:
     with_images: Mapping[str, int] = field(default_factory=dict)
     """Index of each prompt that has images, by its ID."""
     record: EvaluationInput | None = None
-    """None for the training set."""
+    """Checksums of an evaluation set's rows and settings. None for the training set."""
     num_in_training: int = 0
-    """Of an evaluation set: its `overlap` with the training set."""
+    """How many prompts of an evaluation set are also in the training set (see `overlap`)."""
 
     def restored(self, prompt: Prompt) -> Prompt:
         """A prompt from a checkpoint with its images again, which only the data set keeps."""
@@ -132,24 +132,24 @@ def prompts_of(
     limit = spec.dataset.max_prompt_tokens
     images = _image_processor(spec, tokenizer) if spec.has_images else None
 
-    def renderer_of(dataset: DatasetSpec, each: Problems) -> PromptRenderer:
-        own = spec.model_copy(update={"dataset": dataset})
-        return PromptRenderer(own, tokenizer, each.placeholders, adapts_rows=adapts_rows, images=images)
+    def renderer_of(dataset: DatasetSpec, problem_set: Problems) -> PromptRenderer:
+        dataset_job = spec.model_copy(update={"dataset": dataset})
+        return PromptRenderer(dataset_job, tokenizer, problem_set.placeholders, adapts_rows=adapts_rows, images=images)
 
     renderers = list(map(renderer_of, spec.dataset.sets, problems.training))
     if spec.dataset.use_chat_template and not renderers[0].has_chat_template:
         logger.info("%s has no chat template, so prompts are plain text", spec.model.path)
     sources = []
-    for each, renderer in zip(problems.training, renderers, strict=True):
-        sources.append(prompts := _prompt_set(each, renderer, limit=limit, source=each.source))
-        check_number(spec, each, len(prompts.prompts), num_dropped=prompts.num_dropped)
+    for source_problems, renderer in zip(problems.training, renderers, strict=True):
+        sources.append(prompts := _prompt_set(source_problems, renderer, limit=limit, source=source_problems.source))
+        check_number(spec, source_problems, len(prompts.prompts), num_dropped=prompts.num_dropped)
     training, evaluation = _joined(sources) if spec.dataset.sources else sources[0], {}
     for data in spec.evaluation.datasets:
         if (held_out := problems.evaluation.get(data.name)) is not None:
             at = data.source_in(spec.dataset) if spec.dataset.sources else 0
             renderer = renderer_of(spec.dataset, held_out) if at is None else renderers[at]
             evaluation[data.name] = evaluation_set(spec, data, held_out, renderer, training)
-    omitted = (warning for each in (*sources, *evaluation.values()) for warning in each.warnings)
+    omitted = (warning for prompt_set in (*sources, *evaluation.values()) for warning in prompt_set.warnings)
     warnings = (
         *problems.remarks(),
         *dict.fromkeys(omitted),
@@ -167,7 +167,7 @@ def evaluation_set(
 
 
 def _image_processor(spec: JobSpec, tokenizer: PreTrainedTokenizerBase) -> "ImageProcessor":
-    from gvm_trainer.images.processor import ImageProcessor  # it loads torch, which checking other jobs does without
+    from gvm_trainer.images.processor import ImageProcessor  # loads torch, which text-only jobs can be checked without
 
     is_beside = Path(tokenizer.name_or_path, "config.json").is_file()  # an adapter has none
     folder = tokenizer.name_or_path if is_beside else locate(spec.model, with_weights=False).weights
@@ -175,19 +175,19 @@ def _image_processor(spec: JobSpec, tokenizer: PreTrainedTokenizerBase) -> "Imag
 
 
 def _joined(sources: Sequence[PromptSet]) -> PromptSet:
-    starts = itertools.accumulate((len(each.prompts) for each in sources), initial=0)
+    starts = itertools.accumulate((len(source.prompts) for source in sources), initial=0)
     return PromptSet(
-        prompts=_JoinedPrompts([each.prompts for each in sources]),
-        num_dropped=sum(each.num_dropped for each in sources),
-        answers=hashlib.sha256("".join(each.checksum for each in sources).encode()).hexdigest(),
-        fingerprints=array("q", itertools.chain.from_iterable(each.fingerprints for each in sources)),
-        markup=next((each.markup for each in sources if each.markup), ""),
+        prompts=_JoinedPrompts([source.prompts for source in sources]),
+        num_dropped=sum(source.num_dropped for source in sources),
+        answers=hashlib.sha256("".join(source.checksum for source in sources).encode()).hexdigest(),
+        fingerprints=array("q", itertools.chain.from_iterable(source.fingerprints for source in sources)),
+        markup=next((source.markup for source in sources if source.markup), ""),
         adapts_rows=sources[0].adapts_rows,
-        is_adaptable=any(each.is_adaptable for each in sources),
+        is_adaptable=any(source.is_adaptable for source in sources),
         with_images={
             name: start + at
-            for each, start in zip(sources, starts, strict=False)
-            for name, at in each.with_images.items()
+            for source, start in zip(sources, starts, strict=False)
+            for name, at in source.with_images.items()
         },
     )
 
@@ -203,7 +203,7 @@ def check_tokens(sets: Iterable[PromptSet], tokenizer: PreTrainedTokenizerBase, 
         return
     texts = [str(tokenizer.decode([token_id])).strip(" \ufffd") for token_id in unknown]
     pattern = re.compile("|".join(map(re.escape, texts)), re.IGNORECASE)
-    for prompts in (part for each in sets for part in _parts(each.prompts)):
+    for prompts in (part for prompt_set in sets for part in _parts(prompt_set.prompts)):
         for prompt in prompts.that_may_contain(pattern) if isinstance(prompts, _LazyPrompts) else prompts:
             if (largest := max(prompt.token_ids)) >= num_vocab:
                 raise SpecError(
@@ -217,23 +217,23 @@ def check_tokens(sets: Iterable[PromptSet], tokenizer: PreTrainedTokenizerBase, 
 
 def remarks(training: PromptSet, held_out: Mapping[str, PromptSet]) -> list[str]:
     """What the user should know about the data, although the run can use it."""
-    found = list(training.warnings)
+    warnings = list(training.warnings)
     for name, prompts in {"the training set": training, **held_out}.items():
         if prompts.num_dropped == 1:
-            found.append(f"1 prompt of {name} exceeds dataset.maxPromptTokens and is left out")
+            warnings.append(f"1 prompt of {name} exceeds dataset.maxPromptTokens and is left out")
         elif prompts.num_dropped:
-            found.append(f"{prompts.num_dropped} prompts of {name} exceed dataset.maxPromptTokens and are left out")
+            warnings.append(f"{prompts.num_dropped} prompts of {name} exceed dataset.maxPromptTokens and are left out")
         if prompts.num_dropped and prompts.with_images:
-            found[-1] += f"; images count too, so raise it, or {_SMALLER_IMAGES}"
+            warnings[-1] += f"; images count too, so raise it, or {_SMALLER_IMAGES}"
         if prompts.markup:
-            found.append(
+            warnings.append(
                 f"prompts of {name} contain {prompts.markup}, which the model reads as text, not as a special token; "
                 "if they are chats that were already rendered, store their messages instead, with role and content"
             )
     for name, prompts in held_out.items():
         if shared := prompts.num_in_training:
-            found.append(f"{shared} of {len(prompts.prompts)} prompts of {name} are also in the training set")
-    return found
+            warnings.append(f"{shared} of {len(prompts.prompts)} prompts of {name} are also in the training set")
+    return warnings
 
 
 def overlap(train: PromptSet, evaluation: PromptSet) -> int:
@@ -269,7 +269,7 @@ class _LazyPrompts(Sequence[Prompt]):
         """The first prompt for each sequence of roles, for the templates' tokens, and those whose rows match."""
         seen = set()
         for problem in map(self._problem, self.numbers):
-            roles = () if isinstance(problem.question, str) else tuple(each["role"] for each in problem.question)
+            roles = () if isinstance(problem.question, str) else tuple(message["role"] for message in problem.question)
             if roles not in seen or any(map(pattern.search, problem.texts)):
                 seen.add(roles)
                 yield self._prompt(problem.number)
@@ -293,7 +293,9 @@ class _LazyPrompts(Sequence[Prompt]):
         if self._num_tokens < _MAX_REMEMBERED_TOKENS:
             self._remembered[number] = prompt
             self._num_tokens += len(prompt.token_ids) + len(repr(prompt.row)) // 32 + 16
-            self._num_tokens += sum(len(each.source) for each in prompt.images if isinstance(each.source, bytes)) // 32
+            self._num_tokens += (
+                sum(len(image.source) for image in prompt.images if isinstance(image.source, bytes)) // 32
+            )
         return prompt
 
 
@@ -314,7 +316,7 @@ class _JoinedPrompts(Sequence[Prompt]):
     def __getitem__(self, index: int | slice) -> Prompt | tuple[Prompt, ...]:
         place = range(len(self))[index]
         if isinstance(place, range):
-            return tuple(self[each] for each in place)
+            return tuple(self[position] for position in place)
         at = bisect.bisect(self._starts, place) - 1
         return self.parts[at][place - self._starts[at]]
 
@@ -341,15 +343,15 @@ def _prompt_set(problems: Problems, renderer: PromptRenderer, *, limit: int, sou
         is_adaptable = is_adaptable or any(map(renderer.is_adaptable, batch))
         kept = list(itertools.compress(batch, lengths.fit(batch)))
         num_dropped += len(batch) - len(kept)
-        # In parts, the JSON of a list with one entry for each prompt.
-        entries = [[each.question, *each.values, *(image.digest for image in each.images)] for each in kept]
+        # Hashes, batch by batch, the JSON of a list with one entry for each prompt.
+        entries = [[problem.question, *problem.values, *(image.digest for image in problem.images)] for problem in kept]
         listed = json.dumps(entries, ensure_ascii=False)[1:-1]
-        with_images |= {each.id: at for at, each in enumerate(kept, len(numbers)) if each.images}
+        with_images |= {problem.id: at for at, problem in enumerate(kept, len(numbers)) if problem.images}
         questions.update(f", {listed}".encode() if numbers and kept else listed.encode())
         answers.update(_ids_and_answers(kept))
         markup = markup or renderer.special.first_in(listed)
-        numbers.extend(each.number for each in kept)
-        fingerprints.extend(each.fingerprint for each in kept)
+        numbers.extend(problem.number for problem in kept)
+        fingerprints.extend(problem.fingerprint for problem in kept)
     questions.update(b"]")
     if is_adaptable and not renderer.adapts_rows:
         warnings[""] = SpecWarning(
@@ -394,7 +396,7 @@ def _checked_batches(problems: Problems, renderer: PromptRenderer) -> Iterator[l
 def _check_conversations(batch: Sequence[Problem], problems: Problems, renderer: PromptRenderer) -> dict[str, str]:
     """Raise ValueError if the chat template loses a part of a row.
 
-    If it may mean to, or if the run began before this was refused, returns a warning by its fix.
+    If the omission may be deliberate, or the run began before it was refused, returns warnings keyed by their fix.
     """
     warnings: dict[str, str] = {}
     for problem in batch:
@@ -413,15 +415,15 @@ def _check_conversations(batch: Sequence[Problem], problems: Problems, renderer:
                 "the chat template gets the column tools, which releases up to 0.4.0 ignored",
                 "set it to true to confirm that, or to false for the earlier prompts",
             )
-        for each in omissions:
-            said = SpecWarning(
+        for omission in omissions:
+            warning = SpecWarning(
                 f"{problems.field_name}.path",
-                f"{problems.rows.where(problem.number)}: the chat template leaves out {each.what}",
-                f"{each.fix}, or set another spec.model.chatTemplate",
+                f"{problems.rows.where(problem.number)}: the chat template leaves out {omission.what}",
+                f"{omission.fix}, or set another spec.model.chatTemplate",
             )
-            if renderer.adapts_rows and not each.may_be_meant:
-                raise said.error
-            warnings.setdefault(each.fix, said)
+            if renderer.adapts_rows and not omission.may_be_meant:
+                raise warning.error
+            warnings.setdefault(omission.fix, warning)
     return warnings
 
 

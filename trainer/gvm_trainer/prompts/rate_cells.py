@@ -18,13 +18,14 @@ _FORMS = "write a rate from 0 to 1, a percentage like 25%, or counts like 2/8"
 
 
 def as_results(value: Any, *, worth: int) -> tuple[float, float]:
-    """Accepted and all samples. A rate is `worth` samples, each verdict one, and an empty cell none."""
+    """Numbers of accepted and of all samples. A rate counts as `worth` samples, a verdict as one, an empty cell as
+    0."""
     value = as_listed(value)
     if is_empty(value):
         return 0.0, 0.0
     if isinstance(value, list):
-        verdicts = [each for each in plain(value) if each is not None]
-        if any(each not in (0, 1) for each in verdicts):
+        verdicts = [verdict for verdict in plain(value) if verdict is not None]
+        if any(verdict not in (0, 1) for verdict in verdicts):
             raise SpecError("", f"contains {reprlib.repr(value)}", "write verdicts as true and false, or as 1 and 0")
         return float(sum(verdicts)), float(len(verdicts))
     text = str(value).strip().removeprefix("'").lower()  # the mark with which spreadsheets keep text as it is

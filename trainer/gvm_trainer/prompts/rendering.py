@@ -52,7 +52,7 @@ class PromptRenderer:
         self.adapts_rows = adapts_rows
         self.special = SpecialText(tokenizer)
         self._tokenizer = tokenizer
-        self._names = [each.name for each in placeholders]
+        self._names = [placeholder.name for placeholder in placeholders]
         self._chat_template = spec.model.chat_template
         self._variables = spec.model.template_variables
         self._field = f"spec.model.chatTemplate{'Args' if spec.model.chat_template_args else 'Kwargs'}"
@@ -101,7 +101,7 @@ class PromptRenderer:
 
     def messages(self, problem: Problem) -> list[Message]:
         """The conversation before the chat template is applied, without marks."""
-        return [_with_texts(each, self.special.unmarked) for each in self._conversation(problem)]
+        return [_with_texts(message, self.special.unmarked) for message in self._conversation(problem)]
 
     def token_ids(self, texts: Sequence[str]) -> list[list[int]]:
         """The token IDs of rendered texts, with one BOS if the model has one."""
@@ -137,7 +137,7 @@ class PromptRenderer:
             ValueError: the template rejects the problem.
         """
         messages = () if isinstance(problem.question, str) else problem.question
-        shape = (bool(problem.tools), *((each["role"], bool(each["content"]), *each) for each in messages))
+        shape = (bool(problem.tools), *((message["role"], bool(message["content"]), *message) for message in messages))
         if not self.is_chat or shape in self._checked or len(self._checked) > _MOST_SHAPES:
             return []
         self._checked.add(shape)
@@ -148,7 +148,7 @@ class PromptRenderer:
     def is_adaptable(self, problem: Problem) -> bool:
         """Whether what the chat template gets for this problem depends on `adapts_rows`."""
         messages = () if isinstance(problem.question, str) else problem.question
-        changes = (repr(self._dialect.message(each)) != repr(each) for each in messages)
+        changes = (repr(self._dialect.message(message)) != repr(message) for message in messages)
         return self.is_chat and (bool(self._tools(problem)) or any(changes))
 
     def shows_tools_by_default(self, problem: Problem) -> bool:
@@ -172,7 +172,9 @@ class PromptRenderer:
         """Chat messages. The template applies to the question. The spec's system message is added if none is there."""
         marked, question = self.special.marked, problem.question
         messages = [{"role": "user", "content": question}] if isinstance(question, str) else question
-        messages = [_with_texts(self._dialect.message(each) if self.adapts_rows else each, marked) for each in messages]
+        messages = [
+            _with_texts(self._dialect.message(message) if self.adapts_rows else message, marked) for message in messages
+        ]
         values = dict(zip(self._names, map(marked, problem.values), strict=True))
         messages = with_places(filled_in(messages, self._template, values), len(problem.images))
         return with_system_prompt(messages, self._system)
@@ -181,9 +183,9 @@ class PromptRenderer:
         """The row's tools, unless the job hides them, or has or describes them itself."""
         if self._show_tools is False:
             return []
-        if self._has_own_tools or all(tool_name(each) in (self._system or "") for each in problem.tools):
+        if self._has_own_tools or all(tool_name(tool) in (self._system or "") for tool in problem.tools):
             return []
-        return [_with_texts(each, self.special.marked) for each in problem.tools]
+        return [_with_texts(tool, self.special.marked) for tool in problem.tools]
 
     def _apply_chat_template(
         self, messages: list[Message], row_variables: Mapping[str, Any], tools: Sequence[Tool] = ()
@@ -195,10 +197,12 @@ class PromptRenderer:
             raise SpecError(place, f"{reserved[0]} is not a variable of chat templates that can be set", "remove it")
         has_prefill = messages[-1]["role"] == "assistant"
         variables |= {"add_generation_prompt": not has_prefill, "continue_final_message": has_prefill}
-        given = [as_parts(each) if self._takes_parts else self._with_placeholders(each) for each in messages]
+        conversation = [
+            as_parts(message) if self._takes_parts else self._with_placeholders(message) for message in messages
+        ]
         try:
             text = self._tokenizer.apply_chat_template(
-                given, chat_template=self._chat_template, tokenize=False, **variables
+                conversation, chat_template=self._chat_template, tokenize=False, **variables
             )
         except (TemplateError, TypeError, LookupError) as error:  # a template is a program
             raise SpecError(

@@ -49,7 +49,7 @@ class RowImages:
     _checked: dict[tuple[int, int], Image] = field(default_factory=dict, init=False)
     _by_name: dict[tuple[Path, str], Image] = field(default_factory=dict, init=False)
     _bases: dict[Path, Path] = field(default_factory=dict, init=False)
-    """By the folder of a data file, the one in which its first relative path was found. The others must be there."""
+    """For each folder of data files, where its first relative image path was found. Later paths must be there too."""
 
     def __post_init__(self) -> None:
         self._downloads = Downloads(self.dataset.image_hosts or ())
@@ -57,7 +57,7 @@ class RowImages:
 
     @classmethod
     def of(cls, rows: Rows, data: DataSpec, dataset: DatasetSpec, *, field_name: str) -> Self:
-        """For `data`, which is rendered like `dataset`. Raises ValueError if its column of images does not exist."""
+        """The images of `data`, which is rendered like `dataset`. Raises ValueError if its image column is missing."""
         owner = dataset if data.image_field is None else data
         column = "" if owner.image_field in (None, owner.prompt_field) else str(owner.image_field)
         if column:
@@ -69,7 +69,7 @@ class RowImages:
         parts: list[Any] = []
         question = self.rows.cell(number, self.prompt_field, partial(as_question, image_parts=parts))
         entries = self.rows.cell(number, self.image_field, as_entries) if self.image_field else []
-        listed = [each for each in entries if not is_empty(each)]
+        listed = [image_cell for image_cell in entries if not is_empty(image_cell)]
         if self.image_field and (0 < len(listed) < len(entries) or not (listed or parts)):
             self.without_image.add(number)
         num_open = sum(source_in(part) is None for part in parts)
@@ -84,9 +84,9 @@ class RowImages:
                 f"{column}",
                 f"give one {PLACEHOLDER} or empty image part for each image in imageField",
             )
-        others = iter((self.image_field, each) for each in listed)
-        cells = [next(others) if source_in(part) is None else (self.prompt_field, part) for part in parts]
-        images = tuple(self._image(number, at, *cell) for at, cell in enumerate([*cells, *others]))
+        column_images = iter((self.image_field, image_cell) for image_cell in listed)
+        cells = [next(column_images) if source_in(part) is None else (self.prompt_field, part) for part in parts]
+        images = tuple(self._image(number, at, *cell) for at, cell in enumerate([*cells, *column_images]))
         self._previous_row = number
         return question, images
 
@@ -125,7 +125,7 @@ class RowImages:
         else:
             self._by_name[folders[0], source] = image
         if isinstance(image.source, Path) and not Path(relative := source.strip().replace("\\", "/")).is_absolute():
-            for folder in (each for each in tried if (each / relative).absolute() == image.source):
+            for folder in (base for base in tried if (base / relative).absolute() == image.source):
                 self._bases.setdefault(folders[0], folder)
         if image.is_scaled:
             self.first_scaled = min(self.first_scaled or number, number)
@@ -149,7 +149,7 @@ class RowImages:
             logger.info("reading the images of %s: row %d of %d", self.rows.source, number, num_rows)
 
     def _folders(self, number: int) -> list[Path]:
-        """That of the row's file, that of the data set, and the working directory."""
+        """Where to look for a relative path: beside the row's file, in the data set, and in the working directory."""
         files = [file for file, first in self.rows.files if first <= number]
         return [*(file.parent for file in files[-1:]), Path(self.rows.source).expanduser(), Path()]
 
@@ -174,8 +174,8 @@ def with_places(messages: list[Message], num_images: int) -> list[Message]:
     if not num_images or IMAGE_MARK in _text(messages):
         return messages
     if PLACEHOLDER in _text(messages):
-        return [{**each, "content": each["content"].replace(PLACEHOLDER, IMAGE_MARK)} for each in messages]
-    first = next((each for each in messages if each["role"] == "user"), messages[0])
+        return [{**message, "content": message["content"].replace(PLACEHOLDER, IMAGE_MARK)} for message in messages]
+    first = next((message for message in messages if message["role"] == "user"), messages[0])
     return [{**m, "content": IMAGE_MARK * num_images + m["content"]} if m is first else m for m in messages]
 
 
@@ -197,10 +197,10 @@ def as_entries(value: Any) -> list[Any]:
 
 
 def _text(question: Question) -> str:
-    return question if isinstance(question, str) else " ".join(each["content"] for each in question)
+    return question if isinstance(question, str) else " ".join(message["content"] for message in question)
 
 
 def _changed(question: Question, old: str, new: str) -> Question:
     if isinstance(question, str):
         return question.replace(old, new)
-    return [{**each, "content": each["content"].replace(old, new)} for each in question]
+    return [{**message, "content": message["content"].replace(old, new)} for message in question]

@@ -86,11 +86,11 @@ class Rows:
     def require(self, column: str, *, field: str, hint: str = "") -> None:
         """Raise ValueError unless `column` exists. `field` is the spec's field with the column's name."""
         if not self.has(column):
-            found = ", ".join(name[:80] for name in self.columns[:100])
+            column_names = ", ".join(name[:80] for name in self.columns[:100])
             if chat := self.conversation_column:
                 hint += f". For its conversations, write promptField: {chat}.prompt and answerField: {chat}.answer"
             raise SpecError(
-                field, f"{column!r} is not a column of {self.source}", f"it has: {found}{self.hint or hint}"
+                field, f"{column!r} is not a column of {self.source}", f"it has: {column_names}{self.hint or hint}"
             )
 
     def require_columns(self, data: DataSpec, *, field: str) -> None:
@@ -106,7 +106,7 @@ class Rows:
         """The cell of row `number` (from 1), as a function of `cells` reads it.
 
         Raises:
-            ValueError: it refuses the value. The message names row and column.
+            ValueError: `meaning` rejects the value. The message names row and column.
         """
         try:
             return meaning(value_of(self.rows[number - 1], column))
@@ -127,18 +127,18 @@ class Rows:
         """How messages refer to a row: in a folder, by its file and its number there."""
         if len(self.files) < 2:
             return f"{self.source}: row {number}"
-        file, first = next(each for each in reversed(self.files) if each[1] <= number)
+        file, first = next(file_start for file_start in reversed(self.files) if file_start[1] <= number)
         return f"{file}: row {number - first + 1}"
 
     def remarks_on_files(self, *, field: str, known: Collection[Path] = ()) -> list[SpecWarning]:
-        """Names files that seem damaged, those that are left out and not `known`, and any that perhaps should be."""
+        """Warnings about files that seem damaged, are left out and not `known`, or seem to belong to another split."""
         folder = Path(self.source).expanduser()
-        found = [SpecWarning(f"{field}.path", doubt) for doubt in list(dict.fromkeys(self.doubts))[:_MOST_DOUBTS]]
+        warnings = [SpecWarning(f"{field}.path", doubt) for doubt in list(dict.fromkeys(self.doubts))[:_MOST_DOUBTS]]
         if left_out := [file for file in self.left_out if file.resolve() not in known]:
             first = self.files[0][0]
             is_related = any(format_of(file) and file.name.startswith(first.stem) for file in left_out)
             fix = f"to read them too, rename {first.name} to {first.stem}-0{first.suffix}"
-            found.append(
+            warnings.append(
                 SpecWarning(
                     f"{field}.path",
                     f"files of {self.source!r} that are left out: {listed(left_out, folder)}",
@@ -147,14 +147,14 @@ class Rows:
             )
         for_tests = [file for file, _ in self.files if FOR_TESTS.match(str(file.relative_to(folder)))]
         if 0 < len(for_tests) < len(self.files):
-            found.append(
+            warnings.append(
                 SpecWarning(
                     f"{field}.path",
                     f"{listed(for_tests, folder)} is read with the other files of {self.source!r}",
                     "if it is another split, name it like test.jsonl",
                 )
             )
-        return found
+        return warnings
 
     def _require_unique(self, column: str, *, field: str) -> None:
         hashes = np.fromiter((hash(self.text(number, column)) for number in self.numbers), np.int64, len(self.rows))
@@ -272,7 +272,7 @@ class _LocalRows:
         self.left_out = sorted(set.intersection(*(set(split.left_out) for split, _ in parts)))
         for split, part in parts:
             if self._path.is_dir():
-                self.doubts += [f"{self._path}: {each}" for each in missing_shards(split.files)]
+                self.doubts += [f"{self._path}: {remark}" for remark in missing_shards(split.files)]
             skipped = 0
             for file in split.files:
                 self.files.append((file, self._num_rows + 1 - max(part.start - skipped, 0)))
@@ -285,7 +285,7 @@ class _LocalRows:
     def _part(self, text: str) -> tuple[Split, range]:
         if self._path.is_file():
             return Split(files=[self._path]), range(2**62)
-        name, *bounds = found.groups() if (found := _PART_OF_SPLIT.fullmatch(text)) else (text,)
+        name, *bounds = match.groups() if (match := _PART_OF_SPLIT.fullmatch(text)) else (text,)
         try:
             split = find_split(self._path, split=name, config=self._data.config, columns=self._columns)
         except (OSError, ValueError) as error:
@@ -314,7 +314,7 @@ def _hub_rows(data: DataSpec) -> Iterator[Row]:
 
     try:
         dataset = load_dataset(data.path, name=data.config, split=data.split)
-    except Exception as error:  # also those of its HTTP library, and StopIteration for a file without rows
+    except Exception as error:  # includes errors of its HTTP library, and StopIteration for a file without rows
         raise SpecError(
             "",
             f"{data.path!r} (config {data.config}, split {data.split}) does not exist here and cannot be loaded from "

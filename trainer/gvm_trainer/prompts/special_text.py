@@ -38,8 +38,8 @@ class SpecialText:
 
     def first_in(self, text: str) -> str:
         """The first special token that occurs in a text. "" if there is none."""
-        found = self._pattern.search(text)
-        return found[0] if found else ""
+        match = self._pattern.search(text)
+        return match[0] if match else ""
 
     def unmarked(self, text: str) -> str:
         """The text with the characters in place of its marks again."""
@@ -68,4 +68,4 @@ class SpecialText:
             self.encode(self._tokens[int(part)], as_text=True) if place % 2 else self.encode(part, as_text=False)
             for place, part in enumerate(parts)
         ]
-        return [each for part in ids for each in part]
+        return [token_id for part in ids for token_id in part]

@@ -35,20 +35,20 @@ def find_placeholders(dataset: DatasetSpec, rows: Rows) -> tuple[Placeholder, ..
     Raises:
         ValueError: there is no such name, one is misspelt, or one reveals the answer.
     """
-    template, found = dataset.prompt_template, {}
+    template, placeholders = dataset.prompt_template, {}
     for name in set(re.findall(r"{([^{}]*)}", template)) - {"prompt", ""}:
         labelled = None if name in rows.columns else _LABELLED.fullmatch(name)
         column, first_label = labelled.groups() if labelled else (name, None)
         if column in rows.columns:
-            found[name] = Placeholder(name=name, column=column, meaning=partial(_shown, first_label=first_label))
-    if not found and "{prompt}" not in template:
+            placeholders[name] = Placeholder(name=name, column=column, meaning=partial(_shown, first_label=first_label))
+    if not placeholders and "{prompt}" not in template:
         raise SpecError(
             _FIELD,
             f"{template!r} contains no column of {rows.source}",
             f"write {{prompt}}, or one of: {', '.join(rows.columns)}",
         )
     possible = [name for name in rows.columns if name != dataset.answer_field]
-    for name in sorted(set(re.findall(r"(?<!\w){(\w[\w.:]*)}", template)) - {"prompt", *found}):  # not \boxed{x}
+    for name in sorted(set(re.findall(r"(?<!\w){(\w[\w.:]*)}", template)) - {"prompt", *placeholders}):  # not \boxed{x}
         if (column := name.partition(".")[0]) in rows.columns:
             raise SpecError(
                 _FIELD, f"{{{name}}} is an entry of the objects in column {column!r}", "copy it to a column of its own"
@@ -57,18 +57,18 @@ def find_placeholders(dataset: DatasetSpec, rows: Rows) -> tuple[Placeholder, ..
             raise SpecError(
                 _FIELD, f"{{{name}}} has unknown labels", f"write {{{column}:A}}, {{{column}:0}} or {{{column}:1}}"
             )
-        if meant := difflib.get_close_matches(name, possible, n=1, cutoff=0.8):
-            raise SpecError(_FIELD, f"{{{name}}} is not a column of {rows.source}", f"write {{{meant[0]}}}")
+        if close_matches := difflib.get_close_matches(name, possible, n=1, cutoff=0.8):
+            raise SpecError(_FIELD, f"{{{name}}} is not a column of {rows.source}", f"write {{{close_matches[0]}}}")
     answer = dataset.answer_field
     revealing = {answer} if answer in rows.columns else {folded(answer), folded(answer.partition(".")[0])}
-    for each in found.values():
-        if (each.column if answer in rows.columns else folded(each.column)) in revealing:
-            raise SpecError(_FIELD, f"{template!r} reveals the answer", f"remove {{{each.name}}}")
-    return tuple(found[name] for name in sorted(found))
+    for placeholder in placeholders.values():
+        if (placeholder.column if answer in rows.columns else folded(placeholder.column)) in revealing:
+            raise SpecError(_FIELD, f"{template!r} reveals the answer", f"remove {{{placeholder.name}}}")
+    return tuple(placeholders[name] for name in sorted(placeholders))
 
 
 def remarks_on_template(dataset: DatasetSpec, placeholders: Sequence[Placeholder], rows: Rows) -> Iterator[str]:
-    """Braces that reach the model although they probably should not, and a question that does not."""
+    """Warnings about braces that probably should not reach the model, and about a question that never does."""
     for field, text in (("systemPrompt", dataset.system_prompt), ("promptTemplate", dataset.prompt_template)):
         if doubled := re.search(r"{{[^{}]*}}", text or ""):
             yield SpecWarning(
@@ -79,7 +79,7 @@ def remarks_on_template(dataset: DatasetSpec, placeholders: Sequence[Placeholder
             )
     columns = {folded(name): name for name in rows.columns if folded(name) != folded(dataset.answer_field)}
     names = set(_NAME.findall(dataset.prompt_template))
-    for name in sorted(names - {"prompt", *(each.name for each in placeholders)}):
+    for name in sorted(names - {"prompt", *(placeholder.name for placeholder in placeholders)}):
         fix = f"write {{{columns[folded(name)]}}}" if folded(name) in columns else ""
         yield SpecWarning(
             _FIELD, f"{{{name}}} is not a column of {dataset.path}, so the model sees it as it is written", fix
@@ -89,7 +89,7 @@ def remarks_on_template(dataset: DatasetSpec, placeholders: Sequence[Placeholder
             yield SpecWarning(
                 "spec.dataset.systemPrompt", f"{{{name}}} is not replaced here", "move it to promptTemplate"
             )
-    used = {folded(each.column) for each in placeholders}
+    used = {folded(placeholder.column) for placeholder in placeholders}
     if "{prompt}" not in dataset.prompt_template and folded(dataset.prompt_field) not in used:
         yield SpecWarning(
             _FIELD, f"the model does not see the questions in column {dataset.prompt_field!r}", "add {prompt}"
@@ -103,7 +103,7 @@ def own_labels(value: Any) -> list[tuple[Any, Any]]:
         return [(item["label"], item["text"]) for item in value] if are_pairs else []
     if not isinstance(value, dict):
         return []
-    if value.keys() == {"label", "text"} and all(isinstance(each, list) for each in value.values()):
+    if value.keys() == {"label", "text"} and all(isinstance(column, list) for column in value.values()):
         return list(zip(value["label"], value["text"], strict=False))
     if len(value) > 1 and sorted(value) == list(string.ascii_uppercase[: len(value)]):
         return [(label, text) for label, text in sorted(value.items()) if not is_empty(text)]

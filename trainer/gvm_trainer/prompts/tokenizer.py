@@ -29,8 +29,8 @@ def load_tokenizer(model: ModelSpec) -> PreTrainedTokenizerBase:
     )
     file = Path(folder, "tokenizer.json")
     if file.is_file() and getattr(tokenizer, "backend_tokenizer", None) is not None:
-        meant = Tokenizer.from_file(str(file)).encode(_PROBE, add_special_tokens=False).ids
-        if tokenizer(_PROBE, add_special_tokens=False).input_ids != meant:
+        expected_ids = Tokenizer.from_file(str(file)).encode(_PROBE, add_special_tokens=False).ids
+        if tokenizer(_PROBE, add_special_tokens=False).input_ids != expected_ids:
             tokenizer = PreTrainedTokenizerFast.from_pretrained(folder)
     tokenizer.chat_template = model.chat_template or tokenizer.chat_template
     return tokenizer

@@ -25,7 +25,7 @@ def read_parquet(opener: Opener, *, skipped: Callable[[list[str]], Collection[st
         table = pq.ParquetFile(file, buffer_size=2**20, pre_buffer=False)
         unused = skipped(table.schema_arrow.names)
         schema = pa.schema(
-            [each for each in table.schema_arrow if each.name not in unused], table.schema_arrow.metadata
+            [column for column in table.schema_arrow if column.name not in unused], table.schema_arrow.metadata
         )
         columns = schema.names if unused else None
         yield from batch_rows(table.iter_batches(_BATCH_ROWS, columns=columns, use_threads=False), schema)
@@ -57,7 +57,7 @@ def label_name(names: Sequence[str], label: int) -> str | None:
 
 
 def _converter(kind: pa.DataType, feature: Any) -> Convert | None:
-    """Corrects a value that is not None. None if values of this type need no correction."""
+    """A function that corrects non-null values of this type. None if they need no correction."""
     declared = feature if isinstance(feature, dict) else {}
     if pa.types.is_dictionary(kind):
         return _converter(kind.value_type, feature)
@@ -71,7 +71,7 @@ def _converter(kind: pa.DataType, feature: Any) -> Convert | None:
         return lambda value: float(str(narrow(value)))
     if pa.types.is_struct(kind):
         if declared.get("_type") == "Sequence":  # before version 4, `datasets` stored it as an object of lists
-            declared = {name: [each] for name, each in declared["feature"].items()}
+            declared = {name: [inner] for name, inner in declared["feature"].items()}
         entries = {field.name: _converter(field.type, declared.get(field.name)) for field in kind}
         for name in entries.keys() & _FOR_TEMPLATES:
             if pa.types.is_struct(getattr(kind[name].type, "value_type", pa.null())):
@@ -79,11 +79,17 @@ def _converter(kind: pa.DataType, feature: Any) -> Convert | None:
         needed = {name: convert for name, convert in entries.items() if convert}
         return partial(_convert_entries, needed) if needed else None
     if pa.types.is_map(kind):
-        item = _converter(kind.item_type, None)
-        return (lambda value: _convert_entries(dict.fromkeys(value, item), value)) if item else None
+        convert_value = _converter(kind.item_type, None)
+        return (lambda value: _convert_entries(dict.fromkeys(value, convert_value), value)) if convert_value else None
     if hasattr(kind, "value_type"):  # every kind of list
-        each = _converter(kind.value_type, feature[0] if isinstance(feature, list) else declared.get("feature"))
-        return (lambda values: [None if value is None else each(value) for value in values]) if each else None
+        convert_element = _converter(
+            kind.value_type, feature[0] if isinstance(feature, list) else declared.get("feature")
+        )
+        return (
+            (lambda values: [None if value is None else convert_element(value) for value in values])
+            if convert_element
+            else None
+        )
     return None
 
 

@@ -32,8 +32,8 @@ class Config(BaseModel):
     @property
     def patterns(self) -> Mapping[str, list[str]]:
         """Glob patterns below `data_dir` by split. Empty if the files' names decide."""
-        unnamed = [each for each in self.data_files if isinstance(each, str)]
-        named = {each.split: each.path for each in self.data_files if not isinstance(each, str)}
+        unnamed = [files for files in self.data_files if isinstance(files, str)]
+        named = {files.split: files.path for files in self.data_files if not isinstance(files, str)}
         return {"train": unnamed} if unnamed else named
 
 
@@ -64,17 +64,17 @@ class Card(BaseModel):
     def config(self, name: str | None) -> Config:
         """The configuration with this name, or the default one. Raises ValueError if there is none."""
         configs = self.configs or [Config()]
-        for each in configs:
-            if each.config_name == (name or "default") or (name is None and (each.default or len(configs) == 1)):
-                return each
+        for config in configs:
+            if config.config_name == (name or "default") or (name is None and (config.default or len(configs) == 1)):
+                return config
         raise SpecError(
-            "", f"its configurations are {[each.config_name for each in configs]}", "set config to one of them"
+            "", f"its configurations are {[config.config_name for config in configs]}", "set config to one of them"
         )
 
     def labels(self, config: str | None) -> Mapping[str, list[str]]:
         """The names of class labels by column."""
-        name = config or next((each.config_name for each in self.configs if each.default), "default")
-        infos = [each for each in self.dataset_info if len(self.dataset_info) == 1 or each.config_name == name]
+        name = config or next((declared.config_name for declared in self.configs if declared.default), "default")
+        infos = [info for info in self.dataset_info if len(self.dataset_info) == 1 or info.config_name == name]
         return {
             feature.name: [names[key] for key in sorted(names)] if isinstance(names, dict) else names
             for info in infos
@@ -87,13 +87,13 @@ def read_card(folder: Path) -> Card:
     """The card of a folder, which is empty if there is none. Raises ValueError if it is malformed."""
     file = folder / "README.md"
     text = file.read_text(encoding="utf-8-sig", errors="replace") if file.is_file() else ""
-    found = re.match(r"\s*---[ \t]*(\n.*?\n)---", text, re.DOTALL)
-    if found is None or not re.search(r"^(configs|dataset_info):", found[1], re.MULTILINE):
+    front_matter = re.match(r"\s*---[ \t]*(\n.*?\n)---", text, re.DOTALL)
+    if front_matter is None or not re.search(r"^(configs|dataset_info):", front_matter[1], re.MULTILINE):
         return Card()
     try:
         # The first call only enforces the limits. Cards are not JSON: `0: no` names a class, and both are text.
-        yaml_format.load_all(re.sub(r"(?m)^(\s*)(\d+):", r"\1'\2':", found[1]), max_values=_MAX_VALUES)
-        settings: Any = yaml.load(found[1], Loader=yaml.BaseLoader)
+        yaml_format.load_all(re.sub(r"(?m)^(\s*)(\d+):", r"\1'\2':", front_matter[1]), max_values=_MAX_VALUES)
+        settings: Any = yaml.load(front_matter[1], Loader=yaml.BaseLoader)
         return Card.model_validate(settings)
     except (ValueError, yaml.YAMLError) as error:
         raise ValueError(f"the settings at the start of its README.md are malformed: {error}") from error

@@ -44,9 +44,9 @@ def find_split(folder: Path, *, split: str, config: str | None, columns: Collect
         ValueError: there is no such split or configuration.
     """
     present = _files_below(folder)
-    own = [folder / f"{split}{extension}" for extension in FORMATS if config is None]
+    named_after_split = [folder / f"{split}{extension}" for extension in FORMATS if config is None]
     card = read_card(folder)
-    if file := next((file for file in own if file.is_file()), None):
+    if file := next((file for file in named_after_split if file.is_file()), None):
         files = [file]
     elif (folder / "state.json").is_file() or (folder / "dataset_dict.json").is_file():
         return Split(files=_saved_files(folder, split))
@@ -66,13 +66,13 @@ def listed(files: Sequence[Path], folder: Path) -> str:
 
 
 def _files_below(folder: Path) -> list[Path]:
-    """Without hidden files and those that describe the data. A link to a folder is listed, but not followed."""
-    found = []
+    """All files except hidden ones and metadata. A link to a folder is listed, but not followed."""
+    paths = []
     for parent, folders, files in os.walk(folder):
         folders[:] = [name for name in folders if not name.startswith((".", "__"))]
         names = [*files, *(name for name in folders if Path(parent, name).is_symlink())]
-        found += [Path(parent, name) for name in names if not name.startswith(".") and not NOT_DATA.fullmatch(name)]
-    return sorted(found, key=str)
+        paths += [Path(parent, name) for name in names if not name.startswith(".") and not NOT_DATA.fullmatch(name)]
+    return sorted(paths, key=str)
 
 
 def _named(splits: Mapping[str, list[Path]], split: str) -> list[Path]:
@@ -154,7 +154,7 @@ def _of_one_kind(files: Sequence[Path], columns: Collection[str]) -> list[Path]:
 
 
 def _columns(file: Path, expected: Collection[str]) -> set[str]:
-    """The columns of the first row. None if the file is not a table at all, and is left out for that reason."""
+    """The columns of the first row. Empty if the file is not a table at all, so that it is left out."""
     try:
         return set(map(folded, next(read_file(file, columns=expected), {})))
     except ValueError:

@@ -34,7 +34,7 @@ FOR_TESTS = re.compile(r"(?!.*[Tt]rain).*((?<![A-Za-z])(test|eval|valid)|Test|Ev
 """Paths that suggest a split which is not for training."""
 
 Remark = Callable[[str], None]
-"""Is told of what can be read, but is probably not what its author meant."""
+"""Receives a warning about data that can be read, but is probably not what its author meant."""
 
 _SHARD = re.compile(r"(.*?)(\d{1,9})[-_]of[-_](\d{1,9})(?!\d)")
 _COMPRESSIONS: Mapping[str, Callable[[Path], Any]] = {
@@ -91,8 +91,8 @@ def missing_shards(files: Iterable[PurePath]) -> Iterator[str]:
     """A remark for each series like train-00000-of-00003 of which these files are only a part."""
     series: dict[tuple[PurePath, int], set[int]] = {}
     for file in files:
-        if found := _SHARD.match(file.name):
-            series.setdefault((file.parent / f"{found[1]}*", int(found[3])), set()).add(int(found[2]))
+        if shard := _SHARD.match(file.name):
+            series.setdefault((file.parent / f"{shard[1]}*", int(shard[3])), set()).add(int(shard[2]))
     for (name, total), numbers in series.items():
         if len(numbers) < total:
             first = int(total in numbers)  # they may be counted from 1
@@ -115,22 +115,22 @@ def _read_archive(path: Path, columns: Collection[str], remark: Remark) -> Itera
 
 def _data_members(names: Iterable[PurePath], remark: Remark) -> list[PurePath]:
     """The files of an archive in its most common format, in the order of `datasets`."""
-    members = sorted(names, key=lambda each: (each.parent.parts, each.name))
-    visible = [each for each in members if not each.name.startswith(".") and "__MACOSX" not in each.parts]
-    found = [each for each in visible if each.suffix.lower() in FORMATS]
-    found = [each for each in found if not NOT_DATA.fullmatch(each.name)] or found
-    if not found:
+    members = sorted(names, key=lambda member: (member.parent.parts, member.name))
+    visible = [member for member in members if not member.name.startswith(".") and "__MACOSX" not in member.parts]
+    data_files = [member for member in visible if member.suffix.lower() in FORMATS]
+    data_files = [member for member in data_files if not NOT_DATA.fullmatch(member.name)] or data_files
+    if not data_files:
         raise SpecError("", f"it contains no file that ends with {', '.join(FORMATS)}", "unpack it into a folder")
-    counts = Counter(map(_family, found))
+    counts = Counter(map(_family, data_files))
     usual = max(counts, key=lambda extension: (counts[extension], -FORMATS.index(extension)))
-    read = [each for each in found if _family(each) == usual]
-    if others := [str(each) for each in found if _family(each) != usual]:
+    selected = [member for member in data_files if _family(member) == usual]
+    if others := [str(member) for member in data_files if _family(member) != usual]:
         remark(f"{others[0]} is left out, because it is not a {usual} file like the others; convert or remove it")
-    if 0 < len(for_tests := [each for each in read if FOR_TESTS.match(str(each))]) < len(read):
+    if 0 < len(for_tests := [member for member in selected if FOR_TESTS.match(str(member))]) < len(selected):
         remark(f"{for_tests[0]} is read with the archive's other files; if it is another split, unpack the archive")
-    for missing in missing_shards(read):
+    for missing in missing_shards(selected):
         remark(missing)
-    return read
+    return selected
 
 
 def _family(member: PurePath) -> str:

@@ -23,12 +23,12 @@ _QUOTED = re.compile(r'"(?:[^"]|"")*+"')
 class _Layout:
     separator: str
     header_line: int
-    """Titles and empty lines may come before it."""
+    """The header's line number. Titles and empty lines may come before it."""
     is_spaced: bool
     """Whether a space follows each separator."""
     has_quoting: bool = True
     errors: str = "strict"
-    """As in `open`."""
+    """How decoding errors are handled, as in `open`."""
 
 
 def read_table(
@@ -41,7 +41,7 @@ def read_table(
 ) -> Iterator[Row]:
     """The rows below the header, which is recognised by `columns`. Titles above it and empty rows are skipped.
 
-    `remark` is told of the first row that has another number of cells than those before it.
+    `remark` is called for the first row whose number of cells differs from that of earlier rows.
 
     Raises:
         ValueError: the table is malformed. The message names the line or the row.
@@ -128,7 +128,7 @@ def _quotes_are_text(opener: Opener, layout: _Layout) -> bool:
 
 
 def _find_layout(start: str, columns: set[str]) -> _Layout:
-    """Spreadsheets choose the separator by the user's language, so it is the one that explains the first rows best."""
+    """Choose the header line and separator that fit the first rows best. Spreadsheets' separators vary by locale."""
     hint = _EXCEL_HINT.match(start)
     lines = io.StringIO(start, newline="").readlines()
     first = len(io.StringIO(hint[0], newline="").readlines()) if hint else 0
