@@ -110,8 +110,8 @@ class Settings(Contract):
 
     @field_validator("job_defaults", mode="before")
     @classmethod
-    def _is_json(cls, given: Any) -> Any:
-        return read_job_defaults(json.loads(given)) if isinstance(given, str) else given
+    def _is_json(cls, setting: Any) -> Any:
+        return read_job_defaults(json.loads(setting)) if isinstance(setting, str) else setting
 
     @field_validator("allocator_url")
     @classmethod
@@ -142,9 +142,9 @@ class Settings(Contract):
     @property
     def images(self) -> Images:
         """Images of the jobs' pods."""
-        usual, given = Images(), self.model_fields_set
-        rollout_cuda = self.rollout_image if "rollout_image" in given else usual.rollout_cuda
-        learner_cuda = self.learner_image if "learner_image" in given else usual.learner_cuda
+        defaults, set_fields = Images(), self.model_fields_set
+        rollout_cuda = self.rollout_image if "rollout_image" in set_fields else defaults.rollout_cuda
+        learner_cuda = self.learner_image if "learner_image" in set_fields else defaults.learner_cuda
         return Images(
             rollout_cuda=self.rollout_cuda_image or rollout_cuda,
             learner_cuda=self.learner_cuda_image or learner_cuda,
@@ -162,9 +162,11 @@ def read_job_defaults(value: object) -> JobDefaults:
     Raises:
         ValueError: they are invalid. The message names the field.
     """
-    given = {key: inner for key, inner in value.items() if inner is not None} if isinstance(value, dict) else value
+    without_nulls = (
+        {key: inner for key, inner in value.items() if inner is not None} if isinstance(value, dict) else value
+    )
     try:
-        return JobDefaults.model_validate(given, by_alias=True, by_name=False)
+        return JobDefaults.model_validate(without_nulls, by_alias=True, by_name=False)
     except ValidationError as error:
         problem = spec_error(JobDefaults, error.errors()[0])
         raise problem.at(f"jobDefaults.{problem.field}".rstrip(".")) from error
@@ -185,7 +187,7 @@ def read_settings(environment: Mapping[str, str] = os.environ) -> Settings:
     Raises:
         ValueError: a value is invalid, or a variable with our prefix is unknown. The message names it.
     """
-    given = {
+    variables = {
         name.removeprefix(PREFIX).lower(): value
         for name, value in environment.items()
         if name.startswith(PREFIX) and value
@@ -193,7 +195,7 @@ def read_settings(environment: Mapping[str, str] = os.environ) -> Settings:
     lists = ("watch_namespaces", "image_pull_secrets")
     values = {
         name: tuple(part.strip() for part in value.split(",") if part.strip()) if name in lists else value
-        for name, value in given.items()
+        for name, value in variables.items()
     }
     try:
         return Settings.model_validate(values, by_name=True, by_alias=False)
@@ -202,11 +204,11 @@ def read_settings(environment: Mapping[str, str] = os.environ) -> Settings:
         name = PREFIX + str(first["loc"][0]).upper()
         if isinstance(cause := first.get("ctx", {}).get("error"), SpecError):
             raise ValueError(f"{name}: {cause}") from error
-        known = (
+        hint = (
             ""
             if first["type"] != "extra_forbidden"
             else f"; valid settings: {', '.join(sorted(Settings.model_fields))}"
         )
         raise ValueError(
-            one_line(f"{name}: {first.get('input')!r} is not valid: {first['msg']}{known}", 1000)
+            one_line(f"{name}: {first.get('input')!r} is not valid: {first['msg']}{hint}", 1000)
         ) from error

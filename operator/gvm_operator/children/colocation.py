@@ -29,13 +29,15 @@ def shared_pod(job: GVMTrainingJob, site: Site) -> tuple[GVMTrainingJob, Manifes
     job = job.model_copy(update={"spec": job.spec.model_copy(update={"learner": _enlarged_learner(job)})})
     learner, server = containers.learner(job, site), containers.rollout(job, site)
     container = {**learner, "env": [*learner["env"], *_server_variables(server)], "readinessProbe": _READINESS}
-    if sources := [each | {"prefix": env.FOR_SERVERS + each.get("prefix", "")} for each in server.get("envFrom", ())]:
+    if sources := [
+        source | {"prefix": env.FOR_SERVERS + source.get("prefix", "")} for source in server.get("envFrom", ())
+    ]:
         container["envFrom"] = [*learner.get("envFrom", ()), *sources]
     return job, container
 
 
 def _server_variables(server: Manifest) -> list[Manifest]:
-    """The launcher chooses each server's address."""
+    """The servers' command and variables for the launcher, without the address, which it chooses for each server."""
     variables = [entry for entry in server["env"] if not entry["name"].startswith("GVM_")]
     renamed = {entry["name"]: env.FOR_SERVERS + entry["name"] for entry in variables}
 
@@ -56,8 +58,8 @@ def _enlarged_learner(job: GVMTrainingJob) -> LearnerSpec:
 
     learner, servers = job.spec.learner, job.spec.rollout
 
-    def total(name: str, of_learner: str | int, of_server: str | int) -> str:
-        amount = parse_quantity(of_learner) + servers.replicas * parse_quantity(of_server)
+    def total(name: str, learner_amount: str | int, server_amount: str | int) -> str:
+        amount = parse_quantity(learner_amount) + servers.replicas * parse_quantity(server_amount)
         return f"{math.ceil(amount * 1000)}m" if name == "cpu" else f"{math.ceil(amount / 2**20)}Mi"
 
     requests, limits = dict(learner.resources.requests), dict(learner.resources.limits)

@@ -19,8 +19,8 @@ MIDDLEWARE = (
     "gvm_vllm.prefetch.PrefetchEndpoint",
     "gvm_vllm.shutdown.LimitedShutdown",
 )
-"""The endpoints from which the learner samples and to which it announces weights, and a server that exits although
-clients still wait for it."""
+"""The learner's endpoints for sampling and for announcing weights, and a shutdown that does not wait indefinitely for
+clients."""
 ADAPTER_MIDDLEWARE = "gvm_vllm.served_adapter.AdapterAsPolicy"
 """Makes requests use the adapter, in a server with vLLM's LoRA support."""
 EnvEntry = dict[str, Any]
@@ -67,8 +67,8 @@ def rollout(job: GVMTrainingJob, site: Site) -> dict[str, Any]:
         variables[env.CODE_PATH] = spec.code.path
     command = ["python", "-c", _SERVE, *_flags(args)]
     # Not in `args`: vLLM accepts the flag several times, and a value from the user must not replace ours.
-    ours = (*MIDDLEWARE, ADAPTER_MIDDLEWARE) if spec.serves_adapter else MIDDLEWARE
-    command += [part for middleware in ours for part in ("--middleware", middleware)]
+    middlewares = (*MIDDLEWARE, ADAPTER_MIDDLEWARE) if spec.serves_adapter else MIDDLEWARE
+    command += [part for middleware in middlewares for part in ("--middleware", middleware)]
     return _container("vllm", site.images.rollout, site, spec.rollout, command, _values(variables))
 
 
@@ -76,8 +76,8 @@ def allocator(job: GVMTrainingJob, site: Site) -> dict[str, Any]:
     """The allocator's HTTP service."""
     variables = {env.RUN_DIR: site.run_dir, **_LISTEN, env.NAMESPACE: job.metadata.namespace}
     command = ["python", "-m", "gvm_allocator"]
-    own = [*_values(variables), _token(job)]
-    return _container("allocator", site.images.allocator, site, job.spec.allocator, command, own)
+    operator_env = [*_values(variables), _token(job)]
+    return _container("allocator", site.images.allocator, site, job.spec.allocator, command, operator_env)
 
 
 def learner(job: GVMTrainingJob, site: Site) -> dict[str, Any]:
@@ -95,8 +95,8 @@ def learner(job: GVMTrainingJob, site: Site) -> dict[str, Any]:
         **_LISTEN,  # for /metrics
     }
     command = ["python", "-m", "gvm_trainer.launch"]
-    own = [*_values(variables), _token(job), _LEARNER_ID]
-    return _container("learner", site.images.learner, site, job.spec.learner, command, own)
+    operator_env = [*_values(variables), _token(job), _LEARNER_ID]
+    return _container("learner", site.images.learner, site, job.spec.learner, command, operator_env)
 
 
 # A job may name a rollout image of an earlier release, which only has vLLM's own entry point.
@@ -129,7 +129,7 @@ _IN_ENGINE = "vllm.v1.executor.uniproc_executor.UniProcExecutor"
 
 
 def _image_args(spec: JobSpec, *, on_gpu: bool) -> dict[str, Any]:
-    """Whether and how a model that also reads images does so."""
+    """vLLM's arguments for image inputs, which are disabled if the job has no images."""
     if not spec.has_images:
         return {"language-model-only": True}  # other models ignore it
     settings = spec.model.processor_kwargs
@@ -163,16 +163,16 @@ def _token(job: GVMTrainingJob) -> EnvEntry:
 
 
 def _container(
-    name: str, image: str, site: Site, role: PodSpec, command: list[str], own: list[EnvEntry]
+    name: str, image: str, site: Site, role: PodSpec, command: list[str], operator_env: list[EnvEntry]
 ) -> dict[str, Any]:
-    given = {entry["name"] for entry in role.env}
+    user_names = {entry["name"] for entry in role.env}
     if role.resources.num_gpus:
-        own = [*own, *_values({gpus.IMAGE: role.image or image})]
+        operator_env = [*operator_env, *_values({gpus.IMAGE: role.image or image})]
     container: dict[str, Any] = {
         "name": name,
         "image": role.image or image,
         "command": command,
-        "env": [entry for entry in own if entry["name"] not in given] + [dict(e) for e in role.env],
+        "env": [entry for entry in operator_env if entry["name"] not in user_names] + [dict(e) for e in role.env],
     }
     if role.env_from:
         container["envFrom"] = [dict(e) for e in role.env_from]

@@ -75,7 +75,7 @@ class JobDefaults(Contract):
         return role.model_copy(update=merged)
 
     def _applied_to_template(self, template: Manifest, container_name: str) -> Manifest:
-        """A template's lists of unnamed items replace those of the role, so they need the defaults too."""
+        """A pod template with the defaults added to its lists of unnamed items, which replace those of the role."""
         template = copy.deepcopy(template)
         pod = template.get("spec", {})
         if self.service_account_name and not (pod.get("serviceAccountName") or pod.get("serviceAccount")):

@@ -34,8 +34,8 @@ def metadata(job: GVMTrainingJob, name: str, role: str) -> dict[str, Any]:
     return {"name": name, "namespace": job.metadata.namespace, **common(job, labels(job, role))}
 
 
-def common(job: GVMTrainingJob, own_labels: dict[str, str]) -> dict[str, Any]:
+def common(job: GVMTrainingJob, operator_labels: dict[str, str]) -> dict[str, Any]:
     """`spec.commonMetadata` as part of an object's metadata, with the operator's own labels over it."""
-    given = job.spec.common_metadata or CommonMetadataSpec()
-    annotations = {"annotations": dict(given.annotations)} if given.annotations else {}
-    return {"labels": {**given.labels, **own_labels}, **annotations}
+    user_metadata = job.spec.common_metadata or CommonMetadataSpec()
+    annotations = {"annotations": dict(user_metadata.annotations)} if user_metadata.annotations else {}
+    return {"labels": {**user_metadata.labels, **operator_labels}, **annotations}

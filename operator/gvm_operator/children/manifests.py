@@ -40,7 +40,7 @@ def children(
         token: bearer token between the job's own pods.
         attempt: number of the learner's gang, from 0.
         neighbours: who may connect to the pods. If None, no NetworkPolicies are created.
-        defaults: the administrator's settings. The job file goes without them, because it is compared with the job.
+        defaults: the administrator's settings. They are left out of the job file, which is compared with the job.
     """
     config = _config(job)
     job = defaults.applied_to(job) if defaults else job
@@ -62,7 +62,7 @@ def children(
         *_disruption_budgets(job),  # last, because pods can do without them
     ]
     if _shares_a_pod(job, site):
-        return [each for each in objects if each["metadata"]["labels"][ROLE_LABEL] != names.ROLLOUT]
+        return [child for child in objects if child["metadata"]["labels"][ROLE_LABEL] != names.ROLLOUT]
     return objects
 
 
@@ -110,7 +110,7 @@ def _secret(job: GVMTrainingJob, token: str) -> Manifest:
 
 
 def reader_annotation(job: GVMTrainingJob, site: Site) -> dict[str, str]:
-    """What lets `gvm download` read a retained claim."""
+    """The annotation that lets `gvm download` read a retained claim."""
     pods = pod_template(job, names.ALLOCATOR, job.spec.allocator, containers.allocator(job, site), site)["spec"]
     kept = {"image_pull_policy", "resources", "node_selector", "affinity", "security_context"}
     allocator = job.spec.allocator.model_dump(mode="json", include=kept, exclude_defaults=True)
@@ -132,12 +132,12 @@ def _claims(job: GVMTrainingJob, site: Site) -> list[Manifest]:
     }
     if storage.storage_class_name is not None:
         spec["storageClassName"] = storage.storage_class_name
-    own = metadata(job, names.run_claim(job.metadata.name), "storage")
+    claim_metadata = metadata(job, names.run_claim(job.metadata.name), "storage")
     if storage.claim_retention_policy == "Retain":
         # Argo CD deletes objects without an owner that carry an application's name here and are not in its sources.
-        del own["labels"][INSTANCE_LABEL]
-        own["annotations"] = {**own.get("annotations", {}), **reader_annotation(job, site)}
-    return [{"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": own, "spec": spec}]
+        del claim_metadata["labels"][INSTANCE_LABEL]
+        claim_metadata["annotations"] = {**claim_metadata.get("annotations", {}), **reader_annotation(job, site)}
+    return [{"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": claim_metadata, "spec": spec}]
 
 
 def _disruption_budgets(job: GVMTrainingJob) -> list[Manifest]:
@@ -234,14 +234,14 @@ def learner_job(job: GVMTrainingJob, site: Site, attempt: int) -> Manifest:
         container = containers.learner(job, site)
     learner = job.spec.learner
     name = names.learner_attempt(job.metadata.name, attempt)
-    own = metadata(job, name, names.LEARNER)
-    own["labels"] = {**own["labels"], ATTEMPT_LABEL: str(attempt)}
+    job_metadata = metadata(job, name, names.LEARNER)
+    job_metadata["labels"] = {**job_metadata["labels"], ATTEMPT_LABEL: str(attempt)}
     template = pod_template(job, names.LEARNER, learner, {**container, "ports": [_PORT]}, site, gang=name)
     template["metadata"]["labels"] = {**template["metadata"]["labels"], ATTEMPT_LABEL: str(attempt)}
     return {
         "apiVersion": "batch/v1",
         "kind": "Job",
-        "metadata": own,
+        "metadata": job_metadata,
         "spec": {
             "completionMode": "Indexed",
             "completions": learner.replicas,

@@ -69,5 +69,5 @@ def _of_namespace(name: str) -> Manifest:
 
 
 def _ports(port: int) -> list[Manifest]:
-    """A port, also if a mesh tunnels the connection."""
+    """The ports to open: `port`, and the one through which a service mesh tunnels connections."""
     return [{"protocol": "TCP", "port": number} for number in (port, _TUNNEL_PORT)]

@@ -64,8 +64,8 @@ def pod_template(
     }
     # Without the annotation, kubectl logs and kubectl cp would go to a sidecar that was injected in front.
     annotations = {"kubectl.kubernetes.io/default-container": container["name"], **(_KEEP_NODE if gang else {})}
-    own = merge({"annotations": annotations}, common(job, {}))
-    template: Manifest = merge({"metadata": own, "spec": spec}, pods.pod_template)
+    pod_metadata = merge({"annotations": annotations}, common(job, {}))
+    template: Manifest = merge({"metadata": pod_metadata, "spec": spec}, pods.pod_template)
     # Last, because Services and NetworkPolicies find the pods by them.
     template["metadata"]["labels"] = {**template["metadata"]["labels"], **labels(job, role)}
     _add_run_volume(job, role, template["spec"])
@@ -83,7 +83,10 @@ def _folders(job: GVMTrainingJob, role: str, site: Site) -> list[Manifest]:
 
 
 def _code_volume(job: GVMTrainingJob, role: str) -> Manifest:
-    """Empty if the job has no code, or has it in its image. Servers only need it if it contains the model."""
+    """The source of the code's volume, or {} if the role needs none.
+
+    Code in the image needs no volume, and servers only need the code if it contains the model.
+    """
     if (code := job.spec.code) is None or role == names.ALLOCATOR:
         return {}
     if role == names.ROLLOUT:
@@ -92,7 +95,7 @@ def _code_volume(job: GVMTrainingJob, role: str) -> Manifest:
 
 
 def _add_run_volume(job: GVMTrainingJob, role: str, spec: Manifest) -> None:
-    """The volume with the run directory in pods that mount it, and the node that they share if it is for one only."""
+    """Add the run directory's volume to pods that mount it, and keep them on one node if the claim requires it."""
     mounted = {mount["name"] for container in spec["containers"] for mount in container.get("volumeMounts") or ()}
     if "run" in mounted:
         spec["volumes"] = [{"name": "run", **_run_volume(job)}, *spec["volumes"]]
@@ -107,7 +110,7 @@ def is_for_one_node(job: GVMTrainingJob) -> bool:
 
 
 def servers_follow_learner(job: GVMTrainingJob) -> bool:
-    """Whether servers' pods mount such a claim too. `gvm upload` gives that of the code the same access modes."""
+    """Whether the servers mount a single-node claim too. `gvm upload` gives the code's claim the same access modes."""
     reads_claim = "persistentVolumeClaim" in _code_volume(job, names.ROLLOUT)
     mounts_run = any(mount.get("name") == "run" for mount in job.spec.rollout.volume_mounts)
     reads_weights = mounts_run or job.spec.weight_sync.backend == "filesystem"
@@ -115,7 +118,7 @@ def servers_follow_learner(job: GVMTrainingJob) -> bool:
 
 
 def followers(job: GVMTrainingJob) -> tuple[str, ...]:
-    """The roles that such a claim ties to the learner's node. They can only move to another node together."""
+    """The roles that a single-node claim ties to the learner's node. They can only move to another node together."""
     if servers_follow_learner(job):
         return names.ALLOCATOR, names.ROLLOUT
     return (names.ALLOCATOR,) if is_for_one_node(job) else ()
@@ -132,22 +135,26 @@ def _put_beside_learner(job: GVMTrainingJob, role: str, spec: Manifest) -> None:
     selector = {"matchLabels": {JOB_LABEL: job.metadata.name}, "matchExpressions": expressions}
     term = {"topologyKey": "kubernetes.io/hostname", "labelSelector": selector}
     affinity = spec.get("affinity") or {}
-    others = affinity.get("podAffinity") or {}
-    terms = [*(others.get(_REQUIRED) or ()), term]
-    spec["affinity"] = {**affinity, "podAffinity": {**others, _REQUIRED: terms}}
+    pod_affinity = affinity.get("podAffinity") or {}
+    terms = [*(pod_affinity.get(_REQUIRED) or ()), term]
+    spec["affinity"] = {**affinity, "podAffinity": {**pod_affinity, _REQUIRED: terms}}
     if role != names.LEARNER:
         learner = job.spec.learner
         tolerations = [*(dict(t) for t in learner.tolerations), *(_tolerated(k) for k in learner.resources.gpu_names)]
-        own = spec.get("tolerations") or []
-        if added := [each for each in tolerations if each not in own]:
-            spec["tolerations"] = [*own, *added]
+        existing = spec.get("tolerations") or []
+        if added := [toleration for toleration in tolerations if toleration not in existing]:
+            spec["tolerations"] = [*existing, *added]
 
 
 def is_beside_learner(spec: Manifest) -> bool:
     """Whether these pods have to run on the learner's node."""
     terms = ((spec.get("affinity") or {}).get("podAffinity") or {}).get(_REQUIRED) or ()
     selectors = [term.get("labelSelector") or {} for term in terms]
-    return any(each.get("key") == ROLE_LABEL for one in selectors for each in one.get("matchExpressions") or ())
+    return any(
+        expression.get("key") == ROLE_LABEL
+        for selector in selectors
+        for expression in selector.get("matchExpressions") or ()
+    )
 
 
 def _tolerated(resource: str) -> Manifest:
@@ -157,7 +164,7 @@ def _tolerated(resource: str) -> Manifest:
 
 def _placement(pods: PodSpec, site: Site) -> Manifest:
     secrets = [*site.images.pull_secrets, *(secret.get("name") for secret in pods.image_pull_secrets)]
-    given: Manifest = {
+    placement: Manifest = {
         "nodeSelector": pods.node_selector,
         "tolerations": [dict(t) for t in pods.tolerations],
         "affinity": pods.affinity,
@@ -165,7 +172,7 @@ def _placement(pods: PodSpec, site: Site) -> Manifest:
         "schedulerName": pods.scheduler_name,
         "imagePullSecrets": [{"name": name} for name in dict.fromkeys(secrets)],  # each one once, as Kueue requires
     }
-    return {key: value for key, value in given.items() if value}
+    return {key: value for key, value in placement.items() if value}
 
 
 def _gang(job: GVMTrainingJob, gang: str) -> Manifest:

@@ -59,7 +59,7 @@ class Site:
     """File to which a container writes its final message, by default that of Kubernetes."""
     images: Images = field(default_factory=Images)
     has_pods: bool = False
-    """False on a single machine, which has the user's files and the logs where they are."""
+    """False on a single machine, where the user's files and the logs need no mounts."""
     sets_user_id: bool = True
     """False if the cluster assigns user and group IDs, as OpenShift does."""
 

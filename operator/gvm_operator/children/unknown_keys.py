@@ -113,7 +113,7 @@ def without_ignored_keys(manifest: dict[str, Any], job: GVMTrainingJob) -> tuple
 
 
 def _search(value: Any, model: str, location: Location) -> Iterator[UnknownKey]:
-    """Values of the wrong type are skipped, because the API server refuses them itself."""
+    """The unknown keys in a value. Values of the wrong type are skipped, because the API server refuses them."""
     if isinstance(value, list):
         for index, entry in enumerate(value):
             yield from _search(entry, model, (*location, index))

@@ -22,7 +22,7 @@ QUEUE_LABEL = "kueue.x-k8s.io/queue-name"
 PRIORITY_LABEL = "kueue.x-k8s.io/priority-class"
 """Label on a GVMTrainingJob: the WorkloadPriorityClass that decides its position in the queue."""
 ADMITTED = {"gvm.rlhflow.dev/admitted": "true"}
-"""Label on what creates the pods of a job that Kueue has admitted."""
+"""Label on the Deployments and Jobs of a job that Kueue has admitted."""
 REQUEST_LABEL = "gvm.rlhflow.dev/request"
 """Label on a Workload: a checksum of what it requests, which shows whether it is up to date."""
 
@@ -43,10 +43,10 @@ def workload(
         name = priority_class["metadata"]["name"]
         reference = {"group": "kueue.x-k8s.io", "kind": "WorkloadPriorityClass", "name": name}
         spec |= {"priorityClassRef": reference, "priority": priority_class["value"]}
-    own = metadata(job, names.workload(job.metadata.name), "queue")
+    workload_metadata = metadata(job, names.workload(job.metadata.name), "queue")
     checksum = hashlib.sha256(json.dumps(spec, sort_keys=True).encode()).hexdigest()[:16]
-    own["labels"] = {**own["labels"], REQUEST_LABEL: checksum}
-    return {"apiVersion": "kueue.x-k8s.io/v1beta2", "kind": KUEUE_WORKLOAD, "metadata": own, "spec": spec}
+    workload_metadata["labels"] = {**workload_metadata["labels"], REQUEST_LABEL: checksum}
+    return {"apiVersion": "kueue.x-k8s.io/v1beta2", "kind": KUEUE_WORKLOAD, "metadata": workload_metadata, "spec": spec}
 
 
 def placed(child: Manifest, status: Manifest, flavors: Mapping[str, Manifest]) -> Manifest:
@@ -60,22 +60,22 @@ def placed(child: Manifest, status: Manifest, flavors: Mapping[str, Manifest]) -
     if not has_pods(child):
         return child
     role, template = child["metadata"]["labels"][ROLE_LABEL], child["spec"]["template"]
-    assignments = {each["name"]: each for each in status["admission"]["podSetAssignments"]}
-    host = names.LEARNER if is_beside_learner(template["spec"]) else role  # whose nodes the pods share
+    assignments = {assignment["name"]: assignment for assignment in status["admission"]["podSetAssignments"]}
+    host = names.LEARNER if is_beside_learner(template["spec"]) else role  # the role whose nodes the pods use
     chosen = dict.fromkeys((assignments[host].get("flavors") or {}).values())
     specs = [flavors[name].get("spec") or {} for name in chosen]
     additions = [{"nodeSelector": spec.get("nodeLabels"), "tolerations": spec.get("tolerations")} for spec in specs]
     checks = status.get("admissionChecks") or ()  # e.g. that a node pool was enlarged for the job
-    additions += [each for check in checks for each in check.get("podSetUpdates") or () if each["name"] == host]
+    additions += [update for check in checks for update in check.get("podSetUpdates") or () if update["name"] == host]
 
     def joined(part: Manifest, key: str) -> Manifest:
-        return {name: value for each in (part, *additions) for name, value in (each.get(key) or {}).items()}
+        return {name: value for source in (part, *additions) for name, value in (source.get(key) or {}).items()}
 
     pods = template["spec"]
-    tolerations = [toleration for each in (pods, *additions) for toleration in each.get("tolerations") or ()]
-    own = {key: joined(template["metadata"], key) for key in ("labels", "annotations")}
+    tolerations = [toleration for source in (pods, *additions) for toleration in source.get("tolerations") or ()]
+    pod_metadata = {key: joined(template["metadata"], key) for key in ("labels", "annotations")}
     spec = {**pods, "nodeSelector": joined(pods, "nodeSelector"), "tolerations": tolerations}
-    changed = {**child["spec"], "template": {"metadata": {**template["metadata"], **own}, "spec": spec}}
+    changed = {**child["spec"], "template": {"metadata": {**template["metadata"], **pod_metadata}, "spec": spec}}
     if child["kind"] == "Deployment":
         changed["replicas"] = min(changed["replicas"], assignments[role].get("count", changed["replicas"]))
     admitted = {**child["metadata"], "labels": {**child["metadata"]["labels"], **ADMITTED}}

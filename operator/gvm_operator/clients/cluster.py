@@ -197,8 +197,7 @@ class Cluster:
         )
 
     def readable_namespaces(self) -> tuple[str, ...]:
-        """The given namespaces without those that the operator may not read. All of them if the API server does not
-        say."""
+        """The configured namespaces that the operator may read, or all of them if the API server cannot be asked."""
         try:
             unread = self.list(KIND).unread
         except ClusterError as error:
@@ -213,8 +212,8 @@ class Cluster:
         while True:
             query: dict[str, Any] = {"limit": _PAGE, **selector, **({"continue": token} if token else {})}
             page = self._request("GET", "list", kind, _path(kind, namespace), query=query)
-            found: list[Manifest] = page.get("items") or []
-            items += [{**item, "kind": kind, "apiVersion": page["apiVersion"]} for item in found]
+            page_items: list[Manifest] = page.get("items") or []
+            items += [{**item, "kind": kind, "apiVersion": page["apiVersion"]} for item in page_items]
             # The version of the first page, because the watch reports everything that changed since.
             version = version or int(page["metadata"]["resourceVersion"])
             token = page["metadata"].get("continue") or ""
@@ -302,8 +301,8 @@ class Cluster:
             if error.code != 409:
                 raise
             namespace, name = event["metadata"]["namespace"], event["metadata"]["name"]
-            known = self.get("Event", namespace, name)
-            change = {"count": (known.get("count") or 1) + 1, "lastTimestamp": event["lastTimestamp"]}
+            existing = self.get("Event", namespace, name)
+            change = {"count": (existing.get("count") or 1) + 1, "lastTimestamp": event["lastTimestamp"]}
             self.patch("Event", namespace, name, change)
 
     def _request(

@@ -93,7 +93,7 @@ def _accepted(job: GVMTrainingJob, manifest: Manifest) -> Acceptance:
 
 
 def _last_applied(manifest: Manifest) -> Manifest | None:
-    """The spec as `kubectl apply` sent it. Only it shows the fields that were set to their defaults."""
+    """The spec as `kubectl apply` sent it, the only record of which fields were explicitly set to their defaults."""
     try:
         spec = limits.parse_json(manifest["metadata"]["annotations"][_LAST_APPLIED])["spec"]
     except (LookupError, TypeError, ValueError):

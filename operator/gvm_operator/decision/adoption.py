@@ -6,7 +6,7 @@ from gvm_operator.decision.observed import Manifest, Observed, is_active, is_fin
 
 
 def owner_reference(job: Manifest) -> Manifest:
-    """What makes Kubernetes delete an object together with the job."""
+    """The owner reference that makes Kubernetes delete an object together with the job."""
     return {
         "apiVersion": job["apiVersion"],
         "kind": job["kind"],
@@ -50,7 +50,8 @@ def duplicates(observed: Observed, *, may_delete_pods: bool) -> list[Action]:
         if role_of(pod) == names.LEARNER and is_active(pod) and _is_orphan(pod) and observed.is_inherited(pod)
     ]
     return [
-        Delete(kind=each["kind"], name=each["metadata"]["name"], uid=each["metadata"]["uid"]) for each in jobs + pods
+        Delete(kind=duplicate["kind"], name=duplicate["metadata"]["name"], uid=duplicate["metadata"]["uid"])
+        for duplicate in jobs + pods
     ]
 
 

@@ -51,17 +51,17 @@ def claim_trouble(claim: Manifest, events: Sequence[Manifest], pod: Manifest, no
 
 
 def _reason_and_remedy(claim: Manifest, reason: str, cause: str) -> tuple[str, str]:
-    again = "then delete this claim and any job that uses it, and try again"
+    retry_advice = "then delete this claim and any job that uses it, and try again"
     is_shared = "ReadWriteMany" in claim["spec"]["accessModes"]
     if reason == "ExternalProvisioning":
         return reason, "if this lasts, check that the provisioner of its storage class is running"
     if re.search(_NO_CLASS, cause):
-        return UNSUPPORTED, f"set spec.storage.storageClassName to one from kubectl get storageclass, {again}"
+        return UNSUPPORTED, f"set spec.storage.storageClassName to one from kubectl get storageclass, {retry_advice}"
     if is_shared and re.search(_ACCESS_MODE, cause, re.IGNORECASE):
         fix = "set spec.storage.accessModes: [ReadWriteOnce], or a storageClassName that has ReadWriteMany"
-        return UNSUPPORTED, f"{fix}, {again}"
+        return UNSUPPORTED, f"{fix}, {retry_advice}"
     modes = " (most classes need accessModes: [ReadWriteOnce])" if is_shared else ""
-    return reason, f"remove that cause, or change spec.storage{modes}, {again}"
+    return reason, f"remove that cause, or change spec.storage{modes}, {retry_advice}"
 
 
 def waiting_for_claim(pod: Manifest, trouble: Trouble) -> Manifest:

@@ -73,11 +73,11 @@ def find(conditions: Sequence[Condition], kind: str) -> Condition | None:
 
 def is_true(conditions: Sequence[Condition], kind: str) -> bool:
     """Whether a condition of this type exists and is True."""
-    found = find(conditions, kind)
-    return found is not None and found.status == "True"
+    condition = find(conditions, kind)
+    return condition is not None and condition.status == "True"
 
 
 def changed_at(conditions: Sequence[Condition], kind: str) -> datetime | None:
     """When the status of this condition last changed."""
-    found = find(conditions, kind)
-    return time_of(found.last_transition_time) if found else None
+    condition = find(conditions, kind)
+    return time_of(condition.last_transition_time) if condition else None

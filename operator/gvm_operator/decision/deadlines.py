@@ -1,4 +1,4 @@
-"""The deadlines of `runPolicy`: when they pass, and what renews that of the startup. Pure."""
+"""The deadlines of `runPolicy`: when they pass, and what renews the startup deadline. Pure."""
 
 from datetime import datetime, timedelta
 from typing import NamedTuple
@@ -24,7 +24,7 @@ class Deadline(NamedTuple):
 
 def startup(observed: Observed, learner: Gang) -> Startup | None:
     """The last sign of progress of a learner that does not train yet. None if there has been none."""
-    known, progress = observed.status.startup, observed.report_of(learner.attempt)
+    recorded, progress = observed.status.startup, observed.report_of(learner.attempt)
     # A server is replaced as soon as its pod is being deleted. Learner and allocator wait until theirs is gone.
     awaits_server = not all(map(is_leaving, nodes.lost(observed, names.ROLLOUT)))
     if awaits_server or nodes.lost(observed, names.LEARNER, names.ALLOCATOR):
@@ -32,11 +32,15 @@ def startup(observed: Observed, learner: Gang) -> Startup | None:
     elif progress is not None and progress.phase == "Starting" and progress.stage:
         fraction = progress.stage_fraction
         stage = progress.stage if fraction is None else f"{progress.stage}: {100 * fraction:.2f} %"
-    elif known is not None and known.stage == _WAITING_FOR_NODE:
+    elif recorded is not None and recorded.stage == _WAITING_FOR_NODE:
         stage = _STARTING
     else:
-        return known
-    return known if known is not None and known.stage == stage else Startup(stage=stage, since=stamp(observed.now))
+        return recorded
+    return (
+        recorded
+        if recorded is not None and recorded.stage == stage
+        else Startup(stage=stage, since=stamp(observed.now))
+    )
 
 
 def deadlines(observed: Observed, job: GVMTrainingJob, status: JobStatus, learner: Gang) -> list[Deadline]:
@@ -50,10 +54,10 @@ def deadlines(observed: Observed, job: GVMTrainingJob, status: JobStatus, learne
     created = conditions.find(observed.status.conditions, conditions.CREATED)
     cause = created.message if created is not None and created.status == "False" else status.message
     why = f": {cause}" if cause else ""
-    found: list[Deadline] = []
+    applicable: list[Deadline] = []
     if (seconds := policy.active_deadline_seconds) is not None:
         message = f"the job ran longer than runPolicy.activeDeadlineSeconds ({seconds})"
-        found.append(Deadline(began + timedelta(seconds=seconds), "DeadlineExceeded", message))
+        applicable.append(Deadline(began + timedelta(seconds=seconds), "DeadlineExceeded", message))
     if not is_training and (status.startup is None or status.startup.stage != _WAITING_FOR_NODE):
         renewals = (
             began,
@@ -62,14 +66,14 @@ def deadlines(observed: Observed, job: GVMTrainingJob, status: JobStatus, learne
             time_of(status.startup.since) if status.startup else None,
         )
         seconds = policy.startup_deadline_seconds
-        at = max(each for each in renewals if each is not None) + timedelta(seconds=seconds)
+        at = max(renewal for renewal in renewals if renewal is not None) + timedelta(seconds=seconds)
         message = f"the job did not start training within runPolicy.startupDeadlineSeconds ({seconds}){why}"
-        found.append(Deadline(at, "StartupDeadlineExceeded", message))
-    return found
+        applicable.append(Deadline(at, "StartupDeadlineExceeded", message))
+    return applicable
 
 
 def _gang_starts(observed: Observed, learner: Gang) -> datetime | None:
-    """When the current attempt was or will be started. None if nothing is known but that it is due."""
+    """When the current attempt was or will be started. None if it is due but its start time is unknown."""
     if learner.state == "wait":
         return learner.retry_at
     current = observed.learner_jobs.get(learner.attempt)

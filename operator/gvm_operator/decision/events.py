@@ -32,7 +32,7 @@ def transitions(before: JobStatus, after: JobStatus) -> Iterator[Event]:
     """One event for each change between two statuses."""
     if before.start_time is None and after.start_time is not None:
         yield Event(type="Normal", reason="Started", message="creating servers, allocator and learner")
-    for condition in (each for each in after.conditions if each.type not in conditions.HEALTH):
+    for condition in (condition for condition in after.conditions if condition.type not in conditions.HEALTH):
         old = conditions.find(before.conditions, condition.type)
         is_new_warning = condition.type == conditions.LEARNER_WARNING and old and old.message != condition.message
         if old is None or is_new_warning or (old.status, old.reason) != (condition.status, condition.reason):

@@ -52,27 +52,34 @@ _EARLIER_SERVER_ERROR = re.compile(r"\b(Rollout|ServerGone|WeightSync|Unreachabl
 
 def failure_of(observed: Observed, attempt: int) -> LearnerFailure | None:
     """How an attempt has failed, or is about to. None if it has not."""
-    known = observed.status.last_failure
-    known = known if known is not None and known.attempt == attempt else None
+    recorded = observed.status.last_failure
+    recorded = recorded if recorded is not None and recorded.attempt == attempt else None
     staying = observed.pods_of(names.LEARNER, attempt=attempt)
-    why = _cause(observed, attempt)
-    if why is None:
+    cause = _cause(observed, attempt)
+    if cause is None:
         job = observed.learner_jobs.get(attempt)
-        if known is None or known.reason not in (NODE_NOT_READY, REMOVED) or job is None:
-            return known
+        if recorded is None or recorded.reason not in (NODE_NOT_READY, REMOVED) or job is None:
+            return recorded
         # The node is back, or the eviction was called off.
-        return None if sum(map(is_active, staying)) == job["spec"]["completions"] else known
-    is_disruption = why.reason in DISRUPTIONS or _never_ran(observed, attempt)
-    # A node is only declared lost after its peers have failed. Otherwise less is known once pods are gone.
-    is_better = why.reason in (REMOVED, NODE_NOT_READY, *FATAL) or failure(staying) is not None
-    is_settled = known is not None and (known.disruption or known.reason == SILENT) and why.reason not in FATAL
-    if known is not None and (is_settled or not is_better):
-        return known
-    time = known.time if known is not None else stamp(observed.now)
-    if known is not None and known.message == why.message:  # the servers may have recovered since
-        why = replace(why, node=known.node)
+        return None if sum(map(is_active, staying)) == job["spec"]["completions"] else recorded
+    is_disruption = cause.reason in DISRUPTIONS or _never_ran(observed, attempt)
+    # A node is only declared lost after its peers have failed. Other causes get vaguer once pods are gone.
+    is_better = cause.reason in (REMOVED, NODE_NOT_READY, *FATAL) or failure(staying) is not None
+    is_settled = (
+        recorded is not None and (recorded.disruption or recorded.reason == SILENT) and cause.reason not in FATAL
+    )
+    if recorded is not None and (is_settled or not is_better):
+        return recorded
+    time = recorded.time if recorded is not None else stamp(observed.now)
+    if recorded is not None and recorded.message == cause.message:  # the servers may have recovered since
+        cause = replace(cause, node=recorded.node)
     return LearnerFailure(
-        attempt=attempt, time=time, reason=why.reason, message=why.message, node=why.node, disruption=is_disruption
+        attempt=attempt,
+        time=time,
+        reason=cause.reason,
+        message=cause.message,
+        node=cause.node,
+        disruption=is_disruption,
     )
 
 
@@ -94,12 +101,12 @@ def _cause(observed: Observed, attempt: int) -> Trouble | None:
             return Trouble(reason=reason, message=message)
     lost = unreachable([*pods, *nodes.lost(observed, names.ALLOCATOR)])
     # Kubernetes terminates the other pods of a failed gang. A terminated pod is only the cause if no other one failed.
-    if found := removal(pods) or lost or _reported(observed):
-        return found
-    if found := failure(staying):
-        return replace(found, node="") if _lacked_servers(observed, found, staying) else found
+    if cause := removal(pods) or lost or _reported(observed):
+        return cause
+    if cause := failure(staying):
+        return replace(cause, node="") if _lacked_servers(observed, cause, staying) else cause
     assert condition is not None
-    if condition.get("reason") == "BackoffLimitExceeded" and not staying:  # those that fail by themselves stay
+    if condition.get("reason") == "BackoffLimitExceeded" and not staying:  # pods that fail by themselves remain
         return Trouble(reason=_DELETED, message="a learner pod was deleted")
     if condition.get("reason") == "DeadlineExceeded":  # `gang.stop` sets the only deadline
         message = "the learner failed, and the other containers of its pods were stopped"
@@ -134,7 +141,7 @@ def _never_ran(observed: Observed, attempt: int) -> bool:
 
 
 def silence(observed: Observed, job: GVMTrainingJob, attempt: int) -> tuple[datetime, Trouble] | None:
-    """Since when a learner has not reported although all its pods run, and the same as a message."""
+    """If a learner has stopped reporting although all its pods run: since when, and the trouble to show."""
     progress, pods = observed.report_of(attempt), observed.pods_of(names.LEARNER, attempt=attempt)
     running = [pod for pod in pods if is_active(pod) and runs(pod, names.LEARNER) and not is_out_of_reach(pod)]
     if progress is None or progress.silent_since is None or len(running) != job.spec.learner.replicas:
@@ -147,21 +154,21 @@ def silence(observed: Observed, job: GVMTrainingJob, attempt: int) -> tuple[date
 
 def silent_restart_at(observed: Observed, job: GVMTrainingJob) -> datetime | None:
     """When a silent learner is restarted. None while the allocator cannot say whether it still is silent."""
-    seconds, found = job.spec.run_policy.restart_after_silence_seconds, silence(observed, job, observed.attempt)
-    if seconds is None or found is None or observed.progress_error or not observed.has_ready_allocator:
+    seconds, silent = job.spec.run_policy.restart_after_silence_seconds, silence(observed, job, observed.attempt)
+    if seconds is None or silent is None or observed.progress_error or not observed.has_ready_allocator:
         return None
-    return found[0] + timedelta(seconds=seconds)
+    return silent[0] + timedelta(seconds=seconds)
 
 
 def with_silence(observed: Observed, job: GVMTrainingJob) -> Observed:
     """The state in which a learner that has been silent for too long is recorded as failed."""
     attempt, due = observed.attempt, silent_restart_at(observed, job)
-    found = silence(observed, job, attempt)
-    if found is None or due is None or due > observed.now or failure_of(observed, attempt) is not None:
+    silent = silence(observed, job, attempt)
+    if silent is None or due is None or due > observed.now or failure_of(observed, attempt) is not None:
         return observed
-    message = f"the learner {found[1].message} (runPolicy.restartAfterSilenceSeconds)"
+    message = f"the learner {silent[1].message} (runPolicy.restartAfterSilenceSeconds)"
     failed = LearnerFailure(
-        attempt=attempt, time=stamp(observed.now), reason=SILENT, message=message, node=found[1].node
+        attempt=attempt, time=stamp(observed.now), reason=SILENT, message=message, node=silent[1].node
     )
     return replace(observed, status=observed.status.model_copy(update={"last_failure": failed}))
 
@@ -194,15 +201,19 @@ def with_crashing_servers(observed: Observed, job: GVMTrainingJob) -> Observed:
 def history(observed: Observed, attempt: int) -> dict[str, Any]:
     """The fields of the status that describe the attempts up to this one."""
     status = observed.status
-    ended = [found for each in range(status.restarts, attempt) if (found := failure_of(observed, each))]
-    earlier = [each for each in (status.last_failure, *ended) if each is not None and each.attempt < attempt]
+    ended = [
+        attempt_failure
+        for number in range(status.restarts, attempt)
+        if (attempt_failure := failure_of(observed, number))
+    ]
+    earlier = [failed for failed in (status.last_failure, *ended) if failed is not None and failed.attempt < attempt]
     crashing = nodes.of_crashing_servers(observed)[:_MAX_FAILED_NODES]  # more would keep displacing each other
-    of_servers = [node for node in crashing if node not in status.failed_nodes]
-    of_learners = [each.node for each in ended if each.node]
-    latest_first = dict.fromkeys(reversed([*status.failed_nodes, *of_servers, *of_learners]))
+    server_nodes = [node for node in crashing if node not in status.failed_nodes]
+    learner_nodes = [failed.node for failed in ended if failed.node]
+    latest_first = dict.fromkeys(reversed([*status.failed_nodes, *server_nodes, *learner_nodes]))
     return {
         "restarts": attempt,
-        "disruptions": status.disruptions + sum(each.disruption for each in ended),
+        "disruptions": status.disruptions + sum(failed.disruption for failed in ended),
         "failed_nodes": tuple(reversed(list(latest_first)[:_MAX_FAILED_NODES])),
         "last_failure": failure_of(observed, attempt) or (earlier[-1] if earlier else None),
     }

@@ -53,26 +53,26 @@ class Gang:
 def gang(observed: Observed, job: GVMTrainingJob) -> Gang:
     """Read the gang's state from its Jobs, and from the status if they were deleted."""
     attempt = observed.attempt
-    current, why = observed.learner_jobs.get(attempt), failure_of(observed, attempt)
+    current, failure = observed.learner_jobs.get(attempt), failure_of(observed, attempt)
     if current is None:
-        return _when_free(observed, attempt) if why is None else _after_failure(observed, job, why, {})
+        return _when_free(observed, attempt) if failure is None else _after_failure(observed, job, failure, {})
     if done := condition_of(current, "Complete"):
         return Gang(state="complete", attempt=attempt, ended_at=time_of(done.get("lastTransitionTime")))
     failed = job_failure(observed, attempt)
-    beside = any(map(is_running, observed.learners_of(attempt)))
-    if (failed or beside) and (success := _success(observed, job, attempt)):
+    has_running_container = any(map(is_running, observed.learners_of(attempt)))
+    if (failed or has_running_container) and (success := _success(observed, job, attempt)):
         return success
-    if why is not None and (failed or why.reason in (SILENT, SERVERS_CRASHING)):
-        return _after_failure(observed, job, why, failed or {})
-    if why is not None and (ended := _failure_beside_others(observed, attempt)):
-        return _after_failure(observed, job, why, {"lastTransitionTime": ended.get("finishedAt")})
+    if failure is not None and (failed or failure.reason in (SILENT, SERVERS_CRASHING)):
+        return _after_failure(observed, job, failure, failed or {})
+    if failure is not None and (ended := _failure_beside_others(observed, attempt)):
+        return _after_failure(observed, job, failure, {"lastTransitionTime": ended.get("finishedAt")})
     return Gang(state="run", attempt=attempt)
 
 
 def _success(observed: Observed, job: GVMTrainingJob, attempt: int) -> Gang | None:
-    """The end of learners that all succeeded, whatever other containers do that the user added to their pods.
+    """The completed gang if all learners have succeeded, regardless of containers that the user added.
 
-    Kubernetes waits for those that still run, e.g. a proxy, and calls the pod failed if one of them has failed.
+    Kubernetes waits for containers that still run, e.g. a proxy, and calls the pod failed if one of them has failed.
     """
     pods = observed.learners_of(attempt)
     done = [pod for pod in pods if phase_of(pod) == "Succeeded" or end_of(pod, names.LEARNER)]
@@ -83,16 +83,16 @@ def _success(observed: Observed, job: GVMTrainingJob, attempt: int) -> Gang | No
 
 
 def _failure_beside_others(observed: Observed, attempt: int) -> Manifest | None:
-    """How a learner failed in a pod that goes on, because a container that the user added still runs."""
+    """How a learner failed in a pod that keeps running because of a container that the user added."""
     pods = filter(is_running, observed.pods_of(names.LEARNER, attempt=attempt))
     ends = [end for pod in pods if (end := end_of(pod, names.LEARNER)) is not None]
     return next((end for end in ends if end.get("exitCode")), None)
 
 
 def _when_free(observed: Observed, attempt: int) -> Gang:
-    """An attempt only starts when all pods of others are gone, because two gangs must not share a run directory."""
-    if left := _left(observed):
-        return Gang(state="wait", attempt=attempt, reason="Stopping", message=stopping(left))
+    """Start an attempt only when all earlier pods are gone, because two gangs must not share a run directory."""
+    if remaining := _left(observed):
+        return Gang(state="wait", attempt=attempt, reason="Stopping", message=stopping(remaining))
     return Gang(state="run", attempt=attempt)
 
 
@@ -102,28 +102,28 @@ def _left(observed: Observed) -> list[Manifest]:
     return learners + nodes.lost(observed, names.ALLOCATOR)
 
 
-def _after_failure(observed: Observed, job: GVMTrainingJob, why: LearnerFailure, condition: Manifest) -> Gang:
-    attempt, left = why.attempt, _left(observed)
-    stopped_roles = followers(job) if why.node else ()  # they would keep the next learner on the same node
-    others = (pod for pod in observed.pods if role_of(pod) in stopped_roles and pod not in left)
-    left += [pod for pod in others if is_active(pod) and node_of(pod) == why.node]
-    message = f"{why.message}; {stopping(left) if left else RESTARTS}"
-    waiting = Gang(state="wait", attempt=attempt, reason=why.reason, message=message, stopped_roles=stopped_roles)
+def _after_failure(observed: Observed, job: GVMTrainingJob, failure: LearnerFailure, condition: Manifest) -> Gang:
+    attempt, remaining = failure.attempt, _left(observed)
+    stopped_roles = followers(job) if failure.node else ()  # they would keep the next learner on the same node
+    others = (pod for pod in observed.pods if role_of(pod) in stopped_roles and pod not in remaining)
+    remaining += [pod for pod in others if is_active(pod) and node_of(pod) == failure.node]
+    message = f"{failure.message}; {stopping(remaining) if remaining else RESTARTS}"
+    waiting = Gang(state="wait", attempt=attempt, reason=failure.reason, message=message, stopped_roles=stopped_roles)
     if condition.get("type") == "FailureTarget":
         return waiting
-    if why.reason in FATAL:
-        return Gang(state="failed", attempt=attempt, reason=why.reason, message=why.message)
+    if failure.reason in FATAL:
+        return Gang(state="failed", attempt=attempt, reason=failure.reason, message=failure.message)
     num_failures = attempt - history(observed, attempt)["disruptions"]
-    if not why.disruption and num_failures >= job.spec.run_policy.backoff_limit:
-        last = f"{why.message} (restarts: {num_failures}, runPolicy.backoffLimit)"
+    if not failure.disruption and num_failures >= job.spec.run_policy.backoff_limit:
+        last = f"{failure.message} (restarts: {num_failures}, runPolicy.backoffLimit)"
         return Gang(state="failed", attempt=attempt, reason="BackoffLimitExceeded", message=last)
-    failed_at = time_of(condition.get("lastTransitionTime") or why.time) or observed.now
+    failed_at = time_of(condition.get("lastTransitionTime") or failure.time) or observed.now
     # A node that rejects pods would otherwise get a new Job every few seconds, for ever.
-    was_rejected = why.disruption and why.reason not in DISRUPTIONS
+    was_rejected = failure.disruption and failure.reason not in DISRUPTIONS
     retry_at = failed_at + backoff(attempt if was_rejected else num_failures)
-    if observed.now < retry_at or left:
+    if observed.now < retry_at or remaining:
         return replace(waiting, retry_at=retry_at)
-    return Gang(state="run", attempt=attempt + 1, reason=why.reason, message=message)
+    return Gang(state="run", attempt=attempt + 1, reason=failure.reason, message=message)
 
 
 def stop(job: Manifest) -> Manifest:

@@ -19,14 +19,14 @@ def with_health(observed: Observed, status: JobStatus) -> JobStatus:
         Verdict(type=kind, status=kind == holds, reason=reason, message=message if kind == holds else "")
         for kind in kinds
     ]
-    before = [each for each in observed.status.conditions if each.type in kinds]
+    before = [condition for condition in observed.status.conditions if condition.type in kinds]
     health = conditions.updated(before, verdicts, now=observed.now, generation=status.observed_generation)
-    others = [each for each in status.conditions if each.type not in conditions.HEALTH]
-    return status.model_copy(update={"conditions": (*others, *sorted(health, key=lambda each: each.type))})
+    others = [condition for condition in status.conditions if condition.type not in conditions.HEALTH]
+    return status.model_copy(update={"conditions": (*others, *sorted(health, key=lambda condition: condition.type))})
 
 
 def _health(status: JobStatus) -> tuple[str, str, str]:
-    """The one of the three that is true, if any, with its reason and message."""
+    """The health condition that is true, if any, with its reason and message."""
     accepted = conditions.find(status.conditions, conditions.ACCEPTED)
     suspended = conditions.find(status.conditions, conditions.SUSPENDED)
     if status.phase == "Failed":

@@ -79,7 +79,7 @@ def live(observed: Observed, acceptance: Acceptance, learner: Gang) -> JobStatus
         counts["replicas"] = job.spec.rollout.replicas if any(map(is_active, observed.pods_of(names.LEARNER))) else 0
     troubles = [verdict for verdict in verdicts if verdict.is_trouble]
     # Servers that lack a node may only have to wait, so they must not hide a claim that needs the user.
-    worries = [each.type for each in sorted(troubles, key=lambda each: each.reason not in claims.REASONS)]
+    urgent = [verdict.type for verdict in sorted(troubles, key=lambda verdict: verdict.reason not in claims.REASONS)]
     reported = _with(
         observed,
         verdicts,
@@ -92,7 +92,7 @@ def live(observed: Observed, acceptance: Acceptance, learner: Gang) -> JobStatus
         selector=f"{JOB_LABEL}={job.metadata.name},{ROLE_LABEL}={serving_role}",
         **counts,
     )
-    foremost = conditions.find(reported.conditions, worries[0] if worries else conditions.LEARNER_RUNNING)
+    foremost = conditions.find(reported.conditions, urgent[0] if urgent else conditions.LEARNER_RUNNING)
     return reported.model_copy(update={"message": foremost.message if foremost else ""})
 
 
@@ -101,16 +101,16 @@ def suspended(observed: Observed, acceptance: Acceptance, *, waiting: str = "") 
 
     `waiting` says what it is waiting for, unless the user suspended it.
     """
-    left = [pod for pod in observed.pods if is_active(pod)]
+    remaining = [pod for pod in observed.pods if is_active(pod)]
     reason, message = ("Queued", waiting) if waiting else ("Suspended", "all pods are gone")
-    if left:
-        reason, message = "Suspending", stopping(left)
+    if remaining:
+        reason, message = "Suspending", stopping(remaining)
     verdicts = [
         _accepted(acceptance),
         *_not_running("Suspended"),
-        Verdict(type=conditions.SUSPENDED, status=not left, reason=reason, message=message),
+        Verdict(type=conditions.SUSPENDED, status=not remaining, reason=reason, message=message),
     ]
-    phase: Phase = observed.status.phase if left else "Suspended"
+    phase: Phase = observed.status.phase if remaining else "Suspended"
     counts = _counts(observed, _none_desired(observed))
     return _with(observed, verdicts, phase=phase, message=message, **history(observed, observed.attempt), **counts)
 
@@ -121,8 +121,8 @@ def ended(observed: Observed, reason: str, message: str) -> JobStatus:
     end = Verdict(
         type=conditions.COMPLETE if is_complete else conditions.FAILED, status=True, reason=reason, message=message
     )
-    status, said = observed.status, observed.report_of(attempt)
-    last = reports.verdicts(status, said) if is_complete else []
+    status, report = observed.status, observed.report_of(attempt)
+    last = reports.verdicts(status, report) if is_complete else []
     if is_complete and conditions.find(status.conditions, conditions.MIRRORED):  # it only succeeds after that
         last.append(reports.part(conditions.MIRRORED, ""))
     return _with(
@@ -132,7 +132,7 @@ def ended(observed: Observed, reason: str, message: str) -> JobStatus:
         start_time=observed.status.start_time or stamp(observed.now),
         completion_time=stamp(observed.now),
         message=message,
-        progress=(reports.final_figures if is_complete else reports.figures)(status, said),
+        progress=(reports.final_figures if is_complete else reports.figures)(status, report),
         **history(observed, attempt),
     )
 
@@ -161,8 +161,10 @@ def with_refusals(observed: Observed, status: JobStatus, refusals: Sequence[Refu
     if not refusals or status.phase in TERMINAL:
         return status
     verdict = Verdict(type=conditions.CREATED, status=False, reason="Refused", message=refusals[0].message)
-    stood = conditions.find(observed.status.conditions, conditions.CREATED)
-    kept = [stood if stood and each.type == conditions.CREATED else each for each in status.conditions]
+    previous = conditions.find(observed.status.conditions, conditions.CREATED)
+    kept = [
+        previous if previous and condition.type == conditions.CREATED else condition for condition in status.conditions
+    ]
     generation = observed.job["metadata"].get("generation")
     updated = conditions.updated(kept, [verdict], now=observed.now, generation=generation)
     return with_health(observed, status.model_copy(update={"conditions": updated, "message": verdict.message}))
@@ -201,13 +203,13 @@ def _servers(
     if counts.ready >= counts.desired:
         return Verdict(type=condition, status=True, reason="Ready", message=message)
     pods = _unready(observed, role)
-    if role == names.ALLOCATOR and (found := unreachable(nodes.lost(observed, role))):  # it is not replaced yet
-        return Verdict(type=condition, status=False, reason=found.reason, message=found.message, is_trouble=True)
+    if role == names.ALLOCATOR and (problem := unreachable(nodes.lost(observed, role))):  # it is not replaced yet
+        return Verdict(type=condition, status=False, reason=problem.reason, message=problem.message, is_trouble=True)
     if follows_learner and not any(map(is_placed, [*pods, *observed.pods_of(names.LEARNER)])):
         message = "waiting for the learner's node, because the volume can only be mounted on one"
         return Verdict(type=condition, status=False, reason="Starting", message=message)
-    if found := trouble(pods, observed.now) or uncreated(observed.of_role("Deployment", role)):
-        return Verdict(type=condition, status=False, reason=found.reason, message=found.message, is_trouble=True)
+    if problem := trouble(pods, observed.now) or uncreated(observed.of_role("Deployment", role)):
+        return Verdict(type=condition, status=False, reason=problem.reason, message=problem.message, is_trouble=True)
     return Verdict(type=condition, status=False, reason="Starting", message=message + _starting_on(pods))
 
 
@@ -264,14 +266,16 @@ def _learner(observed: Observed, job: GVMTrainingJob, learner: Gang, roles: dict
     num_running = sum(is_active(pod) and runs(pod, names.LEARNER) and not is_out_of_reach(pod) for pod in pods)
     if silent := silence(observed, job, learner.attempt):
         seconds = job.spec.run_policy.restart_after_silence_seconds
-        then = "if it hangs, delete its Job, and it restarts" if seconds is None else f"after {seconds} s it restarts"
-        return verdict(True, SILENT, f"{silent[1].message}; {then} from its checkpoint", is_trouble=True)
+        next_step = (
+            "if it hangs, delete its Job, and it restarts" if seconds is None else f"after {seconds} s it restarts"
+        )
+        return verdict(True, SILENT, f"{silent[1].message}; {next_step} from its checkpoint", is_trouble=True)
     if may_run and progress is not None and progress.phase == "Running" and num_running == counts.desired:
         return _running(progress, observed.progress_error)  # even if a container that the user added has ended
-    if found := removal(observed.learners_of(learner.attempt)):  # its Job is about to fail
-        return verdict(False, found.reason, f"{found.message}; {RESTARTS}", is_trouble=True)
-    if found := trouble(pods, observed.now):
-        return verdict(False, found.reason, found.message, is_trouble=True)
+    if problem := removal(observed.learners_of(learner.attempt)):  # its Job is about to fail
+        return verdict(False, problem.reason, f"{problem.message}; {RESTARTS}", is_trouble=True)
+    if problem := trouble(pods, observed.now):
+        return verdict(False, problem.reason, problem.message, is_trouble=True)
     current = observed.learner_jobs.get(learner.attempt)
     if current is not None and current["spec"].get("suspend"):
         message = f"somebody else, such as Kueue or a webhook, has suspended Job {current['metadata']['name']}"
@@ -282,14 +286,16 @@ def _learner(observed: Observed, job: GVMTrainingJob, learner: Gang, roles: dict
     if any(phase_of(pod) == "Succeeded" or end_of(pod, names.LEARNER) for pod in pods):
         return verdict(False, _FINISHED, "reading the final results")
     cause = failure_of(observed, learner.attempt - 1)
-    again = f"; the attempt before ended with {cause.message}" if cause else ""
+    previous_failure = f"; the attempt before ended with {cause.message}" if cause else ""
     if counts.ready < counts.desired and not (job.spec.rollout.colocate and num_running):  # its servers are loading
-        return verdict(False, "Starting", f"{counts.summary} learner pods are running{_starting_on(pods)}{again}")
+        return verdict(
+            False, "Starting", f"{counts.summary} learner pods are running{_starting_on(pods)}{previous_failure}"
+        )
     if may_run and (progress is None or progress.phase in ("Running", "Succeeded")):
         return _running(progress, observed.progress_error)
     connecting = "is loading the model or connecting to the servers"
-    doing = connecting if servers_ready else "is waiting for servers and allocator"
-    return verdict(False, "Starting", ((progress and progress.message) or f"the learner {doing}") + again)
+    activity = connecting if servers_ready else "is waiting for servers and allocator"
+    return verdict(False, "Starting", ((progress and progress.message) or f"the learner {activity}") + previous_failure)
 
 
 def _running(progress: Progress | None, progress_error: str) -> Verdict:
@@ -297,13 +303,13 @@ def _running(progress: Progress | None, progress_error: str) -> Verdict:
     if progress_error:
         message = f"{unknown} from the allocator: {progress_error}"
         return Verdict(type=kind, status=True, reason="ProgressUnknown", message=message, is_trouble=True)
-    doing = f"iteration {progress.iteration} of {progress.max_iterations}" if progress else ""
-    doing = with_warning(doing, progress.findings if progress else ())
-    return Verdict(type=kind, status=True, reason="Running", message=doing or f"{unknown} from the allocator")
+    activity = f"iteration {progress.iteration} of {progress.max_iterations}" if progress else ""
+    activity = with_warning(activity, progress.findings if progress else ())
+    return Verdict(type=kind, status=True, reason="Running", message=activity or f"{unknown} from the allocator")
 
 
 def _created(observed: Observed) -> list[Verdict]:
-    """There is no such condition until an object is missing. `with_refusals` sets it to False if one was rejected."""
+    """The Created condition, which only exists once an object was missing. `with_refusals` may set it to False."""
     for claim in filter(is_leaving, observed.of_kind("PersistentVolumeClaim")):
         message = (
             f"somebody deleted PersistentVolumeClaim {claim['metadata']['name']}; copy its checkpoints now, because it "

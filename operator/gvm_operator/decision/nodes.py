@@ -36,7 +36,7 @@ _ONE_AT_A_TIME = {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 0, "max
 
 def with_node_state(pod: Manifest, node_conditions: Sequence[Manifest]) -> Manifest:
     """A pod that is not ready, marked if its node is lost. Kubernetes itself only marks pods that were ready."""
-    ready = next((each for each in node_conditions if each["type"] == "Ready"), None)
+    ready = next((condition for condition in node_conditions if condition["type"] == "Ready"), None)
     if ready is None or ready["status"] == "True":
         return pod
     since = max(ready.get("lastTransitionTime") or "", pod["metadata"].get("creationTimestamp") or "")
@@ -44,7 +44,9 @@ def with_node_state(pod: Manifest, node_conditions: Sequence[Manifest]) -> Manif
 
 
 def _unready_since(pod: Manifest) -> datetime | None:
-    ready: Manifest = next((each for each in pod["status"].get("conditions") or () if each["type"] == "Ready"), {})
+    ready: Manifest = next(
+        (condition for condition in pod["status"].get("conditions") or () if condition["type"] == "Ready"), {}
+    )
     return time_of((condition_of(pod, NODE_LOST) or ready).get("lastTransitionTime"))
 
 
@@ -107,7 +109,7 @@ def of_crashing_servers(observed: Observed) -> list[str]:
 
 
 def _last_crash(pod: Manifest) -> Manifest | None:
-    """How a server last ended, if it keeps crashing. Its memory limit would be the same on any node."""
+    """How a server last ended, if it keeps crashing. OOM kills are ignored: the limit is the same on any node."""
     for container in pod["status"].get("containerStatuses") or ():
         waiting = (container.get("state") or {}).get("waiting") or {}
         end = (container.get("lastState") or {}).get("terminated") or {}
@@ -117,15 +119,15 @@ def _last_crash(pod: Manifest) -> Manifest | None:
 
 
 def _was_ready(pod: Manifest) -> bool:
-    """A pod that never was ready has had its condition since its start."""
+    """Whether a pod was ever ready. If it never was, its Ready condition dates from its start."""
     started, since = time_of(pod["status"].get("startTime")), _unready_since(pod)
     return started is not None and since is not None and since - started > timedelta(seconds=10)
 
 
 def avoiding(children: Sequence[Manifest], job: GVMTrainingJob, status: JobStatus) -> list[Manifest]:
-    """The children, with learner and servers that prefer any node to the failed ones, and these to the last of them.
+    """The children, with learner and servers set to avoid the failed nodes, above all the most recent one.
 
-    It is not required, because the cause may not be the node, and there may be no other.
+    This is only a preference, because the cause may not be the node, and there may be no other.
     """
     if not (failed := status.failed_nodes):
         return list(children)
@@ -174,7 +176,7 @@ def _not_on(nodes: Sequence[str], *, weight: int) -> Manifest:
 def _preferring(child: Manifest, terms: Sequence[Manifest]) -> Manifest:
     template = child["spec"]["template"]
     affinity = template["spec"].get("affinity") or {}
-    of_nodes = affinity.get("nodeAffinity") or {}
-    of_nodes = {**of_nodes, _PREFERRED: [*(of_nodes.get(_PREFERRED) or ()), *terms]}
-    pods = {**template["spec"], "affinity": {**affinity, "nodeAffinity": of_nodes}}
+    node_affinity = affinity.get("nodeAffinity") or {}
+    node_affinity = {**node_affinity, _PREFERRED: [*(node_affinity.get(_PREFERRED) or ()), *terms]}
+    pods = {**template["spec"], "affinity": {**affinity, "nodeAffinity": node_affinity}}
     return {**child, "spec": {**child["spec"], "template": {**template, "spec": pods}}}

@@ -38,14 +38,14 @@ class Observed:
     children: tuple[Manifest, ...] = ()
     """The objects that it owns or is about to adopt, except Secrets, which the operator cannot read."""
     pods: tuple[Manifest, ...] = ()
-    """All pods with the job's name. Those being deleted still hold resources and may still write."""
+    """All pods with the job's name. Pods being deleted still hold resources and may still write."""
     progress: Progress | None = None
     """The latest report of a learner, or None if the allocator could not be asked. `report_of` checks that it is
     current."""
     progress_error: str = ""
     """Why the allocator cannot be asked any more, so that `progress` may be old."""
     uncreated: str = ""
-    """Why Kubernetes cannot create the learner's pods. Of a Job, only its Events say so."""
+    """Why Kubernetes cannot create the learner's pods. A Job only reports this in its Events."""
     shared: Mapping[Reference, Manifest] = field(default_factory=dict)
     """The existing objects among those that `queueing.references` names."""
 
@@ -84,7 +84,7 @@ class Observed:
     @property
     def unfilled_job(self) -> Manifest | None:
         """The learner's newest Job, if it is unfinished and lacks pods."""
-        attempt, job = max(self.learner_jobs.items(), default=(0, None), key=lambda each: each[0])
+        attempt, job = max(self.learner_jobs.items(), default=(0, None), key=lambda numbered_job: numbered_job[0])
         if job is None or is_finished(job):
             return None
         return job if len(self.pods_of(names.LEARNER, attempt=attempt)) < job["spec"]["completions"] else None
@@ -115,7 +115,7 @@ class Observed:
         return [pod for pod in self.own_pods if role_of(pod) == names.LEARNER and attempt_of(pod) == attempt]
 
     def report_of(self, attempt: int) -> Progress | None:
-        """The latest report of this attempt's learner, which may be its final message. Others' reports are empty."""
+        """The latest report of this attempt's learner, which may be its final message. Others count as Starting."""
         for pod in self.learners_of(attempt):
             if (last := _last_report(pod)) is not None:
                 return last
@@ -176,7 +176,7 @@ def condition_of(child: Manifest, kind: str) -> Manifest | None:
 
 def with_condition(pod: Manifest, condition: Manifest) -> Manifest:
     """A copy of a pod with this condition in place of any other of its type."""
-    others = [each for each in pod["status"].get("conditions") or () if each["type"] != condition["type"]]
+    others = [existing for existing in pod["status"].get("conditions") or () if existing["type"] != condition["type"]]
     return {**pod, "status": {**pod["status"], "conditions": [*others, condition]}}
 
 
@@ -201,7 +201,7 @@ def is_out_of_reach(pod: Manifest) -> bool:
         return True
     if condition_of(pod, "ContainersReady") is None or condition_of(pod, "Ready") is not None:
         return False
-    return all(each.get("reason") != "ReadinessGatesNotReady" for each in pod["status"]["conditions"])
+    return all(condition.get("reason") != "ReadinessGatesNotReady" for condition in pod["status"]["conditions"])
 
 
 def runs(pod: Manifest, container: str) -> bool:
@@ -223,13 +223,13 @@ def was_rejected(pod: Manifest) -> bool:
     """Whether a pod failed before any container had started, e.g. because its node's GPUs were not ready."""
     if phase_of(pod) != "Failed" or pod["status"].get("reason") == "Evicted":
         return False
-    states = [each.get("state") or {} for each in pod["status"].get("initContainerStatuses") or ()]
+    states = [container.get("state") or {} for container in pod["status"].get("initContainerStatuses") or ()]
     return not any("running" in state or "terminated" in state for state in (*states, *_states(pod).values()))
 
 
 def _states(pod: Manifest) -> dict[str, Manifest]:
     containers = (pod.get("status") or {}).get("containerStatuses") or ()
-    return {each["name"]: each.get("state") or {} for each in containers}
+    return {container["name"]: container.get("state") or {} for container in containers}
 
 
 def is_leaving(child: Manifest) -> bool:

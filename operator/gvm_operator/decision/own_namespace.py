@@ -20,7 +20,7 @@ _HARMLESS_CAPABILITIES = ("IPC_LOCK", "NET_BIND_SERVICE")
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Credentials:
-    """Names of what the operator has in its namespace. Empty: unknown."""
+    """Names of the operator's service account and key Secret. Empty: unknown."""
 
     service_account: str = ""
     token_key_secret: str = ""
@@ -57,7 +57,10 @@ def _values(value: Any, path: tuple[str, ...]) -> Iterator[tuple[tuple[str, ...]
 
 
 def _reaches(path: tuple[str, ...], value: Any, credentials: Credentials) -> bool:
-    """Goes by the names of keys, not by a list of places, because Kubernetes has dozens that name a Secret."""
+    """Whether a field could give a pod access to the operator's credentials.
+
+    This goes by the names of keys, not by a list of paths, because Kubernetes has dozens that name a Secret.
+    """
     keys = [key.lower() for key in path]
     if keys[-1] in ("serviceaccount", "serviceaccountname"):
         return bool(value != "default")  # the operator cannot see what another account may read

@@ -37,12 +37,14 @@ def references(observed: Observed) -> tuple[Reference, ...]:
     if not queue_of(observed.job):
         return ()
     priority = _label(observed.job, PRIORITY_LABEL)
-    found = [Reference("WorkloadPriorityClass", priority)] if priority else []
+    priority_classes = [Reference("WorkloadPriorityClass", priority)] if priority else []
     admission = (_workload(observed).get("status") or {}).get("admission") or {}
     flavors = {
-        name for each in admission.get("podSetAssignments") or () for name in (each.get("flavors") or {}).values()
+        name
+        for assignment in admission.get("podSetAssignments") or ()
+        for name in (assignment.get("flavors") or {}).values()
     }
-    return (*found, *(Reference("ResourceFlavor", name) for name in sorted(flavors)))
+    return (*priority_classes, *(Reference("ResourceFlavor", name) for name in sorted(flavors)))
 
 
 def problem(observed: Observed, *, serves_queues: bool) -> Acceptance | None:
@@ -77,12 +79,14 @@ def unqueued(observed: Observed) -> Acceptance | None:
 
 def _runs_unqueued(observed: Observed) -> bool:
     """Whether the job has servers that were created without an admission."""
-    makers = [each for each in observed.of_kind("Deployment") if "deletionTimestamp" not in each["metadata"]]
-    return bool(makers) and not any(ADMITTED.items() <= each["metadata"]["labels"].items() for each in makers)
+    deployments = [
+        deployment for deployment in observed.of_kind("Deployment") if "deletionTimestamp" not in deployment["metadata"]
+    ]
+    return bool(deployments) and not any(ADMITTED.items() <= each["metadata"]["labels"].items() for each in deployments)
 
 
 def lost_flavor(observed: Observed) -> str:
-    """What is wrong if the nodes that Kueue chose for a job with pods are not described any more, or nothing."""
+    """The problem of a running job whose ResourceFlavor has been deleted. Empty if there is none."""
     lost = _lost_flavors(observed)
     if not lost or not observed.of_kind("Deployment"):
         return ""
@@ -103,8 +107,8 @@ def may_run(observed: Observed, wanted: Manifest) -> bool:
 
     A job that has no pods yet must also want what was admitted, because it could be changed in the meantime.
     """
-    found = _workload(observed)
-    is_admitted = condition_of(found, "Admitted") is not None and condition_of(found, "Evicted") is None
+    existing = _workload(observed)
+    is_admitted = condition_of(existing, "Admitted") is not None and condition_of(existing, "Evicted") is None
     return is_admitted and (bool(observed.of_kind("Deployment")) or _is_current(observed, wanted))
 
 
@@ -115,26 +119,26 @@ def placed(observed: Observed, children: Sequence[Manifest]) -> Sequence[Manifes
     """
     if _lost_flavors(observed):
         return [child for child in children if not workload.has_pods(child)]
-    flavors = {name: found for (kind, name), found in observed.shared.items() if kind == "ResourceFlavor"}
+    flavors = {name: flavor for (kind, name), flavor in observed.shared.items() if kind == "ResourceFlavor"}
     return [workload.placed(child, _workload(observed)["status"], flavors) for child in children]
 
 
 def waiting(observed: Observed) -> str:
     """What the job is waiting for, including Kueue's explanation if there is one."""
-    said = [c["message"] for c in _conditions(_workload(observed)) if c["type"] == "QuotaReserved"]
-    return f"waiting in queue {queue_of(observed.job)}" + (f": {said[0]}" if said and said[0] else "")
+    messages = [c["message"] for c in _conditions(_workload(observed)) if c["type"] == "QuotaReserved"]
+    return f"waiting in queue {queue_of(observed.job)}" + (f": {messages[0]}" if messages and messages[0] else "")
 
 
 def ask(observed: Observed, wanted: Manifest) -> list[Action]:
     """Actions for a job without pods: create its Workload, update it, or return its reservation."""
-    found = _workload(observed)
-    if not found:
+    existing = _workload(observed)
+    if not existing:
         return [Create(manifest=wanted)]
-    if (found.get("status") or {}).get("admission"):
-        if condition_of(found, "Evicted"):
+    if (existing.get("status") or {}).get("admission"):
+        if condition_of(existing, "Evicted"):
             return _release(observed)
-        return [] if _is_current(observed, wanted) else [_deletion(found)]  # reserved quota cannot be changed
-    if _requests(found, wanted):
+        return [] if _is_current(observed, wanted) else [_deletion(existing)]  # reserved quota cannot be changed
+    if _requests(existing, wanted):
         return []
     label = {REQUEST_LABEL: wanted["metadata"]["labels"][REQUEST_LABEL]}
     no_priority = {"priorityClassRef": None, "priority": None}
@@ -147,12 +151,14 @@ def report_running(observed: Observed, job: GVMTrainingJob) -> list[Action]:
 
     It can be configured to evict jobs that do not start.
     """
-    found = _workload(observed)
-    if found and not queue_of(observed.job):  # the label was removed
-        return [_deletion(found)]
-    if not found or condition_of(found, "PodsReady"):
+    existing = _workload(observed)
+    if existing and not queue_of(observed.job):  # the label was removed
+        return [_deletion(existing)]
+    if not existing or condition_of(existing, "PodsReady"):
         return []
-    num_admitted = sum(each.get("count", 1) for each in found["status"]["admission"]["podSetAssignments"])
+    num_admitted = sum(
+        assignment.get("count", 1) for assignment in existing["status"]["admission"]["podSetAssignments"]
+    )
     num_wanted = (0 if job.spec.rollout.colocate else job.spec.rollout.replicas) + 1 + job.spec.learner.replicas
     if sum(map(is_ready, observed.own_pods)) < min(num_admitted, num_wanted):
         return []
@@ -161,8 +167,8 @@ def report_running(observed: Observed, job: GVMTrainingJob) -> list[Action]:
 
 def report_end(observed: Observed) -> list[Action]:
     """Tell Kueue once that the job has ended, which frees its quota."""
-    found, status = _workload(observed), observed.status
-    if not found or condition_of(found, "Finished"):
+    existing, status = _workload(observed), observed.status
+    if not existing or condition_of(existing, "Finished"):
         return []
     return _say(observed, [Verdict(type="Finished", status=True, reason=status.phase, message=status.message)])
 
@@ -181,32 +187,36 @@ def _release(observed: Observed) -> list[Action]:
 
 def _say(observed: Observed, verdicts: Sequence[Verdict], **status: Any) -> list[Action]:
     """Change the Workload's status, unless Kueue has changed it, because a merge patch replaces all conditions."""
-    found = _workload(observed)
-    metadata, generation = found["metadata"], found["metadata"].get("generation")
-    before = [Condition.model_validate(each) for each in _conditions(found)]
+    existing = _workload(observed)
+    metadata, generation = existing["metadata"], existing["metadata"].get("generation")
+    before = [Condition.model_validate(condition) for condition in _conditions(existing)]
     after = conditions.updated(before, verdicts, now=observed.now, generation=generation)
-    said = {"conditions": [each.model_dump(exclude_none=True) for each in after], **status}
-    change = {"metadata": {"resourceVersion": metadata["resourceVersion"]}, "status": said}
+    new_status = {"conditions": [condition.model_dump(exclude_none=True) for condition in after], **status}
+    change = {"metadata": {"resourceVersion": metadata["resourceVersion"]}, "status": new_status}
     return [Patch(kind=KUEUE_WORKLOAD, name=metadata["name"], change=change, subresource="status")]
 
 
-def _requests(found: Manifest, wanted: Manifest) -> bool:
+def _requests(existing: Manifest, wanted: Manifest) -> bool:
     """Whether an existing Workload requests what the job wants now."""
-    return bool(found["metadata"]["labels"].get(REQUEST_LABEL) == wanted["metadata"]["labels"][REQUEST_LABEL])
+    return bool(existing["metadata"]["labels"].get(REQUEST_LABEL) == wanted["metadata"]["labels"][REQUEST_LABEL])
 
 
 def _is_current(observed: Observed, wanted: Manifest) -> bool:
-    """Whether the admission is for what the job wants, on nodes that are still described."""
+    """Whether the admission is for what the job wants, and its resource flavours still exist."""
     return _requests(_workload(observed), wanted) and not _lost_flavors(observed)
 
 
-def _deletion(found: Manifest) -> Delete:
-    return Delete(kind=KUEUE_WORKLOAD, name=found["metadata"]["name"], uid=found["metadata"]["uid"])
+def _deletion(existing: Manifest) -> Delete:
+    return Delete(kind=KUEUE_WORKLOAD, name=existing["metadata"]["name"], uid=existing["metadata"]["uid"])
 
 
 def _lost_flavors(observed: Observed) -> list[str]:
     """Resource flavours of the job's admission that do not exist any more."""
-    return [each.name for each in references(observed) if each.kind == "ResourceFlavor" and each not in observed.shared]
+    return [
+        reference.name
+        for reference in references(observed)
+        if reference.kind == "ResourceFlavor" and reference not in observed.shared
+    ]
 
 
 def _workload(observed: Observed) -> Manifest:
@@ -226,8 +236,8 @@ def _former_class(observed: Observed) -> Manifest | None:
     return {"metadata": {"name": name}, "value": spec["priority"]} if is_current else None
 
 
-def _conditions(found: Manifest) -> Sequence[Manifest]:
-    return (found.get("status") or {}).get("conditions") or ()
+def _conditions(existing: Manifest) -> Sequence[Manifest]:
+    return (existing.get("status") or {}).get("conditions") or ()
 
 
 def _label(job: Manifest, label: str) -> str:

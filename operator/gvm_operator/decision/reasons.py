@@ -22,11 +22,11 @@ _LAST_ERROR_LIMIT = 800
 _BINDING = timedelta(seconds=30)
 RESTARTS = "the learner restarts from the last checkpoint"
 REMOVED = "DisruptionTarget"
-"""Reason of a learner of which Kubernetes removed a pod from its node."""
+"""Reason for a learner whose pod Kubernetes has removed from its node."""
 NODE_NOT_READY = "NodeNotReady"
 SILENT = "Silent"
 SERVERS_CRASHING = "ServersCrashing"
-"""Reason of a learner that the operator restarts, because its servers can only leave a faulty node together with it."""
+"""Reason for a learner that the operator restarts, because its servers can only leave a faulty node with it."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -47,7 +47,7 @@ def trouble(pods: Sequence[Manifest], now: datetime | None = None) -> Trouble | 
     """
     due = [pod for pod in pods if now is None or (claim_due(pod) or now) <= now]
     ordered = sorted(due, key=lambda pod: str(pod["metadata"]["name"]))
-    return next((found for pod in ordered if (found := _of_pod(pod)) is not None), None)
+    return next((problem for pod in ordered if (problem := _of_pod(pod)) is not None), None)
 
 
 def claim_due(pod: Manifest) -> datetime | None:
@@ -72,11 +72,11 @@ def cpu_build(servers: Sequence[Manifest]) -> Trouble | None:
 def uncreated(deployments: Sequence[Manifest]) -> Trouble | None:
     """Why a Deployment cannot create its pods, e.g. because a quota is exhausted."""
     for deployment in deployments:
-        if found := condition_of(deployment, "ReplicaFailure"):
+        if condition := condition_of(deployment, "ReplicaFailure"):
             message = _line(
-                deployment["metadata"]["name"], found.get("message") or "pods cannot be created", "deployment"
+                deployment["metadata"]["name"], condition.get("message") or "pods cannot be created", "deployment"
             )
-            return Trouble(reason=found.get("reason") or "FailedCreate", message=message)
+            return Trouble(reason=condition.get("reason") or "FailedCreate", message=message)
     return None
 
 
@@ -100,8 +100,8 @@ def explained(pod: Manifest, events: Sequence[Manifest]) -> Manifest:
         return pod
     state = {"waiting": {"reason": latest["reason"], "message": latest["message"]}}
     containers = [
-        {**each, "state": state} if _is_prepared(each) else each
-        for each in pod["status"].get("containerStatuses") or ()
+        {**container, "state": state} if _is_prepared(container) else container
+        for container in pod["status"].get("containerStatuses") or ()
     ]
     return {**pod, "status": {**pod["status"], "containerStatuses": containers}}
 
@@ -110,7 +110,7 @@ def failure(pods: Sequence[Manifest]) -> Trouble | None:
     """Why a gang failed: the pod that ended first, because the others fail as a result."""
     ended = [(end.get("finishedAt") or "~", pod, end) for pod in pods for end in _failed_containers(pod)]
     if ended:
-        _, pod, end = min(ended, key=lambda each: (each[0], each[1]["metadata"]["name"]))
+        _, pod, end = min(ended, key=lambda ending: (ending[0], ending[1]["metadata"]["name"]))
         return _terminated(pod, end)
     evicted = [pod for pod in pods if phase_of(pod) == "Failed"]
     return _of_pod(evicted[0]) if evicted else None
@@ -121,7 +121,7 @@ def removal(pods: Sequence[Manifest]) -> Trouble | None:
     for pod in pods:
         if target := condition_of(pod, REMOVED):
             message = f"removed from node {pod['spec'].get('nodeName')}: {target.get('message')}"
-            is_short = (pod.get("status") or {}).get("reason") == "Evicted"  # the node, of memory or disk
+            is_short = (pod.get("status") or {}).get("reason") == "Evicted"  # the node is short of memory or disk
             reason = "Evicted" if is_short else REMOVED
             # Without the permission to read Nodes, this is the first sign that a starting pod has lost its node.
             is_tainted = target.get("reason") == "DeletionByTaintManager" and not condition_of(pod, "ContainersReady")
@@ -164,8 +164,8 @@ def _of_pod(pod: Manifest) -> Trouble | None:
     for container in _containers(pod):
         state = container.get("state") or {}
         if waiting := state.get("waiting"):
-            if (found := _waiting(name, container, waiting)) is not None:
-                return found
+            if (problem := _waiting(name, container, waiting)) is not None:
+                return problem
         elif (end := state.get("terminated")) and end.get("exitCode"):
             return _terminated(pod, end)
         elif container.get("started") is False and (last := _last_failure(container)):  # it is loading again

@@ -52,7 +52,7 @@ class Operator:
     serves_queues: bool = False
     """Whether jobs that name a queue wait until Kueue admits them."""
     requires_queue: bool = False
-    """Whether jobs that name none are refused."""
+    """Whether jobs that name no queue are refused."""
     sets_user_id: bool = True
     """See `Site.sets_user_id`."""
     lost_node_seconds: int = 300
@@ -175,8 +175,8 @@ def _live(
         return _end(observed, job, learner.reason, learner.message)
     if learner.state == "complete":
         return _end(observed, job, "Complete", job_status.result(observed))
-    running = job_status.live(observed, acceptance, learner)  # the stored status may be from before a pause of ours
-    if passed := [each for each in deadlines(observed, job, running, learner) if each.at <= observed.now]:
+    running = job_status.live(observed, acceptance, learner)  # the stored status may be from before an operator outage
+    if passed := [deadline for deadline in deadlines(observed, job, running, learner) if deadline.at <= observed.now]:
         return _end(observed, job, min(passed).reason, min(passed).message)
     if job.spec.suspend:
         return _suspend(observed, acceptance, then=_deletions(observed.of_kind(KUEUE_WORKLOAD)))
@@ -223,7 +223,7 @@ def _missing(observed: Observed, job: GVMTrainingJob, learner: Gang, wanted: Seq
             if failed is not None and (change := stop(failed)):
                 actions.append(Patch(kind=kind, name=name, change=change))
         elif kind == "Secret":  # it cannot be read, so it is created whenever a pod might need it
-            is_orphaned = any(each.kind == "ConfigMap" for each in adoption.adoptions(observed))
+            is_orphaned = any(adopt.kind == "ConfigMap" for adopt in adoption.adoptions(observed))
             if is_orphaned:  # a patch would need the permission to read it
                 actions.append(Delete(kind=kind, name=name))
             if is_orphaned or _may_lack_secret(observed, job):
@@ -300,8 +300,8 @@ def _suspend(
 ) -> ReconcileResult:
     """Stop all pods. `waiting` says what the job is waiting for, if anything.
 
-    When the last pod is gone, what else depends on the operator's settings is deleted, and made anew on resuming.
-    `then` is done at the same time.
+    When the last pod is gone, other objects that depend on the operator's settings are deleted until the job resumes.
+    The actions in `then` are executed at the same time.
     """
     services = observed.of_kind("Deployment", "PodDisruptionBudget")
     stopping = _deletions(([] if _is_still_sampling(observed, acceptance) else services) + _unfinished_jobs(observed))
@@ -322,7 +322,10 @@ def _is_still_sampling(observed: Observed, acceptance: Acceptance) -> bool:
 
 
 def _outdated(observed: Observed) -> list[Action]:
-    """NetworkPolicies and the token. The Secret cannot be read, so the allocator's Service shows whether it is gone."""
+    """Delete the NetworkPolicies and the token's Secret.
+
+    The Secret cannot be read, so the allocator's Service is deleted last, and shows whether the Secret is gone.
+    """
     service = observed.of_role("Service", names.ALLOCATOR)
     token = [Delete(kind="Secret", name=names.token_secret(observed.job["metadata"]["name"]))] if service else []
     return [*_deletions(observed.of_kind("NetworkPolicy")), *token, *_deletions(service)]
@@ -392,10 +395,10 @@ def _next_deadline(observed: Observed, job: GVMTrainingJob, status: JobStatus, l
     stopping = soon if learner.state == "wait" and learner.retry_at is None else None
     claims = [at for pod in observed.own_pods if (at := claim_due(pod)) is not None and at > observed.now]
     silent = failures.silent_restart_at(observed, job) if learner.state == "run" else None
-    ends = [each.at for each in deadlines(observed, job, status, learner)]
+    ends = [deadline.at for deadline in deadlines(observed, job, status, learner)]
     return _earliest(*ends, retry, stopping, silent, *claims)
 
 
 def _earliest(*moments: datetime | None) -> datetime | None:
-    given = [moment for moment in moments if moment is not None]
-    return min(given) if given else None
+    known_moments = [moment for moment in moments if moment is not None]
+    return min(known_moments) if known_moments else None

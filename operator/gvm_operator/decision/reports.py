@@ -36,49 +36,49 @@ def figures(status: JobStatus, report: Progress | None, max_iterations: int | No
     """The learner's metrics. A restarted learner has none at first, so the previous ones are kept until it does."""
     new: dict[str, Any] = {} if max_iterations is None else {"max_iterations": max_iterations}
     if report is not None and report.phase != "Starting":
-        found = report.model_dump(include=set(_FIGURES), by_alias=False)
-        new |= {name: value for name, value in found.items() if value is not None and math.isfinite(value)}
+        reported = report.model_dump(include=set(_FIGURES), by_alias=False)
+        new |= {name: value for name, value in reported.items() if value is not None and math.isfinite(value)}
         new |= {"eval_reward": report.eval_reward} if report.eval_reward else {}
     return status.progress.updated(**new)
 
 
 def final_figures(status: JobStatus, report: Progress | None) -> JobProgress:
-    """The figures of a run that has succeeded. None but the last known counts if its last report was not read."""
-    known = figures(status, report)
-    if _is_final(known, report):
-        return known
-    counts = known.model_dump(include={"iteration", "max_iterations", "step"})
-    return JobProgress(**counts, summary=f"?/{known.max_iterations}")
+    """The figures of a run that has succeeded, or only the last known counts if its final report was not read."""
+    progress = figures(status, report)
+    if _is_final(progress, report):
+        return progress
+    counts = progress.model_dump(include={"iteration", "max_iterations", "step"})
+    return JobProgress(**counts, summary=f"?/{progress.max_iterations}")
 
 
 def result(status: JobStatus, report: Progress | None) -> str:
     """The result of a run that has succeeded, in one line."""
-    known = figures(status, report)
-    if not _is_final(known, report):
+    progress = figures(status, report)
+    if not _is_final(progress, report):
         return "the learner has finished, but its final figures are unknown; metrics.jsonl on the volume has them"
-    if report is not None and report.phase == "Succeeded" and known.iteration and not known.step:
+    if report is not None and report.phase == "Succeeded" and progress.iteration and not progress.step:
         # A learner of an earlier release may end with an unrelated warning instead.
         return report.message if report.message.startswith(UNCHANGED) else UNCHANGED
     if report is not None and report.has_stopped_early and report.message:
         return report.message
-    accuracy = "" if known.accuracy is None else f", accuracy {known.accuracy:.3f}"
-    reward = f", mean reward {known.eval_reward.text}" if known.eval_reward else ""
-    return f"{counted(known.iteration, 'iteration')}{accuracy}{reward}"
+    accuracy = "" if progress.accuracy is None else f", accuracy {progress.accuracy:.3f}"
+    reward = f", mean reward {progress.eval_reward.text}" if progress.eval_reward else ""
+    return f"{counted(progress.iteration, 'iteration')}{accuracy}{reward}"
 
 
-def _is_final(known: JobProgress, report: Progress | None) -> bool:
-    return (report is not None and report.phase == "Succeeded") or 0 < known.max_iterations <= known.iteration
+def _is_final(progress: JobProgress, report: Progress | None) -> bool:
+    return (report is not None and report.phase == "Succeeded") or 0 < progress.max_iterations <= progress.iteration
 
 
 def verdicts(status: JobStatus, report: Progress | None) -> list[Verdict]:
     """The conditions of reward, environment and mirror, and the last warning. Each exists once it is reported."""
     if report is None:
         return []
-    found = {kind: part(kind, message) for kind, message in report.troubles.items() if kind in _PARTS}
+    by_type = {kind: part(kind, message) for kind, message in report.troubles.items() if kind in _PARTS}
     unjudged = _unjudged(status, report)
     if unjudged is not None and (unjudged.is_trouble or not report.troubles.get(unjudged.type)):
-        found[unjudged.type] = unjudged
-    return [*found.values(), *_warning(report), *learning(status, report)]
+        by_type[unjudged.type] = unjudged
+    return [*by_type.values(), *_warning(report), *learning(status, report)]
 
 
 def learning(status: JobStatus, report: Progress) -> list[Verdict]:
@@ -114,7 +114,7 @@ def _unjudged(status: JobStatus, report: Progress) -> Verdict | None:
 
 
 def _warning(report: Progress) -> list[Verdict]:
-    """While the learner starts, its message is that of LearnerRunning."""
+    """The learner's message as a warning condition. While the learner starts, LearnerRunning shows it instead."""
     if (
         report.phase == "Starting"
         or report.message in ("", *report.troubles.values())

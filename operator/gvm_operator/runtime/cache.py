@@ -55,8 +55,8 @@ class Cache:
         key = job_key(manifest)
         if key is None or manifest["metadata"]["uid"] in self._deleted.get(manifest["kind"], ()):
             return None
-        known = self._known(key, manifest)
-        if known is not None and _version(known) > _version(manifest):
+        cached = self._known(key, manifest)
+        if cached is not None and _version(cached) > _version(manifest):
             return None
         if manifest["kind"] == KIND:
             self._jobs[key] = manifest
@@ -70,8 +70,8 @@ class Cache:
         if key is None:
             return None
         self._deleted.setdefault(manifest["kind"], set()).add(manifest["metadata"]["uid"])
-        known = self._known(key, manifest)
-        if known is not None and known["metadata"]["uid"] != manifest["metadata"]["uid"]:
+        cached = self._known(key, manifest)
+        if cached is not None and cached["metadata"]["uid"] != manifest["metadata"]["uid"]:
             return None  # a new object with the same name exists
         if manifest["kind"] == KIND:
             self._jobs.pop(key, None)
@@ -87,14 +87,14 @@ class Cache:
 
         Returns the jobs for which something changed.
         """
-        given = {(key, item["metadata"]["name"]): item for item in items if (key := job_key(item)) is not None}
+        listing = {(key, item["metadata"]["name"]): item for item in items if (key := job_key(item)) is not None}
         changed: set[JobKey] = set()
-        for key, known in self._of_kind(kind):
-            is_listed = (key, known["metadata"]["name"]) in given or key[0] in unread
-            if not is_listed and _version(known) <= resource_version:
-                self.lost(known)
+        for key, cached in self._of_kind(kind):
+            is_listed = (key, cached["metadata"]["name"]) in listing or key[0] in unread
+            if not is_listed and _version(cached) <= resource_version:
+                self.lost(cached)
                 changed.add(key)
-        for (key, _), item in given.items():
+        for (key, _), item in listing.items():
             before = self._known(key, item)
             if (before is None or _version(before) < _version(item)) and self.saw(item):
                 changed.add(key)
@@ -122,7 +122,7 @@ class Cache:
 
 
 def job_key(manifest: Manifest) -> JobKey | None:
-    """The job that the object is, or the one named by its label."""
+    """The key of the object itself if it is a job, or else of the job that its label names."""
     metadata = manifest["metadata"]
     name = metadata["name"] if manifest["kind"] == KIND else (metadata.get("labels") or {}).get(JOB_LABEL)
     return (metadata["namespace"], name) if name else None
@@ -145,9 +145,14 @@ def _is_generated(child: Manifest) -> bool:
     """Whether an object has the labels and the name that the operator gives, unlike a user's object for the job."""
     labels = child["metadata"]["labels"]
     job = labels[JOB_LABEL]
-    own = [names.config(job), names.defaults(job), names.workload(job), names.learner_attempt(job, attempt_of(child))]
-    own += [names.child(job, role) for role in names.ROLES]
-    return MANAGED_BY.items() <= labels.items() and child["metadata"]["name"] in own
+    generated_names = [
+        names.config(job),
+        names.defaults(job),
+        names.workload(job),
+        names.learner_attempt(job, attempt_of(child)),
+    ]
+    generated_names += [names.child(job, role) for role in names.ROLES]
+    return MANAGED_BY.items() <= labels.items() and child["metadata"]["name"] in generated_names
 
 
 def _version(manifest: Manifest) -> int:
@@ -157,16 +162,18 @@ def _version(manifest: Manifest) -> int:
 def _trimmed(manifest: Manifest) -> Manifest:
     kind = manifest["kind"]
     metadata = {key: value for key, value in manifest["metadata"].items() if key not in _METADATA_DROPPED}
-    given = manifest.get("spec") or {}
-    spec = {key: given[key] for key in _SPEC_KEPT.get(kind, ()) if key in given}
-    if kind == "Deployment" and "template" in given:  # of which only images and affinity matter
-        images = [{"image": each["image"]} for each in given["template"]["spec"]["containers"]]
+    full_spec = manifest.get("spec") or {}
+    spec = {key: full_spec[key] for key in _SPEC_KEPT.get(kind, ()) if key in full_spec}
+    if kind == "Deployment" and "template" in full_spec:  # of which only images and affinity matter
+        images = [{"image": container["image"]} for container in full_spec["template"]["spec"]["containers"]]
         spec["template"] = {"spec": {"containers": images}}
-        if affinity := given["template"]["spec"].get("affinity"):
+        if affinity := full_spec["template"]["spec"].get("affinity"):
             spec["template"]["spec"]["affinity"] = affinity
-    if kind == "Pod" and (claims := [each for each in given.get("volumes") or () if "persistentVolumeClaim" in each]):
+    if kind == "Pod" and (
+        claims := [volume for volume in full_spec.get("volumes") or () if "persistentVolumeClaim" in volume]
+    ):
         spec["volumes"] = claims
     if uid := job_uid_in(manifest):
         spec.setdefault("template", {})["metadata"] = {"labels": {UID_LABEL: uid}}
-    kept: Manifest = {"kind": kind, "metadata": metadata, "spec": spec, "status": manifest.get("status") or {}}
-    return {**kept, "data": manifest["data"]} if kind == "ConfigMap" and "data" in manifest else kept
+    trimmed: Manifest = {"kind": kind, "metadata": metadata, "spec": spec, "status": manifest.get("status") or {}}
+    return {**trimmed, "data": manifest["data"]} if kind == "ConfigMap" and "data" in manifest else trimmed

@@ -39,7 +39,7 @@ _EVENTS_SECONDS = 10.0
 """How often to ask why pods do not exist or do not start."""
 _STALE_RESYNCS = 3
 _WITHOUT = {KIND: "apply its CustomResourceDefinition", KUEUE_WORKLOAD: "jobs in queues wait"}
-"""What it means that the API server does not know a kind."""
+"""The consequence to log if the API server does not know a kind."""
 
 
 class Controller:
@@ -109,7 +109,7 @@ class Controller:
         await self._reader.close()
 
     def saw(self, manifest: Manifest) -> None:
-        """Update the cache in its own event loop. A watch may report next that the object is gone."""
+        """Called by a watch for an object that was added or changed."""
         self._wake(self._cache.saw(manifest))
 
     def lost(self, manifest: Manifest) -> None:
@@ -131,17 +131,17 @@ class Controller:
             self._queue.add_after(key, _WAKE_SECONDS)
             self._metrics.due(len(self._queue))
 
-    async def _repeat(self, what: str, step: Callable[[], Coroutine[Any, Any, None]], seconds: float) -> None:
+    async def _repeat(self, task_name: str, step: Callable[[], Coroutine[Any, Any, None]], seconds: float) -> None:
         while True:
             pause = seconds
             try:
                 await step()
             except ClusterError as error:
-                logger.warning("%s failed: %s", what, error)
+                logger.warning("%s failed: %s", task_name, error)
                 self._metrics.failed(error.reason)
                 pause = min(seconds, 5.0)
             except Exception:  # outermost loop: the task must survive our own bugs
-                logger.exception("%s failed", what)
+                logger.exception("%s failed", task_name)
                 self._metrics.failed("Bug")
             await asyncio.sleep(pause)
 
@@ -184,28 +184,30 @@ class Controller:
                 self._queue.add(key)
 
     async def _read_all_progress(self) -> None:
-        """Separate from reconciling, which an unresponsive allocator would delay."""
-        seen = {key: self._seen(key) for key in self._cache.jobs()}
-        await asyncio.gather(*(self._read_progress(key) for key, each in seen.items() if each and _has_allocator(each)))
+        """Read the progress of all jobs, separately from reconciling, which an unresponsive allocator would delay."""
+        states = {key: self._seen(key) for key in self._cache.jobs()}
+        await asyncio.gather(
+            *(self._read_progress(key) for key, state in states.items() if state and _has_allocator(state))
+        )
 
     async def _read_progress(self, key: JobKey) -> None:
-        found = await self._reader.read(*key, token(self._token_key, *key))
+        response = await self._reader.read(*key, token(self._token_key, *key))
         job = self._cache.job(key)
         if job is None:
             return
-        known, cause = self._last_progress(key, job), self._progress_error(key)
-        if isinstance(found, Progress):
+        previous, previous_error = self._last_progress(key, job), self._progress_error(key)
+        if isinstance(response, Progress):
             self._progress_errors.pop(key, None)
         else:
-            self._progress_errors[key] = self._progress_errors.get(key, (0, ""))[0] + 1, found
-        self._progress[key] = job["metadata"]["uid"], found if isinstance(found, Progress) else known
-        if (now := self._progress_error(key)) and now != cause:
-            logger.warning("%s/%s: progress cannot be read from the allocator: %s", *key, now)
-        if now != cause or self._last_progress(key, job) != known:
+            self._progress_errors[key] = self._progress_errors.get(key, (0, ""))[0] + 1, response
+        self._progress[key] = job["metadata"]["uid"], response if isinstance(response, Progress) else previous
+        if (error := self._progress_error(key)) and error != previous_error:
+            logger.warning("%s/%s: progress cannot be read from the allocator: %s", *key, error)
+        if error != previous_error or self._last_progress(key, job) != previous:
             self._wake(key)
 
     def _progress_error(self, key: JobKey) -> str:
-        """Empty after a single failure, which a busy allocator may cause."""
+        """Why progress cannot be read. Empty after a single failure, which a busy allocator may cause."""
         num_failures, cause = self._progress_errors.get(key, (0, ""))
         return cause if num_failures > 1 else ""
 
@@ -239,31 +241,31 @@ class Controller:
         )
 
     async def _observe(self, key: JobKey) -> Observed | None:
-        """The same, including what must be requested."""
+        """The job's cached state, completed with what must be requested from the allocator and the API server."""
         observed = self._seen(key)
         if observed is not None and self._needs_progress(key, observed):
             await self._read_progress(key)
             observed = self._seen(key)
         if observed is None:
             return None
-        shared = {each: await self._find(each) for each in queueing.references(observed)}
-        known = {each: found for each, found in shared.items() if found is not None}
+        shared = {reference: await self._find(reference) for reference in queueing.references(observed)}
+        existing = {reference: manifest for reference, manifest in shared.items() if manifest is not None}
         if diagnosis.is_needed(observed):
             self._queue.add_after(key, _EVENTS_SECONDS)
             observed = await asyncio.to_thread(self._diagnosis.of, observed)
-        return replace(observed, shared=known)
+        return replace(observed, shared=existing)
 
     async def _find(self, reference: Reference) -> Manifest | None:
         if reference in self._shared:
             return self._shared[reference]
-        found: Manifest | None = None
+        manifest: Manifest | None = None
         try:
-            found = await asyncio.to_thread(self._cluster.get, reference.kind, "", reference.name)
+            manifest = await asyncio.to_thread(self._cluster.get, reference.kind, "", reference.name)
         except ClusterError as error:
             if error.code != 404:
                 raise
-        self._shared[reference] = found
-        return found
+        self._shared[reference] = manifest
+        return manifest
 
     async def _work(self) -> None:
         await self.listed.wait()
@@ -329,7 +331,7 @@ def _has_allocator(observed: Observed) -> bool:
     return observed.status.phase not in TERMINAL and observed.has_ready_allocator
 
 
-def _restart(what: str, event: str) -> None:
+def _restart(subject: str, event: str) -> None:
     """End this process, which Kubernetes starts again: what is watched is only looked up at the start."""
-    logger.warning("%s %s now; restarting to change the watches", what, event)
+    logger.warning("%s %s now; restarting to change the watches", subject, event)
     signal.raise_signal(signal.SIGTERM)

@@ -44,7 +44,7 @@ class Diagnosis:
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self._node_conditions: dict[str, tuple[datetime, Sequence[Manifest]]] = {}
-        """By the name of the node, with the time at which they were read."""
+        """Each node's conditions and the time at which they were read, by node name."""
 
     def of(self, observed: Observed) -> Observed:
         """The same state, in which pods carry the reason why they do not start."""
@@ -54,7 +54,7 @@ class Diagnosis:
         return replace(observed, pods=tuple(pods), uncreated=refused_pods(job, self._events(job)) if job else "")
 
     def _with_events(self, pods: Sequence[Manifest], now: datetime) -> list[Manifest]:
-        """One pod of each role is enough to explain a delay."""
+        """The pods, with delays explained by their Events. Reading those of one pod per role is enough."""
         late = {role_of(pod): pod for pod in pods if now - (prepared_since(pod) or now) > _SLOW_START}
         return [explained(pod, self._events(pod)) if late.get(role_of(pod)) is pod else pod for pod in pods]
 
@@ -78,14 +78,14 @@ class Diagnosis:
 
     def _with_node(self, pod: Manifest, now: datetime) -> Manifest:
         name = node_of(pod)
-        recent = {node: entry for node, entry in self._node_conditions.items() if now - entry[0] < _NODE_MAX_AGE}
+        recent = {node: reading for node, reading in self._node_conditions.items() if now - reading[0] < _NODE_MAX_AGE}
         if name not in recent:
             recent[name] = now, self._get("Node", "", name).get("status", {}).get("conditions") or ()
             self._node_conditions = recent
         return nodes.with_node_state(pod, recent[name][1])
 
     def _get(self, kind: str, namespace: str, name: str) -> Manifest:
-        """Empty if it cannot be read, as Nodes cannot by an operator without cluster-wide permissions."""
+        """An object, or {} if it cannot be read. For example, reading a Node needs cluster-wide permissions."""
         try:
             return self._cluster.get(kind, namespace, name)
         except ClusterError as error:  # the status is worth writing without it

@@ -37,29 +37,29 @@ class Executor:
         self._namespace: str = job["metadata"]["namespace"]
 
     def perform(self, actions: Iterable[Action], unknown_kinds: Collection[str] = ()) -> Done:
-        """Execute all actions in order. A rejected one does not stop the rest, but pods only come when all that they
-        need exists, because they would hold GPUs for nothing.
+        """Execute all actions in order. A rejected one does not stop the rest, but pods are only created once all
+        that they need exists, because they would otherwise hold GPUs for nothing.
 
         Args:
             actions: what to do.
             unknown_kinds: kinds that this API server does not serve; a job goes without them.
         """
-        done, lacks_something = Done(), False
+        done, lacks_dependency = Done(), False
         for action in actions:
-            made = action.manifest["kind"] if isinstance(action, Create) else ""
-            if made in unknown_kinds or (made in WORKLOADS and lacks_something):
+            created_kind = action.manifest["kind"] if isinstance(action, Create) else ""
+            if created_kind in unknown_kinds or (created_kind in WORKLOADS and lacks_dependency):
                 continue
             try:
                 if (seen := self._perform(action)) is not None:
                     done.seen.append(seen)
             except ClusterError as error:
-                lacks_something |= (bool(made) and made not in WORKLOADS) or _is_job_file(action)
+                lacks_dependency |= (bool(created_kind) and created_kind not in WORKLOADS) or _is_job_file(action)
                 done.refusals.append(Refusal(action=action, message=f"{describe(action)}: {error}"))
                 if not 400 <= error.code < 500 or error.code == 429:
                     done.error = error
-                if error.code in (0, 429):  # the other actions would only add to its load, and each wait as long
+                if error.code in (0, 429):  # more requests would only add to the server's load, and wait as long
                     break
-                if isinstance(action, Adopt) and error.code in (404, 409):  # its objects are to be left alone
+                if isinstance(action, Adopt) and error.code in (404, 409):  # the job is going; leave its objects
                     break
         return done
 
@@ -114,17 +114,17 @@ class Executor:
     def _existing(self, kind: str, name: str, error: ClusterError) -> Manifest | None:
         """The existing object with that name if it belongs to this job. Another operator may have created it."""
         try:
-            found = self._cluster.get(kind, self._namespace, name)
+            existing = self._cluster.get(kind, self._namespace, name)
         except ClusterError as lookup_error:
             if lookup_error.code != 404:
                 raise
             return None  # it belonged to an earlier job, and has just been deleted
-        owners = found["metadata"].get("ownerReferences") or []
+        owners = existing["metadata"].get("ownerReferences") or []
         if any(owner.get("uid") == self._job["metadata"]["uid"] for owner in owners):
-            return found
+            return existing
         if kind == "PersistentVolumeClaim" and not owners:  # an earlier job left it to be kept
-            return found
-        if "deletionTimestamp" in found["metadata"]:
+            return existing
+        if "deletionTimestamp" in existing["metadata"]:
             message = "that of an earlier job is still being deleted"
         else:
             message = (
@@ -148,11 +148,11 @@ def status_patch(status: JobStatus) -> Manifest:
 
 def _patch(value: Any) -> Any:
     if isinstance(value, dict):
-        return {key: _patch(each) for key, each in value.items()}
+        return {key: _patch(inner) for key, inner in value.items()}
     if isinstance(value, list):
-        return [_without_empty(each) if isinstance(each, dict) else each for each in value]
+        return [_without_empty(element) if isinstance(element, dict) else element for element in value]
     return None if value == "" else value
 
 
 def _without_empty(entry: Manifest) -> Manifest:
-    return {key: said for key, said in entry.items() if said not in (None, "")}
+    return {key: value for key, value in entry.items() if value not in (None, "")}

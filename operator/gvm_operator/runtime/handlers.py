@@ -1,4 +1,4 @@
-"""kopf's part: watches that keep the cache up to date and wake up the job that an object belongs to.
+"""The kopf watches that keep the cache up to date and wake up the job that an object belongs to.
 
 There are only `on.event` handlers, because kopf then writes no annotations or finalizers, and a job can be deleted
 while no operator is running.

@@ -67,14 +67,14 @@ class Metrics:
         series = dict(_series(key, manifest, status))
         for old in self._jobs.get(key, {}).keys() - series.keys():
             self._all.remove(old.name, *old.labels)
-        for each, value in series.items():
-            self._all.set(each.name, value, *each.labels)
+        for job_series, value in series.items():
+            self._all.set(job_series.name, value, *job_series.labels)
         self._jobs[key] = series
 
     def forget(self, key: JobKey) -> None:
         """Remove the series of a deleted job."""
-        for each in self._jobs.pop(key, {}):
-            self._all.remove(each.name, *each.labels)
+        for job_series in self._jobs.pop(key, {}):
+            self._all.remove(job_series.name, *job_series.labels)
 
 
 def _series(key: JobKey, manifest: Manifest, status: JobStatus) -> Iterator[tuple[Series, float]]:
@@ -88,7 +88,10 @@ def _series(key: JobKey, manifest: Manifest, status: JobStatus) -> Iterator[tupl
         ("gvm_job_accuracy", status.progress.accuracy),
         ("gvm_job_eval_reward", status.progress.eval_reward.mean if status.progress.eval_reward else None),
         ("gvm_job_restarts", status.restarts),
-        ("gvm_job_learner_silent", any(each.reason == SILENT and each.status == "True" for each in status.conditions)),
+        (
+            "gvm_job_learner_silent",
+            any(condition.reason == SILENT and condition.status == "True" for condition in status.conditions),
+        ),
         ("gvm_job_start_time_seconds", _unix(status.start_time)),
         ("gvm_job_completion_time_seconds", _unix(status.completion_time)),
         ("gvm_job_waiting_since_timestamp_seconds", _waiting_since(manifest, status)),
@@ -118,9 +121,9 @@ def _text(manifest: Manifest, section: str, field: str) -> str:
 
 def _gpus_per_pod(manifest: Manifest, role: str) -> int:
     """Number of GPUs per pod of the role, or 0 if the job was never valid."""
-    given = ((manifest.get("spec") or {}).get(role) or {}).get("resources") or {}
+    resources = ((manifest.get("spec") or {}).get(role) or {}).get("resources") or {}
     try:
-        return ResourcesSpec.model_validate(given).num_gpus
+        return ResourcesSpec.model_validate(resources).num_gpus
     except ValidationError:
         return 0
 
@@ -129,10 +132,10 @@ def _waiting_since(manifest: Manifest, status: JobStatus) -> float | None:
     """Since when a job has been waiting: since it was created or resumed, or its learner stopped running."""
     if status.phase not in _WAITING:
         return None
-    turns = (
+    transitions = (
         conditions.changed_at(status.conditions, kind) for kind in (conditions.LEARNER_RUNNING, conditions.SUSPENDED)
     )
-    moments = (time_of(manifest["metadata"].get("creationTimestamp")), *turns)
+    moments = (time_of(manifest["metadata"].get("creationTimestamp")), *transitions)
     return max((moment.timestamp() for moment in moments if moment), default=None)
 
 
