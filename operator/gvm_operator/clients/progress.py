@@ -9,7 +9,7 @@ from gvm_api.load import one_line
 from gvm_api.wire import NOT_REGISTERED, Progress
 
 _TIMEOUT_SECONDS = 3.0
-_AT_ONCE = 32
+_MAX_CONCURRENT_READS = 32
 _REJECTED = "HTTP 401, because the operator's token key has changed; suspend and resume the job"
 
 
@@ -22,13 +22,13 @@ class ProgressReader:
 
     def __init__(self, url_pattern: str) -> None:
         self._url_pattern = url_pattern
-        self._places = asyncio.Semaphore(_AT_ONCE)
+        self._semaphore = asyncio.Semaphore(_MAX_CONCURRENT_READS)
         self._http = httpx.AsyncClient(timeout=_TIMEOUT_SECONDS, trust_env=False)
 
     async def read(self, namespace: str, name: str, token: str) -> Progress | str:
         """A job's progress, or why it cannot be read."""
         url = self._url_pattern.format(namespace=namespace, name=name)
-        async with self._places:
+        async with self._semaphore:
             try:
                 response = await self._http.get(
                     f"{url}/v1/jobs/{name}/progress", headers={"Authorization": f"Bearer {token}"}

@@ -12,9 +12,9 @@ from gvm_operator.decision.acceptance import VALID
 from gvm_operator.decision.observed import Manifest, stamp
 
 COMPONENT = "gvm-operator"
-_ON_THE_WAY = ("Starting", "Stopping", "Suspending", "Suspended", "Finished", "Resumed")
+_NORMAL_REASONS = ("Starting", "Stopping", "Suspending", "Suspended", "Finished", "Resumed")
 """Reasons for a False condition that are normal stages."""
-_WORRYING = ("Silent", "ProgressUnknown", conditions.LEARNER_WARNING)
+_WARNING_REASONS = ("Silent", "ProgressUnknown", conditions.LEARNER_WARNING)
 """Reasons for a True condition that need attention."""
 _MAX_MESSAGE = 1024  # the API server's limit
 
@@ -36,7 +36,7 @@ def transitions(before: JobStatus, after: JobStatus) -> Iterator[Event]:
         old = conditions.find(before.conditions, condition.type)
         is_new_warning = condition.type == conditions.LEARNER_WARNING and old and old.message != condition.message
         if old is None or is_new_warning or (old.status, old.reason) != (condition.status, condition.reason):
-            yield from _of_condition(condition)
+            yield from _condition_events(condition)
         if _has_warnings(condition) and (old is None or old.message != condition.message):
             yield Event(type="Warning", reason="SpecWarning", message=condition.message)
     if after.restarts > before.restarts:
@@ -51,16 +51,16 @@ def _has_warnings(condition: Condition) -> bool:
     return condition.type == conditions.ACCEPTED and condition.status == "True" and condition.message not in ("", VALID)
 
 
-def _of_condition(condition: Condition) -> Iterator[Event]:
+def _condition_events(condition: Condition) -> Iterator[Event]:
     kind, message = condition.type, condition.message
     if condition.status == "True":
-        if kind == conditions.FAILED or condition.reason in _WORRYING:
+        if kind == conditions.FAILED or condition.reason in _WARNING_REASONS:
             yield Event(type="Warning", reason=condition.reason, message=message)
         else:
             yield Event(type="Normal", reason=kind, message=VALID if _has_warnings(condition) else message or kind)
     elif condition.reason == "Resumed":
         yield Event(type="Normal", reason="Resumed", message=message)
-    elif condition.reason not in _ON_THE_WAY:
+    elif condition.reason not in _NORMAL_REASONS:
         yield Event(type="Warning", reason=condition.reason, message=message or condition.reason)
 
 

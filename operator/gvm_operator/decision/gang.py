@@ -91,19 +91,19 @@ def _failure_beside_others(observed: Observed, attempt: int) -> Manifest | None:
 
 def _when_free(observed: Observed, attempt: int) -> Gang:
     """Start an attempt only when all earlier pods are gone, because two gangs must not share a run directory."""
-    if remaining := _left(observed):
+    if remaining := _possible_writers(observed):
         return Gang(state="wait", attempt=attempt, reason="Stopping", message=stopping(remaining))
     return Gang(state="run", attempt=attempt)
 
 
-def _left(observed: Observed) -> list[Manifest]:
+def _possible_writers(observed: Observed) -> list[Manifest]:
     """Learners and lost allocators of any job with this name that may still write, even if they are being deleted."""
     learners = [pod for pod in observed.pods if role_of(pod) == names.LEARNER and is_active(pod)]
     return learners + nodes.lost(observed, names.ALLOCATOR)
 
 
 def _after_failure(observed: Observed, job: GVMTrainingJob, failure: LearnerFailure, condition: Manifest) -> Gang:
-    attempt, remaining = failure.attempt, _left(observed)
+    attempt, remaining = failure.attempt, _possible_writers(observed)
     stopped_roles = followers(job) if failure.node else ()  # they would keep the next learner on the same node
     others = (pod for pod in observed.pods if role_of(pod) in stopped_roles and pod not in remaining)
     remaining += [pod for pod in others if is_active(pod) and node_of(pod) == failure.node]

@@ -225,11 +225,11 @@ def _unready(observed: Observed, role: str) -> list[Manifest]:
     Kubernetes keeps evicted pods for days.
     """
     pods = observed.pods_of(role)
-    newest = max((_birth(pod) for pod in pods if is_ready(pod)), default="")
-    return [pod for pod in pods if not is_ready(pod) and (is_active(pod) or _birth(pod) >= newest)]
+    newest = max((_created_at(pod) for pod in pods if is_ready(pod)), default="")
+    return [pod for pod in pods if not is_ready(pod) and (is_active(pod) or _created_at(pod) >= newest)]
 
 
-def _birth(pod: Manifest) -> str:
+def _created_at(pod: Manifest) -> str:
     return str(pod["metadata"].get("creationTimestamp", ""))
 
 

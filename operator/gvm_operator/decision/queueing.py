@@ -162,7 +162,9 @@ def report_running(observed: Observed, job: GVMTrainingJob) -> list[Action]:
     num_wanted = (0 if job.spec.rollout.colocate else job.spec.rollout.replicas) + 1 + job.spec.learner.replicas
     if sum(map(is_ready, observed.own_pods)) < min(num_admitted, num_wanted):
         return []
-    return _say(observed, [Verdict(type="PodsReady", status=True, reason="Started", message="all pods are ready")])
+    return _status_update(
+        observed, [Verdict(type="PodsReady", status=True, reason="Started", message="all pods are ready")]
+    )
 
 
 def report_end(observed: Observed) -> list[Action]:
@@ -170,7 +172,9 @@ def report_end(observed: Observed) -> list[Action]:
     existing, status = _workload(observed), observed.status
     if not existing or condition_of(existing, "Finished"):
         return []
-    return _say(observed, [Verdict(type="Finished", status=True, reason=status.phase, message=status.message)])
+    return _status_update(
+        observed, [Verdict(type="Finished", status=True, reason=status.phase, message=status.message)]
+    )
 
 
 def _release(observed: Observed) -> list[Action]:
@@ -182,10 +186,10 @@ def _release(observed: Observed) -> list[Action]:
         Verdict(type="Requeued", status=reason in _KEEP_THEIR_PLACE, reason=reason, message=message),
         Verdict(type="PodsReady", status=False, reason="WaitForStart", message="all pods are gone"),
     ]
-    return _say(observed, verdicts, admission=None)
+    return _status_update(observed, verdicts, admission=None)
 
 
-def _say(observed: Observed, verdicts: Sequence[Verdict], **status: Any) -> list[Action]:
+def _status_update(observed: Observed, verdicts: Sequence[Verdict], **status: Any) -> list[Action]:
     """Change the Workload's status, unless Kueue has changed it, because a merge patch replaces all conditions."""
     existing = _workload(observed)
     metadata, generation = existing["metadata"], existing["metadata"].get("generation")

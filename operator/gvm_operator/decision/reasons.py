@@ -16,8 +16,8 @@ Manifest = dict[str, Any]
 
 _ABOUT_PREEMPTION = re.compile(r"\. (no new claims to deallocate|preemption: |not found$).*")
 """What the scheduler adds to every reason."""
-_PASSING = ("ContainerCreating", "PodInitializing")
-_SAME = {"ErrImagePull": "ImagePullBackOff"}  # the kubelet alternates between the two
+_TRANSIENT_REASONS = ("ContainerCreating", "PodInitializing")
+_REASON_ALIASES = {"ErrImagePull": "ImagePullBackOff"}  # the kubelet alternates between the two
 _LAST_ERROR_LIMIT = 800
 _BINDING = timedelta(seconds=30)
 RESTARTS = "the learner restarts from the last checkpoint"
@@ -47,7 +47,7 @@ def trouble(pods: Sequence[Manifest], now: datetime | None = None) -> Trouble | 
     """
     due = [pod for pod in pods if now is None or (claim_due(pod) or now) <= now]
     ordered = sorted(due, key=lambda pod: str(pod["metadata"]["name"]))
-    return next((problem for pod in ordered if (problem := _of_pod(pod)) is not None), None)
+    return next((problem for pod in ordered if (problem := _pod_trouble(pod)) is not None), None)
 
 
 def claim_due(pod: Manifest) -> datetime | None:
@@ -89,7 +89,7 @@ def refused_pods(job: Manifest, events: Sequence[Manifest]) -> str:
 
 def prepared_since(pod: Manifest) -> datetime | None:
     """Since when a node has been preparing a pod's containers. None if it is not."""
-    return time_of(pod["status"].get("startTime")) if any(map(_is_prepared, _containers(pod))) else None
+    return time_of(pod["status"].get("startTime")) if any(map(_is_being_prepared, _containers(pod))) else None
 
 
 def explained(pod: Manifest, events: Sequence[Manifest]) -> Manifest:
@@ -100,7 +100,7 @@ def explained(pod: Manifest, events: Sequence[Manifest]) -> Manifest:
         return pod
     state = {"waiting": {"reason": latest["reason"], "message": latest["message"]}}
     containers = [
-        {**container, "state": state} if _is_prepared(container) else container
+        {**container, "state": state} if _is_being_prepared(container) else container
         for container in pod["status"].get("containerStatuses") or ()
     ]
     return {**pod, "status": {**pod["status"], "containerStatuses": containers}}
@@ -113,7 +113,7 @@ def failure(pods: Sequence[Manifest]) -> Trouble | None:
         _, pod, end = min(ended, key=lambda ending: (ending[0], ending[1]["metadata"]["name"]))
         return _terminated(pod, end)
     evicted = [pod for pod in pods if phase_of(pod) == "Failed"]
-    return _of_pod(evicted[0]) if evicted else None
+    return _pod_trouble(evicted[0]) if evicted else None
 
 
 def removal(pods: Sequence[Manifest]) -> Trouble | None:
@@ -157,7 +157,7 @@ def termination_message(pods: Sequence[Manifest], prefix: str) -> str | None:
     return next((message.removeprefix(prefix) for message in messages if message.startswith(prefix)), None)
 
 
-def _of_pod(pod: Manifest) -> Trouble | None:
+def _pod_trouble(pod: Manifest) -> Trouble | None:
     if lost := unreachable([pod]):  # the rest of its status is out of date
         return lost
     name, status = _named(pod), pod.get("status") or {}
@@ -187,15 +187,15 @@ def _last_failure(container: Manifest) -> Manifest | None:
 
 def _waiting(name: str, container: Manifest, waiting: Manifest) -> Trouble | None:
     reason = waiting.get("reason") or "Waiting"
-    if reason in _PASSING:
+    if reason in _TRANSIENT_REASONS:
         return None
     last = (container.get("lastState") or {}).get("terminated")
     if reason == "CrashLoopBackOff" and last:
         return Trouble(reason=reason, message=f"pod {name}: {_end(last)}")
     if reason in ("ErrImagePull", "ImagePullBackOff", "InvalidImageName", "ErrImageNeverPull"):
         message = f'image "{container.get("image", "")}" cannot be pulled: {waiting.get("message") or reason}'
-        return Trouble(reason=_SAME.get(reason, reason), message=_line(name, message))
-    return Trouble(reason=_SAME.get(reason, reason), message=_line(name, waiting.get("message") or reason))
+        return Trouble(reason=_REASON_ALIASES.get(reason, reason), message=_line(name, message))
+    return Trouble(reason=_REASON_ALIASES.get(reason, reason), message=_line(name, waiting.get("message") or reason))
 
 
 def unscheduled(pod: Manifest) -> Trouble | None:
@@ -246,8 +246,8 @@ def _containers(pod: Manifest) -> Iterator[Manifest]:
     yield from status.get("containerStatuses") or ()
 
 
-def _is_prepared(container: Manifest) -> bool:
-    return ((container.get("state") or {}).get("waiting") or {}).get("reason") in _PASSING
+def _is_being_prepared(container: Manifest) -> bool:
+    return ((container.get("state") or {}).get("waiting") or {}).get("reason") in _TRANSIENT_REASONS
 
 
 def _line(name: str, message: str, kind: str = "pod") -> str:

@@ -38,7 +38,7 @@ _MAX_RETRY_SECONDS = 60.0
 _EVENTS_SECONDS = 10.0
 """How often to ask why pods do not exist or do not start."""
 _STALE_RESYNCS = 3
-_WITHOUT = {KIND: "apply its CustomResourceDefinition", KUEUE_WORKLOAD: "jobs in queues wait"}
+_IF_UNSUPPORTED = {KIND: "apply its CustomResourceDefinition", KUEUE_WORKLOAD: "jobs in queues wait"}
 """The consequence to log if the API server does not know a kind."""
 
 
@@ -155,7 +155,7 @@ class Controller:
                 if error.code != 404:
                     raise
                 if kind not in self._unknown_kinds:
-                    without = _WITHOUT.get(kind, "jobs run without them")
+                    without = _IF_UNSUPPORTED.get(kind, "jobs run without them")
                     logger.warning("the API server does not support %s; %s", kind, without)
                     self._unknown_kinds.add(kind)
                 continue

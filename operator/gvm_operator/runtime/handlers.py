@@ -56,14 +56,14 @@ def registry(
             raise RuntimeError(f"no complete listing for {controller.seconds_since_resync:.0f} s")
         return controller.seconds_since_resync
 
-    kopf.on.event(API_VERSION, "gvmtrainingjobs", registry=handlers, id=KIND)(_telling(controller, KIND))
+    kopf.on.event(API_VERSION, "gvmtrainingjobs", registry=handlers, id=KIND)(_event_handler(controller, KIND))
     for version, plural, kind in (*_CHILDREN, *((_WORKLOADS,) if serves_queues else ())):
         has_label = {JOB_LABEL: kopf.PRESENT}
-        kopf.on.event(version, plural, labels=has_label, registry=handlers, id=kind)(_telling(controller, kind))
+        kopf.on.event(version, plural, labels=has_label, registry=handlers, id=kind)(_event_handler(controller, kind))
     return handlers
 
 
-def _telling(controller: Controller, kind: str) -> Callable[..., Any]:
+def _event_handler(controller: Controller, kind: str) -> Callable[..., Any]:
     async def tell(*, event: Mapping[str, Any], **_: Any) -> None:
         manifest: Manifest = {**event["object"], "kind": kind}
         if event["type"] == "DELETED":
