@@ -46,21 +46,21 @@ class Contract(BaseModel):
 
 @cache
 def field_docstrings(model: type[BaseModel]) -> dict[str, str]:
-    """By name, the docstrings of those fields that have one, also if they are inherited."""
-    found = {}
-    for each in reversed(model.__mro__):
-        if not (issubclass(each, BaseModel) and each.model_fields):
+    """The docstrings of a model's fields by name, including inherited ones."""
+    docstrings = {}
+    for base in reversed(model.__mro__):
+        if not (issubclass(base, BaseModel) and base.model_fields):
             continue
         try:
-            (definition,) = ast.parse(textwrap.dedent(inspect.getsource(each))).body
+            (definition,) = ast.parse(textwrap.dedent(inspect.getsource(base))).body
         except (OSError, TypeError):  # a subclass that was defined in a notebook or at a prompt
             continue
         assert isinstance(definition, ast.ClassDef)
         for statements in pairwise(definition.body):
             match statements:
                 case ast.AnnAssign(target=ast.Name(id=name)), ast.Expr(value=ast.Constant(value=str(text))):
-                    found[name] = inspect.cleandoc(text)
-    return {name: text for name, text in found.items() if name in model.model_fields}
+                    docstrings[name] = inspect.cleandoc(text)
+    return {name: text for name, text in docstrings.items() if name in model.model_fields}
 
 
 def section_of(field: FieldInfo) -> type[BaseModel] | None:
@@ -93,5 +93,5 @@ class SpecPart(Contract):
 
     @rule
     def _keeps_its_rules(self) -> None:
-        for each in self.rules:
-            each.check(self)
+        for section_rule in self.rules:
+            section_rule.check(self)

@@ -61,7 +61,7 @@ class ModelSize:
     num_kv_heads: int
     head_dim: int
     mlp_width: int
-    """Of one expert. A dense model counts as having a single one."""
+    """MLP width of one expert. A dense model counts as having a single one."""
     shared_expert_width: int
     num_experts: int
     num_experts_used: int
@@ -70,7 +70,7 @@ class ModelSize:
 
     @classmethod
     def of(cls, config: Mapping[str, Any]) -> Self:
-        """From the config.json of any decoder. A width or depth that it does not name is that of Qwen2.5-1.5B."""
+        """Read the config.json of any decoder. A missing width or depth defaults to that of Qwen2.5-1.5B."""
         sizes = {**config, **(config.get("text_config") or {})}
 
         def size(*names: str, otherwise: int) -> int:
@@ -120,8 +120,8 @@ class ModelSize:
 
 def prices_of(spec: JobSpec, config: Mapping[str, Any]) -> Prices:
     """The prices of a job whose model has this config.json: `allocation.prices`, or those of its hardware."""
-    if (given := spec.allocation.prices) is not None:
-        return Prices(prefilled=given.prefilled, trained=given.trained)
+    if (configured := spec.allocation.prices) is not None:
+        return Prices(prefilled=configured.prefilled, trained=configured.trained)
     size = ModelSize.of(config)
     if spec.rollout.resources.num_gpus or spec.learner.resources.num_gpus:
         prefilled = _prefilled_on_gpus(spec, size)
@@ -149,5 +149,5 @@ def _prefilled_on_gpus(spec: JobSpec, size: ModelSize) -> float:
 
 
 def _rounded(price: float) -> float:
-    """Two digits, which is more than such a model knows."""
+    """Round to two significant digits, because the cost model is no more precise than that."""
     return float(f"{price:.2g}")

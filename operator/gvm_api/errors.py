@@ -21,7 +21,7 @@ class SpecError(ValueError):
 
     @classmethod
     def wrapping(cls, error: Exception, *, field: str = "", context: str = "") -> Self:
-        """Any error as one of this class, with its fix if it has one. `context` is put before its text."""
+        """Convert any error to this class, keeping its fix if it has one. `context` is put before its text."""
         inner = as_error(error)
         if field or context:
             return cls(field, context + inner.finding, inner.fix)
@@ -62,6 +62,6 @@ class InvalidJobError(ValueError):
     """The job is invalid. `errors` has one entry for each problem, and `problems` has their texts."""
 
     def __init__(self, problems: Sequence[SpecError | str]) -> None:
-        self.errors = [as_error(each) for each in problems]
-        self.problems = [str(each) for each in problems]
+        self.errors = [as_error(problem) for problem in problems]
+        self.problems = [str(problem) for problem in problems]
         super().__init__("\n".join(self.problems))

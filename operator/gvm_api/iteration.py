@@ -310,7 +310,7 @@ class Mirror(Figures):
     """Why the last upload failed; null if it did not."""
 
 
-class Placed(Figures):
+class RunPosition(Figures):
     """Position in the run."""
 
     iteration: StrictInt
@@ -577,7 +577,7 @@ class Synced(Figures):
     """Largest absolute difference of log-probabilities between servers and learner after the sync, in nats."""
 
 
-class IterationRecord(Synced, Resent, Updated, Replayed, Planned, Sampled, Placed):
+class IterationRecord(Synced, Resent, Updated, Replayed, Planned, Sampled, RunPosition):
     """One line of metrics.jsonl. Unless their description says otherwise, values are counts or means of the iteration.
 
     Iteration 0 is the evaluation before training. It has only iteration, step, eval, the times and the idle shares.
@@ -658,15 +658,15 @@ class IterationRecord(Synced, Resent, Updated, Replayed, Planned, Sampled, Place
     """Seconds of the whole run so far, iterations that were done again included."""
 
     @classmethod
-    def of(cls, *parts: Figures, **own: Any) -> Self:
-        """A line made of parts and of fields of its own."""
-        assert own.keys() <= cls.model_fields.keys(), own.keys() - cls.model_fields.keys()
-        together = {name: value for part in parts for name, value in part.model_dump(exclude_unset=True).items()}
-        return cls(**together, **own)
+    def of(cls, *parts: Figures, **fields: Any) -> Self:
+        """Assemble a record from its parts and further fields."""
+        assert fields.keys() <= cls.model_fields.keys(), fields.keys() - cls.model_fields.keys()
+        from_parts = {name: value for part in parts for name, value in part.model_dump(exclude_unset=True).items()}
+        return cls(**from_parts, **fields)
 
     @model_validator(mode="before")
     @classmethod
-    def _name_apart(cls, values: Any) -> Any:
+    def _rename_predicted_variance(cls, values: Any) -> Any:
         """Earlier releases also used the name variance for the error under schedule sequential."""
         if not isinstance(values, Mapping) or values.get("price") is None or "predicted_error" in values:
             return values
@@ -716,7 +716,7 @@ def read_record(text: str | bytes) -> IterationRecord | None:
 
 
 def _without_placeholders(line: IterationRecord) -> IterationRecord:
-    """Releases before 0.3.0 recorded 0 for means over no samples."""
+    """Replace the 0 that releases before 0.3.0 recorded for means over no samples by None."""
     if line.num_samples_main is None or line.num_judged:
         return line
     means = ["accept_rate", "reward_mean"]
@@ -736,9 +736,9 @@ def read_object(text: str | bytes) -> dict[str, Any] | None:
 def with_nulls(value: Any) -> Any:
     """Replace NaN and infinities by None: JSON has neither, and most readers other than Python's reject them."""
     if isinstance(value, Mapping):
-        return {key: with_nulls(each) for key, each in value.items()}
+        return {key: with_nulls(child) for key, child in value.items()}
     if isinstance(value, list | tuple):
-        return [with_nulls(each) for each in value]
+        return [with_nulls(child) for child in value]
     return None if isinstance(value, float) and not math.isfinite(value) else value
 
 

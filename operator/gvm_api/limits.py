@@ -116,7 +116,7 @@ def too_many(limit: int) -> str:
 
 
 def _lines_before_too_deep(text: str) -> int:
-    """A JSON string has no line break, so the depth can be counted line by line."""
+    """Number of lines before the nesting gets too deep. Counted line by line, as JSON strings have no line breaks."""
     depth = 0
     *lines, _ = text.rstrip().split("\n")
     for index, line in enumerate(lines):

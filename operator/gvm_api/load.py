@@ -155,15 +155,15 @@ def job_warnings(job: GVMTrainingJob, manifest: dict[str, Any], *, written: dict
 
     `written` is the spec that its author wrote, if the manifest is a stored one with all defaults.
     """
-    _, of_spelling = earlier_releases.translated(manifest)
-    return [*of_spelling, *unused_fields(job.spec, written or manifest["spec"])]
+    _, spelling_warnings = earlier_releases.translated(manifest)
+    return [*spelling_warnings, *unused_fields(job.spec, written or manifest["spec"])]
 
 
 def _without(manifest: dict[str, Any], places: Sequence[Sequence[str | int]]) -> dict[str, Any]:
     manifest = copy.deepcopy(manifest)
-    for *way, name in map(partial(_existing, manifest), places):
+    for *parents, name in map(partial(_existing, manifest), places):
         part: Any = manifest
-        for step in way:
+        for step in parents:
             part = part[step]
         del part[name]
     return manifest
@@ -234,11 +234,13 @@ def one_line(text: str, limit: int = _MAX_LINE) -> str:
 
 def _suggestion(model: type[BaseModel], location: Sequence[str | int]) -> str:
     section, name = _model_at(model, location[:-1]), str(location[-1])
-    known = _fields(section)
+    field_names = _fields(section)
     subsections = {field.alias: section_of(field) for field in section.model_fields.values()}
-    deeper = [f"{alias}.{name}" for alias, each in subsections.items() if each and name in _fields(each)]
-    close = deeper if len(deeper) == 1 else difflib.get_close_matches(name, known, n=1)
-    return f"did you mean {close[0]!r}?" if close else f"remove it, or use one of: {', '.join(sorted(known))}"
+    deeper = [
+        f"{alias}.{name}" for alias, subsection in subsections.items() if subsection and name in _fields(subsection)
+    ]
+    close = deeper if len(deeper) == 1 else difflib.get_close_matches(name, field_names, n=1)
+    return f"did you mean {close[0]!r}?" if close else f"remove it, or use one of: {', '.join(sorted(field_names))}"
 
 
 def _fields(model: type[BaseModel]) -> list[str]:

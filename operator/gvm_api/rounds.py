@@ -15,7 +15,7 @@ CEILING = 8.0
 FEW = 0.5
 """Up to this mean number of samples per considered prompt, a prompt gets only one round, usually of one sample.
 
-There are then enough other prompts whose first sample is a better buy than another one of a prompt that has just
+There are then enough other prompts whose first sample is worth more than another one of a prompt that has just
 failed, and an iteration waits for one response instead of five in a row. At 0.5 this trains at least as well per token
 as several rounds if accepted responses are alike, and clearly better if they vary.
 """
@@ -58,7 +58,7 @@ def usual_width(spec: JobSpec, mean_size: float) -> int:
     """Roughly how many samples a prompt gets in an iteration, if it gets any."""
     allocation, algorithm = spec.allocation, spec.algorithm
     policy = BUILT_IN.get(allocation.policy, PolicyFacts())
-    if policy.gives_all_alike:
+    if policy.needs_integer_budget:
         return max(1, round(mean_size))
     if policy.has_group:
         return allocation.group_size

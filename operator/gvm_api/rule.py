@@ -51,8 +51,8 @@ class Expression:
         return _operand(other) < self
 
 
-def _operand(given: Expression | float) -> Expression:
-    return given if isinstance(given, Expression) else Expression(lambda _: given, repr(float(given)))
+def _operand(operand: Expression | float) -> Expression:
+    return operand if isinstance(operand, Expression) else Expression(lambda _: operand, repr(float(operand)))
 
 
 def value(path: str) -> Expression:
@@ -115,8 +115,14 @@ class Rule:
 
         def shown(placeholder: re.Match[str]) -> str:
             path, values = placeholder["path"], {"match": self.when.evaluate, **(self.values or {})}
-            given = values.get(path, value(path).evaluate)(part)
-            text = repr(given) if placeholder["quoted"] else f"{given:g}" if isinstance(given, float) else str(given)
+            field_value = values.get(path, value(path).evaluate)(part)
+            text = (
+                repr(field_value)
+                if placeholder["quoted"]
+                else f"{field_value:g}"
+                if isinstance(field_value, float)
+                else str(field_value)
+            )
             return placeholder["space"] + text
 
         raise SpecError(*(_PLACEHOLDER.sub(shown, text) for text in (self.field, self.reason, self.fix)))

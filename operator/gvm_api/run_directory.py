@@ -146,9 +146,9 @@ class RunDirectory:
             texts = self.metrics.read_text(encoding="utf-8-sig", errors="replace").split("\n")
         except FileNotFoundError:
             texts = []
-        found = [(text, read_record(text)) for text in (texts[:-1] if needs_newline else texts) if text.strip()]
-        lines = [(text, record) for text, record in found if record is not None]
-        return Metrics(lines=lines, num_unreadable=len(found) - len(lines))
+        parsed = [(text, read_record(text)) for text in (texts[:-1] if needs_newline else texts) if text.strip()]
+        lines = [(text, record) for text, record in parsed if record is not None]
+        return Metrics(lines=lines, num_unreadable=len(parsed) - len(lines))
 
 
 def _numbered(folder: Path, pattern: str) -> dict[int, Path]:

@@ -28,7 +28,7 @@ class _File(Contract):
 
 
 class ModelOrigin(_File):
-    """Accompanies every model that the learner writes, also when that is copied."""
+    """Where a model comes from. The learner writes it into every model's folder, so copies keep it."""
 
     FILE: ClassVar[str] = "gvm_checkpoint.json"
 
@@ -43,7 +43,7 @@ class ModelInput(Contract):
     """A policy or a teacher."""
 
     path: str
-    """As in the job."""
+    """The model's path as written in the job."""
     base: str
     """Directory or hub ID of the weights: `path`, or what the adapter there names."""
     is_on_hub: bool
@@ -58,7 +58,7 @@ class ModelInput(Contract):
     """Checksums of the configuration and the tokenizer, by file name."""
 
     def has_weights_of(self, other: "ModelInput") -> bool:
-        """Whether both are one model, wherever they are."""
+        """Whether both have the same weights and adapter, regardless of their paths."""
         return (self.weights, self.adapter) == (other.weights, other.adapter)
 
 
@@ -74,7 +74,7 @@ class EvaluationInput(Contract):
 
     @property
     def fingerprint(self) -> str:
-        """That of its scores."""
+        """The fingerprint that this set's scores record."""
         return f"{self.rows[:12]}-{self.settings[:12]}"
 
     def changes_from(self, before: "EvaluationInput") -> str:
@@ -90,16 +90,16 @@ class RunInputs(_File):
     working_directory: str
     """Where the job's relative paths begin."""
     run_directory: str
-    """Relative to `working_directory`, by which that is found after both have moved."""
+    """The run directory relative to `working_directory`, which locates the latter after both have moved."""
     model: ModelInput
     replaced_model: ModelInput | None = None
     """The model that the run started from, if it has since been resumed while `model` had other weights."""
     teacher: ModelInput | None = None
-    """None also for one on a server."""
+    """The teacher. None if there is none, or if it runs on a server."""
     training: str
     """Checksum of the training prompts."""
     evaluation: dict[str, EvaluationInput] = Field(default_factory=dict)
-    """By name of the set."""
+    """The evaluation sets by name."""
     code: str = ""
     """Checksum of the user's modules for rewards and the environment."""
     columns: dict[str, str] = Field(default_factory=dict)

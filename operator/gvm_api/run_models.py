@@ -32,7 +32,7 @@ class Chosen:
     """best, final, latest (of a run that has not finished), or empty if it was chosen by its number."""
     model: Path
     checkpoint: Path | None
-    """None if only checkpoints/final is left."""
+    """The checkpoint that contains the model. None if only checkpoints/final is left."""
 
 
 @dataclass(frozen=True)
@@ -44,7 +44,7 @@ class RunModels:
 
     @classmethod
     def read(cls, run: RunDirectory) -> Self | None:
-        """With the job that the run recorded. None if it has none."""
+        """The models of a run, according to the job that it recorded. None if it has no job file."""
         return cls(run, load_job(run.job, is_recorded=True, skips_unknown=True).spec) if run.job.is_file() else None
 
     def choose(self, asked: str | None = None) -> Chosen:
@@ -74,7 +74,7 @@ class RunModels:
 
     @cached_property
     def best(self) -> Chosen | None:
-        """None if it was not kept. The records decide, because earlier releases and mirrors have no link to it."""
+        """The best model, if it was kept. The records decide, because earlier releases and mirrors have no link."""
         best = best_of(self.saved_lines, self.spec.evaluation)
         iteration = None if best is None else best.latest_among(self.iterations)
         return None if iteration is None else self._chosen(iteration, "best")

@@ -236,7 +236,7 @@ class JobStatus(Contract):
 
     @model_serializer(mode="wrap")
     def _with_copies(self, dump: SerializerFunctionWrapHandler) -> dict[str, Any]:
-        """Programs written for release 0.1.0 find its fields where they were."""
+        """Add copies of fields at the top of the status, where programs written for release 0.1.0 expect them."""
         status: dict[str, Any] = dump(self)
         figures = {name: value for name, value in status.get("progress", {}).items() if name in FLAT_FIGURES}
         return status | figures | {name: self.role(name).model_dump() for name in names.ROLES}
@@ -244,19 +244,22 @@ class JobStatus(Contract):
     @model_validator(mode="before")
     @classmethod
     def _without_copies(cls, written: Any) -> Any:
-        """The copies are only read from a status of release 0.1.0, which has nothing else."""
+        """Remove the copies. They are only read from a status of release 0.1.0, which has nothing else."""
         if not isinstance(written, dict):
             return written
         status = dict(written)
         figures = {name: status.pop(name) for name in FLAT_FIGURES if name in status}
         roles = {name: status.pop(name) for name in names.ROLES if name in status}
         if figures and "progress" not in status:
-            most = figures.get("maxIterations")
-            status["progress"] = {**figures, "summary": f"{figures.get('iteration', 0)}/{most}" if most else ""}
+            max_iterations = figures.get("maxIterations")
+            status["progress"] = {
+                **figures,
+                "summary": f"{figures.get('iteration', 0)}/{max_iterations}" if max_iterations else "",
+            }
         if roles and "roles" not in status:
             status["roles"] = [{"name": name, **role} for name, role in roles.items() if isinstance(role, dict)]
         return status
 
     def role(self, name: str) -> RoleStatus:
         """Pods of one role; all counts are 0 if nothing has been reported yet."""
-        return next((each for each in self.roles if each.name == name), RoleStatus(name=name))
+        return next((role for role in self.roles if role.name == name), RoleStatus(name=name))

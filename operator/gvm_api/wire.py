@@ -41,10 +41,10 @@ def _unless(default: Any) -> Any:
 
 
 def _check_one_each(num_prompts: int, **entries: Sized) -> None:
-    for name, given in entries.items():
-        if len(given) not in (0, num_prompts):
+    for name, values in entries.items():
+        if len(values) not in (0, num_prompts):
             raise SpecError(
-                name, f"has {len(given)} entries for {num_prompts} prompts", "give one for each prompt, or none at all"
+                name, f"has {len(values)} entries for {num_prompts} prompts", "give one for each prompt, or none at all"
             )
 
 

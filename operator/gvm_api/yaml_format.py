@@ -14,7 +14,7 @@ _TAG = "tag:yaml.org,2002:"
 _JSON_TAGS = {_TAG + name for name in ("null", "bool", "int", "float", "str", "seq", "map")}
 _NUMBER_TAGS, _LONGEST_NUMBER = (_TAG + "int", _TAG + "float"), 400
 _FALSE_SPACE = re.compile(r"^[ -]*(?:[\w./-]+:)?[\xa0\u2000-\u200b\u202f\u3000]", re.MULTILINE)
-"""A space that is none to YAML, as in text copied from a web page, in a line's indentation or after its key."""
+"""A Unicode space that YAML does not treat as one, in indentation or after a key. Common in text from web pages."""
 _TABS = re.compile(r"\t[\t ]*")
 _EXPONENT = re.compile(r"[-+]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)[eE][-+]?[0-9]+$")
 

@@ -14,29 +14,33 @@ Sample = dict[str, Any]
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class BeforeAndAfter:
-    """One evaluation set."""
+    """The first and the last evaluation on one set."""
 
     change: Change
-    """Of the accuracy."""
+    """The change in accuracy."""
     reward_change: Change | None = None
     pairs: list[tuple[Sample, Sample]]
-    """For a few prompts that were chosen regardless of their results. Empty if the run kept no responses."""
+    """Both responses to a few prompts, chosen regardless of their results. Empty if the run kept no responses."""
 
 
 def before_and_after(run: RunDirectory, lines: Sequence[IterationRecord]) -> dict[str, BeforeAndAfter]:
-    """By name, for each set that was evaluated at least twice."""
+    """The comparison for each set that was evaluated at least twice, by the set's name."""
     changes = {name: change(run, lines, name) for name in dict.fromkeys(name for line in lines for name in line.scores)}
     return {
         name: BeforeAndAfter(
-            change=own, reward_change=change(run, lines, name, metric="reward"), pairs=_pairs(run, name, own)
+            change=accuracy_change,
+            reward_change=change(run, lines, name, metric="reward"),
+            pairs=_pairs(run, name, accuracy_change),
         )
-        for name, own in changes.items()
-        if own
+        for name, accuracy_change in changes.items()
+        if accuracy_change
     }
 
 
-def _pairs(run: RunDirectory, name: str, found: Change) -> list[tuple[Sample, Sample]]:
-    before, after = (read_results(run, iteration).get(name) for iteration in (found.since, found.iteration))
+def _pairs(run: RunDirectory, name: str, accuracy_change: Change) -> list[tuple[Sample, Sample]]:
+    before, after = (
+        read_results(run, iteration).get(name) for iteration in (accuracy_change.since, accuracy_change.iteration)
+    )
     if before is None or after is None:
         return []
     later = {sample.get("prompt_id"): sample for sample in after.preview}

@@ -18,7 +18,7 @@ class Best:
 
     @property
     def iteration(self) -> int:
-        """The latest wins a tie, because it has been trained longest."""
+        """The best iteration. The latest wins a tie, because it has been trained longest."""
         return self.iterations[-1]
 
     def latest_among(self, kept: Collection[int | None]) -> int | None:

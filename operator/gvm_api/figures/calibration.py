@@ -34,7 +34,7 @@ def calibration(prompts: Iterable[FirstRound]) -> list[Tenth]:
     for p, n, k in prompts:
         if p is not None and not math.isnan(p) and n:
             tenths.setdefault(min(int(10 * p), 9), []).append((p, n, k))
-    return [_tenth(own) for _, own in sorted(tenths.items())]
+    return [_tenth(members) for _, members in sorted(tenths.items())]
 
 
 def _tenth(prompts: list[tuple[float, int, int]]) -> Tenth:

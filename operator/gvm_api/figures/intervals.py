@@ -139,5 +139,5 @@ def _adjusted(mean: float, mean_square: float, num: int, *, lowest: float, z: fl
     total = num + 2 * added
     centre = (num * mean + added * (lowest + 1)) / total
     variance = (num * mean_square + added * (lowest**2 + 1)) / total - centre**2
-    half = z * math.sqrt(max(variance, 0.0) / total)  # an impossible mean in a damaged record must not end a page
+    half = z * math.sqrt(max(variance, 0.0) / total)  # an impossible mean in a damaged record must not crash a page
     return Estimate(value=mean, low=max(lowest, centre - half), high=min(1.0, centre + half), num_prompts=num)

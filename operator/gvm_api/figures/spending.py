@@ -16,7 +16,7 @@ PARTS: Mapping[str, str] = {
     "replay": "training on stored responses",
     "teacher": "the teacher",
 }
-"""The fields of `Cost`, and what readers are told for them."""
+"""The fields of `Cost`, and their display names."""
 UNKNOWN = "an earlier release started this run"
 """Why a run that has trained has no `spending`."""
 
@@ -44,7 +44,7 @@ class Spending:
 
     @property
     def cost(self) -> Cost:
-        """In generated tokens."""
+        """The cost by part, in generated tokens."""
         return cost_of(self.work, self.prices)
 
     @property
@@ -68,7 +68,7 @@ class Spending:
 
 
 def spending(line: IterationRecord) -> Spending | None:
-    """At the job's own prices. None if nothing was spent yet, or if a release before 0.4.0 started the run."""
+    """The spending so far, at the job's prices. None if there is none, or if a release before 0.4.0 started the run."""
     if line.work_total is None or line.prices is None:
         return None
     prices = Prices(prefilled=line.prices.prefilled, trained=line.prices.trained)

@@ -59,8 +59,8 @@ def variance_ratio(lines: Iterable[IterationRecord], kind: VarianceKind) -> floa
     Example:
         variances 3 and 5 where those of equal sample sizes are 6 and 4 give 8/10 = 0.8
     """
-    known = _recent_variances(list(lines), kind)
-    return sum(own for own, _ in known) / sum(uniform for _, uniform in known) if known else None
+    pairs = _recent_variances(list(lines), kind)
+    return sum(variance for variance, _ in pairs) / sum(uniform for _, uniform in pairs) if pairs else None
 
 
 def variance_saved(lines: Iterable[IterationRecord], kind: VarianceKind) -> float | None:
@@ -89,7 +89,11 @@ def _recent(lines: Sequence[IterationRecord]) -> list[IterationRecord]:
 
 def _recent_variances(lines: Sequence[IterationRecord], kind: VarianceKind) -> list[tuple[float, float]]:
     pairs = [tuple(map(_finite, line.variances(kind))) for line in _recent(lines)]
-    return [(own, uniform) for own, uniform in pairs if own is not None and uniform is not None and uniform > 0]
+    return [
+        (variance, uniform)
+        for variance, uniform in pairs
+        if variance is not None and uniform is not None and uniform > 0
+    ]
 
 
 def summary_line(line: IterationRecord, max_iterations: int, *, width: int | None = None) -> str:
@@ -133,7 +137,7 @@ def summary_line(line: IterationRecord, max_iterations: int, *, width: int | Non
 def remarks(line: IterationRecord, earlier: Iterable[IterationRecord] = ()) -> list[str]:
     """The lines below an iteration's: evaluations, now and then the cost, decisions that changed, and warnings."""
     before = max(
-        (each for each in earlier if each.iteration < line.iteration), key=attrgetter("iteration"), default=None
+        (record for record in earlier if record.iteration < line.iteration), key=attrgetter("iteration"), default=None
     )
     is_due = line.iteration == 1 or line.iteration % RECENT_ITERATIONS == 0
     decisions = [decision_text(name, decision) for name, decision in changed_decisions(line, before).items()]
@@ -158,61 +162,69 @@ def _evaluations(line: IterationRecord) -> list[str]:
 def _overview(line: IterationRecord) -> list[str]:
     spent = spending(line)
     shares = [f"{percent(share)} {PARTS[part]}" for part, share in (spent.shares if spent else {}).items() if share]
-    found = {**task_facts([line]), "cost so far": ", ".join(shares)}
-    return [f"{name}: {text}" for name, text in found.items() if text]
+    facts = {**task_facts([line]), "cost so far": ", ".join(shares)}
+    return [f"{name}: {text}" for name, text in facts.items() if text]
 
 
 def task_facts(lines: Sequence[IterationRecord]) -> dict[str, str]:
     """Reward parts, sources and episodes of these iterations together, as far as the job has them."""
-    found = {"reward parts": _parts(lines), "sources": _sources(lines), "per episode": _episodes(lines)}
-    return {name: text for name, text in found.items() if text}
+    facts = {"reward parts": _parts(lines), "sources": _sources(lines), "per episode": _episodes(lines)}
+    return {name: text for name, text in facts.items() if text}
 
 
 def _parts(lines: Sequence[IterationRecord]) -> str:
     scores: dict[str, list[tuple[float, int]]] = {}
-    for name, part in (each for line in lines for each in (line.reward_parts or {}).items()):
+    for name, part in (named_part for line in lines for named_part in (line.reward_parts or {}).items()):
         if part.mean is not None and part.num_scored:
             scores.setdefault(name, []).append((part.mean, part.num_scored))
-    means = {name: sum(mean * n for mean, n in own) / sum(n for _, n in own) for name, own in scores.items()}
+    means = {
+        name: sum(mean * n for mean, n in part_scores) / sum(n for _, n in part_scores)
+        for name, part_scores in scores.items()
+    }
     return ", ".join(f"{name} {mean:.3f}" for name, mean in means.items())
 
 
 def source_shares(lines: Sequence[IterationRecord]) -> dict[str, tuple[float, float]]:
     """Each source's share of the prompts and of the samples of these iterations."""
-    found = [each for line in lines for each in (line.sources or {}).items()]
-    num_prompts = sum(source.num_prompts or 0 for _, source in found) or 1
-    num_samples = sum(source.num_samples or 0 for _, source in found) or 1
+    sources = [named_source for line in lines for named_source in (line.sources or {}).items()]
+    num_prompts = sum(source.num_prompts or 0 for _, source in sources) or 1
+    num_samples = sum(source.num_samples or 0 for _, source in sources) or 1
     return {
         name: (
-            sum(source.num_prompts or 0 for own, source in found if own == name) / num_prompts,
-            sum(source.num_samples or 0 for own, source in found if own == name) / num_samples,
+            sum(source.num_prompts or 0 for source_name, source in sources if source_name == name) / num_prompts,
+            sum(source.num_samples or 0 for source_name, source in sources if source_name == name) / num_samples,
         )
-        for name in dict(found)
+        for name in dict(sources)
     }
 
 
 def _sources(lines: Sequence[IterationRecord]) -> str:
     shares = source_shares(lines).items()
     return "; ".join(
-        f"{name} {percent(prompts)} of prompts, {percent(own)} of samples" for name, (prompts, own) in shares
+        f"{name} {percent(prompts)} of prompts, {percent(samples)} of samples" for name, (prompts, samples) in shares
     )
 
 
 def _episodes(lines: Sequence[IterationRecord]) -> str:
-    known = [line for line in lines if line.turns_mean is not None]
-    if not (num := sum(line.num_samples for line in known)):
+    with_turns = [line for line in lines if line.turns_mean is not None]
+    if not (num := sum(line.num_samples for line in with_turns)):
         return ""
-    turns = sum((line.turns_mean or 0) * line.num_samples for line in known)
-    calls, tokens = sum(line.num_tool_calls or 0 for line in known), sum(line.tokens_tool or 0 for line in known)
-    seconds = sum(line.tool_seconds or 0 for line in known)
+    turns = sum((line.turns_mean or 0) * line.num_samples for line in with_turns)
+    calls, tokens = (
+        sum(line.num_tool_calls or 0 for line in with_turns),
+        sum(line.tokens_tool or 0 for line in with_turns),
+    )
+    seconds = sum(line.tool_seconds or 0 for line in with_turns)
     tools = f"{calls / num:.1f} calls, {tokens / num:.0f} tool tokens, {seconds / num:.2f} s in tools"
     return f"{turns / num:.1f} turns, {tools}"
 
 
 def changed_decisions(line: IterationRecord, before: IterationRecord | None) -> dict[str, Decision]:
     """The decisions that differ from those of the record before by more than their numbers."""
-    earlier = {name: _signature(each) for name, each in ((before.decisions if before else None) or {}).items()}
-    return {name: each for name, each in (line.decisions or {}).items() if _signature(each) != earlier.get(name)}
+    earlier = {name: _signature(decision) for name, decision in ((before.decisions if before else None) or {}).items()}
+    return {
+        name: decision for name, decision in (line.decisions or {}).items() if _signature(decision) != earlier.get(name)
+    }
 
 
 def _signature(decision: Decision) -> tuple[object, str]:
@@ -221,7 +233,7 @@ def _signature(decision: Decision) -> tuple[object, str]:
 
 
 def without_numbers(message: str) -> str:
-    """What stays the same in a message that is repeated in every iteration."""
+    """A message without its numbers, so that its repetitions in later iterations compare equal."""
     return re.sub(r"[-+]?\d[\d.,]*", "", message)
 
 
@@ -239,22 +251,24 @@ def decision_text(name: str, decision: Decision) -> str:
 
 
 def decision_name(name: str) -> str:
-    """What readers are told for a key of `decisions`."""
+    """The display name of a key of `decisions`."""
     return _DECISION_NAMES.get(name, name.replace("_", " "))
 
 
 def iteration_warnings(line: IterationRecord) -> list[str]:
-    """Those of the `remarks` that are warnings."""
+    """The warnings among an iteration's `remarks`."""
     unjudged = [("", unjudged_fraction(line), line.unjudged_message)]
-    unjudged += [(f" of {name}", each.unjudged_fraction, each.unjudged_message) for name, each in line.scores.items()]
-    found = [
+    unjudged += [
+        (f" of {name}", score.unjudged_fraction, score.unjudged_message) for name, score in line.scores.items()
+    ]
+    warnings = [
         f"warning: {percent(fraction)} of the samples{where} were not judged" + (f": {_cut(why)}" if why else "")
         for where, fraction, why in unjudged
         if fraction
     ]
     if line.num_updates_skipped:
-        found.append(f"warning: {counted(line.num_updates_skipped, 'update')} skipped: loss or gradient not finite")
-    return found
+        warnings.append(f"warning: {counted(line.num_updates_skipped, 'update')} skipped: loss or gradient not finite")
+    return warnings
 
 
 def tool_trouble(line: IterationRecord) -> str:
@@ -268,7 +282,7 @@ def tool_trouble(line: IterationRecord) -> str:
 
 
 def unchanged_message(lines: Sequence[IterationRecord]) -> str:
-    """That a run has not made a single update, and why. Empty if it has, or if that was not recorded."""
+    """A message that the run has made no update, and why. Empty if it has made one, or if that was not recorded."""
     trained = [line for line in lines if line.iteration > 0]
     if not trained or trained[-1].step != 0:
         return ""
@@ -297,9 +311,9 @@ def _why_unchanged(lines: Sequence[IterationRecord]) -> str:
 
 def accept_rate(lines: Sequence[IterationRecord]) -> float | None:
     """Accepted share of all judged samples of these iterations. None if there are none."""
-    known = [(line.accept_rate, line.num_judged) for line in lines if line.accept_rate is not None]
-    num_judged = sum(num for _, num in known)
-    return sum(rate * num for rate, num in known) / num_judged if num_judged else None
+    rates = [(line.accept_rate, line.num_judged) for line in lines if line.accept_rate is not None]
+    num_judged = sum(num for _, num in rates)
+    return sum(rate * num for rate, num in rates) / num_judged if num_judged else None
 
 
 def unjudged_fraction(line: IterationRecord) -> float | None:
@@ -308,14 +322,14 @@ def unjudged_fraction(line: IterationRecord) -> float | None:
 
 
 def stage_name(stage: str) -> str:
-    """What readers are told for a stage of the loop: sampling for main."""
+    """The display name of a stage of the loop, e.g. sampling for main."""
     return _STAGE_NAMES.get(stage, stage.replace("_", " "))
 
 
 def largest_stages(lines: Sequence[IterationRecord]) -> dict[str, float]:
-    """Seconds by `stage_name`, largest first, without those that hardly count."""
+    """Seconds by `stage_name`, largest first, without the negligible stages."""
     spent: dict[str, float] = {}
-    for stage, seconds in (each for line in lines for each in (line.seconds or {}).items()):
+    for stage, seconds in (timing for line in lines for timing in (line.seconds or {}).items()):
         spent[stage] = spent.get(stage, 0.0) + (_finite(seconds) or 0.0)
     total = spent.pop("total", 0.0)
     ordered = sorted(spent, key=lambda stage: -spent[stage])
@@ -338,7 +352,7 @@ def percent(fraction: float) -> str:
 
 
 def compact(value: float | None) -> str:
-    """At most five characters: 412, 19.1k, 8.40M."""
+    """A number in at most five characters: 412, 19.1k, 8.40M."""
     if value is None:
         return _MISSING
     for unit, size in (("G", 1e9), ("M", 1e6), ("k", 1e3)):
@@ -362,8 +376,8 @@ def _finite(value: float | None) -> float | None:
 
 
 def _generated_tokens(line: IterationRecord) -> float | None:
-    known = [tokens for tokens in (line.tokens_generated_pilot, line.tokens_generated_main) if tokens is not None]
-    return sum(known) if known else None
+    by_stage = [tokens for tokens in (line.tokens_generated_pilot, line.tokens_generated_main) if tokens is not None]
+    return sum(by_stage) if by_stage else None
 
 
 def _padded(value: float | None, form: str, width: int) -> str:
@@ -371,7 +385,7 @@ def _padded(value: float | None, form: str, width: int) -> str:
 
 
 def _fitted(value: float | None, width: int, *, sign: str = "") -> str:
-    """As many decimals as fit, up to three: 0.395, 12.25, -0.25. A tiny value has an exponent: 4e-05."""
+    """A number with as many decimals as fit, up to three: 0.395, 12.25, -0.25. A tiny value has an exponent: 4e-05."""
     if (value := _finite(value)) is None:
         return _MISSING.ljust(width)
     fitting = (text for digits in (3, 2, 1, 0) if len(text := f"{value:{sign}.{digits}f}") <= width)
@@ -381,12 +395,12 @@ def _fitted(value: float | None, width: int, *, sign: str = "") -> str:
 
 
 def _length(tokens: float) -> str:
-    """At most four characters: 48, 3072, 16k."""
+    """A length in at most four characters: 48, 3072, 16k."""
     return f"{tokens:.0f}" if tokens < 9999.5 else f"{tokens / 1000:.0f}k"
 
 
 def _seconds(value: float | None) -> str:
-    """At most six characters: 6.1 s, 1234 s, 3.5 h."""
+    """A duration in at most six characters: 6.1 s, 1234 s, 3.5 h."""
     if value is None:
         return f"{_MISSING} s"
     return f"{value:.1f} s" if value < 99.95 else f"{value:.0f} s" if value < 9999.5 else f"{value / 3600:.1f} h"

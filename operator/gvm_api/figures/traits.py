@@ -13,7 +13,7 @@ def policy_traits(allocation: AllocationSpec) -> tuple[Trait, ...]:
     """The traits of a job's policy. A user's own policy has all that its schedule allows."""
     facts = BUILT_IN.get(allocation.policy, PolicyFacts(has_price=True))
     traits: dict[Trait, bool] = {
-        "skips_prompts": allocation.schedule == "sequential" and not facts.gives_all_alike,
+        "skips_prompts": allocation.schedule == "sequential" and not facts.needs_integer_budget,
         "has_price": allocation.schedule == "sequential" and facts.has_price,
         "varies_sizes": not facts.has_one_width,
         "has_pilot": allocation.schedule == "two_stage",

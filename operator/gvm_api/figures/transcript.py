@@ -31,7 +31,7 @@ def _text(content: Any) -> str:
 
 
 def _call(call: Any) -> str:
-    """The policy wrote the call, so it can have any shape."""
+    """A tool call as text. The policy wrote the call, so it can have any shape."""
     function = call.get("function", call) if isinstance(call, Mapping) else call
     if not isinstance(function, Mapping) or "name" not in function:
         return _text(call)

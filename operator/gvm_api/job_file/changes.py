@@ -34,7 +34,7 @@ class Change:
     """A field in which two jobs differ. Its values are as in JSON, and None if it is unset."""
 
     field: str
-    """E.g. spec.reward.parts.judge.url: the entries of a list go by their names."""
+    """The field's path, e.g. spec.reward.parts.judge.url. Entries of a list are identified by their names."""
     affects: Affects
     before: Any
     now: Any
@@ -42,7 +42,9 @@ class Change:
     @property
     def values(self) -> str:
         """Both values for a message, as in "0, not 7"."""
-        return ", not ".join("unset" if each is None else one_line(repr(each), 100) for each in (self.before, self.now))
+        return ", not ".join(
+            "unset" if value is None else one_line(repr(value), 100) for value in (self.before, self.now)
+        )
 
 
 def differences(before: JobSpec, now: JobSpec) -> list[Change]:

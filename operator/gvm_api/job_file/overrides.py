@@ -91,7 +91,7 @@ def _with(part: Any, keys: Sequence[str], text: str, types: Sequence[Any], *, pa
     if not keys:
         return _value(text, types)
     key, *rest = keys
-    inner, below = [each for kind in types for each in _inner(kind, key)], f"{path}.{key}".lstrip(".")
+    inner, below = [option for kind in types for option in _inner(kind, key)], f"{path}.{key}".lstrip(".")
     if part is None:
         if text == "null":  # a section that is only created for this would switch its feature on
             return None
@@ -104,7 +104,7 @@ def _with(part: Any, keys: Sequence[str], text: str, types: Sequence[Any], *, pa
         raise ValueError(f"{path} is {part!r}, which has no field {key}; set {path} itself")
     value = _with(part.get(key), rest, text, inner, path=below)
     if value is None and (key in part or inner):  # an unknown field stays, so that validation names it
-        return {name: each for name, each in part.items() if name != key}
+        return {name: child for name, child in part.items() if name != key}
     return {**part, key: value}
 
 
@@ -151,7 +151,7 @@ def _alternatives(annotation: Any) -> list[Any]:
     if origin is Annotated:
         return _alternatives(arguments[0])
     if origin in (Union, UnionType):
-        return [each for argument in arguments for each in _alternatives(argument)]
+        return [member for argument in arguments for member in _alternatives(argument)]
     if origin is Literal:
         return [type(argument) for argument in arguments]
     return [] if annotation is NoneType else [annotation]

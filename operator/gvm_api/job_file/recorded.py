@@ -86,15 +86,19 @@ def resuming(job: GVMTrainingJob, started: GVMTrainingJob, *, is_written_out: bo
         ]
         if (job.spec.allocation.policy, started.spec.allocation.policy) == ("gvm", "gvm_paper"):
             kept.append("allocation.policy")
-        was = started.spec.allocation
-        if started.spec.algorithm.family == "rloo" and was.pilot_reuse == "fixed" and was.min_samples < 2:
+        started_allocation = started.spec.allocation
+        if (
+            started.spec.algorithm.family == "rloo"
+            and started_allocation.pilot_reuse == "fixed"
+            and started_allocation.min_samples < 2
+        ):
             kept += ["allocation.min_samples", "allocation.pilot_reuse"]  # a job file gets other values for them now
-    return _changed(job, {path: getattr(*_place(started.spec, path)) for path in kept})
+    return _changed(job, {path: getattr(*_locate(started.spec, path)) for path in kept})
 
 
 def is_of_first_release(job: GVMTrainingJob) -> bool:
     """Whether the job runs as release 0.1.0 ran it."""
-    return all(getattr(*_place(job.spec, path)) == value for path, value in _ADDED.items())
+    return all(getattr(*_locate(job.spec, path)) == value for path, value in _ADDED.items())
 
 
 def as_first_release(job: GVMTrainingJob) -> GVMTrainingJob:
@@ -110,19 +114,19 @@ def _changed(job: GVMTrainingJob, values: Mapping[str, object]) -> GVMTrainingJo
     return job.model_copy(update={"spec": spec})
 
 
-def _place(model: BaseModel, path: str) -> tuple[BaseModel, str]:
+def _locate(model: BaseModel, path: str) -> tuple[BaseModel, str]:
     """The model that has the field at the end of a path, and the field's name."""
     name, _, rest = path.partition(".")
-    return _place(getattr(model, name), rest) if rest else (model, name)
+    return _locate(getattr(model, name), rest) if rest else (model, name)
 
 
 def _is_set(model: BaseModel, path: str) -> bool:
-    part, name = _place(model, path)
+    part, name = _locate(model, path)
     return name in part.model_fields_set
 
 
 def _is_default(model: BaseModel, path: str) -> bool:
-    part, name = _place(model, path)
+    part, name = _locate(model, path)
     default = type(part).model_fields[name].get_default(call_default_factory=True, validated_data=dict(part))
     return bool(getattr(part, name) == default)
 

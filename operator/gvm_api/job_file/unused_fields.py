@@ -41,7 +41,7 @@ def unused_fields(spec: JobSpec, written: dict[str, Any]) -> list[str]:
     warnings: list[str] = []
     for group in (*_allocation(spec), *_algorithm(spec), *_model(spec), *_roles(spec), *_storage(spec)):
         paths = [path for name in group.names.split() if (path := f"{group.section}.{name}") in unreported]
-        unreported -= {each for each in unreported for path in paths if f"{each}.".startswith(f"{path}.")}
+        unreported -= {pending for pending in unreported for path in paths if f"{pending}.".startswith(f"{path}.")}
         if paths:
             fields = ", ".join(re.sub(r"\.(\d+)", r"[\1]", f"spec.{path}") for path in paths)
             verb, them = ("has", "it") if len(paths) == 1 else ("have", "them")
@@ -52,15 +52,15 @@ def unused_fields(spec: JobSpec, written: dict[str, Any]) -> list[str]:
 def _set_paths(value: Any, written: Any, *, has_defaults: bool) -> Iterator[str]:
     """Paths of the fields in a part of the spec that the user chose, and of the objects that contain one."""
     if isinstance(value, tuple) and isinstance(written, list):
-        for index, (item, given) in enumerate(zip(value, written, strict=False)):
-            yield from (f"{index}.{path}" for path in _set_paths(item, given, has_defaults=has_defaults))
+        for index, (item, written_part) in enumerate(zip(value, written, strict=False)):
+            yield from (f"{index}.{path}" for path in _set_paths(item, written_part, has_defaults=has_defaults))
     if not isinstance(value, BaseModel) or not isinstance(written, dict):
         return
     for name, field in type(value).model_fields.items():
-        part, given = getattr(value, name), written.get(str(field.alias))
-        if given is None:
+        part, written_part = getattr(value, name), written.get(str(field.alias))
+        if written_part is None:
             continue
-        inner = [f"{field.alias}.{path}" for path in _set_paths(part, given, has_defaults=has_defaults)]
+        inner = [f"{field.alias}.{path}" for path in _set_paths(part, written_part, has_defaults=has_defaults)]
         is_default = part == field.get_default(call_default_factory=True, validated_data=dict(value))
         if inner or not (isinstance(part, BaseModel) or (has_defaults and is_default)):
             yield from (str(field.alias), *inner)
@@ -151,8 +151,8 @@ def _algorithm(spec: JobSpec) -> Iterator[_Unused]:
     if not algorithm.trains_on_reward:
         yield _Unused("algorithm", "name advantage partialCredit", "with rewardWeight 0")
     if algorithm.teacher is not None:
-        given, unused = ("url", "revision") if algorithm.teacher.url else ("path", "model")
-        yield _Unused("algorithm.teacher", unused, f"next to {given}")
+        source_field, unused = ("url", "revision") if algorithm.teacher.url else ("path", "model")
+        yield _Unused("algorithm.teacher", unused, f"next to {source_field}")
     if "loss" in algorithm.own_functions:
         yield _Unused("algorithm", "dualClip", "with a loss of your own")
     if algorithm.loss == "cispo":
@@ -224,9 +224,9 @@ def _colocated(rollout: PodSpec, learner: PodSpec) -> Iterator[_Unused]:
         "rollout", " ".join(to_camel(name) for name in differing if name not in merged), why, "set that in spec.learner"
     )
     for name, key in (("volumes", "name"), ("volume_mounts", "mountPath")):
-        of_learner = {entry[key]: entry for entry in getattr(learner, name)}
+        learner_entries = {entry[key]: entry for entry in getattr(learner, name)}
         for entry in getattr(rollout, name):
-            if of_learner.get(entry[key], entry) != entry:
+            if learner_entries.get(entry[key], entry) != entry:
                 clash = f"for {entry[key]} {why}, which has its own"
                 yield _Unused("rollout", to_camel(name), clash, f"choose another {key}")
 
@@ -252,8 +252,8 @@ def _roles(spec: JobSpec) -> Iterator[_Unused]:
 def _storage(spec: JobSpec) -> Iterator[_Unused]:
     if spec.weight_sync.backend != "http":
         yield _Unused("weightSync", "medium", f"with backend {spec.weight_sync.backend}, only with http")
-    of_new_claim = "size storageClassName claimRetentionPolicy"
+    claim_fields = "size storageClassName claimRetentionPolicy"
     if spec.storage.volume:
-        yield _Unused("storage", f"{of_new_claim} accessModes", "next to volume, which needs no claim")
+        yield _Unused("storage", f"{claim_fields} accessModes", "next to volume, which needs no claim")
     if spec.storage.existing_claim is not None:
-        yield _Unused("storage", of_new_claim, "next to existingClaim, which is used as it is")
+        yield _Unused("storage", claim_fields, "next to existingClaim, which is used as it is")

@@ -1,4 +1,4 @@
-"""Recognises failures that may pass, in HTTP responses and in the exceptions of any client library."""
+"""Recognises transient failures, in HTTP responses and in the exceptions of any client library."""
 
 import errno
 import math
@@ -20,7 +20,7 @@ _RATE_LIMIT = re.compile(r"\br\s*=\s*0\s*;\s*t\s*=\s*([0-9]{1,9})")
 
 
 class Transient(NamedTuple):
-    """A failure that may pass."""
+    """A temporary failure, after which a retry may succeed."""
 
     status: int = 0
     """HTTP status. 0 if there was no response."""
@@ -34,7 +34,7 @@ class Transient(NamedTuple):
 
 
 def of_response(status: int, headers: Mapping[str, str]) -> Transient | None:
-    """None if the status means success, or that asking again would not help."""
+    """The transient failure in an HTTP response. None if it succeeded, or if a retry would not help."""
     if status not in _STATUSES:
         return None
     named = {name.lower(): value for name, value in headers.items()}
@@ -43,30 +43,32 @@ def of_response(status: int, headers: Mapping[str, str]) -> Transient | None:
 
 
 def as_transient(error: BaseException) -> Transient | None:
-    """None unless the exception, or one that caused it, comes from a network or from a busy or failing server."""
+    """The transient failure behind an exception or its causes: a network error, or a busy or failing server."""
     causes = list(with_causes(error))
-    for each in causes:
-        if isinstance(each, BaseExceptionGroup):  # from a task group, as in MCP's client; the loop goes on with these
-            causes += [cause for member in each.exceptions for cause in with_causes(member) if cause not in causes]
-        response: Any = getattr(each, "response", None)
-        holder = each if response is None else response  # urllib and aiohttp have no separate response
+    for failure in causes:
+        if isinstance(
+            failure, BaseExceptionGroup
+        ):  # from a task group, as in MCP's client; the loop goes on with these
+            causes += [cause for member in failure.exceptions for cause in with_causes(member) if cause not in causes]
+        response: Any = getattr(failure, "response", None)
+        holder = failure if response is None else response  # urllib and aiohttp have no separate response
         status = getattr(holder, "status_code", None) or getattr(holder, "status", None)
-        if isinstance(status, int) and (found := of_response(status, getattr(holder, "headers", None) or {})):
-            return found
-    return Transient() if any(map(_is_of_network, causes)) else None
+        if isinstance(status, int) and (transient := of_response(status, getattr(holder, "headers", None) or {})):
+            return transient
+    return Transient() if any(map(_is_network_error, causes)) else None
 
 
 def with_causes(error: BaseException) -> Iterator[BaseException]:
     """The exception, what it was raised from or while handling, and so on, down to the first one."""
     seen: set[int] = set()
-    each: BaseException | None = error
-    while each is not None and id(each) not in seen:
-        seen.add(id(each))
-        yield each
-        each = each.__cause__ or each.__context__
+    cause: BaseException | None = error
+    while cause is not None and id(cause) not in seen:
+        seen.add(id(cause))
+        yield cause
+        cause = cause.__cause__ or cause.__context__
 
 
-def _is_of_network(error: BaseException) -> bool:
+def _is_network_error(error: BaseException) -> bool:
     return (
         isinstance(error, TimeoutError | socket.gaierror)
         or (isinstance(error, OSError) and error.errno in _ERRNOS)
@@ -75,7 +77,7 @@ def _is_of_network(error: BaseException) -> bool:
 
 
 def _retry_after(value: str) -> float:
-    """Seconds, or a date (RFC 9110). Anything else is ignored."""
+    """Seconds to wait, from a Retry-After header with seconds or a date (RFC 9110). Anything else gives 0."""
     with suppress(ValueError):
         return max(0.0, seconds) if math.isfinite(seconds := float(value)) else 0.0
     with suppress(ValueError, OverflowError):

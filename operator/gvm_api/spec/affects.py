@@ -10,7 +10,7 @@ from pydantic.fields import FieldInfo
 
 
 class Affects(IntEnum):
-    """In ascending order of consequence."""
+    """The effects that a field can have, in ascending order of consequence."""
 
     NOTHING = 1
     """Only the operator acts on it. It may change at any time."""
@@ -40,4 +40,4 @@ Learning = Annotated[T, Affects.LEARNING]
 
 def declared(field: FieldInfo) -> Affects | None:
     """What the field affects. None for a section whose fields declare it."""
-    return next((each for each in field.metadata if isinstance(each, Affects)), None)
+    return next((marker for marker in field.metadata if isinstance(marker, Affects)), None)

@@ -142,16 +142,16 @@ class DatasetSpec(DataSpec):
     @property
     def sets(self) -> tuple[Self, ...]:
         """Each source as a data set of its own, with what it inherits. Without sources, only this one."""
-        given = [
-            each.model_dump(by_alias=False, exclude={"name", "weight", "rewards"}, exclude_none=True)
-            for each in self.sources
+        source_fields = [
+            source.model_dump(by_alias=False, exclude={"name", "weight", "rewards"}, exclude_none=True)
+            for source in self.sources
         ]
-        return tuple(self.model_copy(update=fields | {"sources": ()}) for fields in given) or (self,)
+        return tuple(self.model_copy(update=fields | {"sources": ()}) for fields in source_fields) or (self,)
 
     @property
     def paths(self) -> str:
         """The paths of all sources, for messages."""
-        return ", ".join(each.path for each in self.sets)
+        return ", ".join(data.path for data in self.sets)
 
 
 class EvaluationDataset(DataSpec):
@@ -193,11 +193,11 @@ class EvaluationDataset(DataSpec):
 
     def source_in(self, dataset: DatasetSpec) -> int | None:
         """The index of this set's source, if it has one."""
-        by_name = [at for at, each in enumerate(dataset.sources) if each.name == (self.source or self.name)]
+        by_name = [at for at, source in enumerate(dataset.sources) if source.name == (self.source or self.name)]
         by_path = [
             at
-            for at, each in enumerate(dataset.sets)
-            if dataset.sources and (each.path, each.config) == (self.path, self.config)
+            for at, source in enumerate(dataset.sets)
+            if dataset.sources and (source.path, source.config) == (self.path, self.config)
         ]
         return next(iter(by_name + by_path), None)
 

@@ -88,7 +88,7 @@ class JobSpec(SpecPart):
 
     @property
     def has_images(self) -> bool:
-        """Whether prompts may have images, which any of the fields for them says."""
+        """Whether prompts may have images, which is the case if any image setting is used."""
         dataset = self.dataset
         columns = [dataset.image_field, *(source.image_field for source in dataset.sources)]
         columns += [data.image_field for data in self.evaluation.datasets]
@@ -97,8 +97,8 @@ class JobSpec(SpecPart):
     @property
     def longest_sequence(self) -> int:
         """Tokens of the longest sequence for which a server needs room, prompt and response together."""
-        own = self.rollout.max_response_tokens
-        responses = [own, *(data.max_response_tokens or own for data in self.evaluation.datasets)]
+        training_limit = self.rollout.max_response_tokens
+        responses = [training_limit, *(data.max_response_tokens or training_limit for data in self.evaluation.datasets)]
         return self.dataset.max_prompt_tokens + max(responses)
 
     def evaluates_after(self, iteration: int) -> bool:
@@ -229,14 +229,18 @@ class Metadata(Contract):
 
     @model_validator(mode="before")
     @classmethod
-    def _named_after_its_prefix(cls, given: Any) -> Any:
-        if not isinstance(given, dict) or given.get("name") or not isinstance(prefix := given.get("generateName"), str):
-            return given
+    def _named_after_its_prefix(cls, metadata: Any) -> Any:
+        if (
+            not isinstance(metadata, dict)
+            or metadata.get("name")
+            or not isinstance(prefix := metadata.get("generateName"), str)
+        ):
+            return metadata
         try:
             names.check_job_name(f"{prefix}xxxxx")
         except ValueError as error:
             raise SpecError("", f"generateName gets five more characters, and {error}") from error
-        return given | {"name": prefix.rstrip("-")}
+        return metadata | {"name": prefix.rstrip("-")}
 
     @field_validator("name")
     @classmethod

@@ -24,10 +24,10 @@ class CommonMetadataSpec(SpecPart):
 
     @field_validator("labels", "annotations")
     @classmethod
-    def _have_valid_keys(cls, given: dict[str, str]) -> dict[str, str]:
-        for key in given:
+    def _have_valid_keys(cls, entries: dict[str, str]) -> dict[str, str]:
+        for key in entries:
             if not _KEY.fullmatch(key):
                 raise SpecError("", f"key {key!r} is not valid in Kubernetes", "write e.g. team or example.com/team")
             if key.startswith(_RESERVED):
                 raise SpecError("", f"key {key!r} has no place on a job's objects", "move it to the job's own metadata")
-        return given
+        return entries

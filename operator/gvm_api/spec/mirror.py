@@ -19,7 +19,7 @@ SECRETS = (
     *(f"AZURE_{name}" for name in ("CLIENT_SECRET", "STORAGE_CLIENT_SECRET", "STORAGE_CONNECTION_STRING")),
 )
 """Environment variables whose value is a key or a token of an object store."""
-_WAYS_TO_SECRETS = re.compile(
+_CREDENTIAL_SOURCES = re.compile(
     r"AWS_(ACCESS_KEY_ID|WEB_IDENTITY_TOKEN_FILE|CONTAINER_(CREDENTIALS_\w+_URI|AUTHORIZATION_TOKEN_FILE))"
     r"|GOOGLE_(SERVICE_ACCOUNT(_PATH)?|APPLICATION_CREDENTIALS)"
     r"|AZURE_FEDERATED_TOKEN_FILE"
@@ -28,7 +28,7 @@ _WAYS_TO_SECRETS = re.compile(
 
 def is_credential(variable: str) -> bool:
     """Whether this environment variable is one of `SECRETS`, belongs to one, or says where to get one."""
-    return variable in SECRETS or _WAYS_TO_SECRETS.fullmatch(variable) is not None
+    return variable in SECRETS or _CREDENTIAL_SOURCES.fullmatch(variable) is not None
 
 
 class MirrorSpec(SpecPart):
@@ -48,7 +48,7 @@ class MirrorSpec(SpecPart):
     # Neither message repeats the value, which may contain a password.
     @field_validator("url")
     @classmethod
-    def _is_a_place(cls, url: str) -> str:
+    def _is_a_store_folder(cls, url: str) -> str:
         if not re.fullmatch(_URL, url):
             raise SpecError(
                 "",

@@ -23,7 +23,7 @@ REJECTED_NOISE: Final = 2.4
 
 
 def estimator_kind(family: Family, *, fits_baseline: bool) -> EstimatorKind:
-    """What decides the worth of a sample, and the error of a prompt's gradient."""
+    """The kind of gradient estimator, which determines a sample's value and the error of a prompt's gradient."""
     return "baseline" if fits_baseline and family == "rloo" else family
 
 
@@ -46,7 +46,7 @@ class PolicyFacts:
     counts_tokens: bool = True
     """Whether its budget can be given in tokens."""
 
-    gives_all_alike: bool = False
+    needs_integer_budget: bool = False
     """Whether the budget has to be a whole number: every prompt gets samplesPerPrompt, or the policy divides an exact
     total."""
 
@@ -77,12 +77,12 @@ BUILT_IN: Final[Mapping[str, PolicyFacts]] = MappingProxyType(
         "gvm_select": PolicyFacts(is_settled=True, counts_tokens=False, has_one_width=True),
         "gvm": PolicyFacts(has_price=True),
         "gvm_paper": PolicyFacts(
-            is_two_stage=True, is_sequential=False, counts_tokens=False, gives_all_alike=True, uses_rates=False
+            is_two_stage=True, is_sequential=False, counts_tokens=False, needs_integer_budget=True, uses_rates=False
         ),
         "uniform": PolicyFacts(
             is_two_stage=True,
             counts_tokens=False,
-            gives_all_alike=True,
+            needs_integer_budget=True,
             is_settled=True,
             uses_rates=False,
             has_one_width=True,

@@ -178,16 +178,16 @@ class RewardSpec(Judge):
     @property
     def resolved_parts(self) -> tuple[RewardPart, ...]:
         """The parts with what they inherit. Without `parts`, the reward is the only one."""
-        own = {name: getattr(self, name) for name in Judge.model_fields}
+        judge_fields = {name: getattr(self, name) for name in Judge.model_fields}
         inherited = ("include_thinking", "require_order", "accept_threshold", "timeout_seconds", "concurrency")
         return tuple(
             part.model_copy(update={name: getattr(self, name) for name in inherited if getattr(part, name) is None})
-            for part in self.parts or [RewardPart.model_construct(name="reward", **own)]
+            for part in self.parts or [RewardPart.model_construct(name="reward", **judge_fields)]
         )
 
     @property
     def deciding(self) -> RewardPart:
-        """The one of the `resolved_parts` that decides acceptance."""
+        """The resolved part that decides acceptance."""
         return next(part for part in self.resolved_parts if part.name == self.deciding_first[0])
 
     @property

@@ -1,4 +1,4 @@
-"""Where it runs: the pods of servers, learner and allocator."""
+"""Where a job runs: the pods of servers, learner and allocator."""
 
 import math
 import re
@@ -69,13 +69,13 @@ class ResourcesSpec(SpecPart):
 
     @field_validator("requests", "limits", mode="before")
     @classmethod
-    def _are_quantities(cls, given: Any) -> Any:
-        for name, value in given.items() if isinstance(given, dict) else ():
+    def _are_quantities(cls, quantities: Any) -> Any:
+        for name, value in quantities.items() if isinstance(quantities, dict) else ():
             try:
                 _quantity(value)
             except SpecError as error:
                 raise SpecError("", f"{name} {error.reason}", error.fix) from None
-        return given
+        return quantities
 
     @property
     def num_gpus(self) -> int:
@@ -94,7 +94,7 @@ def _text(entry: KubernetesObject, key: str) -> str:
     return value if isinstance(value, str) else ""
 
 
-def _refuse_twice(entries: tuple[KubernetesObject, ...], key: str) -> None:
+def _refuse_duplicates(entries: tuple[KubernetesObject, ...], key: str) -> None:
     if value := repeated([entry[key] for entry in entries]):
         raise SpecError("", f"{key} {value!r} is given twice", "remove one")
 
@@ -164,7 +164,7 @@ class PodSpec(SpecPart):
                 raise SpecError(
                     "", f"{name} has the value {entry['value']!r}, which is not a string", "write it in quotes"
                 )
-        _refuse_twice(env, "name")
+        _refuse_duplicates(env, "name")
         return env
 
     @field_validator("image_pull_secrets")
@@ -173,12 +173,12 @@ class PodSpec(SpecPart):
         for index, secret in enumerate(secrets):
             if set(secret) != {"name"} or not _text(secret, "name"):
                 raise SpecError("", f"entry {index} is not a reference to a Secret", "write - name: SECRET")
-        _refuse_twice(secrets, "name")
+        _refuse_duplicates(secrets, "name")
         return secrets
 
     @field_validator("volumes")
     @classmethod
-    def _are_further(cls, volumes: tuple[KubernetesObject, ...]) -> tuple[KubernetesObject, ...]:
+    def _have_unique_names(cls, volumes: tuple[KubernetesObject, ...]) -> tuple[KubernetesObject, ...]:
         names = [_text(volume, "name") for volume in volumes]
         for index, name in enumerate(names):
             if not name:
@@ -193,7 +193,7 @@ class PodSpec(SpecPart):
         for index, mount in enumerate(mounts):
             if not _text(mount, "name") or not _text(mount, "mountPath"):
                 raise SpecError("", f"entry {index} is incomplete", "write - name: VOLUME, mountPath: /PATH")
-        _refuse_twice(mounts, "mountPath")
+        _refuse_duplicates(mounts, "mountPath")
         return mounts
 
     @field_validator("pod_template")
@@ -275,12 +275,12 @@ class RolloutSpec(PodSpec):
 
     @field_validator("engine_args")
     @classmethod
-    def _leaves_ours_alone(cls, args: dict[str, str | int | float | bool]) -> dict[str, str | int | float | bool]:
-        ours = {"model", "served-model-name", "port", "host", "weight-transfer-config", "dtype", "revision", "seed"}
+    def _has_no_reserved_options(cls, args: dict[str, str | int | float | bool]) -> dict[str, str | int | float | bool]:
+        reserved = {"model", "served-model-name", "port", "host", "weight-transfer-config", "dtype", "revision", "seed"}
         for name in args:
             if name.startswith("-") or "_" in name:
                 raise SpecError("", f"key {name!r}: write the name as on vLLM's command line, without leading dashes")
-            if name in ours:
+            if name in reserved:
                 raise SpecError("", f"key {name!r} is set by the operator", "remove it")
         return args
 
@@ -318,13 +318,13 @@ class RolloutSpec(PodSpec):
         Raises:
             ValueError: a size is not a positive integer.
         """
-        found = {}
+        sizes = {}
         for name in (_TENSOR, "pipeline-parallel-size", _COPIES):
-            given = str(self.engine_args.get(name, 1))
-            if not given.isdecimal() or int(given) < 1:
-                raise SpecError(f"engineArgs.{name}", f"{given} is not a number of GPUs", "give 1 or more")
-            found[name] = int(given)
-        return found
+            size = str(self.engine_args.get(name, 1))
+            if not size.isdecimal() or int(size) < 1:
+                raise SpecError(f"engineArgs.{name}", f"{size} is not a number of GPUs", "give 1 or more")
+            sizes[name] = int(size)
+        return sizes
 
 
 DecayRate = Annotated[float, Field(ge=0, lt=1)]
@@ -402,7 +402,7 @@ class LearnerSpec(PodSpec):
 
     @field_validator("report_to")
     @classmethod
-    def _are_once(cls, names: tuple[str, ...]) -> tuple[str, ...]:
+    def _are_unique(cls, names: tuple[str, ...]) -> tuple[str, ...]:
         if len(set(names)) < len(names):
             raise SpecError("", f"{max(names, key=names.count)!r} is given twice", "remove one")
         return names

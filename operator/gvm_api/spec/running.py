@@ -1,4 +1,4 @@
-"""How it runs: weight sync, storage, restarts and deadlines."""
+"""How a job runs: weight sync, storage, restarts and deadlines."""
 
 from typing import Annotated, Literal
 

@@ -48,8 +48,8 @@ class TeacherSpec(SpecPart):
     def as_model(self, student: ModelSpec) -> ModelSpec:
         """The teacher in `path`, for the functions that find and load models."""
         assert self.path is not None, "a server's teacher is not loaded"
-        own = {"path": self.path, "revision": self.revision}
-        return ModelSpec(**own, dtype=student.dtype, trust_remote_code=student.trust_remote_code)
+        location = {"path": self.path, "revision": self.revision}
+        return ModelSpec(**location, dtype=student.dtype, trust_remote_code=student.trust_remote_code)
 
 
 @contextmanager

@@ -1,4 +1,4 @@
-"""By which rule to train, and for how long: `algorithm`."""
+"""The update rule, and how long to train: `algorithm`."""
 
 from typing import Annotated, Literal
 

@@ -1,4 +1,4 @@
-"""Recognises a model that is worth no more than a constant answer, from a single evaluation."""
+"""Recognises a model that is no better than a constant answer, from a single evaluation."""
 
 import math
 
@@ -14,11 +14,11 @@ _FEWEST_REPEATS = 5
 
 def repeats_one_answer(score: EvaluationScore) -> bool:
     """Whether nearly all responses give the same answer, although the prompts call for different ones."""
-    given, expected = score.top_answer, score.top_reference
-    if given is None or given.fraction < _NEARLY_ALL or (score.num_prompts or 0) < _FEWEST_PROMPTS:
+    answer, reference = score.top_answer, score.top_reference
+    if answer is None or answer.fraction < _NEARLY_ALL or (score.num_prompts or 0) < _FEWEST_PROMPTS:
         return False
     # If one answer is nearly always right, a good model gives it nearly always too, but it also finds the exceptions.
-    return expected is None or (score.accuracy or 0.0) < (1 + expected.fraction) / 2
+    return reference is None or (score.accuracy or 0.0) < (1 + reference.fraction) / 2
 
 
 def is_at_baseline(score: EvaluationScore) -> bool:

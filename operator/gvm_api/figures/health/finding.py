@@ -1,4 +1,4 @@
-"""What the judgement of a run consists of."""
+"""A finding about a run's health, and its text in messages."""
 
 from collections.abc import Sequence
 
@@ -31,7 +31,7 @@ class Finding(Contract):
 
     @property
     def public_text(self) -> str:
-        """The same without `example`, for model cards and the status in a cluster."""
+        """The finding's text without `example`, for model cards and the status in a cluster."""
         return self.model_copy(update={"example": ""}).text
 
 

@@ -84,14 +84,16 @@ def wrong_form(lines: Sequence[IterationRecord]) -> Finding | None:
 
 def _right_answers_rejected(lines: Sequence[IterationRecord]) -> Finding | None:
     for cause, (limit, healthy) in _SHARES_OF_RIGHT.items():
-        if (share := high_share(lines, partial(_of_right, cause), limit=limit, healthy=healthy)) is None:
+        if (share := high_share(lines, partial(_count_among_right, cause), limit=limit, healthy=healthy)) is None:
             continue
         remedy = cause
         if cause == "within_text":
             if share.cases < _CHANCE * sum(line.num_judged for line in share.lines):
                 continue
-            counts = {other: sum(_num(other, line) for line in share.lines) for other in _UNREADABLE}
-            remedy = next((other for other, num in counts.items() if num >= share.cases / 2), cause)
+            counts = {
+                candidate: sum(_num_rejected(candidate, line) for line in share.lines) for candidate in _UNREADABLE
+            }
+            remedy = next((candidate for candidate, num in counts.items() if num >= share.cases / 2), cause)
         return Finding(
             reason="RightAnswersRejected",
             summary="the reward rejects right answers in another form",
@@ -104,10 +106,9 @@ def _right_answers_rejected(lines: Sequence[IterationRecord]) -> Finding | None:
 
 def _no_answer_found(lines: Sequence[IterationRecord]) -> Finding | None:
     for cause in _UNREADABLE:
-        limit = (
-            0.95 if cause == "special_token" else 0.5
-        )  # if some are accepted without it, the reward does not need it
-        if share := high_share(lines, partial(_of_all, cause), limit=limit, healthy=0.35):
+        # If some responses are accepted without the special token, the reward does not need it.
+        limit = 0.95 if cause == "special_token" else 0.5
+        if share := high_share(lines, partial(_count_among_judged, cause), limit=limit, healthy=0.35):
             return Finding(
                 reason="NoAnswerFound",
                 summary="the reward finds no answer in most responses",
@@ -120,30 +121,34 @@ def _no_answer_found(lines: Sequence[IterationRecord]) -> Finding | None:
 
 def leading_cause(line: IterationRecord) -> str:
     """The most frequent cause in one record and its remedy, without any test of significance. Empty without one."""
-    cause = max(CAUSES, key=lambda cause: _num(cause, line))
-    if not (num := _num(cause, line)):
+    cause = max(CAUSES, key=lambda cause: _num_rejected(cause, line))
+    if not (num := _num_rejected(cause, line)):
         return ""
     return f"{percent(num / line.num_judged)} {CAUSES[cause][0]}. {CAUSES[cause][1]}"
 
 
-def _num(cause: RejectionCause, line: IterationRecord) -> float:
+def _num_rejected(cause: RejectionCause, line: IterationRecord) -> float:
     rejection = (line.rejections or {}).get(cause)
     return rejection.fraction * line.num_judged if rejection else 0.0
 
 
-def _of_all(cause: RejectionCause, line: IterationRecord) -> Count | None:
-    return None if line.rejections is None else Count(_num(cause, line), line.num_judged)
+def _count_among_judged(cause: RejectionCause, line: IterationRecord) -> Count | None:
+    return None if line.rejections is None else Count(_num_rejected(cause, line), line.num_judged)
 
 
-def _of_right(cause: RejectionCause, line: IterationRecord) -> Count | None:
+def _count_among_right(cause: RejectionCause, line: IterationRecord) -> Count | None:
     num_accepted = (line.accept_rate or 0.0) * line.num_judged
-    return None if line.rejections is None else Count(_num(cause, line), _num(cause, line) + num_accepted)
+    return (
+        None
+        if line.rejections is None
+        else Count(_num_rejected(cause, line), _num_rejected(cause, line) + num_accepted)
+    )
 
 
 def _cut_off_and_rejected(line: IterationRecord) -> Count | None:
-    """Records of releases before 0.7.0 only give a lower bound."""
+    """Count the responses that were cut off and rejected. Records before release 0.7.0 only give a lower bound."""
     if line.rejections is not None or line.truncated_fraction is None:
-        return _of_all("cut_off", line)
+        return _count_among_judged("cut_off", line)
     return Count(max(line.truncated_fraction - (line.accept_rate or 0.0), 0.0) * line.num_judged, line.num_judged)
 
 

@@ -90,7 +90,7 @@ def high_share(
 
 def wilson_interval(share: float, num: float, *, z: float = _Z) -> tuple[float, float]:
     """The range of true shares that could have given this one in `num` independent observations."""
-    share, num = min(max(share, 0.0), 1.0), max(num, 0.0)  # a damaged record must not end a page
+    share, num = min(max(share, 0.0), 1.0), max(num, 0.0)  # a damaged record must not crash a page
     half = z * math.sqrt(num * share * (1 - share) + z**2 / 4)
     centre, total = num * share + z**2 / 2, num + z**2
     return (centre - half) / total, (centre + half) / total

@@ -12,7 +12,7 @@ _IS_FRACTION = Expression(lambda part: part.samples_per_prompt % 1, f"{_SIZE.cel
 _IS_REFERENCE = equals("parity", "reference")
 _HAS_MINIMUM = equals("policy", "gvm_paper") & ~_IS_REFERENCE
 _HAS_PILOT = _HAS_MINIMUM & (number("pilotSamples") + number("revisitPilotSamples") > 0)
-_COUNT_SAMPLES, _WHOLE = policies_with("counts_tokens", value=False), policies_with("gives_all_alike")
+_COUNT_SAMPLES, _WHOLE = policies_with("counts_tokens", value=False), policies_with("needs_integer_budget")
 
 ALLOCATION = (
     Rule(

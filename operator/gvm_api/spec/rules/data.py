@@ -7,7 +7,7 @@ from gvm_api.spec.values import repeated
 
 
 def no_escapes(field: str) -> Rule:
-    r"""No control characters, as YAML makes of \boxed in double quotes."""
+    r"""A rule against control characters, such as the one that YAML makes of \boxed in double quotes."""
     return Rule(
         has(field) & matches(field, r"[\x00-\x08\x0b\x0c\x0e-\x1f]"),
         field,
@@ -19,7 +19,7 @@ def no_escapes(field: str) -> Rule:
 def unique_names(field: str, entry: str) -> Rule:
     """No two entries of a list have the same name."""
     is_repeated = Expression(
-        lambda part: repeated([each.name for each in getattr(part, field)]),
+        lambda part: repeated([member.name for member in getattr(part, field)]),
         f"!self.{field}.all(a, self.{field}.exists_one(b, a.name == b.name))",
     )
     return Rule(is_repeated, field, "name <match!r> is used twice", f"give each {entry} a different name")
@@ -87,33 +87,35 @@ EVALUATION = (
 )
 
 
-def _names_exist(sets: str, field: str, known: str, *, is_list: bool) -> Rule:
-    """The entries of `sets` refer in `field` to entries of `known`, and to each only once."""
+def _names_exist(sets: str, field: str, targets: str, *, is_list: bool) -> Rule:
+    """The entries of `sets` refer in `field` to entries of `targets`, and to each only once."""
 
     def names(spec: Any) -> list[str]:
-        return [entry.name for entry in value(known).evaluate(spec)]
+        return [entry.name for entry in value(targets).evaluate(spec)]
 
     def wrong(spec: Any) -> list[tuple[str, str]]:
-        given = [getattr(each, field) if is_list else [getattr(each, field)] for each in value(sets).evaluate(spec)]
+        references = [
+            getattr(data, field) if is_list else [getattr(data, field)] for data in value(sets).evaluate(spec)
+        ]
         return [
             (f"[{index}]", name)
-            for index, chosen in enumerate(given)
+            for index, chosen in enumerate(references)
             for name in chosen
             if name not in (None, *names(spec)) or chosen.count(name) > 1
         ]
 
-    is_known = f"self.{known}.exists(entry, entry.name == {'name' if is_list else f's.{field}'})"
+    is_known = f"self.{targets}.exists(entry, entry.name == {'name' if is_list else f's.{field}'})"
     cel = f"s.{field}.all(name, {is_known})" if is_list else is_known
     return Rule(
         Expression(wrong, f"self.{sets}.exists(s, has(s.{field}) && !{cel})"),
         f"{sets}<index>.{field}",
-        f"<name!r> is not one of {known}{', or is repeated' * is_list}",
+        f"<name!r> is not one of {targets}{', or is repeated' * is_list}",
         "<fix|write names from there>",
         {
             "index": lambda spec: wrong(spec)[0][0],
             "name": lambda spec: wrong(spec)[0][1],
             "fix": lambda spec: (
-                f"choose from {', '.join(names(spec))}" if names(spec) else f"add {known}, or remove it"
+                f"choose from {', '.join(names(spec))}" if names(spec) else f"add {targets}, or remove it"
             ),
         },
     )

@@ -44,7 +44,7 @@ RESOURCES = (
 POD: tuple[Rule, ...] = (
     Rule(
         Expression(
-            lambda pod: next((each["name"] for each in pod.env if each["name"].startswith(OUR_VARIABLES)), ""),
+            lambda pod: next((entry["name"] for entry in pod.env if entry["name"].startswith(OUR_VARIABLES)), ""),
             f"self.env.exists(e, e.name.startsWith('{OUR_VARIABLES}'))",
         ),
         "env",
@@ -53,7 +53,7 @@ POD: tuple[Rule, ...] = (
     ),
     Rule(
         Expression(
-            lambda pod: next((each["name"] for each in pod.volumes if each["name"] in OUR_VOLUMES), ""),
+            lambda pod: next((volume["name"] for volume in pod.volumes if volume["name"] in OUR_VOLUMES), ""),
             f"self.volumes.exists(v, v.name in {list(OUR_VOLUMES)})",
         ),
         "volumes",
@@ -88,14 +88,14 @@ def _instead_of_volume(field: str) -> Rule:
     )
 
 
-_OF_ONE_POD = ["emptyDir", "ephemeral"]
+_POD_LOCAL_VOLUMES = ["emptyDir", "ephemeral"]
 CODE = (_instead_of_volume("configMap"),)
 STORAGE = (
     _instead_of_volume("existingClaim"),
     Rule(
         Expression(
-            lambda storage: next((kind for kind in storage.volume if kind in _OF_ONE_POD), ""),
-            f"self.volume.exists(k, k in {_OF_ONE_POD})",
+            lambda storage: next((kind for kind in storage.volume if kind in _POD_LOCAL_VOLUMES), ""),
+            f"self.volume.exists(k, k in {_POD_LOCAL_VOLUMES})",
         ),
         "volume",
         "<match> belongs to a single pod and ends with it, but the job's pods share the run directory",
@@ -109,7 +109,9 @@ _ALL_SERVER_GPUS = number("rollout.replicas") * _SERVER_GPUS
 _NCCL = equals("weightSync.backend", "nccl")
 _SERVES_ADAPTER = has("model.lora") & equals("model.lora.serving", "adapter")
 _GIVEN_SECRET = Expression(
-    lambda spec: next((each["name"] for each in spec.learner.env if each["name"] in SECRETS and each.get("value")), ""),
+    lambda spec: next(
+        (variable["name"] for variable in spec.learner.env if variable["name"] in SECRETS and variable.get("value")), ""
+    ),
     f"self.learner.env.exists(e, e.name in {list(SECRETS)} && has(e.value) && e.value != '')",
 )
 

@@ -26,7 +26,7 @@ def names_function(path: str) -> Expression:
 
 
 def _is_type(*types: str) -> Expression:
-    """The API server gives entries of lists no defaults, so this is not for the type math."""
+    """Whether a judge has one of these types. Not for math, because the API server gives list entries no defaults."""
     return has("type") & equals("type", *types)
 
 
