@@ -41,5 +41,9 @@ class InMemoryAllocator:
         self._state.posterior.observe_gradients(request, self._state.allocation)
 
     def known(self, ids: Sequence[str]) -> set[str]:
-        """Estimates for those prompts that have been visited."""
-        return {each for each, place in zip(ids, self._state.posterior.positions(ids), strict=True) if place >= 0}
+        """The IDs among `ids` of the prompts that have been visited."""
+        return {
+            prompt_id
+            for prompt_id, position in zip(ids, self._state.posterior.positions(ids), strict=True)
+            if position >= 0
+        }

@@ -215,13 +215,13 @@ def simulate(
         "learning-rate": learning_rate,
         "similarity": similarity,
     }
-    both = {"noise": noise, "prediction-quality": prediction_quality}
+    shared_options = {"noise": noise, "prediction-quality": prediction_quality}
     if seeds < 1:
         raise ValueError(f"--seeds {seeds} is not valid; give 1 or more")
     if output is not None:
         check_page_name(output)
-    given = {name: value for name, value in budget.items() if value is not None}
-    of_log = {"reward-column": reward_column, "accept-threshold": accept_threshold}
+    budget_options = {name: value for name, value in budget.items() if value is not None}
+    log_options = {"reward-column": reward_column, "accept-threshold": accept_threshold}
     if overrides and (source is None or source.is_dir()):
         raise ValueError(f"--set {overrides[0]!r} needs a job file; with a run directory, use --what-if")
     if log is not None:
@@ -230,20 +230,24 @@ def simulate(
             _read_job(source, overrides),
             policy or [],
             what_if or [],
-            given,
-            world | both | of_log,
+            budget_options,
+            world | shared_options | log_options,
             seeds,
             as_json,
             output,
         )
-    elif unused := [name for name, value in of_log.items() if value is not None]:
+    elif unused := [name for name, value in log_options.items() if value is not None]:
         raise ValueError(f"--{unused[0]} only applies to --log; add one, or remove it")
     elif source is not None and source.is_dir():
-        _on_run(source, [*(policy or ()), *(what_if or ())], given, world, both, seeds, as_json, output)
+        _on_run(
+            source, [*(policy or ()), *(what_if or ())], budget_options, world, shared_options, seeds, as_json, output
+        )
     elif what_if:
         raise ValueError(f"--what-if {what_if[0]!r} needs a run directory; add one, or use --policy")
     else:
-        _made_up(_read_job(source, overrides), policy or [], given, world | both, seeds, as_json, output)
+        _made_up(
+            _read_job(source, overrides), policy or [], budget_options, world | shared_options, seeds, as_json, output
+        )
 
 
 def _read_job(source: Path | None, overrides: list[str] | None) -> GVMTrainingJob | None:
@@ -275,16 +279,16 @@ def _on_log(
         raise ValueError(f"--log {path} needs a job to simulate; write gvm simulate job.yaml --log {path}")
     manifest = base_manifest(job, budget)
     jobs = simulated_jobs(manifest, list(dict.fromkeys([own_policy(manifest), *policies, *changes])))
-    shown = simulate_log(path, jobs, options, [jobs[0].spec.algorithm.seed + each for each in range(seeds)])
-    warn(report.warnings(shown))
-    findings, table, notes = report.findings(shown), report.gain_table(shown), report.assumptions(shown)
+    simulated = simulate_log(path, jobs, options, [jobs[0].spec.algorithm.seed + offset for offset in range(seeds)])
+    warn(report.warnings(simulated))
+    findings, table, notes = report.findings(simulated), report.gain_table(simulated), report.assumptions(simulated)
     if output is not None:
         from gvm_cli.simulate.page import render_log
 
-        first = [report.HEADLINE, *findings, *report.warnings(shown)]
-        replace_file(output, render_log(shown.simulation.policies, first, table, notes))
+        opening = [report.HEADLINE, *findings, *report.warnings(simulated)]
+        replace_file(output, render_log(simulated.simulation.policies, opening, table, notes))
     if as_json:
-        typer.echo(json.dumps(report.as_object(shown), allow_nan=False))
+        typer.echo(json.dumps(report.as_object(simulated), allow_nan=False))
         return
     console = new_console()
     console.print(report.HEADLINE, style="bold", soft_wrap=False)
@@ -296,7 +300,7 @@ def _on_log(
 
 
 def _made_up(
-    given: GVMTrainingJob | None,
+    base_job: GVMTrainingJob | None,
     texts: list[str],
     budget: dict[str, Any],
     world: dict[str, Any],
@@ -308,14 +312,14 @@ def _made_up(
     from gvm_cli.simulate.jobs import base_manifest, default_jobs, simulated_jobs
     from gvm_cli.simulate.setting import describe, headline, synthetic
 
-    manifest = base_manifest(given, budget)
+    manifest = base_manifest(base_job, budget)
     jobs = simulated_jobs(manifest, texts) if texts else default_jobs(manifest)
     spec = jobs[0].spec
-    chosen = [spec.algorithm.seed + each for each in range(seeds)]
+    run_seeds = [spec.algorithm.seed + offset for offset in range(seeds)]
     widest = max(job.spec.algorithm.prompts_per_iteration for job in jobs)
-    setting = synthetic(world, widest, chosen, None if given is None else given.spec)
-    policies = _played(setting, jobs, chosen)
-    _show(policies, jobs, [headline(setting), *describe(setting), *_remarks(jobs)], chosen, as_json, output)
+    setting = synthetic(world, widest, run_seeds, None if base_job is None else base_job.spec)
+    policies = _played(setting, jobs, run_seeds)
+    _show(policies, jobs, [headline(setting), *describe(setting), *_remarks(jobs)], run_seeds, as_json, output)
 
 
 def _on_run(
@@ -323,7 +327,7 @@ def _on_run(
     texts: list[str],
     budget: dict[str, Any],
     world: dict[str, Any],
-    both: dict[str, Any],
+    shared_options: dict[str, Any],
     seeds: int,
     as_json: bool,
     output: Path | None,
@@ -341,27 +345,29 @@ def _on_run(
     run = read_run(run_dir)
     most_iterations = budget.pop("maxIterations", None)
     changes = "".join(f",{name}={value}" for name, value in budget.items())
-    own = base_manifest(run.job, {})
+    manifest = base_manifest(run.job, {})
     jobs, remarks = [], []
-    if is_known(own_policy(own)):
-        jobs = simulated_jobs(own, [own_policy(own)])
+    if is_known(own_policy(manifest)):
+        jobs = simulated_jobs(manifest, [own_policy(manifest)])
     else:
-        remarks.append(f"The run's own policy is not simulated, because {own_policy(own)} is not installed here.")
+        remarks.append(f"The run's own policy is not simulated, because {own_policy(manifest)} is not installed here.")
     if texts or changes:
-        asked = simulated_jobs(own, [f"{text}{changes}" for text in texts or [own_policy(own)]])
-        jobs += [job for job in asked if job.label != own_policy(own)]
-    elif own_policy(own) != "uniform":
-        jobs += uniform_job(own)
+        requested = simulated_jobs(manifest, [f"{text}{changes}" for text in texts or [own_policy(manifest)]])
+        jobs += [job for job in requested if job.label != own_policy(manifest)]
+    elif own_policy(manifest) != "uniform":
+        jobs += uniform_job(manifest)
     if any(job.spec.algorithm.max_iterations != run.job.spec.algorithm.max_iterations for job in jobs):
         raise ValueError(f"maxIterations: {run_dir} is simulated as it was; --max-iterations simulates a part of it")
     widths = [job.spec.algorithm.prompts_per_iteration for job in jobs]
-    setting = recorded(run, both, widths, most_iterations=most_iterations)
-    chosen = [run.job.spec.algorithm.seed + each for each in range(seeds)]
+    setting = recorded(run, shared_options, widths, most_iterations=most_iterations)
+    run_seeds = [run.job.spec.algorithm.seed + offset for offset in range(seeds)]
     policies = [
-        recorded_policy(setting.record, estimator_of(run.job.spec), chosen),
-        *_played(setting, jobs, chosen),
+        recorded_policy(setting.record, estimator_of(run.job.spec), run_seeds),
+        *_played(setting, jobs, run_seeds),
     ]
-    _show(policies, jobs, [headline(setting), *describe(setting), *remarks, *_remarks(jobs)], chosen, as_json, output)
+    _show(
+        policies, jobs, [headline(setting), *describe(setting), *remarks, *_remarks(jobs)], run_seeds, as_json, output
+    )
 
 
 def _played(setting: "Setting", jobs: "Sequence[SimulatedJob]", seeds: Sequence[int]) -> "list[Policy]":

@@ -33,12 +33,12 @@ def follow(rules: Rules, rates: FloatArray, generator: np.random.Generator) -> D
     first, limits = np.array(rules.first_rounds, dtype=np.int64), _padded(rules.limits)
     looks = np.array(rules.looks, dtype=np.int64)
     accepted_of = accepted_after(rates, int(max(first.max(), looks.max(initial=0))), generator)
-    each, sizes = np.arange(m), first
+    prompts, sizes = np.arange(m), first
     while True:
-        accepted = accepted_of[sizes, each]
+        accepted = accepted_of[sizes, prompts]
         further = np.searchsorted(looks, sizes, side="right")
         goes_on = (
-            (sizes > 0) & (further < looks.size) & (sizes < limits[each, np.minimum(accepted, limits.shape[1] - 1)])
+            (sizes > 0) & (further < looks.size) & (sizes < limits[prompts, np.minimum(accepted, limits.shape[1] - 1)])
         )
         if not goes_on.any():
             return Drawn(sizes, accepted)
@@ -55,6 +55,6 @@ def accepted_after(rates: FloatArray, most: int, generator: np.random.Generator)
 def _padded(limits: tuple[tuple[int, ...], ...]) -> IntArray:
     """Limits with a last column of zeros, because a prompt never continues beyond them; shape (m, levels + 1)."""
     padded = np.zeros((len(limits), max(map(len, limits)) + 1), dtype=np.int64)
-    for row, own in zip(padded, limits, strict=True):
-        row[: len(own)] = own
+    for row, prompt_limits in zip(padded, limits, strict=True):
+        row[: len(prompt_limits)] = prompt_limits
     return padded

@@ -44,11 +44,11 @@ def estimate(
     return Estimate(signal=weights, noise=weights**2 * batch.noise * varies)
 
 
-def squared_errors(estimator: EstimatorKind, batch: PromptBatch, found: Estimate) -> FloatArray:
+def squared_errors(estimator: EstimatorKind, batch: PromptBatch, gradient: Estimate) -> FloatArray:
     """E‖ĝ_i − g_i‖², shape (m,); g is qδ (raft, ∇ log p) or pqδ (the others, ∇p)."""
     q = 1.0 - batch.rates
     truth = q if estimator == "raft" else batch.rates * q
-    errors: FloatArray = (found.signal - truth) ** 2 * batch.square + found.noise
+    errors: FloatArray = (gradient.signal - truth) ** 2 * batch.square + gradient.noise
     return errors
 
 
@@ -76,14 +76,14 @@ def _fixed(estimator: EstimatorKind, batch: PromptBatch, n: int) -> FloatArray:
 
 
 def _weights(rules: list[StoppingRule], sizes: IntArray, accepted: IntArray) -> FloatArray:
-    """A for each prompt. Each combination of rule and result is calculated once, because there are few."""
-    known: dict[tuple[tuple[int, ...], tuple[int, ...], int, int], float] = {}
+    """The weight A of each prompt. Each combination of rule and result is calculated once, because there are few."""
+    cached: dict[tuple[tuple[int, ...], tuple[int, ...], int, int], float] = {}
     weights = np.zeros(len(rules))
     for at, (rule, n, k) in enumerate(zip(rules, sizes.tolist(), accepted.tolist(), strict=True)):
         if rule.first_round < 2 or not 0 < k < n:
             continue  # equal results cannot be compared
-        kind = (rule.looks, rule.limits, n, k)
-        if kind not in known:
-            known[kind] = Stopped(rule=rule, is_judged=(True,) * n, num_accepted=k).spread
-        weights[at] = known[kind]
+        key = (rule.looks, rule.limits, n, k)
+        if key not in cached:
+            cached[key] = Stopped(rule=rule, is_judged=(True,) * n, num_accepted=k).spread
+        weights[at] = cached[key]
     return weights

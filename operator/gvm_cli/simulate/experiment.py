@@ -26,7 +26,7 @@ class Setting(Protocol):
     """Prompts on which jobs are compared."""
 
     def run(self, job: SimulatedJob, place: int, seed: int) -> Run:
-        """Simulate a job with the seed that has this place among the seeds."""
+        """Simulate a job with one seed. `place` is the seed's index among all seeds."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -52,7 +52,7 @@ class Recorded:
     prediction_quality: float | None
 
     def run(self, job: SimulatedJob, place: int, seed: int) -> Run:  # noqa: ARG002 (all seeds have the same record)
-        """See `Setting`. It ends with the record."""
+        """See `Setting`. The simulation ends where the record does."""
         world = RecordedWorld(record=self.record, seed=seed, prediction_quality=self.prediction_quality)
         return _simulated(job, world, seed, min(job.spec.algorithm.max_iterations, len(self.record.batches)))
 
@@ -103,7 +103,7 @@ def _runs(tasks: Sequence[_Task], on_progress: Callable[[int, int], None]) -> li
 
     num_processes = min(os.cpu_count() or 1, len(tasks))
     algorithms = [task.job.spec.algorithm for task in tasks]
-    work = sum(each.prompts_per_iteration * each.max_iterations for each in algorithms)
+    work = sum(algorithm.prompts_per_iteration * algorithm.max_iterations for algorithm in algorithms)
     if num_processes == 1 or work < _WORTH_A_PROCESS:
         return collected(map(_run, tasks))
     pool = ProcessPoolExecutor(num_processes, mp_context=get_context("spawn"), initializer=_begin, initargs=(tasks,))
@@ -135,7 +135,7 @@ def _workers_without_sigint() -> Iterator[None]:
 
 @contextmanager
 def _workers_with_one_thread() -> Iterator[None]:
-    """There is a process for each core, so further threads of numpy and scipy would only wait for one another."""
+    """Limit numpy and scipy to one thread in new processes, because there is already a process for each core."""
     unset = [name for name in ("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS") if name not in os.environ]
     os.environ.update(dict.fromkeys(unset, "1"))
     try:

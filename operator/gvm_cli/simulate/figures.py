@@ -51,22 +51,22 @@ class Spread:
 
 def num_samples(run: Run) -> float:
     """Number of samples, over all iterations."""
-    return float(sum(int(each.sizes.sum()) for each in run))
+    return float(sum(int(outcome.sizes.sum()) for outcome in run))
 
 
 def num_tokens(run: Run) -> float:
     """Number of response tokens, over all iterations."""
-    return float(sum(each.num_tokens for each in run))
+    return float(sum(outcome.num_tokens for outcome in run))
 
 
 def accept_rate(run: Run) -> float:
     """Share of accepted samples."""
-    return float(sum(int(each.accepted.sum()) for each in run)) / max(num_samples(run), 1.0)
+    return float(sum(int(outcome.accepted.sum()) for outcome in run)) / max(num_samples(run), 1.0)
 
 
 def num_sampled(run: Run) -> float:
     """Prompts with at least one sample, per iteration."""
-    return fmean(float((each.sizes > 0).sum()) for each in run)
+    return fmean(float((outcome.sizes > 0).sum()) for outcome in run)
 
 
 def solved_share(run: Run) -> float:
@@ -81,23 +81,23 @@ def hopeless_share(run: Run) -> float:
 
 def error(run: Run) -> float:
     """E‖ĝ − g‖² of an iteration's gradient, in units of ‖δ‖², per iteration."""
-    return fmean(each.error for each in run)
+    return fmean(outcome.error for outcome in run)
 
 
 def effective_prompts(run: Run) -> float:
     """Number of exact prompt gradients that would show an iteration's direction as well as its samples do."""
-    return fmean(each.effective_prompts for each in run)
+    return fmean(outcome.effective_prompts for outcome in run)
 
 
 def effective_prompts_per_kilotoken(run: Run) -> float:
-    """The same per thousand response tokens, which makes prompt batches of different sizes comparable."""
+    """Effective prompts per thousand response tokens, which makes prompt batches of different sizes comparable."""
     return 1e3 * effective_prompts(run) * len(run) / max(num_tokens(run), 1.0)
 
 
 def error_ratio(run: Run) -> float | None:
     """The error relative to equal numbers of samples for every prompt of the same batches, at the same tokens."""
-    uniform = sum(each.error_uniform for each in run)
-    return sum(each.error for each in run) / uniform if uniform > _NOTHING * len(run) else None
+    uniform = sum(outcome.error_uniform for outcome in run)
+    return sum(outcome.error for outcome in run) / uniform if uniform > _NOTHING * len(run) else None
 
 
 def mean_rate(run: Run) -> float | None:
@@ -125,13 +125,13 @@ FIGURES: Mapping[str, Callable[[Run], float | None]] = MappingProxyType(
 
 def samples_by_difficulty(run: Run) -> FloatArray:
     """Share of the samples by class of the true p, see `DIFFICULTIES`, shape (5,)."""
-    total = sum(_by_class(each.rates, each.sizes.astype(float)) for each in run)
+    total = sum(_by_class(outcome.rates, outcome.sizes.astype(float)) for outcome in run)
     return np.asarray(total / max(num_samples(run), 1.0))
 
 
 def prompts_by_difficulty(run: Run) -> FloatArray:
     """Share of the considered prompts by class of the true p, shape (5,)."""
-    total = sum(_by_class(each.rates, np.ones(each.rates.size)) for each in run)
+    total = sum(_by_class(outcome.rates, np.ones(outcome.rates.size)) for outcome in run)
     return np.asarray(total / np.sum(total))
 
 
@@ -141,5 +141,7 @@ def _by_class(rates: FloatArray, amounts: FloatArray) -> FloatArray:
 
 
 def _share(run: Run, chosen: Callable[[IntArray, IntArray], BoolArray]) -> float:
-    found = sum(int(each.sizes[chosen(each.sizes, each.accepted) & (each.sizes > 0)].sum()) for each in run)
-    return found / max(num_samples(run), 1.0)
+    num_chosen = sum(
+        int(outcome.sizes[chosen(outcome.sizes, outcome.accepted) & (outcome.sizes > 0)].sum()) for outcome in run
+    )
+    return num_chosen / max(num_samples(run), 1.0)

@@ -41,20 +41,22 @@ SCORINGS: Mapping[str, Scoring] = MappingProxyType(
         "unrelated_low_noise": Scoring("unrelated, low noise", is_shared=False, noise=LOW_NOISE),
     }
 )
-"""By their names in JSON."""
+"""The scorings by their names in JSON."""
 
 
 def scores(run: Run) -> dict[str, float]:
     """Progress per generated token, or per total cost, in each scoring."""
     updates = _updates(run)
-    a, p, noise = (np.concatenate([getattr(each, name) for each in updates]) for name in ("signal", "rates", "noise"))
+    a, p, noise = (
+        np.concatenate([getattr(update, name) for update in updates]) for name in ("signal", "rates", "noise")
+    )
     if not a.any():
         return dict.fromkeys(SCORINGS, 0.0)
-    totals = np.bincount([int(prompt) for each in updates for prompt in each.ids], a)
+    totals = np.bincount([int(prompt) for update in updates for prompt in update.ids], a)
 
     def score(scoring: Scoring) -> float:
         slope, squares = (a.sum(), a @ a) if scoring.is_shared else ((p * (1.0 - p)) @ a, totals @ totals)
-        cost = sum(each.cost for each in updates) if scoring.counts_total_cost else num_tokens(run)
+        cost = sum(update.cost for update in updates) if scoring.counts_total_cost else num_tokens(run)
         return float(slope**2 / (squares + scoring.noise * noise.sum()) / cost)
 
     return {name: score(scoring) for name, scoring in SCORINGS.items()}
@@ -66,19 +68,25 @@ def gains(policy: Policy, uniform: Policy) -> dict[str, Spread]:
     Raises:
         ValueError: the groups gave no gradient.
     """
-    pairs = [(scores(own), scores(other)) for own, other in zip(policy.runs, uniform.runs, strict=False)]
-    if not all(other["per_token"] for _, other in pairs):
+    pairs = [
+        (scores(policy_scores), scores(uniform_scores))
+        for policy_scores, uniform_scores in zip(policy.runs, uniform.runs, strict=False)
+    ]
+    if not all(uniform_scores["per_token"] for _, uniform_scores in pairs):
         raise ValueError(
             "uniform groups gave no gradient, so there is nothing to compare with; give a log with both "
             "accepted and rejected responses, or raise --max-iterations"
         )
-    return {name: Spread.of([own[name] / other[name] for own, other in pairs]) for name in SCORINGS}
+    return {
+        name: Spread.of([policy_scores[name] / uniform_scores[name] for policy_scores, uniform_scores in pairs])
+        for name in SCORINGS
+    }
 
 
 def no_gradient_share(run: Run) -> float:
     """Share of the samples that were not trained on."""
-    return 1.0 - sum(each.num_trained for each in _updates(run)) / max(num_samples(run), 1.0)
+    return 1.0 - sum(update.num_trained for update in _updates(run)) / max(num_samples(run), 1.0)
 
 
 def _updates(run: Run) -> list[Update]:
-    return [each.update for each in run if each.update is not None]
+    return [outcome.update for outcome in run if outcome.update is not None]

@@ -104,16 +104,16 @@ def own_policy(manifest: Fields) -> str:
 
 def _job(manifest: Fields, text: str) -> SimulatedJob:
     asked = _parsed(text)
-    is_other = asked.get("policy", own_policy(manifest)) != own_policy(manifest)
-    own = _for_another_policy(manifest) if is_other else deepcopy(manifest)
+    changes_policy = asked.get("policy", own_policy(manifest)) != own_policy(manifest)
+    changed = _for_another_policy(manifest) if changes_policy else deepcopy(manifest)
     for name, value in asked.items():
-        _set(own, name, value, of=f"policy {text!r}")
-    attempts = [own]
-    if is_other and "schedule" not in asked:
+        _set(changed, name, value, of=f"policy {text!r}")
+    attempts = [changed]
+    if changes_policy and "schedule" not in asked:
         is_two_stage = asked["policy"] in policies_with("is_sequential", value=False)
-        attempts = [_with(own, "allocation", schedule="two_stage" if is_two_stage else "sequential")]
+        attempts = [_with(changed, "allocation", schedule="two_stage" if is_two_stage else "sequential")]
     if not asked.keys() & {"samplesPerPrompt", "promptsPerIteration"}:
-        attempts += [whole for each in attempts if (whole := _in_whole_samples(each)) is not None]
+        attempts += [whole for candidate in attempts if (whole := _in_whole_samples(candidate)) is not None]
     faults: list[InvalidJobError] = []
     for attempt in attempts:
         try:
@@ -122,7 +122,7 @@ def _job(manifest: Fields, text: str) -> SimulatedJob:
             faults.append(error)
             continue
         check_policy(spec.allocation, spec.algorithm.family)
-        remarks = _budget_remarks(text, spec, own)
+        remarks = _budget_remarks(text, spec, changed)
         if spec.pilot_reuse == "fixed":
             spec = validate_job(_with(attempt, "allocation", pilotReuse="pooled", gradNorm={"source": "lagged"})).spec
             remarks.append(f"{text}: {_POOLED_INSTEAD}")
@@ -172,20 +172,20 @@ def _set(manifest: Fields, name: str, value: Any, *, of: str) -> None:
     fields = {
         section: {f.alias or key for key, f in model.model_fields.items()} for section, model in _SECTIONS.items()
     }
-    section = next((section for section, own in fields.items() if head in own), None)
+    section = next((section for section, names in fields.items() if head in names), None)
     if section is None:
         close = difflib.get_close_matches(head, sorted(set().union(*fields.values())), n=1)
         hint = f"did you mean {close[0]}?" if close else "use a field of spec.algorithm or spec.allocation"
         raise ValueError(f"{of}: unknown field {head!r}; {hint}")
     if section == "algorithm" and head not in _EFFECTIVE:
         raise ValueError(f"{of}: {head} has no effect in a simulation; remove it")
-    place = manifest["spec"].setdefault(section, {})
+    parent = manifest["spec"].setdefault(section, {})
     *parts, last = head, *rest
     for part in parts:
-        place = place.setdefault(part, {})
-        if not isinstance(place, dict):
+        parent = parent.setdefault(part, {})
+        if not isinstance(parent, dict):
             raise ValueError(f"{of}: {part} has no fields such as {name}; set {part} itself")
-    place[last] = value
+    parent[last] = value
 
 
 def _with(manifest: Fields, section: str, **fields: Any) -> Fields:

@@ -1,4 +1,4 @@
-"""The simulated learner: what it tells the allocator about costs, and what it makes of each prompt's samples.
+"""The simulated learner: what it tells the allocator about costs, and how it weights each prompt's samples.
 
 Widths, advantages and thinning are the learner's own code. Its predictor and its stored responses are left out.
 """
@@ -26,9 +26,9 @@ from gvm_trainer.estimator.baselines.thinning import Observed, fit_thinning
 from gvm_trainer.estimator.path_counts import Stopped
 
 _LEAST_VARIANCE = 1 / 8 * 7 / 8
-"""As in `baselines.base`, which needs packages that only the learner has."""
+"""Copied from `baselines.base`, which needs packages that only the learner has."""
 _WIDTH_EVERY = 8
-"""Iterations. The width rarely changes, and choosing it takes as long as the allocation."""
+"""Iterations between choices of the width. It rarely changes, and choosing it takes as long as the allocation."""
 _CONTRASTS = {"grpo": Grpo().contrast, "maxrl": MaxRl().contrast, "rloo": Rloo().contrast, "dr_grpo": Rloo().contrast}
 
 
@@ -48,17 +48,17 @@ class Update:
     """Responses with a gradient."""
 
     cost: float
-    """Of generation, prefill and training, in generated tokens."""
+    """Cost of generation, prefill and training, in generated tokens."""
 
 
 def simulated_prices(spec: JobSpec) -> Prices:
     """The job's own prices, or else the same for all jobs, because its model need not be at hand."""
-    given = spec.allocation.prices
-    return GPU_LIKE if given is None else Prices(prefilled=given.prefilled, trained=given.trained)
+    configured = spec.allocation.prices
+    return GPU_LIKE if configured is None else Prices(prefilled=configured.prefilled, trained=configured.trained)
 
 
 class Learner:
-    """Of one run. `share` is the part of the job's prompts and samples that is simulated."""
+    """The learner of one simulated run. `share` is the fraction of the job's prompts and samples that is simulated."""
 
     def __init__(self, spec: JobSpec, *, share: float, seed: int) -> None:
         self._spec, self._share, self._prices = spec, share, simulated_prices(spec)
@@ -67,7 +67,7 @@ class Learner:
         self._width, self._rejected_share, self._num_updates = 1, 1.0, 0
 
     def costs(self, batch: PromptBatch) -> wire.SampleCosts | None:
-        """For the request for rules."""
+        """The sample costs to send with a request for rules. None unless the job has `cost: total`."""
         if self._spec.allocation.cost != "total" or batch.prompt_tokens is None:
             return None
         return wire.SampleCosts(
@@ -99,10 +99,10 @@ class Learner:
             right = (k > 0) * ~is_filtered * (accepted_weight(estimated) if self._spec.allocation.selects else 1.0)
             wrong, num_wrong = np.zeros(at.size), np.zeros_like(n)
         elif self._estimator == "rloo":
-            right = wrong = _each(_CONTRASTS[self._spec.algorithm.name], rules, at, n, k) * ((k > 0) & (k < n))
+            right = wrong = _per_prompt(_CONTRASTS[self._spec.algorithm.name], rules, at, n, k) * ((k > 0) & (k < n))
             num_wrong = n - k
         else:
-            share = _each(_accept_rate, rules, at, n, k)
+            share = _per_prompt(_accept_rate, rules, at, n, k)
             right, wrong, num_wrong = self._with_baseline(estimated, share, n - k, np.stack([prompt, response], axis=1))
         # The gradient is right·s̄⁺ − wrong·s̄⁻, and the mean scores of both kinds of responses are qδ and −pδ.
         trained = k * (right > 0) + num_wrong * (wrong > 0)
@@ -110,7 +110,7 @@ class Learner:
         if self._spec.allocation.cost == "total" and at.size and self._num_updates % _WIDTH_EVERY == 1:
             self._choose_width(estimated, prompt, float(response.mean()))
         return Update(
-            ids=tuple(batch.ids[each] for each in at.tolist()),
+            ids=tuple(batch.ids[position] for position in at.tolist()),
             rates=p,
             signal=right * (1.0 - p) + wrong * p,
             noise=right**2 / np.maximum(k, 1) + wrong**2 / np.maximum(num_wrong, 1),
@@ -123,7 +123,7 @@ class Learner:
     def _with_baseline(
         self, estimated: FloatArray, accepted_share: FloatArray, rejected: IntArray, lengths: FloatArray
     ) -> tuple[FloatArray, FloatArray, IntArray]:
-        """Weights of both kinds, and the rejected responses that are kept. All are equally noisy, so b is p̂."""
+        """Weights of accepted and rejected responses, and how many rejected ones are kept. Equal noise makes b = p̂."""
         variances = np.maximum(estimated * (1.0 - estimated), _LEAST_VARIANCE)
         scales = variances**-0.5 if self._spec.algorithm.name == "grpo" else np.ones_like(estimated)
         kept, shrunk = np.ones((2, estimated.size))
@@ -145,7 +145,7 @@ class Learner:
         return scales * (1.0 - baseline) * accepted_share, wrong, num_kept
 
     def _choose_width(self, estimated: FloatArray, prompt_tokens: FloatArray, tokens: float) -> None:
-        """For the next iterations, from this one's sampled prompts. Accepted responses are taken to differ."""
+        """Choose the next iterations' width from this one's prompts, assuming that accepted responses differ."""
         allocation = self._spec.allocation
         size = allocation.tokens_per_prompt / tokens if allocation.tokens_per_prompt else allocation.samples_per_prompt
         is_single = allocation.selects or (allocation.policy == "gvm" and size <= FEW)
@@ -168,7 +168,7 @@ def _accept_rate(stopped: Stopped) -> float:
     return stopped.accept_rate
 
 
-def _each(
+def _per_prompt(
     estimate: Callable[[Stopped], float], rules: wire.Rules | None, at: IntArray, n: IntArray, k: IntArray
 ) -> FloatArray:
     """An estimate for the prompts at these positions. 0 for those with too few samples to have one."""
@@ -181,4 +181,4 @@ def _each(
         return estimate(stopped) if rule.first_round >= fewest else 0.0
 
     ruled = [None] * at.size if rules is None or rules.is_settled else map(rules.rule, at.tolist())
-    return np.array([of(*each) if each[1] else 0.0 for each in zip(ruled, n.tolist(), k.tolist(), strict=True)])
+    return np.array([of(*case) if case[1] else 0.0 for case in zip(ruled, n.tolist(), k.tolist(), strict=True)])

@@ -39,14 +39,14 @@ class SimulatedLog:
     path: Path
     log: RolloutLog
     estimator: EstimatorKind | None
-    """How the logged run used its samples. Only a gvm run says."""
+    """How the logged run used its samples. Only a gvm run records that."""
 
     simulation: LogSimulation
     seeds: Sequence[int]
     log_loss: float | None
     response_tokens: float | None
     known_rates: str
-    """A sentence on where they are from. Empty if the job has none."""
+    """A sentence on where the known rates come from. Empty if the job has none."""
 
 
 def simulate_log(
@@ -72,13 +72,15 @@ def simulate_log(
     matcher = LogMatcher(training_sets(with_known)) if with_known and _can_load(with_known) else None
     with progress(f"reading {path}") as on_progress:
         log = read_log(path, acceptance, on_prompt=matcher.add if matcher else None, on_progress=on_progress)
-    if log.kind in ("gvm", "table") and (given := [name for name in _APPLY[2:] if options[name] is not None]):
-        raise ValueError(f"--{given[0]} does not apply to {path}, which says itself what was accepted; remove it")
+    if log.kind in ("gvm", "table") and (reward_options := [name for name in _APPLY[2:] if options[name] is not None]):
+        raise ValueError(
+            f"--{reward_options[0]} does not apply to {path}, which says itself what was accepted; remove it"
+        )
     run = RunDirectory(path)
     estimator = estimator_of(run.read_job().spec) if log.kind == "gvm" and run.job.exists() else None
     known, about_known = (None, "") if with_known is None else _known(with_known, log, matcher)
     with progress("simulating") as on_progress:
-        result = simulate_jobs(
+        simulation = simulate_jobs(
             jobs,
             LoggedRates.fitted(log),
             seeds=seeds,
@@ -91,7 +93,7 @@ def simulate_log(
         path=path,
         log=log,
         estimator=estimator,
-        simulation=result,
+        simulation=simulation,
         seeds=seeds,
         log_loss=forecast_log_loss(spec, log),
         response_tokens=options["response-tokens"],
@@ -100,8 +102,8 @@ def simulate_log(
 
 
 def _known_log(spec: JobSpec) -> Path | None:
-    known = spec.allocation.known_rates
-    return Path(known.path).expanduser() if known and known.path else None
+    settings = spec.allocation.known_rates
+    return Path(settings.path).expanduser() if settings and settings.path else None
 
 
 def _can_load(spec: JobSpec) -> bool:
@@ -129,7 +131,7 @@ def _matched(spec: JobSpec, log: RolloutLog, matcher: LogMatcher | None) -> Floa
     assert settings is not None
     with progress("reading the known rates") as on_progress:
         if matcher is not None and (known := load_known_rates(spec, on_progress)):
-            results = np.array(known.of([problem.id for each in matcher.sets for problem in each])).T
+            results = np.array(known.of([problem.id for problems in matcher.sets for problem in problems])).T
             try:
                 keys = np.array([key or 0 for key in matcher.keys(log)], np.uint64)
             except OtherPromptsError:
@@ -139,8 +141,8 @@ def _matched(spec: JobSpec, log: RolloutLog, matcher: LogMatcher | None) -> Floa
         if path is None or not path.exists():
             return None
         try:  # without the data set, the prompts of two logs match if they have the same text or ID
-            other = read_log(path, Acceptance.of(spec.reward), latest=settings.samples, on_progress=on_progress)
+            rates_log = read_log(path, Acceptance.of(spec.reward), latest=settings.samples, on_progress=on_progress)
         except ValueError as error:
             raise SpecError(f"{FIELD}.path", str(error)) from error
-    ambiguous = log.ambiguous | other.ambiguous
-    return look_up(other.keys, other.results, [None if key in ambiguous else key for key in log.keys.tolist()])
+    ambiguous = log.ambiguous | rates_log.ambiguous
+    return look_up(rates_log.keys, rates_log.results, [None if key in ambiguous else key for key in log.keys.tolist()])

@@ -33,8 +33,8 @@ UNIFORM, PERFECT = "uniform groups of 8", "perfect knowledge"
 GROUP, BATCHES_OF_A_POOL = 8, 3.5
 
 _ENOUGH_SAMPLES, _ENOUGH_PROMPTS, _ENOUGH_IN_ALL = 128, 256, 46_080
-"""Per iteration, and samples of a whole run. Gains hardly depend on a job's size beyond these, so only a part of a
-larger one is simulated."""
+"""Samples and prompts per iteration, and samples of a whole run. Gains hardly depend on a job's size beyond these, so
+only a part of a larger job is simulated."""
 _UNIFORM_ITERATIONS = 64
 _CERTAIN = 1000.0
 """Samples that perfect knowledge is worth."""
@@ -48,7 +48,7 @@ class LogSimulation:
     jobs: Sequence[SimulatedJob]
     policies: Sequence[Policy]
     gains: dict[str, dict[str, Spread]]
-    """Over UNIFORM, by the names in `SCORINGS`."""
+    """Gains over UNIFORM, by label and then by the names in `SCORINGS`."""
 
     pool: int
     share: float
@@ -88,16 +88,16 @@ def simulate_jobs(
     enough = max(_ENOUGH_SAMPLES, _ENOUGH_IN_ALL / first.algorithm.max_iterations)
     share = min(1.0, max(enough / samples, _ENOUGH_PROMPTS / first.algorithm.prompts_per_iteration))
     perfect = SimulatedJob(label=PERFECT, spec=_using_rates(first, samples, pool), max_seeds=1)
-    everyone = [*jobs, perfect, SimulatedJob(label=UNIFORM, spec=_in_groups(first, samples, pool))]
-    parts = [replace(job, spec=_part(job.spec, share)) for job in everyone]
+    all_jobs = [*jobs, perfect, SimulatedJob(label=UNIFORM, spec=_in_groups(first, samples, pool))]
+    parts = [replace(job, spec=_part(job.spec, share)) for job in all_jobs]
     algorithms = [job.spec.algorithm for job in parts]
-    num_drawn = max(each.prompts_per_iteration * each.max_iterations for each in algorithms)
-    size = max(min(round(pool * share), num_drawn), *(each.prompts_per_iteration for each in algorithms))
+    num_drawn = max(algorithm.prompts_per_iteration * algorithm.max_iterations for algorithm in algorithms)
+    size = max(min(round(pool * share), num_drawn), *(algorithm.prompts_per_iteration for algorithm in algorithms))
     pools = tuple(LoggedPool.drawn(rates, size, seed, known=known, response_tokens=response_tokens) for seed in seeds)
     with_known = [job.label for job in jobs if job.spec.allocation.known_rates] or [job.label for job in jobs]
     policies = play(_Logged(pools=pools, share=share, with_known=with_known), parts, seeds, on_progress)
     return LogSimulation(
-        jobs=everyone,
+        jobs=all_jobs,
         policies=policies,
         gains={policy.label: gains(policy, policies[-1]) for policy in policies},
         pool=pool,
@@ -162,7 +162,7 @@ class _Perfect(Posterior):
 
 
 def _num_samples(spec: JobSpec, response_tokens: float) -> float:
-    """Of an iteration."""
+    """Number of samples in one iteration."""
     allocation = spec.allocation
     size = allocation.samples_per_prompt + (allocation.pilot_samples if allocation.parity == "reference" else 0)
     per_prompt = allocation.tokens_per_prompt / response_tokens if allocation.tokens_per_prompt else size
@@ -170,7 +170,10 @@ def _num_samples(spec: JobSpec, response_tokens: float) -> float:
 
 
 def _in_groups(spec: JobSpec, num_samples: float, pool: int) -> JobSpec:
-    """As many samples in all. They depend on no result, so fewer and larger iterations only save time."""
+    """The job with uniform groups and the same total of samples.
+
+    No sample depends on a result, so using fewer and larger iterations only saves time.
+    """
     num_groups = num_samples * spec.algorithm.max_iterations / GROUP
     num_iterations = max(min(spec.algorithm.max_iterations, _UNIFORM_ITERATIONS), math.ceil(num_groups / pool))
     allocation = AllocationSpec(
@@ -182,16 +185,16 @@ def _in_groups(spec: JobSpec, num_samples: float, pool: int) -> JobSpec:
 
 def _using_rates(spec: JobSpec, num_samples: float, pool: int) -> JobSpec:
     """The job itself if its policy uses rates. Otherwise gvm_select, which chooses one prompt in eight if it can."""
-    own = spec.allocation
-    if own.schedule == "sequential" and BUILT_IN.get(own.policy, PolicyFacts()).uses_rates:
+    allocation = spec.allocation
+    if allocation.schedule == "sequential" and BUILT_IN.get(allocation.policy, PolicyFacts()).uses_rates:
         return spec
     considered = min(pool, math.ceil(num_samples * (2 if spec.algorithm.needs_groups else 8)))
     size = num_samples / considered
     fields = {
         "samples_per_prompt": size,
         "max_samples": max(64, math.ceil(size)),
-        "prices": own.prices,
-        "cost": own.cost,
+        "prices": allocation.prices,
+        "cost": allocation.cost,
     }
     return _changed(spec, AllocationSpec(policy="gvm_select", **fields), prompts_per_iteration=considered)
 

@@ -40,7 +40,7 @@ class LoggedRates:
 
     log: RolloutLog
     periods: IntArray
-    """Of each visit."""
+    """The period of each visit."""
 
     num_periods: int
     parameters: FloatArray
@@ -55,10 +55,10 @@ class LoggedRates:
         unfitted = cls(log=log, periods=periods, num_periods=num_periods, parameters=first)
         evidence = unfitted._evidence(np.arange(min(num_prompts, _MAX_CELLS // num_periods)))
         limits = [*_MOVE_LIMITS, *[(-15.0, 15.0)] * len(_BUMPS)]
-        found = minimize(
+        fit = minimize(
             _loss, first / _UNITS, (evidence,), "L-BFGS-B", jac=True, bounds=limits / _UNITS[:, None], options=_OPTIONS
         )
-        return cls(log=log, periods=periods, num_periods=num_periods, parameters=found.x * _UNITS)
+        return cls(log=log, periods=periods, num_periods=num_periods, parameters=fit.x * _UNITS)
 
     def period_of(self, step: int) -> int:
         """The period of a step in which the log has a visit."""
@@ -95,7 +95,7 @@ class LoggedRates:
 
 
 _UNITS = np.r_[0.05, 0.01, 1.0, 1.0, 2.0, np.full(len(_BUMPS), 3.0)]
-"""In these, the parameters are about equally certain, which the optimiser needs."""
+"""Units in which all parameters are about equally certain, which the optimiser needs."""
 _OPTIONS = {"maxfun": 40, "maxiter": 40, "ftol": 1e-6}
 
 
@@ -124,8 +124,8 @@ def _chain(parameters: FloatArray) -> tuple[FloatArray, FloatArray]:
 def _forward(start: FloatArray, move: FloatArray, evidence: FloatArray) -> tuple[FloatArray, FloatArray]:
     """The distributions given the results up to each period, and the chance of each period's results given earlier."""
     filtered, chances = np.empty_like(evidence), np.empty((*evidence.shape[:2], 1))
-    for period, seen in enumerate(evidence):
-        joint = seen * (filtered[period - 1] @ move if period else start)
+    for period, likelihood in enumerate(evidence):
+        joint = likelihood * (filtered[period - 1] @ move if period else start)
         chances[period] = joint.sum(axis=1, keepdims=True)
         filtered[period] = joint / chances[period]
     return filtered, chances
@@ -145,7 +145,7 @@ def _loss(scaled: FloatArray, evidence: FloatArray) -> tuple[float, FloatArray]:
         return _SMOOTHING * float((np.diff((at * _UNITS)[len(_FIRST_MOVES) :], 2) ** 2).sum())
 
     def tangent(at: FloatArray) -> float:
-        """Has the loss's gradient at `scaled`, and needs no pass over the results."""
+        """A function that has the loss's gradient at `scaled`, but needs no pass over the results."""
         other_start, other_move = _chain(at * _UNITS)
         return penalty(at) - float(by_start @ other_start + (by_move * other_move).sum())
 

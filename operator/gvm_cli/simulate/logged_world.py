@@ -45,7 +45,7 @@ class LoggedPool:
     def drawn(
         cls, rates: LoggedRates, size: int, seed: int, *, known: Known | None, response_tokens: float | None
     ) -> Self:
-        """All prompts equally often, as far as `size` allows, and the rest at random."""
+        """Draw a pool with all prompts equally often, as far as `size` allows, and the rest at random."""
         log, generator = rates.log, np.random.default_rng((seed, _POOL))
         prompts = np.resize(generator.permutation(log.starts.size), size)
         has_lengths = response_tokens is None and bool(log.visits["tokens"].any())
@@ -78,7 +78,7 @@ def measured_at_the_start(samples: int) -> Known:
 def _per_sample(rates: LoggedRates, sums: FloatArray, otherwise: float) -> FloatArray:
     """Each prompt's mean over the visits with a value. Prompts without any get the mean of all."""
     log = rates.log
-    totals, counts = (np.bincount(log.prompts, each) for each in (sums, log.visits["samples"] * (sums > 0)))
+    totals, counts = (np.bincount(log.prompts, weights) for weights in (sums, log.visits["samples"] * (sums > 0)))
     usual = totals.sum() / counts.sum() if counts.any() else otherwise
     return np.where(counts > 0, totals / np.maximum(counts, 1), usual)
 

@@ -64,20 +64,24 @@ def simulation_plots(policies: Sequence[Policy]) -> list[Plot]:
             "effective_prompts",
             "Value of the tokens",
             f"Number of exact gradients that would show the direction equally well, per 1,000 tokens. {about}",
-            _lines(policies, lambda each: 1e3 * each.effective_prompts / max(each.num_tokens, 1), y="per 1,000 tokens"),
+            _lines(
+                policies,
+                lambda outcome: 1e3 * outcome.effective_prompts / max(outcome.num_tokens, 1),
+                y="per 1,000 tokens",
+            ),
         ),
         (
             "gradient_error",
             "Gradient error relative to uniform sampling",
             "For the same prompts and the same number of tokens. Below 1 is better, among policies that sample equally "
             f"many prompts. {about}",
-            _lines(policies, lambda each: each.error / max(each.error_uniform, 1e-300), y="error / uniform's"),
+            _lines(policies, lambda outcome: outcome.error / max(outcome.error_uniform, 1e-300), y="error / uniform's"),
         ),
         (
             "prompts_sampled",
             "Prompts sampled",
             f"Prompts per iteration with at least one sample. {about}",
-            _lines(policies, lambda each: float((each.sizes > 0).sum()), y="prompts"),
+            _lines(policies, lambda outcome: float((outcome.sizes > 0).sum()), y="prompts"),
         ),
         ("mean_rate", "Mean p by tokens", f"Mean over all prompts. {about}", _learning(policies)),
     )
@@ -98,7 +102,7 @@ def _bars(policies: Sequence[Policy]) -> Figure:
 def _lines(policies: Sequence[Policy], figure_of: Callable[[Outcome], float], *, y: str) -> Figure:
     figure, (axes,) = new_figure(x="iteration", y=y)
     for at, policy in enumerate(policies):
-        values = np.array([[figure_of(each) for each in run] for run in policy.runs])
+        values = np.array([[figure_of(outcome) for outcome in run] for run in policy.runs])
         x = np.arange(1, values.shape[1] + 1)
         mean, spread = values.mean(axis=0), values.std(axis=0)
         axes.fill_between(x, mean - spread, mean + spread, color=_colour(at), alpha=0.16, linewidth=0)
@@ -115,8 +119,10 @@ def _learning(policies: Sequence[Policy]) -> Figure | None:
         return None
     figure, (axes,) = new_figure(x="generated tokens", y="mean p")
     for at, policy in learnt:
-        tokens: FloatArray = np.cumsum([[each.num_tokens for each in run] for run in policy.runs], axis=1).mean(axis=0)
-        rates = np.array([[each.mean_rate for each in run] for run in policy.runs], dtype=float)
+        tokens: FloatArray = np.cumsum([[outcome.num_tokens for outcome in run] for run in policy.runs], axis=1).mean(
+            axis=0
+        )
+        rates = np.array([[outcome.mean_rate for outcome in run] for run in policy.runs], dtype=float)
         mean, spread = rates.mean(axis=0), rates.std(axis=0)
         axes.fill_between(tokens, mean - spread, mean + spread, color=_colour(at), alpha=0.16, linewidth=0)
         axes.plot(tokens, mean, color=_colour(at), label=policy.label)

@@ -34,7 +34,7 @@ class RateLine(BaseModel):
 
 
 _FIELDS = {name.replace("_", ""): name for name in RateLine.model_fields}
-"""By a name without separators, so that gradNorm or Tokens is not ignored as another field."""
+"""Field names by their spelling without separators, so that gradNorm or Tokens is not ignored as unknown."""
 _FORM = 'write one line {"accept_rate": 0.5} for each prompt'
 
 
@@ -80,7 +80,7 @@ def _check_ids(path: Path, lines: Mapping[int, RateLine]) -> None:
 def _line(number: int, row: Row) -> RateLine:
     try:
         return RateLine.model_validate(
-            {_FIELDS.get(re.sub(r"[\s_-]", "", key.lower()), key): each for key, each in row.items()}
+            {_FIELDS.get(re.sub(r"[\s_-]", "", key.lower()), key): cell for key, cell in row.items()}
         )
     except ValidationError as error:
         fault = describe_problem(RateLine, dict(error.errors(include_url=False)[0]))

@@ -30,7 +30,7 @@ _RECORD = 6
 _ESTIMATE_STRENGTH = 2.0
 """Number of samples that the run's estimate of a rate is taken to be worth."""
 
-_OWN, _LIKE = 2.0, 20.0
+_PROMPT_SHRINKAGE, _GROUP_SHRINKAGE = 2.0, 20.0
 """Number of responses at which a prompt's own mean length counts as much as that of similar prompts, and these as much
 as all prompts."""
 
@@ -161,7 +161,7 @@ def _batch(
     for row in samples:
         verdict, num_tokens = row["outcome"], row["num_tokens"] or 0
         counts[row["prompt_id"]] += (1, verdict in ("accepted", "rejected"), verdict == "accepted", num_tokens)
-    sizes, judged, accepted, tokens = np.array([counts[each] for each in plan.prompt_ids]).T
+    sizes, judged, accepted, tokens = np.array([counts[prompt_id] for prompt_id in plan.prompt_ids]).T
     estimated = clipped(np.nan_to_num(np.array(plan.accept_rates), nan=0.5))
     a, b = _ESTIMATE_STRENGTH * estimated, _ESTIMATE_STRENGTH * (1.0 - estimated)
     return RecordedBatch(
@@ -188,10 +188,12 @@ def _squares(norms: FloatArray, a: FloatArray, b: FloatArray, noise: float) -> F
     if np.unique(norms[is_known]).size < 2:
         return None
     factors = b * (b + 1.0) / ((a + b) * (a + b + 1.0)) + noise
-    like = _fifths(a / (a + b))
-    found, expected = (np.bincount(like[is_known], each[is_known], minlength=5) for each in (norms**2, factors))
-    by_fifth = np.divide(found, expected, out=np.full(5, found.sum() / expected.sum()), where=found > 0)
-    squares: FloatArray = by_fifth[like]
+    fifths = _fifths(a / (a + b))
+    observed, expected = (
+        np.bincount(fifths[is_known], weights[is_known], minlength=5) for weights in (norms**2, factors)
+    )
+    by_fifth = np.divide(observed, expected, out=np.full(5, observed.sum() / expected.sum()), where=observed > 0)
+    squares: FloatArray = by_fifth[fifths]
     return squares / float(squares.mean())
 
 
@@ -201,19 +203,19 @@ def _fifths(rates: FloatArray) -> IntArray:
 
 def _lengths(num: IntArray, tokens: IntArray, mean: FloatArray) -> FloatArray:
     """Mean response length of each prompt, shrunk towards that of prompts with a similar p, and these towards all."""
-    of_all = tokens.sum() / max(num.sum(), 1.0)
-    like = _fifths(mean)
-    sums = [np.bincount(like, weights=each, minlength=5) for each in (tokens, num)]
-    alike = (sums[0] + _LIKE * of_all) / (sums[1] + _LIKE)
-    lengths: FloatArray = np.maximum((tokens + _OWN * alike[like]) / (num + _OWN), 1.0)
+    overall = tokens.sum() / max(num.sum(), 1.0)
+    fifths = _fifths(mean)
+    sums = [np.bincount(fifths, weights=weights, minlength=5) for weights in (tokens, num)]
+    by_fifth = (sums[0] + _GROUP_SHRINKAGE * overall) / (sums[1] + _GROUP_SHRINKAGE)
+    lengths: FloatArray = np.maximum((tokens + _PROMPT_SHRINKAGE * by_fifth[fifths]) / (num + _PROMPT_SHRINKAGE), 1.0)
     return lengths
 
 
-def _noises(run: Run, given: float | None) -> dict[int, float]:
+def _noises(run: Run, override: float | None) -> dict[int, float]:
     """r at each iteration: the latest measurement, or the next one if there was none before."""
     noises: dict[int, float] = {}
     newest = PRIOR_NOISE
     for line in reversed(run.trained):
         newest = newest if line.gradient_noise is None else line.gradient_noise
-        noises[line.iteration] = newest if given is None else given
+        noises[line.iteration] = newest if override is None else override
     return noises

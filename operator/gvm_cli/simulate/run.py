@@ -110,7 +110,7 @@ class _Run:
         by_schedule = self._in_stages if self.spec.allocation.schedule == "two_stage" else self._in_one_stream
         sampled = by_schedule(batch, iteration)
         self.world.learn(batch, sampled.estimate)
-        found = outcome(
+        iteration_outcome = outcome(
             self.estimator,
             batch,
             sampled.sizes,
@@ -120,8 +120,8 @@ class _Run:
             self.world.mean_rate,
         )
         if self.learner is None:
-            return found
-        return replace(found, update=self.learner.update(batch, sampled.rules, sampled.used, sampled.sizes))
+            return iteration_outcome
+        return replace(iteration_outcome, update=self.learner.update(batch, sampled.rules, sampled.used, sampled.sizes))
 
     def _in_one_stream(self, batch: PromptBatch, iteration: int) -> _Sampled:
         predicted = batch.predicted if self.spec.predicts_accept_rates else ()
@@ -191,7 +191,7 @@ class _Run:
         norms: dict[int, tuple[float, ...]] = {}
         if self.spec.allocation.schedule == "two_stage":
             responses = self._responses(batch, accepted, 1.0 - batch.rates, iteration, stage)
-            norms = {at: tuple(np.sqrt((own**2).sum(axis=1)).tolist()) for at, own in responses.items()}
+            norms = {at: tuple(np.sqrt((gradients**2).sum(axis=1)).tolist()) for at, gradients in responses.items()}
         counts = zip(sizes.tolist(), accepted.tolist(), tokens.tolist(), strict=True)
         known = np.zeros((2, sizes.size)) if batch.known is None else batch.known
         outcomes = tuple(
@@ -250,9 +250,11 @@ class _Run:
         They are a multiple of δ in the first dimension, plus noise with the variance σ² over all dimensions.
         """
         generator = self._generator(iteration, _GRADIENTS, _KINDS.index(kind))
-        of = np.repeat(np.arange(counts.size), counts)
-        gradients = generator.standard_normal((of.size, DIRECTIONS)) * np.sqrt(batch.noise[of] / DIRECTIONS)[:, None]
-        gradients[:, 0] += (multiple * np.sqrt(batch.square))[of]
+        prompts = np.repeat(np.arange(counts.size), counts)
+        gradients = (
+            generator.standard_normal((prompts.size, DIRECTIONS)) * np.sqrt(batch.noise[prompts] / DIRECTIONS)[:, None]
+        )
+        gradients[:, 0] += (multiple * np.sqrt(batch.square))[prompts]
         ends = np.cumsum(counts)
         return {int(at): gradients[ends[at] - counts[at] : ends[at]] for at in np.flatnonzero(counts)}
 
@@ -280,7 +282,7 @@ def outcome(
     sizes: IntArray,
     accepted: IntArray,
     num_tokens: int,
-    found: Estimate,
+    gradient: Estimate,
     mean_rate: float | None = None,
 ) -> Outcome:
     """Summary of an iteration's samples, compared with the uniform plan at the same tokens."""
@@ -291,16 +293,16 @@ def outcome(
         sizes=sizes,
         accepted=accepted,
         num_tokens=num_tokens,
-        error=float(squared_errors(estimator, batch, found).sum()) / m**2,
+        error=float(squared_errors(estimator, batch, gradient).sum()) / m**2,
         error_uniform=float(even_errors(estimator, batch, even).sum()) / m**2,
-        effective_prompts=_effective_prompts(batch, found),
+        effective_prompts=_effective_prompts(batch, gradient),
         mean_rate=mean_rate,
     )
 
 
-def _effective_prompts(batch: PromptBatch, found: Estimate) -> float:
-    signal = found.signal * np.sqrt(batch.square)
-    scatter = float((signal**2 + found.noise).sum())
+def _effective_prompts(batch: PromptBatch, gradient: Estimate) -> float:
+    signal = gradient.signal * np.sqrt(batch.square)
+    scatter = float((signal**2 + gradient.noise).sum())
     return float(signal.sum()) ** 2 / scatter if scatter > 0 else 0.0
 
 

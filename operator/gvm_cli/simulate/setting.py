@@ -81,7 +81,7 @@ def _num_rows(data: DataSpec, *, most: int) -> int:
 
 
 def headline(setting: Synthetic | Recorded) -> str:
-    """What the figures are, to be said before them."""
+    """The line above the figures, which says what they are based on."""
     if isinstance(setting, Recorded):
         return "Simulated from the prompts of a recorded run. Only the counts in the row 'recorded' were measured."
     if setting.is_from_file:

@@ -44,14 +44,14 @@ _COLUMNS: tuple[tuple[str, str, Callable[[float], str]], ...] = (
 
 def result_table(policies: Sequence[Policy]) -> Table:
     """Header and a row for each policy. Figures that no policy has are omitted."""
-    found = [
+    columns = [
         (title, form, spreads)
         for title, figure, form in _COLUMNS
         if any(spreads := [policy.over_seeds(FIGURES[figure]) for policy in policies])
     ]
-    rows: Table = [("policy", *(title for title, _, _ in found))]
+    rows: Table = [("policy", *(title for title, _, _ in columns))]
     for at, policy in enumerate(policies):
-        rows.append((policy.label, *(cell(spreads[at], form) for _, form, spreads in found)))
+        rows.append((policy.label, *(cell(spreads[at], form) for _, form, spreads in columns)))
     return rows
 
 
@@ -67,8 +67,8 @@ def band_table(policies: Sequence[Policy]) -> Table:
 
 def mean_shares(policy: Policy, of: Callable[[Sequence[Outcome]], Any]) -> Any:
     """Values by class of p, averaged over the seeds with samples, shape (5,)."""
-    drew = [run for run in policy.runs if num_samples(run)]
-    return np.mean([of(run) for run in drew or policy.runs], axis=0)
+    with_samples = [run for run in policy.runs if num_samples(run)]
+    return np.mean([of(run) for run in with_samples or policy.runs], axis=0)
 
 
 def as_object(
@@ -76,36 +76,36 @@ def as_object(
 ) -> dict[str, Any]:
     """All figures for other programs."""
     specs = {job.label: job.spec for job in jobs}
-    shown = []
+    policy_objects = []
     for policy in policies:
         spec = specs.get(policy.label)
-        shown.append(
+        policy_objects.append(
             {
                 "label": policy.label,
                 "allocation": None if spec is None else spec.allocation.model_dump(mode="json"),
                 "algorithm": None if spec is None else spec.algorithm.model_dump(mode="json"),
                 "figures": {
-                    name: None if (spread := policy.over_seeds(of)) is None else _json(spread)
-                    for name, of in FIGURES.items()
+                    name: None if (spread := policy.over_seeds(figure)) is None else _json(spread)
+                    for name, figure in FIGURES.items()
                 },
                 "samples_by_p": _by_class(mean_shares(policy, samples_by_difficulty)),
                 "prompts_by_p": _by_class(mean_shares(policy, prompts_by_difficulty)),
-                "iterations": [_iteration(same) for same in zip(*policy.runs, strict=True)],
+                "iterations": [_iteration(outcomes) for outcomes in zip(*policy.runs, strict=True)],
             }
         )
-    return {"seeds": list(seeds), "remarks": list(remarks), "policies": shown}
+    return {"seeds": list(seeds), "remarks": list(remarks), "policies": policy_objects}
 
 
 def _iteration(outcomes: Sequence[Outcome]) -> dict[str, Any]:
     """One iteration's figures, averaged over seeds."""
-    rates = [each.mean_rate for each in outcomes if each.mean_rate is not None]
+    rates = [outcome.mean_rate for outcome in outcomes if outcome.mean_rate is not None]
     return {
-        "num_samples": fmean(float(each.sizes.sum()) for each in outcomes),
-        "num_tokens": fmean(each.num_tokens for each in outcomes),
-        "num_sampled": fmean(float((each.sizes > 0).sum()) for each in outcomes),
-        "error": fmean(each.error for each in outcomes),
-        "error_uniform": fmean(each.error_uniform for each in outcomes),
-        "effective_prompts": fmean(each.effective_prompts for each in outcomes),
+        "num_samples": fmean(float(outcome.sizes.sum()) for outcome in outcomes),
+        "num_tokens": fmean(outcome.num_tokens for outcome in outcomes),
+        "num_sampled": fmean(float((outcome.sizes > 0).sum()) for outcome in outcomes),
+        "error": fmean(outcome.error for outcome in outcomes),
+        "error_uniform": fmean(outcome.error_uniform for outcome in outcomes),
+        "effective_prompts": fmean(outcome.effective_prompts for outcome in outcomes),
         "mean_rate": fmean(rates) if rates else None,
     }
 

@@ -177,7 +177,7 @@ class SyntheticWorld:
     seed: int
     _logits: FloatArray = field(init=False)
     _order: PromptOrder = field(init=False)
-    _luck: FloatArray = field(init=False)
+    _prediction_errors: FloatArray = field(init=False)
     _ids: tuple[str, ...] = field(init=False)
     _drawn: IntArray = field(init=False)
     """Positions of the newest iteration's prompts in the pool."""
@@ -187,7 +187,7 @@ class SyntheticWorld:
         self._logits = np.clip(logit(self.pool.rates), -LARGEST_LOGIT, LARGEST_LOGIT)
         self._order = PromptOrder(num_prompts=size, seed=self.seed)
         # A prompt's prediction error is the same in every iteration, because its hidden state hardly changes.
-        self._luck = np.random.default_rng((self.seed, _PREDICTION)).standard_normal(size)
+        self._prediction_errors = np.random.default_rng((self.seed, _PREDICTION)).standard_normal(size)
         self._ids = self.pool.ids or tuple(f"prompt-{place:06}" for place in range(size))
 
     @property
@@ -214,7 +214,7 @@ class SyntheticWorld:
     def _predicted(self, at: IntArray) -> tuple[float, ...]:
         if not self.nature.prediction_quality:
             return ()
-        return predicted_rates(self._logits, self._luck, self.nature.prediction_quality, at)
+        return predicted_rates(self._logits, self._prediction_errors, self.nature.prediction_quality, at)
 
     def learn(self, batch: PromptBatch, estimate: Estimate) -> None:
         """One step along ĝ/‖ĝ‖, like an optimiser that normalises: noise reduces the useful part."""
@@ -231,15 +231,15 @@ class SyntheticWorld:
         self._logits = np.clip(self._logits, -LARGEST_LOGIT, LARGEST_LOGIT)
 
 
-def predicted_rates(logits: FloatArray, luck: FloatArray, quality: float, at: IntArray) -> tuple[float, ...]:
+def predicted_rates(logits: FloatArray, errors: FloatArray, quality: float, at: IntArray) -> tuple[float, ...]:
     """Predictions by a regression that is correct on average.
 
     Args:
         logits: true log odds of all prompts, shape (N,).
-        luck: standard normal error of each prompt.
+        errors: standard normal error of each prompt.
         quality: correlation of predicted and true log odds.
         at: positions of the requested prompts.
     """
     centre, spread = float(logits.mean()), max(float(logits.std()), 1e-9)
-    shown = quality * (logits[at] - centre) / spread + np.sqrt(1.0 - quality**2) * luck[at]
-    return tuple(expit(centre + quality * spread * shown).tolist())
+    standardised = quality * (logits[at] - centre) / spread + np.sqrt(1.0 - quality**2) * errors[at]
+    return tuple(expit(centre + quality * spread * standardised).tolist())
