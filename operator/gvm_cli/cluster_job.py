@@ -42,13 +42,13 @@ class ClusterJob:
     def create(cls, job: GVMTrainingJob, namespace: str | None = None) -> Self:
         """Create the job like kubectl: in `namespace`, or else in its own, or else in that of the context."""
         manifest = job.model_dump(mode="json", exclude_unset=True, exclude_none=True, exclude={"status"})
-        own = cls.named(job.metadata.name, namespace or manifest["metadata"].get("namespace"))
-        manifest["metadata"]["namespace"] = own.namespace
+        target = cls.named(job.metadata.name, namespace or manifest["metadata"].get("namespace"))
+        manifest["metadata"]["namespace"] = target.namespace
         if job.metadata.is_generated:
             del manifest["metadata"]["name"]
         with _connected() as (api, _):
             created = create_job(Cluster(api), manifest)
-        return cls(created["metadata"]["name"], own.namespace)
+        return cls(created["metadata"]["name"], target.namespace)
 
     def read(self) -> Manifest:
         """The job with its status."""
@@ -56,7 +56,7 @@ class ClusterJob:
             return Cluster(api).get(KIND, self.namespace, self.name)
 
     def poll(self) -> Manifest | None:
-        """The same, or None if the API server is away or overloaded, which a long wait has to outlast."""
+        """The job with its status, or None if the API server is down or overloaded, which a long wait must survive."""
         try:
             return self.read()
         except ClusterError as error:
@@ -70,22 +70,22 @@ class ClusterJob:
             return _has_claim(Cluster(api), self.name, self.namespace)
 
     def suspend(self) -> None:
-        """Stop its pods, and keep its checkpoints."""
+        """Stop the job's pods, and keep its checkpoints."""
         with _connected() as (api, _):
             Cluster(api).patch(KIND, self.namespace, self.name, {"spec": {"suspend": True}})
 
     def delete(self) -> None:
-        """Delete it with its pods."""
+        """Delete the job and its pods."""
         with _connected() as (api, _):
             Cluster(api).delete(KIND, self.namespace, self.name)
 
     def learner_log(self) -> str:
         """The output of the newest pod with the learner's rank 0. Empty if it has not started, or is gone."""
-        first = f"{JOB_LABEL}={self.name},{ROLE_LABEL}={names.LEARNER},batch.kubernetes.io/job-completion-index in (0)"
+        rank_0 = f"{JOB_LABEL}={self.name},{ROLE_LABEL}={names.LEARNER},batch.kubernetes.io/job-completion-index in (0)"
         with _connected() as (api, _):
             core = client.CoreV1Api(api)
             try:
-                pods = core.list_namespaced_pod(self.namespace, label_selector=first, _request_timeout=_ANSWER_SECONDS)
+                pods = core.list_namespaced_pod(self.namespace, label_selector=rank_0, _request_timeout=_ANSWER_SECONDS)
                 if not pods.items:
                     return ""
                 name = max(pods.items, key=lambda pod: pod.metadata.creation_timestamp).metadata.name
@@ -136,7 +136,7 @@ def no_such_job(cluster: Cluster, name: str, namespace: str) -> str:
 
 
 def _operator_version(cluster: Cluster) -> str:
-    """In parentheses, if the chart has labelled the definition with it."""
+    """The operator's version in parentheses, if the chart has put it in a label of the CRD."""
     with suppress(ClusterError, KeyError):  # few users may read the definition
         definition = cluster.get("CustomResourceDefinition", "", "gvmtrainingjobs.gvm.rlhflow.dev")
         return f" ({definition['metadata']['labels']['app.kubernetes.io/version']})"

@@ -65,7 +65,7 @@ def flashinfer_problem(
 
 
 def _uses_flashinfer(gpu: LocalGpu, engine_args: Mapping[str, object]) -> bool:
-    """vLLM prefers it on a B200, and takes it for an FP8 cache where FlashAttention cannot read one."""
+    """vLLM prefers FlashInfer on a B200, and uses it for an FP8 cache where FlashAttention cannot read one."""
     if chosen := [str(value) for name, value in engine_args.items() if name.startswith("attention-")]:
         return any("FLASHINFER" in value.upper() for value in chosen)
     if gpu.capability is None:
@@ -75,10 +75,10 @@ def _uses_flashinfer(gpu: LocalGpu, engine_args: Mapping[str, object]) -> bool:
 
 
 def _compiler_error(compiler: str, headers: Path, environment: Mapping[str, str]) -> str:
-    """Why it cannot read Python.h, as without the C library's headers. Empty if it can."""
+    """Why the compiler cannot read Python.h, e.g. without the C library's headers. Empty if it can."""
     command = [compiler, "-fsyntax-only", f"-I{headers}", "-xc", "-"]
     try:
-        done = subprocess.run(
+        process = subprocess.run(
             command,
             input="#include <Python.h>\n",
             env=environment,
@@ -89,8 +89,8 @@ def _compiler_error(compiler: str, headers: Path, environment: Mapping[str, str]
         )
     except (OSError, subprocess.TimeoutExpired) as error:
         return str(error)
-    errors = [line for line in done.stderr.splitlines() if "error" in line]
-    return next(iter(errors), f"exit code {done.returncode}") if done.returncode else ""
+    errors = [line for line in process.stderr.splitlines() if "error" in line]
+    return next(iter(errors), f"exit code {process.returncode}") if process.returncode else ""
 
 
 def _install_command() -> str:

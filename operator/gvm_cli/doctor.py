@@ -36,7 +36,7 @@ _SUBJECTS = {
     "learner's GPUs": ("spec.learner.resources", "CUDA_VISIBLE_DEVICES"),
     "servers": ("rollout", "spec.rollout"),
 }
-"""To which check a problem belongs that keeps the learner from reporting, by its field or by what has failed."""
+"""For a problem that keeps the learner from reporting: the check to list it under, by its field or failed component."""
 _STYLES = {"ok": "green", "warning": "yellow", "failed": "bold red", "skipped": "dim"}
 _WIDEST = 140
 _READ_THE_LOGS = "see docs/troubleshooting.md"
@@ -97,12 +97,14 @@ def _before_starting(job: GVMTrainingJob, warnings: Sequence[str], *, is_here: b
         yield _check(warning, "warning", subject="driver", otherwise="driver")
     for name, role in (("learner's GPUs", spec.learner), ("servers' GPUs", spec.rollout)):
         if role.resources.num_gpus and not gpus:
-            found = f"the job requests {counted(role.resources.num_gpus, 'GPU')} for each, and this machine shows none"
-            yield Check(name=name, found=found).failed("check nvidia-smi and CUDA_VISIBLE_DEVICES, or use --cluster")
+            finding = (
+                f"the job requests {counted(role.resources.num_gpus, 'GPU')} for each, and this machine shows none"
+            )
+            yield Check(name=name, found=finding).failed("check nvidia-smi and CUDA_VISIBLE_DEVICES, or use --cluster")
     try:
-        yield from (_check(each, "warning") for each in check_job(job, runs_here=True))
+        yield from (_check(remark, "warning") for remark in check_job(job, runs_here=True))
     except InvalidJobError as error:
-        yield from (_check(each, "failed") for each in error.errors)
+        yield from (_check(refusal, "failed") for refusal in error.errors)
 
 
 def checks_of(outcome: Outcome) -> list[Check]:
@@ -111,11 +113,13 @@ def checks_of(outcome: Outcome) -> list[Check]:
     Raises:
         ValueError: the log is that of another release.
     """
-    found = {check.name: check for check in read_findings(outcome.log, Check)}
-    checks = [found.pop(name) for name in STEPS if name in found] + list(found.values())
+    by_name = {check.name: check for check in read_findings(outcome.log, Check)}
+    checks = [by_name.pop(name) for name in STEPS if name in by_name] + list(by_name.values())
     is_complete = {check.name for check in checks} >= set(STEPS)
     if outcome.failure and (is_complete or not _ends_in_failure(outcome.log)):
-        refusals = [SpecError(each.field, each.reason, each.fix) for each in read_findings(outcome.log, Refusal)]
+        refusals = [
+            SpecError(refusal.field, refusal.reason, refusal.fix) for refusal in read_findings(outcome.log, Refusal)
+        ]
         error = refusals[0] if refusals else outcome.failure
         failure = _check(error, "failed", subject=outcome.subject, otherwise="processes")
         return [*checks, failure.failed("\n".join(filter(None, [failure.remedy, *outcome.hints])) or _READ_THE_LOGS)]
@@ -133,7 +137,9 @@ def _ends_in_failure(log: str) -> bool:
 
 def _check(problem: SpecError | str, result: str, *, otherwise: str = "job file", subject: str = "") -> Check:
     error = as_error(problem)
-    name = next((name for name, each in _SUBJECTS.items() if (subject or error.field).startswith(each)), otherwise)
+    name = next(
+        (name for name, prefixes in _SUBJECTS.items() if (subject or error.field).startswith(prefixes)), otherwise
+    )
     finding = error.reason if error.field == name else error.finding
     return Check.model_validate({"name": name, "result": result, "found": finding, "remedy": error.fix})
 

@@ -24,12 +24,12 @@ from gvm_trainer.dry_run.findings import STEP_SECONDS, Finding, Request
 
 def dry_run(job: GVMTrainingJob, request: Request) -> Iterator[Finding]:
     """The findings, as they are made. A step that crashes or misses its deadline ends them with a warning."""
-    with tempfile.TemporaryFile() as given, tempfile.TemporaryFile() as log:
-        given.write(request.model_dump_json(ensure_ascii=True).encode())
-        given.seek(0)
+    with tempfile.TemporaryFile() as request_file, tempfile.TemporaryFile() as log:
+        request_file.write(request.model_dump_json(ensure_ascii=True).encode())
+        request_file.seek(0)
         with subprocess.Popen(
             [sys.executable, "-m", "gvm_trainer.dry_run"],
-            stdin=given,
+            stdin=request_file,
             stdout=subprocess.PIPE,
             stderr=log,
             env=_variables(job, request),
@@ -47,7 +47,7 @@ def dry_run(job: GVMTrainingJob, request: Request) -> Iterator[Finding]:
 
 
 def _variables(job: GVMTrainingJob, request: Request) -> dict[str, str]:
-    """Those of the learner. As there, the folder of `spec.code` is not on PYTHONPATH."""
+    """The learner's environment variables. As in the learner, the folder of `spec.code` is not on PYTHONPATH."""
     variables = learner_variables(job.model_copy(update={"spec": job.spec.model_copy(update={"code": None})}))
     if request.has_code and (folder := code_folder(job)):
         variables[env.WORKER_PATH] = str(folder)
@@ -69,8 +69,8 @@ def _findings(output: IO[bytes], log: IO[bytes]) -> Iterator[Finding]:
             step = finding if finding.kind == "step" else step
             yield finding
         log.seek(max(log.seek(0, os.SEEK_END) - 1000, 0))
-        *_, said = ["", *log.read().decode(errors="replace").strip().splitlines()]
-        cause = f"failed ({said or 'it was killed'})"
+        *_, last_line = ["", *log.read().decode(errors="replace").strip().splitlines()]
+        cause = f"failed ({last_line or 'it was killed'})"
     except queue.Empty:
         cause = f"took longer than {step.seconds:g} s"
     yield Finding("warning", f"the rest of the job was not checked, because {step.text} {cause}")

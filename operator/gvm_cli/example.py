@@ -39,12 +39,12 @@ def example(
     Example: gvm example arithmetic
     """
     if name is None:
-        typer.echo("\n".join(f"{each:15}{about}" for each, about in EXAMPLES.items()))
+        typer.echo("\n".join(f"{title:15}{about}" for title, about in EXAMPLES.items()))
         return
     if name not in EXAMPLES:
         raise ValueError(f"there is no example {name!r}; choose one of {', '.join(EXAMPLES)}")
     files = example_files(name, on_a_gpu=vllm_needs_gpu())
-    if taken := sorted({str(found) for path, content in files.items() if (found := _in_the_way(path, content))}):
+    if taken := sorted({str(obstacle) for path, content in files.items() if (obstacle := _in_the_way(path, content))}):
         raise ValueError(
             f"{', '.join(taken)}: already there with other content, so nothing was written; move it away, or use "
             "another folder"
@@ -52,8 +52,8 @@ def example(
     new = [path for path in files if not path.exists()]
     for path in new:
         _write_new(path, files[path])
-    what = f"{name}.yaml and {Path(*next(iter(files)).parts[:2])}/"
-    typer.echo(f"wrote {what}" if new else f"{what} are already here")
+    written = f"{name}.yaml and {Path(*next(iter(files)).parts[:2])}/"
+    typer.echo(f"wrote {written}" if new else f"{written} are already here")
     typer.echo(f"next: gvm run {name}.yaml")
 
 
@@ -63,7 +63,7 @@ def example_files(name: str, *, on_a_gpu: bool) -> dict[Path, bytes]:
     job = (folder / f"{name}.yaml").read_text(encoding="utf-8")
     named = re.findall(r": examples/([^\s,}]+)", job)
     named += [f"{module.replace('.', '/')}.py" for module in re.findall(r": examples\.([\w.]+):", job)]
-    sources = [file for each in named for file in sorted((folder / each).glob("*")) or [folder / each]]
+    sources = [file for path in named for file in sorted((folder / path).glob("*")) or [folder / path]]
     job = job.replace(f"examples/{name}.yaml", f"{name}.yaml").replace("the repository's root", "this folder")
     if on_a_gpu:
         job = _SERVER_LIMITS.sub(r"\1nvidia.com/gpu: 1, \2" + _WHY_A_GPU, job)

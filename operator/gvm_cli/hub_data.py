@@ -24,7 +24,7 @@ class HubPreview(NamedTuple):
 
     rows: list[Row]
     num_rows: int | None
-    """Of the whole split. None if it has more than were read, and its card does not say how many."""
+    """Number of rows in the whole split. None if it has more than were read, and its card does not say how many."""
 
 
 def preview(data: DataSpec, *, max_rows: int) -> HubPreview:

@@ -46,7 +46,7 @@ def _needs_repeats(spec: JobSpec) -> bool:
 
 
 def _num_visits(spec: JobSpec) -> float:
-    """Of all prompts in the whole run. With a budget in tokens, responses are taken to have half of their limit."""
+    """Total visits to prompts in the run. With a budget in tokens, responses are assumed to use half of their limit."""
     allocation, algorithm = spec.allocation, spec.algorithm
     size = 2 * (allocation.tokens_per_prompt or 0) / spec.rollout.max_response_tokens or allocation.samples_per_prompt
     return algorithm.max_iterations * algorithm.prompts_per_iteration * min(1.0, size / usual_width(spec, size))

@@ -172,11 +172,11 @@ def _is_plain(spec: JobSpec, configuration: Mapping[str, Any]) -> bool:
 
 
 def _server_length(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:  # noqa: ARG001 (like the other checks)
-    own, longest_prompt = job.spec.rollout.engine_args.get("max-model-len"), job.spec.dataset.max_prompt_tokens
-    if str(own).isdecimal() and int(str(own)) <= longest_prompt:
+    limit, longest_prompt = job.spec.rollout.engine_args.get("max-model-len"), job.spec.dataset.max_prompt_tokens
+    if str(limit).isdecimal() and int(str(limit)) <= longest_prompt:
         yield SpecWarning(
             "spec.rollout.engineArgs.max-model-len",
-            f"a prompt of {own} tokens or more ends the run, and dataset.maxPromptTokens allows {longest_prompt}",
+            f"a prompt of {limit} tokens or more ends the run, and dataset.maxPromptTokens allows {longest_prompt}",
             "lower that, or remove max-model-len",
         )
 
@@ -216,14 +216,14 @@ def _data(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:
 
 
 def _known_rates(spec: JobSpec, *, runs_here: bool) -> Iterator[str]:
-    if (known := spec.allocation.known_rates) is None:
+    if (source := spec.allocation.known_rates) is None:
         return
     from gvm_trainer.allocation.known_rates import FIELD, check_known_rates
 
-    if known.path is not None and not runs_here and not Path(known.path).expanduser().exists():
-        yield not_here(f"{FIELD}.path", known.path)
+    if source.path is not None and not runs_here and not Path(source.path).expanduser().exists():
+        yield not_here(f"{FIELD}.path", source.path)
         return
-    with progress(f"reading {known.path}") as on_progress:
+    with progress(f"reading {source.path}") as on_progress:
         warnings = check_known_rates(spec, on_progress)
     if not runs_here:  # otherwise the learner gives them
         yield from warnings
@@ -258,19 +258,19 @@ def _acceptance(job: GVMTrainingJob, *, runs_here: bool) -> Iterator[str]:  # no
         raise SpecError("spec.reward", "type environment needs spec.environment", "add a class or an agent there")
     deciding = {(source.rewards or reward.deciding_first)[0] for source in spec.dataset.sources}
     deciding = deciding or {reward.deciding.name}
-    for at, part in enumerate(reward.resolved_parts):
+    for index, part in enumerate(reward.resolved_parts):
         if part.name not in deciding or not part.is_built_in or 0 < part.threshold <= 1:
             continue
-        is_own = reward.parts and reward.parts[at].accept_threshold is not None
-        said = SpecWarning(
-            f"spec.reward{f'.parts[{at}]' if is_own else ''}.acceptThreshold",
+        has_threshold = reward.parts and reward.parts[index].accept_threshold is not None
+        warning = SpecWarning(
+            f"spec.reward{f'.parts[{index}]' if has_threshold else ''}.acceptThreshold",
             f"is {part.threshold:g}, but type {part.type} gives 0 or 1, so {'no' if part.threshold > 1 else 'every'} "
             "response would be accepted",
             "remove it",
         )
         if part.threshold > 1 and len(deciding) == 1 and not spec.counts_rewards:
-            raise said.error
-        yield said
+            raise warning.error
+        yield warning
 
 
 def _lacks_code(job: GVMTrainingJob) -> bool:

@@ -22,7 +22,7 @@ _FIELDS = ("name", "memory.total", "compute_cap", "uuid")
 _DEVICE_NAME = re.compile(r"\d+|(GPU|MIG)-.+")
 _MIG_SLICE = re.compile(r"\s+MIG (\S*?(\d+)gb\S*)\s+Device\s+\d+: \(UUID: (\S+)\)")
 _CUDA_13, _BFLOAT16 = (7, 5), (8, 0)
-"""The lowest compute capabilities that support these."""
+"""The lowest compute capabilities that support CUDA 13 and bfloat16."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -134,11 +134,11 @@ def _query(*fields: str, warns: bool = False) -> list[list[str]]:
 
 
 def _nvidia_smi(*arguments: str, warns: bool = False) -> str:
-    """Its output. Empty if it is missing, fails or hangs. `warns` is for a question that every driver can answer."""
+    """nvidia-smi's output. Empty if it is missing, fails or hangs. `warns` is for queries that all drivers know."""
     if (program := shutil.which("nvidia-smi") or shutil.which("nvidia-smi", path=_WSL_PROGRAMS)) is None:
         return ""
     try:
-        done = subprocess.run(
+        process = subprocess.run(
             [program, *arguments], capture_output=True, text=True, timeout=_TIMEOUT_SECONDS, check=True
         )
     except subprocess.TimeoutExpired:
@@ -149,7 +149,7 @@ def _nvidia_smi(*arguments: str, warns: bool = False) -> str:
         if warns:
             _warn_once(f"nvidia-smi failed ({' '.join(output.split()) or error})")
         return ""
-    return done.stdout
+    return process.stdout
 
 
 @cache

@@ -102,7 +102,7 @@ class _Commands(TyperGroup):
             for problem in error.problems:
                 typer.echo(f"gvm: {printable(problem)}", err=True)
             if (file := Path(os.environ.get(ERRORS_FILE, ""))).is_file():  # it is removed once the run has started
-                file.write_text(json.dumps([each.args for each in error.errors]))
+                file.write_text(json.dumps([problem.args for problem in error.errors]))
             raise typer.Exit(2) from error
         except OSError as error:
             if error.errno in (None, errno.EPIPE):  # not about a file, or `head` has read enough
@@ -123,9 +123,9 @@ def _drop_unwritable_output() -> None:
 def load(name: str) -> Any:
     """Import the module of a command, and return the command."""
     module, _, function = COMMANDS[name][0].partition(":")
-    alone = typer.Typer(add_completion=False)
-    alone.command(name)(getattr(import_module(f"gvm_cli.{module}"), function))
-    return typer.main.get_command(alone)
+    single_command = typer.Typer(add_completion=False)
+    single_command.command(name)(getattr(import_module(f"gvm_cli.{module}"), function))
+    return typer.main.get_command(single_command)
 
 
 app = typer.Typer(

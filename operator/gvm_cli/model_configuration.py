@@ -26,7 +26,7 @@ def read_configuration(model: ModelSpec, *, option: str = "--model") -> dict[str
 
 
 def configuration_here(model: ModelSpec) -> dict[str, Any] | None:
-    """The same without downloading: None for a hub model that is not in this machine's cache.
+    """The model's configuration, without downloading: None for a hub model that is not in this machine's cache.
 
     Raises:
         ValueError: the file cannot be read.
@@ -60,12 +60,12 @@ def without_adapter(model: ModelSpec) -> ModelSpec:
 
 def _read(file: Path) -> dict[str, Any]:
     try:
-        found = parse_json(file.read_text(encoding="utf-8"))
+        content = parse_json(file.read_text(encoding="utf-8"))
     except (OSError, ValueError) as error:
         raise SpecError("spec.model.path", f"{file} cannot be read ({error})", "give the folder of a model") from error
-    if not isinstance(found, dict):
+    if not isinstance(content, dict):
         raise SpecError("spec.model.path", f"{file} does not contain an object", "give the folder of a model")
-    return found
+    return content
 
 
 def _fetched(model: ModelSpec, name: str = _FILE, *, option: str = "--model") -> Path:

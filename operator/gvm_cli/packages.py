@@ -118,5 +118,5 @@ def _gpu_problem(spec: JobSpec) -> SpecError | None:
 
 def _environment(role: PodSpec) -> dict[str, str]:
     """The variables of a role's processes, except those whose values refer to others."""
-    given = {entry["name"]: entry.get("value") for entry in role.env}
-    return {**os.environ, **{name: value for name, value in given.items() if value and "$(" not in value}}
+    role_variables = {entry["name"]: entry.get("value") for entry in role.env}
+    return {**os.environ, **{name: value for name, value in role_variables.items() if value and "$(" not in value}}

@@ -56,17 +56,27 @@ def score(
     try:
         if reward == "math" and not (job or settings):
             _require_math()
-        chosen = {"type": reward, "pattern": pattern, "function": function, "url": url, "requireOrder": require_order}
-        chosen_too = {"includeThinking": include_thinking, "timeoutSeconds": timeout, "workers": workers}
-        spec = RewardSpec.model_validate_json(settings) if settings else RewardSpec.model_validate(chosen | chosen_too)
-        whole = None
+        reward_options = {
+            "type": reward,
+            "pattern": pattern,
+            "function": function,
+            "url": url,
+            "requireOrder": require_order,
+        }
+        judging_options = {"includeThinking": include_thinking, "timeoutSeconds": timeout, "workers": workers}
+        spec = (
+            RewardSpec.model_validate_json(settings)
+            if settings
+            else RewardSpec.model_validate(reward_options | judging_options)
+        )
+        job_spec = None
         if overrides and job is None:
             raise ValueError("--set: changes a field of a job; add --job FILE")
         if job is not None:
             if spec != RewardSpec():
                 raise ValueError("--job: takes the reward from the file; leave out the other options")
             loaded, _ = load_with_warnings(job, overrides or ())
-            whole, spec = loaded.spec, loaded.spec.reward
+            job_spec, spec = loaded.spec, loaded.spec.reward
             os.environ.update(learner_variables(loaded))
             sys.path[:0] = filter(None, os.environ["PYTHONPATH"].split(os.pathsep))
         types = {part.type for part in spec.resolved_parts}
@@ -75,12 +85,14 @@ def score(
         if "python" in types:
             # The learner finds functions there, because it is started with `python -m`. Installed commands do not.
             sys.path.insert(0, str(Path.cwd()))
-        with Verifier(spec, whole) as verifier:
-            for line in score_lines(read_lines(sys.stdin.buffer), verifier, whole.dataset if whole else None, _warn):
+        with Verifier(spec, job_spec) as verifier:
+            for line in score_lines(
+                read_lines(sys.stdin.buffer), verifier, job_spec.dataset if job_spec else None, _warn
+            ):
                 typer.echo(line)
     except ValidationError as error:
-        for each in error.errors(include_url=False):
-            problem = spec_error(RewardSpec, dict(each))
+        for details in error.errors(include_url=False):
+            problem = spec_error(RewardSpec, dict(details))
             problem = problem.at("timeout") if problem.field == "timeoutSeconds" else problem
             typer.echo(f"gvm: {problem}", err=True)
         raise typer.Exit(2) from error

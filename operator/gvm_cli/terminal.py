@@ -51,7 +51,7 @@ def new_console(*, stderr: bool = False) -> Console:
 
 
 @contextmanager
-def progress(what: str) -> Iterator[Callable[[int, int], None]]:
+def progress(title: str) -> Iterator[Callable[[int, int], None]]:
     """A function that shows how much of a total is done: as a bar, or without a terminal as a line now and then."""
     console, due = new_console(stderr=True), time.monotonic() + _PROGRESS_SECONDS
 
@@ -59,13 +59,13 @@ def progress(what: str) -> Iterator[Callable[[int, int], None]]:
         nonlocal due
         if time.monotonic() >= due:
             due = time.monotonic() + _PROGRESS_SECONDS
-            console.print(f"gvm: {printable(what)}: {done / max(total, 1):.0%}")
+            console.print(f"gvm: {printable(title)}: {done / max(total, 1):.0%}")
 
     if not console.is_terminal:
         yield write
         return
     with Progress(console=console, transient=True) as bar:
-        task = bar.add_task(escape(printable(what)), total=None)
+        task = bar.add_task(escape(printable(title)), total=None)
         yield lambda done, total: bar.update(task, completed=done, total=total)
 
 

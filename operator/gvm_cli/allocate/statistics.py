@@ -1,7 +1,7 @@
 """Reads the input of `gvm allocate`, and names the first invalid line.
 
 The reader in `gvm_trainer.rollout_logs` does not fit: it needs a file, takes one object per line, and makes a dict
-of each. Here msgspec decodes and validates a pipe in blocks, a million prompts in about a second.
+per line. Here msgspec decodes and validates a pipe in blocks, a million prompts in about a second.
 """
 
 import codecs
@@ -137,10 +137,10 @@ def _explain(text: bytes, error: Exception) -> str:
     missing = re.search(r"missing required field `(\w+)`", message)
     if missing:
         return f"{missing[1]}: is missing; add {missing[1]}, {_WANTED[missing[1]]}"
-    at = re.search(r"`\$\.(\w+)`$", message)
-    if at:
-        value: Any = json.loads(text)[at[1]]
-        return f"{at[1]}: {value!r} is not valid; give {_WANTED[at[1]]}"
+    invalid = re.search(r"`\$\.(\w+)`$", message)
+    if invalid:
+        value: Any = json.loads(text)[invalid[1]]
+        return f"{invalid[1]}: {value!r} is not valid; give {_WANTED[invalid[1]]}"
     if text.lstrip().startswith(b"["):
         return "is not a JSON object, but an array; write one object per line, for example with jq -c '.[]'"
     if isinstance(error, UnicodeDecodeError):

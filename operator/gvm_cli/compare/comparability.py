@@ -1,6 +1,6 @@
 """Whether runs are comparable. Pure.
 
-A sweep may vary any setting but the definition of accuracy. Allocation policies are held to more, because most wrong
+A sweep may vary any setting but the definition of accuracy. Allocation policies face stricter rules, as most wrong
 conclusions about them come from a baseline with fewer updates, another learning rate or fewer tokens. These are
 therefore compared as recorded, not only as configured. Budgets may differ if the runs generated equally many tokens.
 """
@@ -66,19 +66,21 @@ def sweep_remarks(groups: Sequence[Group]) -> list[str]:
     if not _is_sweep(groups):
         return []
     first, *others = firsts = [group.runs[0] for group in groups]
-    each = [(settings.training if len(_policies(groups)) > 1 else settings.experiment)(run) for run in firsts]
-    found = [
+    by_group = [(settings.training if len(_policies(groups)) > 1 else settings.experiment)(run) for run in firsts]
+    differences = [
         f"The groups differ in spec.{key}: "
-        + ", ".join(f"{settings.value_text(own.get(key))} in {g.label}" for g, own in zip(groups, each, strict=True))
-        for key in settings.differing(each)
+        + ", ".join(
+            f"{settings.value_text(values.get(key))} in {g.label}" for g, values in zip(groups, by_group, strict=True)
+        )
+        for key in settings.differing(by_group)
         if not all(f"{key.rpartition('.')[2]}=" in group.label for group in groups)
     ]
     uneven = [text for run in others for text in evaluation_difference(first, run, last_shared(firsts))]
-    return [f"{text}." for text in found] + _as_caveats(uneven)
+    return [f"{text}." for text in differences] + _as_caveats(uneven)
 
 
 def _is_sweep(groups: Sequence[Group]) -> bool:
-    """Whether some groups have the same policy, and other settings."""
+    """Whether some groups have the same policy but different settings."""
     return len({settings.identity(settings.all_but_seed(group.runs[0])) for group in groups}) > len(_policies(groups))
 
 
@@ -95,7 +97,7 @@ def _by_training(groups: Sequence[Group]) -> list[list[Group]]:
 
 
 def _unfair(groups: Sequence[Group], token_tolerance: float) -> list[SpecWarning]:
-    """Differences in budget, or else in what was recorded, which those would explain."""
+    """Differences in the configuration or, only if there are none to explain them, in what the runs recorded."""
     runs = [run for group in groups for run in group.runs]
     return _configured_differences(groups, runs) or [
         *(problem for run in runs[1:] for problem in recorded_differences(runs[0], run, last_shared(runs))),
@@ -113,14 +115,16 @@ def caveats(groups: Sequence[Group]) -> list[str]:
     runs = _at_least_two(groups)
     _check_averaged(groups)
     first, *others = firsts = [group.runs[0] for group in groups]
-    found = _configured_differences(groups, firsts)
-    found += [each for run in others for each in recorded_differences(first, run, last_shared(firsts))]
-    found += step_differences(firsts, last_shared(firsts))
-    return _as_caveats([*found, *input_differences(runs)])
+    differences = _configured_differences(groups, firsts)
+    differences += [
+        difference for run in others for difference in recorded_differences(first, run, last_shared(firsts))
+    ]
+    differences += step_differences(firsts, last_shared(firsts))
+    return _as_caveats([*differences, *input_differences(runs)])
 
 
-def _as_caveats(found: Sequence[SpecWarning]) -> list[str]:
-    return [f"Not like for like: {each.error.finding}." for each in found]
+def _as_caveats(differences: Sequence[SpecWarning]) -> list[str]:
+    return [f"Not like for like: {difference.error.finding}." for difference in differences]
 
 
 def _at_least_two(groups: Sequence[Group]) -> list[Run]:
@@ -133,35 +137,35 @@ def _at_least_two(groups: Sequence[Group]) -> list[Run]:
 
 
 def _configured_differences(groups: Sequence[Group], runs: Sequence[Run]) -> list[SpecWarning]:
-    found = list(_job_differences(runs[0], runs[1:], settings.training))
+    differences = list(_job_differences(runs[0], runs[1:], settings.training))
     if math.isnan(token_means(groups)[0]) or token_excess(groups) > DEFAULT_TOKEN_TOLERANCE:
-        found += _budget_differences(runs[0], runs[1:])
-    return found
+        differences += _budget_differences(runs[0], runs[1:])
+    return differences
 
 
 def _job_differences(first: Run, others: Sequence[Run], read: _Read) -> Iterator[SpecWarning]:
     """One line per field and value that differs from the first run's."""
-    found: dict[tuple[str, str, str], list[str]] = {}
+    by_difference: dict[tuple[str, str, str], list[str]] = {}
     for run in others:
         for key, left, right in _differing(first, run, read):
-            found.setdefault((key, repr(left), repr(right)), []).append(str(run.directory))
-    for (key, left, right), directories in found.items():
-        there = ", ".join(directories)
-        yield SpecWarning(f"spec.{key}", f"{left} in {first.directory} but {right} in {there}", _FIXES.get(key, _FIX))
+            by_difference.setdefault((key, repr(left), repr(right)), []).append(str(run.directory))
+    for (key, left, right), directories in by_difference.items():
+        listed = ", ".join(directories)
+        yield SpecWarning(f"spec.{key}", f"{left} in {first.directory} but {right} in {listed}", _FIXES.get(key, _FIX))
 
 
 def _budget_differences(first: Run, others: Sequence[Run]) -> Iterator[SpecWarning]:
     """Compare the budgets per iteration. Samples and tokens can only be compared as recorded."""
     budget, unit = _budget(first)
-    found: dict[tuple[float, str], list[str]] = {}
+    by_budget: dict[tuple[float, str], list[str]] = {}
     for run in others:
-        there, its_unit = _budget(run)
-        if its_unit == unit and not math.isclose(budget, there, rel_tol=_BUDGET_TOLERANCE):
-            found.setdefault((there, _as_product(run)), []).append(str(run.directory))
-    for (there, product), directories in found.items():
+        run_budget, run_unit = _budget(run)
+        if run_unit == unit and not math.isclose(budget, run_budget, rel_tol=_BUDGET_TOLERANCE):
+            by_budget.setdefault((run_budget, _as_product(run)), []).append(str(run.directory))
+    for (run_budget, product), directories in by_budget.items():
         yield SpecWarning(
             "spec.allocation",
-            f"{budget:,.0f} {unit} per iteration in {first.directory} ({_as_product(first)}) but {there:,.0f} in "
+            f"{budget:,.0f} {unit} per iteration in {first.directory} ({_as_product(first)}) but {run_budget:,.0f} in "
             f"{', '.join(directories)} ({product})",
             f"more {unit} are not a better allocation; repeat one run with a promptsPerIteration that makes them equal",
         )
@@ -169,11 +173,11 @@ def _budget_differences(first: Run, others: Sequence[Run]) -> Iterator[SpecWarni
 
 def _budget(run: Run) -> tuple[float, str]:
     """The average budget of an iteration, and its unit."""
-    each, unit = _each(run)
-    return each * run.job.spec.algorithm.prompts_per_iteration, unit
+    per_prompt, unit = _budget_per_prompt(run)
+    return per_prompt * run.job.spec.algorithm.prompts_per_iteration, unit
 
 
-def _each(run: Run) -> tuple[float, str]:
+def _budget_per_prompt(run: Run) -> tuple[float, str]:
     allocation = run.job.spec.allocation
     if allocation.tokens_per_prompt is not None:
         return allocation.tokens_per_prompt, "tokens"
@@ -181,8 +185,8 @@ def _each(run: Run) -> tuple[float, str]:
 
 
 def _as_product(run: Run) -> str:
-    each, unit = _each(run)
-    return f"promptsPerIteration {run.job.spec.algorithm.prompts_per_iteration} × {unit}PerPrompt {each:g}"
+    per_prompt, unit = _budget_per_prompt(run)
+    return f"promptsPerIteration {run.job.spec.algorithm.prompts_per_iteration} × {unit}PerPrompt {per_prompt:g}"
 
 
 def _check_averaged(groups: Sequence[Group]) -> None:
@@ -192,9 +196,9 @@ def _check_averaged(groups: Sequence[Group]) -> None:
 
 
 def _within(group: Group) -> Iterator[SpecWarning]:
-    taken: dict[int, Run] = {}
+    by_seed: dict[int, Run] = {}
     for run, seed in zip(group.runs, group.seeds, strict=True):
-        first, other = group.runs[0], taken.setdefault(seed, run)
+        first, same_seed = group.runs[0], by_seed.setdefault(seed, run)
         for key, left, right in _differing(first, run, settings.experiment):
             yield SpecWarning(
                 f"spec.{key}",
@@ -202,10 +206,10 @@ def _within(group: Group) -> Iterator[SpecWarning]:
                 f"runs of {group.label} are averaged, so leave out the label, or give one its own: "
                 f"LABEL={run.directory}",
             )
-        if other is not run:
+        if same_seed is not run:
             yield SpecWarning(
                 "spec.algorithm.seed",
-                f"{other.directory} and {run.directory} are both in group {group.label} and have seed {seed}",
+                f"{same_seed.directory} and {run.directory} are both in group {group.label} and have seed {seed}",
                 f"use a different seed for each run, or give one a label: LABEL={run.directory}",
             )
 

@@ -92,8 +92,8 @@ class Comparison:
         return FORMATS[self.metric]
 
     def is_difference_interpolated(self, result: Result) -> bool:
-        """Whether the score of this group or that of the baseline is."""
-        return any(each.is_interpolated for each in self.results if each.label in (result.label, self.baseline))
+        """Whether the score of this group or that of the baseline is interpolated."""
+        return any(row.is_interpolated for row in self.results if row.label in (result.label, self.baseline))
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,7 +101,7 @@ class _Side:
     group: Group
     curves: Curves
     score: FloatArray
-    """Of each run, at the cost that all runs have reached."""
+    """Each run's score at the cost that all runs have reached."""
     is_interpolated: bool
 
 
@@ -168,8 +168,8 @@ def overlay(groups: Sequence[Group], spent: Spent) -> Overlay:
     """
     name, metric = _evaluation_set(groups), _metric(groups)
     runs = [[_curve(run, name, spent, metric) for run in group.runs] for group in groups]
-    each = [curve for group in runs for curve in group]
-    start, end = max(x[0] for x, _ in each), min(x[-1] for x, _ in each)
+    all_curves = [curve for group in runs for curve in group]
+    start, end = max(x[0] for x, _ in all_curves), min(x[-1] for x, _ in all_curves)
     if start > end:
         raise ValueError(
             "RUN_DIRS: the runs' evaluations have no range of cost in common; use the same spec.evaluation in all, "
@@ -244,10 +244,10 @@ def _by_evaluation(group: Group, name: str, first: float, spent: Spent, limit: f
     A run that has ended stays at its last evaluation.
     """
     runs = [(_curve(run, name, ITERATIONS, metric)[0], *_curve(run, name, spent, metric)) for run in group.runs]
-    shared = np.unique(np.concatenate([at for at, _, _ in runs]).clip(min=first))
+    shared = np.unique(np.concatenate([iterations for iterations, _, _ in runs]).clip(min=first))
     return Curves(
-        cost=np.stack([np.interp(shared, at, cost) for at, cost, _ in runs]),
-        score=np.stack([np.interp(shared, at, score) for at, _, score in runs]),
+        cost=np.stack([np.interp(shared, iterations, cost) for iterations, cost, _ in runs]),
+        score=np.stack([np.interp(shared, iterations, score) for iterations, _, score in runs]),
         limit=limit,
     )
 

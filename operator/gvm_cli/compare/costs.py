@@ -25,7 +25,7 @@ class CostKind:
     name: str
     """Follows a number, as in 3,000 generated tokens."""
     unit: str
-    """The same in short."""
+    """Short form of the name."""
     meaning: str
 
 
@@ -41,18 +41,18 @@ def _price(line: IterationRecord) -> float:
 
 
 def _seconds(lines: Sequence[IterationRecord]) -> list[float]:
-    """After a record that was lost, the sum is unknown."""
+    """Cumulative seconds of training. After a lost record, the sum is unknown."""
     numbers = pairwise([0, *(line.iteration for line in lines)])
-    own = [
+    durations = [
         _own_seconds(line) if now <= before + 1 else math.nan
         for line, (before, now) in zip(lines, numbers, strict=True)
     ]
-    return list(accumulate(own))
+    return list(accumulate(durations))
 
 
 def _own_seconds(line: IterationRecord) -> float:
-    aside = sum(line.stage_seconds(stage) or 0.0 for stage in ("evaluate", "checkpoint"))
-    return or_nan(line.stage_seconds("total")) - aside if line.iteration else 0.0
+    excluded = sum(line.stage_seconds(stage) or 0.0 for stage in ("evaluate", "checkpoint"))
+    return or_nan(line.stage_seconds("total")) - excluded if line.iteration else 0.0
 
 
 COSTS: Mapping[CostName, CostKind] = {

@@ -35,11 +35,11 @@ def input_differences(runs: Sequence[Run]) -> Iterator[SpecWarning]:
     """Inputs that two jobs name alike, but whose content differed, as after replacing a file between the runs."""
     first: dict[_Input, tuple[object, Run]] = {}
     for run in runs:
-        for each, content in _inputs(run):
-            expected, other = first.setdefault(each, (content, run))
+        for source, content in _inputs(run):
+            expected, first_run = first.setdefault(source, (content, run))
             if content != expected:
-                reason = f"{each.difference} in {run.directory} than in {other.directory}"
-                yield SpecWarning(each.field, reason, each.fix)
+                reason = f"{source.difference} in {run.directory} than in {first_run.directory}"
+                yield SpecWarning(source.field, reason, source.fix)
 
 
 def _inputs(run: Run) -> Iterator[tuple[_Input, object]]:
@@ -70,22 +70,22 @@ def _inputs(run: Run) -> Iterator[tuple[_Input, object]]:
 def step_differences(runs: Sequence[Run], last: int | None) -> Iterator[SpecWarning]:
     """Runs with more optimiser steps than configured, and different numbers of steps at the last common iteration."""
     steps = [(or_nan(_line(run, last).step), run) for run in runs] if last is not None else []
-    known = sorted(((taken, run) for taken, run in steps if not math.isnan(taken)), key=lambda each: each[0])
-    if last is None or not known:
+    recorded = sorted(((taken, run) for taken, run in steps if not math.isnan(taken)), key=lambda pair: pair[0])
+    if last is None or not recorded:
         return
-    too_many = [(taken, run) for taken, run in known if taken > _asked_steps(run, last)]
+    too_many = [(taken, run) for taken, run in recorded if taken > _asked_steps(run, last)]
     for taken, run in too_many:
         yield SpecWarning(
             f"optimiser steps at iteration {last}",
             f"{taken:,.0f} in {run.directory}, whose job asks for {_asked_steps(run, last):,}",
             "more updates are not a better allocation; repeat the run with its job.yaml unchanged",
         )
-    (fewest, one), (most, other) = known[0], known[-1]
+    (fewest, fewest_run), (most, most_run) = recorded[0], recorded[-1]
     if not too_many and most - fewest > _STEP_TOLERANCE * most:
         yield SpecWarning(
             f"optimiser steps at iteration {last}",
-            f"{fewest:,.0f} in {one.directory} but {most:,.0f} in {other.directory}, more than {_STEP_TOLERANCE:.0%} "
-            "apart",
+            f"{fewest:,.0f} in {fewest_run.directory} but {most:,.0f} in {most_run.directory}, "
+            f"more than {_STEP_TOLERANCE:.0%} apart",
             "too many updates had no gradient and were skipped; repeat both runs with a larger "
             "algorithm.promptsPerIteration or fewer updatesPerIteration",
         )
@@ -117,7 +117,7 @@ def token_means(groups: Sequence[Group]) -> list[float]:
     if last is None:
         return [math.nan] * len(groups)
     totals = [[total_tokens(_line(run, last)) for run in group.runs] for group in groups]
-    return [sum(each) / len(each) for each in totals]
+    return [sum(group_totals) / len(group_totals) for group_totals in totals]
 
 
 def steps_remark(groups: Sequence[Group]) -> str:
@@ -127,11 +127,11 @@ def steps_remark(groups: Sequence[Group]) -> str:
     if last is None:
         return ""
     steps = [(run, or_nan(_line(run, last).step)) for run in runs]
-    known = [(run, taken, _asked_steps(run, last)) for run, taken in steps if not math.isnan(taken)]
-    if len({taken for _, taken, _ in known}) < 2:
+    recorded = [(run, taken, _asked_steps(run, last)) for run, taken in steps if not math.isnan(taken)]
+    if len({taken for _, taken, _ in recorded}) < 2:
         return ""
     skipped = ", ".join(
-        f"{run.directory} {asked - taken:,.0f} of {asked:,}" for run, taken, asked in known if taken < asked
+        f"{run.directory} {asked - taken:,.0f} of {asked:,}" for run, taken, asked in recorded if taken < asked
     )
     return f"Updates skipped for lack of a gradient, up to iteration {last}: {skipped}."
 
@@ -145,19 +145,19 @@ def token_excess(groups: Sequence[Group]) -> float:
 def _rate_difference(a: Run, b: Run) -> Iterator[SpecWarning]:
     """The first step at which a's learning rate differs from b's at that step and at the steps around it."""
     # Iterations without an update, because no prompt had a gradient, are recorded with 0.
-    known = {or_nan(line.step): or_nan(line.learning_rate) for line in b.trained}
-    steps = sorted(step for step, rate in known.items() if rate > 0 and not math.isnan(step))
+    rates = {or_nan(line.step): or_nan(line.learning_rate) for line in b.trained}
+    steps = sorted(step for step, rate in rates.items() if rate > 0 and not math.isnan(step))
     for line in a.trained:
         step, rate = or_nan(line.step), or_nan(line.learning_rate)
         before, after = bisect_right(steps, step) - 1, bisect_left(steps, step)
         if not rate > 0 or before < 0 or after >= len(steps):
             continue
-        low, high = sorted((known[steps[before]], known[steps[after]]))
+        low, high = sorted((rates[steps[before]], rates[steps[after]]))
         if not low * (1 - 1e-6) <= rate <= high * (1 + 1e-6):
-            there = f"{low:g}" if low == high else f"{low:g} to {high:g}"
+            b_rates = f"{low:g}" if low == high else f"{low:g} to {high:g}"
             yield SpecWarning(
                 f"learning rate at step {step:,.0f}",
-                f"{rate:g} in {a.directory} but {there} in {b.directory}",
+                f"{rate:g} in {a.directory} but {b_rates} in {b.directory}",
                 "see learner.deepspeed and warmupSteps, and repeat one run with the other's",
             )
             return
@@ -168,14 +168,14 @@ def evaluation_difference(a: Run, b: Run, last: int | None) -> Iterator[SpecWarn
     if last is None:
         return
     ends = {run.lines[-1].iteration for run in (a, b)}  # the last iteration is always evaluated
-    at = [[i for line in run.evaluated if (i := line.iteration) <= last and i not in ends] for run in (a, b)]
-    if at[0] != at[1]:
-        first = min(set(at[0]) ^ set(at[1]))
-        one, other = (a, b) if first in at[0] else (b, a)
+    iterations = [[i for line in run.evaluated if (i := line.iteration) <= last and i not in ends] for run in (a, b)]
+    if iterations[0] != iterations[1]:
+        first = min(set(iterations[0]) ^ set(iterations[1]))
+        evaluated, unevaluated = (a, b) if first in iterations[0] else (b, a)
         field = "everyIterations" if first else "beforeTraining"
         yield SpecWarning(
             f"evaluation at iteration {first}",
-            f"in {one.directory} but not in {other.directory}",
+            f"in {evaluated.directory} but not in {unevaluated.directory}",
             f"more evaluations find a higher maximum; repeat one run with the other's spec.evaluation.{field}",
         )
 

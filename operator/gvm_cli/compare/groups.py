@@ -31,7 +31,7 @@ class Group:
         return ", ".join(str(run.directory) for run in self.runs)
 
 
-def read_groups(given: Sequence[str], namespace: str | None = None) -> tuple[Group, ...]:
+def read_groups(arguments: Sequence[str], namespace: str | None = None) -> tuple[Group, ...]:
     """Group the runs named on the command line, in that order. Each argument is RUN_DIR or LABEL=RUN_DIR.
 
     Runs without a label are grouped by their settings. Files are ignored, because a shell's pattern can match a job
@@ -41,7 +41,7 @@ def read_groups(given: Sequence[str], namespace: str | None = None) -> tuple[Gro
     Raises:
         ValueError: a label is invalid, or a run does not exist.
     """
-    read = [_read_directories(text) if namespace is None else _read_job(text, namespace) for text in given]
+    read = [_read_directories(text) if namespace is None else _read_job(text, namespace) for text in arguments]
     named = iter(_names([run for label, runs in read if not label for run in runs]))
     members: dict[str, list[Run]] = {}
     for label, runs in read:
@@ -52,16 +52,16 @@ def read_groups(given: Sequence[str], namespace: str | None = None) -> tuple[Gro
 
 def _names(runs: Sequence[Run]) -> list[str]:
     """The name of each run's group. Length and machines only count if runs would otherwise share a seed."""
-    found = _names_by(settings.experiment, runs)
-    seeds = {(name, run.job.spec.algorithm.seed) for name, run in zip(found, runs, strict=True)}
-    return found if len(seeds) == len(runs) else _names_by(settings.all_but_seed, runs)
+    names = _names_by(settings.experiment, runs)
+    seeds = {(name, run.job.spec.algorithm.seed) for name, run in zip(names, runs, strict=True)}
+    return names if len(seeds) == len(runs) else _names_by(settings.all_but_seed, runs)
 
 
 def _names_by(read: Callable[[Run], settings.Settings], runs: Sequence[Run]) -> list[str]:
-    each = [read(run) for run in runs]
-    distinct = {settings.identity(own): own for own in each}
+    by_run = [read(run) for run in runs]
+    distinct = {settings.identity(values): values for values in by_run}
     names = dict(zip(distinct, settings.names(list(distinct.values())), strict=True))
-    return [names[settings.identity(own)] for own in each]
+    return [names[settings.identity(values)] for values in by_run]
 
 
 def _read_directories(text: str) -> tuple[str, list[Run]]:
@@ -94,7 +94,7 @@ def _parse(text: str) -> tuple[str, list[Path]]:
     if Path(rest).is_dir():
         return label, [Path(rest)]
     # Path.glob does not accept absolute patterns.
-    found = [Path(each) for each in sorted(glob.glob(rest)) if Path(each).is_dir()]  # noqa: PTH207
-    if not found:
+    directories = [Path(match) for match in sorted(glob.glob(rest)) if Path(match).is_dir()]  # noqa: PTH207
+    if not directories:
         raise ValueError(f"{text}: directory {rest} does not exist; give a run directory")
-    return label, found
+    return label, directories

@@ -124,12 +124,12 @@ def difference_interval(values: FloatArray, baseline: FloatArray, *, is_paired: 
     mean = float(values.mean() - baseline.mean())
     if min(values.size, baseline.size) < 2:
         return Interval(mean=mean, half=float("nan"))
-    parts = [each.var(ddof=1) / each.size for each in (values, baseline)]
+    parts = [sample.var(ddof=1) / sample.size for sample in (values, baseline)]
     if sum(parts) == 0:
         return Interval(mean=mean, half=0.0)
     # Degrees of freedom by Welch and Satterthwaite.
     freedom = sum(parts) ** 2 / sum(
-        part**2 / (each.size - 1) for part, each in zip(parts, (values, baseline), strict=True)
+        part**2 / (sample.size - 1) for part, sample in zip(parts, (values, baseline), strict=True)
     )
     return Interval(mean=mean, half=float(stats.t.ppf(0.5 + LEVEL / 2, freedom) * np.sqrt(sum(parts))))
 

@@ -39,7 +39,7 @@ def experiment(run: Run) -> Settings:
 
 
 def all_but_seed(run: Run) -> Settings:
-    """Also length and machines."""
+    """All settings except the seed, including length and machines."""
     return {key: value for key, _, value in changes.settings(run.job.spec) if key != _SEED}
 
 
@@ -48,48 +48,48 @@ def _among(settings: Settings, prefixes: tuple[str, ...]) -> Settings:
 
 
 def identity(settings: Settings) -> str:
-    """Equal for equal settings."""
+    """A key that is equal for equal settings."""
     return json.dumps(settings, sort_keys=True)
 
 
-def differing(each: Sequence[Settings]) -> list[str]:
-    """The paths whose values are not the same in all."""
-    keys = sorted({key for settings in each for key in settings})
-    return [key for key in keys if any(settings.get(key) != each[0].get(key) for settings in each)]
+def differing(variants: Sequence[Settings]) -> list[str]:
+    """The paths whose values are not the same in all variants."""
+    keys = sorted({key for settings in variants for key in settings})
+    return [key for key in keys if any(settings.get(key) != variants[0].get(key) for settings in variants)]
 
 
-def names(each: Sequence[Settings]) -> list[str]:
-    """A name of its own for each of these different settings: the policy, and what differs within a policy.
+def names(variants: Sequence[Settings]) -> list[str]:
+    """A unique name for each of these different settings: the policy, and what differs within a policy.
 
     Example:
         ["uniform", "gvm learningRate=1e-05", "gvm learningRate=0.0001"]
     """
-    has_one_policy = POLICY not in differing(each)
-    found = []
-    for settings in each:
-        peers = [other for other in each if other[POLICY] == settings[POLICY]]
+    has_one_policy = POLICY not in differing(variants)
+    labels = []
+    for settings in variants:
+        peers = [peer for peer in variants if peer[POLICY] == settings[POLICY]]
         keys = _worth_naming(peers)
         parts = [f"{_short(key, keys)}={value_text(settings.get(key))}" for key in keys]
-        found.append(" ".join(parts if parts and has_one_policy else [str(settings[POLICY]), *parts]))
-    return list(_unique(found))
+        labels.append(" ".join(parts if parts and has_one_policy else [str(settings[POLICY]), *parts]))
+    return list(_unique(labels))
 
 
-def _unique(wanted: Iterable[str]) -> Iterator[str]:
-    """The names, with a number after those that came before."""
+def _unique(labels: Iterable[str]) -> Iterator[str]:
+    """The names, with a number appended to repeated ones."""
     seen: list[str] = []
-    for name in wanted:
+    for name in labels:
         seen.append(name)
         yield name if seen.count(name) == 1 else f"{name} ({seen.count(name)})"
 
 
-def _worth_naming(each: Sequence[Settings]) -> list[str]:
+def _worth_naming(variants: Sequence[Settings]) -> list[str]:
     """All paths that differ, or if they are many, enough of them to tell the settings apart."""
-    keys = differing(each)
+    keys = differing(variants)
     if len(keys) <= _MOST_NAMED:
         return keys
 
     def num_distinct(chosen: Sequence[str]) -> int:
-        return len({identity({key: settings.get(key) for key in chosen}) for settings in each})
+        return len({identity({key: settings.get(key) for key in chosen}) for settings in variants})
 
     kept: list[str] = []
     for key in sorted(keys, key=len):

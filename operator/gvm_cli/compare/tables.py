@@ -56,43 +56,43 @@ METHOD = (
 def remarks(groups: Sequence[Group], token_tolerance: float) -> list[str]:
     """Remarks on how reliable the comparison is. Generated tokens get one if they differ by more than the tolerance."""
     few = [group.label for group in groups if len(group.runs) < _FEW_SEEDS]
-    found = [f"Fewer than three seeds for {', '.join(few)}: a difference may be chance."] if few else []
-    found += [f"{group.label} has only one seed, so it has no interval." for group in groups if len(group.runs) == 1]
+    notes = [f"Fewer than three seeds for {', '.join(few)}: a difference may be chance."] if few else []
+    notes += [f"{group.label} has only one seed, so it has no interval." for group in groups if len(group.runs) == 1]
     excess = token_excess(groups)
     if excess > token_tolerance:
         spent = ", ".join(f"{group.label} {mean:,.0f}" for group, mean in zip(groups, token_means(groups), strict=True))
-        found.append(
+        notes.append(
             f"Generated tokens differ by {excess:.0%} at the last shared iteration ({spent} on average). Results by "
             "tokens therefore compare different numbers of updates, and results by iterations different numbers of "
             "tokens."
         )
-    found += [remark] if (remark := steps_remark(groups)) else []
+    notes += [remark] if (remark := steps_remark(groups)) else []
     baselines = {group.label: group.runs[0].job.spec.algorithm.baseline for group in groups}
     policies = {group.runs[0].job.spec.allocation.policy for group in groups}
     if len(set(baselines.values())) > 1 and len(policies) > 1:
         named = ", ".join(f"{label} {baseline}" for label, baseline in baselines.items())
-        found.append(f"The estimators differ too (spec.algorithm.baseline: {named}), so not all is due to allocation.")
+        notes.append(f"The estimators differ too (spec.algorithm.baseline: {named}), so not all is due to allocation.")
     first, *others = dict.fromkeys(name for group in groups for run in group.runs for name in run.evaluation_sets)
     if others:
         verbs = ("was", "is") if len(others) == 1 else ("were", "are")
-        found.append(
+        notes.append(
             f"Compared on {first} only; {', '.join(others)} {verbs[0]} measured too but {verbs[1]} not compared."
         )
-    return found + [remark for group in groups for run in group.runs if (remark := _about_end(run))]
+    return notes + [remark for group in groups for run in group.runs if (remark := _about_end(run))]
 
 
 def coarse_remarks(groups: Sequence[Group], comparison: Comparison) -> list[str]:
     """A remark on each run whose accuracy is read off the line from its first evaluation to a much later second."""
-    found = []
+    notes = []
     for run in (run for group in groups for run in group.runs):
         costs = costs_of_evaluations(run, comparison.evaluation_set, comparison.cost.spent)[:2]
         if costs[0] < comparison.limit < _NEAR * costs[-1]:
-            found.append(
+            notes.append(
                 f"{run.directory} was not evaluated between {costs[0]:,.0f} and {costs[-1]:,.0f} "
                 f"{comparison.cost.unit}. Accuracy rarely rises in a straight line, so its interpolated value may be "
                 "far off; lower spec.evaluation.everyIterations."
             )
-    return found
+    return notes
 
 
 def _about_end(run: Run) -> str:
@@ -110,7 +110,7 @@ def _about_end(run: Run) -> str:
 def result_table(comparison: Comparison) -> Table:
     """Header and one row per group."""
     base, unit, form = comparison.baseline, comparison.cost.unit, comparison.form
-    is_graded = any(each.reward and each.reward.mean != each.accuracy.mean for each in comparison.results)
+    is_graded = any(result.reward and result.reward.mean != result.accuracy.mean for result in comparison.results)
     others = [metric for metric in FORMATS if metric != comparison.metric and is_graded]
     rows: Table = [
         (
@@ -145,16 +145,23 @@ def savings_table(comparisons: Mapping[CostName, Comparison | None]) -> Table:
 
     Each cost has its own limit, and so the baseline's best accuracy within it differs. The header names it.
     """
-    known = next((each for each in comparisons.values() if each is not None), None)
-    if known is None:
+    first = next((comparison for comparison in comparisons.values() if comparison is not None), None)
+    if first is None:
         return []
     rows = [
-        (result.label, *("unknown" if each is None else _ratio(each.results[at]) for each in comparisons.values()))
-        for at, result in enumerate(known.results)
-        if result.label != known.baseline
+        (
+            result.label,
+            *(
+                "unknown" if comparison is None else _ratio(comparison.results[index])
+                for comparison in comparisons.values()
+            ),
+        )
+        for index, result in enumerate(first.results)
+        if result.label != first.baseline
     ]
     header = [
-        COSTS[name].name + (f", to {each.form.value(each.best)}" if each else "") for name, each in comparisons.items()
+        COSTS[name].name + (f", to {comparison.form.value(comparison.best)}" if comparison else "")
+        for name, comparison in comparisons.items()
     ]
     return [("saving in", *header), *rows] if rows else []
 

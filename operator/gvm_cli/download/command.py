@@ -35,7 +35,7 @@ def download(
             if not download_whole(
                 source, destination, lambda inside, folder: files.download(folder, [inside], on_progress)
             ):
-                kept = sorted({"/".join(Path(each).parts[:2]) for each in files.find(["checkpoints"])})
+                kept = sorted({"/".join(Path(file).parts[:2]) for file in files.find(["checkpoints"])})
                 others = f"; --path can be {', '.join(kept)}" if kept else f"; {files.see_status}"
                 raise ValueError(f"job {name} has no {path} ({files.state}){others}")
     typer.echo(f"downloaded {named} to {destination}")

@@ -1,4 +1,4 @@
-"""Puts a copy of a part of a run directory in its place, whole or not at all."""
+"""Copies a part of a run directory to its destination, atomically."""
 
 import tempfile
 from collections.abc import Callable

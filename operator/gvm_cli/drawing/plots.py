@@ -175,7 +175,7 @@ def to_png(figure: Figure) -> bytes:
 
 def css_variables(*, dark: bool) -> str:
     """The CSS declarations that `to_svg` requires."""
-    return " ".join(f"{_variable(light)}: {other if dark else light};" for light, other in _DARK.items())
+    return " ".join(f"{_variable(light)}: {dark_colour if dark else light};" for light, dark_colour in _DARK.items())
 
 
 def _variable(colour: str) -> str:

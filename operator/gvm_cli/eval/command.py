@@ -85,7 +85,7 @@ def evaluate(
 
     Example: gvm eval runs/arithmetic --model checkpoints/best --model checkpoints/final
     """
-    is_here, given, sets = not cluster and namespace is None, models or [], datasets or []
+    is_here, model_paths, sets = not cluster and namespace is None, models or [], datasets or []
     # With --cluster, an argument that is not a file names a job.
     is_run = file.is_dir() or not (is_here or file.exists() or file.suffix)
     if is_here and not (file.exists() or file.suffix):
@@ -96,24 +96,28 @@ def evaluate(
         if not is_run:
             job, warnings = read_here(file, overrides)
             warn(warnings)
-            given = given or [job.spec.model.path]
+            model_paths = model_paths or [job.spec.model.path]
         elif is_here:
             job, start = with_changes(open_run(file).read_job(), overrides), Path.cwd()
             run_dir = stack.enter_context(in_working_directory(RunDirectory(file), job.spec)).path
-            given = [
-                str(run_dir / each) if each.startswith("checkpoints/") else _seen_from(start, each) for each in given
+            model_paths = [
+                str(run_dir / path) if path.startswith("checkpoints/") else _seen_from(start, path)
+                for path in model_paths
             ]
             names = {data.name for data in job.spec.evaluation.datasets}
-            sets = [each if each in names else _seen_from(start, each) for each in sets]
+            sets = [dataset if dataset in names else _seen_from(start, dataset) for dataset in sets]
         else:
             job, best = _job_in_cluster(file, namespace)
-            job, given = with_changes(job, overrides), given or [best or default_in_cluster(str(file), namespace)]
+            job, model_paths = (
+                with_changes(job, overrides),
+                model_paths or [best or default_in_cluster(str(file), namespace)],
+            )
             run_dir = Path(RUN_DIR, job.metadata.name)
         job = with_sets(job, sets, {"split": split, "limit": limit, "samples": samples, "temperature": temperature})
         if is_here:
-            plan = _plan_here(job, given, run_dir)
+            plan = _plan_here(job, model_paths, run_dir)
         else:
-            plan = _plan_in_cluster(job, given, run_dir if is_run else None, namespace, timeout)
+            plan = _plan_in_cluster(job, model_paths, run_dir if is_run else None, namespace, timeout)
         variables = {name: str(value) for name, value in {EVAL_RUN: plan.run_dir, EVAL_LIMIT: limit}.items() if value}
         _execute(plan, variables, timeout=timeout, keep=keep, as_json=as_json)
 
@@ -152,22 +156,26 @@ def _job_in_cluster(name: Path, namespace: str | None) -> tuple[GVMTrainingJob, 
     return validate_job(written, is_recorded=True), read_status(manifest).progress.best_checkpoint
 
 
-def _plan_here(job: GVMTrainingJob, given: Sequence[str], named: Path | None) -> _Plan:
+def _plan_here(job: GVMTrainingJob, model_paths: Sequence[str], named_run: Path | None) -> _Plan:
     base = Path("runs", job.metadata.name)
-    run_dir = named or find_run(base, job=job, is_named=False) or base
+    run_dir = named_run or find_run(base, job=job, is_named=False) or base
     models = [
-        Model(name=each, path=each) if each == job.spec.model.path else model_here(each, run_dir=run_dir)
-        for each in given
+        Model(name=path, path=path) if path == job.spec.model.path else model_here(path, run_dir=run_dir)
+        for path in model_paths
     ] or [default_model(RunDirectory(run_dir))]
     jobs = {model: with_model(job, model.path) for model in models}
-    warn(remark for each in jobs.values() for remark in _check(each))
+    warn(remark for model_job in jobs.values() for remark in _check(model_job))
     exit_unless_installed(job.spec, has_gpus=bool(visible_gpus()))
     # Any model but the job's own may be an export of its run.
-    runs = [named, *(model.run_dir for model in models), run_dir if set(given) != {job.spec.model.path} else None]
-    meant = next((path.absolute() for path in runs if path and RunDirectory(path).job.is_file()), None)
-    if named is None and meant == run_dir.absolute():
+    runs = [
+        named_run,
+        *(model.run_dir for model in models),
+        run_dir if set(model_paths) != {job.spec.model.path} else None,
+    ]
+    source_run = next((path.absolute() for path in runs if path and RunDirectory(path).job.is_file()), None)
+    if named_run is None and source_run == run_dir.absolute():
         _warn_if_other_task(job, RunDirectory(run_dir))
-    return _Plan(jobs=jobs, run_dir=meant, start=partial(run_here, beside=run_dir))
+    return _Plan(jobs=jobs, run_dir=source_run, start=partial(run_here, beside=run_dir))
 
 
 def _warn_if_other_task(job: GVMTrainingJob, newest: RunDirectory) -> None:
@@ -177,18 +185,18 @@ def _warn_if_other_task(job: GVMTrainingJob, newest: RunDirectory) -> None:
 
 
 def _plan_in_cluster(
-    job: GVMTrainingJob, given: Sequence[str], named: Path | None, namespace: str | None, timeout: int
+    job: GVMTrainingJob, model_paths: Sequence[str], named_run: Path | None, namespace: str | None, timeout: int
 ) -> _Plan:
     from gvm_cli.trials.in_cluster import run_in_cluster  # its client is slow to load
 
-    models = [model_in_cluster(each, job_name=job.metadata.name) for each in given]
-    runs = [named, *(model.run_dir for model in models if model.path != job.spec.model.path)]
-    meant = next(filter(None, runs), None)
+    models = [model_in_cluster(path, job_name=job.metadata.name) for path in model_paths]
+    runs = [named_run, *(model.run_dir for model in models if model.path != job.spec.model.path)]
+    source_run = next(filter(None, runs), None)
     jobs = {
-        model: with_model(job, model.path, volume_of=run_dir.name if (run_dir := model.run_dir or meant) else None)
+        model: with_model(job, model.path, volume_of=run_dir.name if (run_dir := model.run_dir or source_run) else None)
         for model in models
     }
-    return _Plan(jobs=jobs, run_dir=meant, start=partial(run_in_cluster, namespace=namespace, timeout=timeout))
+    return _Plan(jobs=jobs, run_dir=source_run, start=partial(run_in_cluster, namespace=namespace, timeout=timeout))
 
 
 def _execute(plan: _Plan, variables: dict[str, str], *, timeout: int, keep: bool, as_json: bool) -> None:
@@ -208,19 +216,19 @@ def _execute(plan: _Plan, variables: dict[str, str], *, timeout: int, keep: bool
 
 
 def _check(job: GVMTrainingJob) -> list[str]:
-    """`check_job`, whose warnings about training do not apply."""
+    """Run `check_job`, and drop its warnings about training."""
     try:
         remarks = check_job(job, runs_here=True, trains=False)
     except InvalidJobError as error:
-        errors = [each.at("--model") if each.field == "spec.model.path" else each for each in error.errors]
+        errors = [problem.at("--model") if problem.field == "spec.model.path" else problem for problem in error.errors]
         raise InvalidJobError(errors) from error
     sections = ("spec.evaluation", "spec.reward")
-    return [each for each in remarks if isinstance(each, SpecWarning) and each.error.field.startswith(sections)]
+    return [remark for remark in remarks if isinstance(remark, SpecWarning) and remark.error.field.startswith(sections)]
 
 
-def _print(found: dict[str, Evaluated], *, as_json: bool) -> None:
-    warn(remark for each in found.values() for remark in each.remarks)
-    results = eval_results.results_of(found)
+def _print(by_model: dict[str, Evaluated], *, as_json: bool) -> None:
+    warn(remark for evaluated in by_model.values() for remark in evaluated.remarks)
+    results = eval_results.results_of(by_model)
     if as_json:
         typer.echo(eval_results.as_json(results))
     else:

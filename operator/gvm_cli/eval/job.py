@@ -15,7 +15,7 @@ from gvm_operator.children.site import CODE_DIR, RUN_DIR
 
 Manifest = dict[str, Any]
 
-_OF_ROWS = ("name", "path", "config", "split", "limit", "holdOut")
+_ROW_FIELDS = ("name", "path", "config", "split", "limit", "holdOut")
 """Fields of an evaluation set that say which rows it has, and not how they are read and answered."""
 _COLUMNS = ("promptField", "answerField", "idField", "imageField")
 
@@ -32,11 +32,11 @@ def with_sets(job: GVMTrainingJob, datasets: Sequence[str], fields: Mapping[str,
         InvalidJobError: there is no set, or the fields do not fit together.
     """
     manifest = _manifest(job)
-    own = {data["name"]: data for data in manifest["spec"].get("evaluation", {}).get("datasets", ())}
-    chosen = {} if datasets else own
-    for given in dict.fromkeys(datasets):
-        name = _free_name(given, taken=[*chosen, *own]) if given not in own else given
-        chosen[name] = own.get(given) or {**_inherited(job), "name": name, "path": given}
+    job_sets = {data["name"]: data for data in manifest["spec"].get("evaluation", {}).get("datasets", ())}
+    chosen = {} if datasets else job_sets
+    for dataset in dict.fromkeys(datasets):
+        name = _free_name(dataset, taken=[*chosen, *job_sets]) if dataset not in job_sets else dataset
+        chosen[name] = job_sets.get(dataset) or {**_inherited(job), "name": name, "path": dataset}
     if not chosen:
         raise InvalidJobError(["--dataset: is missing, and the job has no spec.evaluation.datasets; give one of them"])
     changes = {name: value for name, value in fields.items() if value is not None}
@@ -55,7 +55,7 @@ def _inherited(job: GVMTrainingJob) -> Manifest:
     if not sets:
         return {name: value for name, value in _manifest(dataset).items() if name in _COLUMNS}
     source = sets[0].source_in(dataset)
-    fields = {name: value for name, value in _manifest(sets[0]).items() if name not in _OF_ROWS}
+    fields = {name: value for name, value in _manifest(sets[0]).items() if name not in _ROW_FIELDS}
     return fields if source is None else fields | {"source": dataset.sources[source].name}
 
 

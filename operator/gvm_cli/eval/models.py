@@ -20,7 +20,7 @@ class Model:
     """A model to evaluate."""
 
     name: str
-    """In the results."""
+    """Its name in the results."""
     path: str
     """What the job loads. On this machine never checkpoints/best, which a run may move meanwhile."""
     run_dir: Path | None = None
@@ -38,7 +38,7 @@ def default_model(run: RunDirectory) -> Model:
 
 
 def default_in_cluster(name: str, namespace: str | None) -> str:
-    """The same for a job in a cluster, as a path in its run directory."""
+    """The default model of a job in a cluster, as a path in its run directory."""
     from gvm_cli.records.job_files import JobFiles  # slow to load
     from gvm_cli.records.kubectl import exit_on_transfer_errors
 
@@ -48,16 +48,18 @@ def default_in_cluster(name: str, namespace: str | None) -> str:
         return models.choose().model.relative_to(models.run.path).as_posix()
 
 
-def model_here(given: str, *, run_dir: Path) -> Model:
-    """checkpoints/best and the like are in `run_dir`, unless they exist as they are.
+def model_here(model_path: str, *, run_dir: Path) -> Model:
+    """Resolve a local model. Paths such as checkpoints/best are relative to `run_dir`, unless they exist as typed.
 
     Raises:
         InvalidJobError: the run has no such model, or it is an adapter whose base model is gone or has changed.
     """
-    if (named := RunDirectory(Path(given))).checkpoints.is_dir() and not Path(given, "config.json").exists():
-        raise InvalidJobError([f"--model: {given} is a run; give {named.best_model} or {named.final_model}"])
+    if (named := RunDirectory(Path(model_path))).checkpoints.is_dir() and not Path(model_path, "config.json").exists():
+        raise InvalidJobError([f"--model: {model_path} is a run; give {named.best_model} or {named.final_model}"])
     name = _model_folder(
-        str(run_dir / given) if given.startswith("checkpoints/") and not Path(given).exists() else given
+        str(run_dir / model_path)
+        if model_path.startswith("checkpoints/") and not Path(model_path).exists()
+        else model_path
     )
     model = Model(name=name, path=name)
     try:
@@ -73,7 +75,7 @@ def model_here(given: str, *, run_dir: Path) -> Model:
 
 
 def _check_base(adapter: Model) -> None:
-    """The learner checks this too, but only after the servers have started."""
+    """Check an adapter's base model. The learner does so too, but only after the servers have started."""
     base = read_adapter_config(adapter.path)["base_model_name_or_path"]
     inputs = RunInputs.read(adapter.run_dir) if adapter.run_dir else None
     if Path(base).is_dir():
@@ -87,11 +89,11 @@ def _check_base(adapter: Model) -> None:
         )
 
 
-def model_in_cluster(given: str, *, job_name: str) -> Model:
-    """checkpoints/best and the like are those of the job. The learner finds their iteration."""
-    path = Path(RUN_DIR, job_name, given) if given.startswith("checkpoints/") else Path(given)
+def model_in_cluster(model_path: str, *, job_name: str) -> Model:
+    """Resolve a model in a cluster. Paths such as checkpoints/best are the job's; the learner finds their iteration."""
+    path = Path(RUN_DIR, job_name, model_path) if model_path.startswith("checkpoints/") else Path(model_path)
     run_dir = next((folder for folder in path.parents if folder.parent == Path(RUN_DIR)), None)
-    name = _model_folder(str(path) if run_dir else given)
+    name = _model_folder(str(path) if run_dir else model_path)
     return Model(name=name, path=name, run_dir=run_dir)
 
 

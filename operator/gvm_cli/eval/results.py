@@ -25,7 +25,7 @@ class Result:
     score: EvaluationScore
     accuracy: Estimate
     difference: Estimate | None
-    """Of the accuracy from the first model's, on the same prompts. None for that model itself."""
+    """Accuracy minus the first model's, on the same prompts. None for that model itself."""
     reward_difference: Estimate | None
 
 
@@ -36,19 +36,21 @@ def results_of(by_model: Mapping[str, Evaluated]) -> list[Result]:
         Result(
             dataset=name,
             model=model,
-            iteration=found.iteration,
-            score=found.sets[name].score,
-            accuracy=accuracy_estimate(list(found.sets[name].accuracies.values())),
-            difference=None if found is first else _difference(own, found.sets[name], "accuracy"),
-            reward_difference=None if found is first else _difference(own, found.sets[name], "reward"),
+            iteration=evaluated.iteration,
+            score=evaluated.sets[name].score,
+            accuracy=accuracy_estimate(list(evaluated.sets[name].accuracies.values())),
+            difference=None if evaluated is first else _difference(first_set, evaluated.sets[name], "accuracy"),
+            reward_difference=None if evaluated is first else _difference(first_set, evaluated.sets[name], "reward"),
         )
-        for name, own in first.sets.items()
-        for model, found in by_model.items()
+        for name, first_set in first.sets.items()
+        for model, evaluated in by_model.items()
     ]
 
 
-def _difference(first: EvaluatedSet, other: EvaluatedSet, metric: Metric) -> Estimate | None:
-    before, after = (SetResults(accuracies=each.accuracies, rewards=each.rewards) for each in (first, other))
+def _difference(first: EvaluatedSet, second: EvaluatedSet, metric: Metric) -> Estimate | None:
+    before, after = (
+        SetResults(accuracies=evaluated.accuracies, rewards=evaluated.rewards) for evaluated in (first, second)
+    )
     return after.minus(before, metric)
 
 
@@ -56,15 +58,15 @@ def as_json(results: Sequence[Result]) -> str:
     """A list with one object per set and model. Its figures have the names that they have in metrics.jsonl."""
     objects = [
         {
-            "dataset": each.dataset,
-            "model": each.model,
-            "iteration": each.iteration,
-            **each.score.model_dump(mode="json"),
-            "interval": [each.accuracy.low, each.accuracy.high],
-            "difference": _as_object(each.difference),
-            "reward_difference": _as_object(each.reward_difference),
+            "dataset": result.dataset,
+            "model": result.model,
+            "iteration": result.iteration,
+            **result.score.model_dump(mode="json"),
+            "interval": [result.accuracy.low, result.accuracy.high],
+            "difference": _as_object(result.difference),
+            "reward_difference": _as_object(result.reward_difference),
         }
-        for each in results
+        for result in results
     ]
     return json.dumps(objects, indent=2)
 
@@ -75,15 +77,15 @@ def _as_object(difference: Estimate | None) -> dict[str, object] | None:
 
 def print_results(console: Console, results: Sequence[Result]) -> None:
     """Print a table for each set."""
-    for name in dict.fromkeys(each.dataset for each in results):
-        own = [each for each in results if each.dataset == name]
-        console.print(f"{name}: {_size(own[0].score)}, with 95 % intervals")
+    for name in dict.fromkeys(result.dataset for result in results):
+        on_set = [result for result in results if result.dataset == name]
+        console.print(f"{name}: {_size(on_set[0].score)}, with 95 % intervals")
         # Two tables, because one with four intervals would not fit a terminal.
-        is_graded = any(each.score.is_graded for each in own)
+        is_graded = any(result.score.is_graded for result in on_set)
         for row_of in (_accuracy_row, _reward_row) if is_graded else (_accuracy_row,):
-            rows = [row_of(each, is_compared=len(own) > 1) for each in own]
+            rows = [row_of(result, is_compared=len(on_set) > 1) for result in on_set]
             print_table(console, "", [list(rows[0]), *(list(row.values()) for row in rows)])
-        for line in _sentences(own):
+        for line in _sentences(on_set):
             console.print(printable(line))
 
 
@@ -117,18 +119,18 @@ def _accuracy_row(result: Result, *, is_compared: bool) -> dict[str, str]:
 
 
 def _sentences(results: Sequence[Result]) -> Iterator[str]:
-    is_graded = any(each.score.is_graded for each in results)
-    if all(each.score.reward_mean == each.score.accuracy for each in results):
+    is_graded = any(result.score.is_graded for result in results)
+    if all(result.score.reward_mean == result.score.accuracy for result in results):
         yield f"the {results[0].score.label('reward')} equals the accuracy"
-    for each in results:
-        if each.difference:
-            verdict = verdict_on(each.difference, each.score, "accuracy")
-            yield f"{each.model} against the first model{', in accuracy' * is_graded}: {verdict}"
-        if each.reward_difference and is_graded:
-            verdict = verdict_on(each.reward_difference, each.score, "reward")
-            yield f"{each.model} against the first model, in mean reward: {verdict}"
-        if each.score.overlap_remark:
-            yield f"{each.model}: {each.score.overlap_remark}"
-        if num := each.score.num_unjudged:
-            why = each.score.unjudged_message
-            yield f"{each.model}: {counted(num, 'response')} not judged, and counted as wrong ({why})"
+    for result in results:
+        if result.difference:
+            verdict = verdict_on(result.difference, result.score, "accuracy")
+            yield f"{result.model} against the first model{', in accuracy' * is_graded}: {verdict}"
+        if result.reward_difference and is_graded:
+            verdict = verdict_on(result.reward_difference, result.score, "reward")
+            yield f"{result.model} against the first model, in mean reward: {verdict}"
+        if result.score.overlap_remark:
+            yield f"{result.model}: {result.score.overlap_remark}"
+        if num := result.score.num_unjudged:
+            why = result.score.unjudged_message
+            yield f"{result.model}: {counted(num, 'response')} not judged, and counted as wrong ({why})"

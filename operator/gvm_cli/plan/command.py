@@ -94,7 +94,7 @@ def plan(
     job, warnings = load_with_warnings(file, overrides or ())
     declare_code(job.spec)
     warn(warnings)
-    chosen = gpu_named(gpu or DEFAULT_GPU)
+    gpu_name = gpu_named(gpu or DEFAULT_GPU)
     is_on_cpus = not (gpu or job.spec.rollout.resources.num_gpus or job.spec.learner.resources.num_gpus)
     if not is_on_cpus:
         check_gpus(job.spec)
@@ -116,20 +116,20 @@ def plan(
         network=network * 1e9 / 8,
         interconnect=interconnect * 1e9 / 8,
     )
-    found = estimate(job, shape, chosen, assumed)
-    problems = faults(job, shape, found, assumed)
+    estimated = estimate(job, shape, gpu_name, assumed)
+    problems = faults(job, shape, estimated, assumed)
     if as_json:
-        typer.echo(json.dumps(tables.as_object(shape, found, assumed, problems)))
+        typer.echo(json.dumps(tables.as_object(shape, estimated, assumed, problems)))
     else:
         console = new_console()
-        for line in tables.facts(shape, found, spec, assumed):
+        for line in tables.facts(shape, estimated, spec, assumed):
             console.print(line, soft_wrap=False)
-        print_table(console, f"memory on {chosen}", tables.memory_table(found))
+        print_table(console, f"memory on {gpu_name}", tables.memory_table(estimated))
         if not problems:
-            print_table(console, "an iteration", tables.time_table(found))
-            console.print(tables.run_cost(found), soft_wrap=False)
-        others = [estimate(job, shape, name, assumed) for name in GPUS]
-        print_table(console, "the same job on other GPUs", tables.gpu_table(others))
+            print_table(console, "an iteration", tables.time_table(estimated))
+            console.print(tables.run_cost(estimated), soft_wrap=False)
+        on_all_gpus = [estimate(job, shape, name, assumed) for name in GPUS]
+        print_table(console, "the same job on other GPUs", tables.gpu_table(on_all_gpus))
         console.print(tables.assumptions(assumed), soft_wrap=False)
     if problems:
         raise ValueError("\n".join(problems))
@@ -146,10 +146,10 @@ def _teacher_shape(spec: JobSpec, folder: str | None) -> ModelShape | None:
 
 
 def _plan_on_cpus(spec: JobSpec, shape: ModelShape, *, as_json: bool) -> None:
-    found, room = estimate_on_cpus(spec, shape), Room(memory=memory_here(), disk=shutil.disk_usage(".").free)
+    estimated, room = estimate_on_cpus(spec, shape), Room(memory=memory_here(), disk=shutil.disk_usage(".").free)
     problems = cpu_faults(spec, shape, room)
     if as_json:
-        typer.echo(json.dumps(tables.cpu_object(shape, found, room, problems)))
+        typer.echo(json.dumps(tables.cpu_object(shape, estimated, room, problems)))
     else:
         console = new_console()
         console.print(
@@ -157,8 +157,8 @@ def _plan_on_cpus(spec: JobSpec, shape: ModelShape, *, as_json: bool) -> None:
             f"{shape.num_parameters:,} parameters.",
             soft_wrap=False,
         )
-        print_table(console, "peak memory", tables.cpu_table(found.memory, room.memory))
-        print_table(console, "disk space", tables.cpu_table(found.disk, room.disk))
+        print_table(console, "peak memory", tables.cpu_table(estimated.memory, room.memory))
+        print_table(console, "disk space", tables.cpu_table(estimated.disk, room.disk))
         console.print(
             "These are estimates for sequences of full length; shorter ones need less memory. Not counted: the data, "
             "saved samples, the model's download. Time on CPUs is not estimated.",

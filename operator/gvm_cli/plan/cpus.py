@@ -38,7 +38,7 @@ class CpuEstimate:
 
     @property
     def needs(self) -> Room:
-        """The sums."""
+        """Total memory and disk space."""
         return Room(memory=sum(self.memory.values()), disk=sum(self.disk.values()))
 
     @property
@@ -52,11 +52,13 @@ def estimate_on_cpus(spec: JobSpec, shape: ModelShape) -> CpuEstimate:
     value_bytes = resolved.value_bytes(spec.model, on_gpu=False)
     num_servers, num_learners = spec.rollout.replicas, spec.learner.replicas * spec.learner.processes_per_node
     # What is offloaded stays in the same memory.
-    one = learner_memory(_with_learner(spec, offload="none", offload_activations=None), shape, value_bytes=value_bytes)
+    per_learner = learner_memory(
+        _with_learner(spec, offload="none", offload_activations=None), shape, value_bytes=value_bytes
+    )
     filled = min(1.0, _most_tokens_per_update(spec) / spec.learner.micro_batch_tokens)
-    one = replace(one, activations=round(filled * one.activations))
+    per_learner = replace(per_learner, activations=round(filled * per_learner.activations))
     cache = {entry.get("name"): entry.get("value") for entry in spec.rollout.env}.get(_CACHE)
-    memory = {f"learner: {name}": num_learners * size for name, size in one.parts().items()} | {
+    memory = {f"learner: {name}": num_learners * size for name, size in per_learner.parts().items()} | {
         _COPY: 12 * num_trained(spec, shape),
         "servers: weights, old and new": num_servers * 2 * value_bytes * shape.num_parameters,
         "servers: KV cache": num_servers * (int(cache) if cache and cache.isdecimal() else 1) * 2**30,

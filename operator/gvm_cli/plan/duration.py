@@ -51,8 +51,8 @@ def sampling(
     # With tensor parallelism, each layer sums its hidden states over the GPUs twice.
     latency = 2 * shape.num_layers * _ALL_REDUCE_SECONDS * (num_gpus > 1)
     exchanged = 4 * shape.num_layers * shape.width * resolved.value_bytes(spec.model, on_gpu=True) * (1 - 1 / num_gpus)
-    own = work.num_samples / (spec.rollout.replicas * spec.rollout.data_parallel_size)
-    at_once = max(1.0, min(spec.rollout.concurrency, own, server.cache / (server.cache_per_token * length)))
+    per_server = work.num_samples / (spec.rollout.replicas * spec.rollout.data_parallel_size)
+    at_once = max(1.0, min(spec.rollout.concurrency, per_server, server.cache / (server.cache_per_token * length)))
     step = {
         "memory bandwidth of the servers": (server.weights + at_once * length * server.cache_per_token) / bandwidth,
         "arithmetic of the servers": 2 * num_multiplied(shape) * at_once / (peak * num_gpus),
@@ -60,9 +60,9 @@ def sampling(
     }
     bound = max(step, key=lambda name: step[name])
     alone = max(server.weights / bandwidth, assumed.step_seconds) + latency
-    num_steps = own * assumed.response_tokens / at_once
+    num_steps = per_server * assumed.response_tokens / at_once
     together = num_steps * (step[bound] + latency)
-    together += own * (assumed.prompt_tokens + assumed.response_tokens) * exchanged / (_LINK_SHARE * gpu.link)
+    together += per_server * (assumed.prompt_tokens + assumed.response_tokens) * exchanged / (_LINK_SHARE * gpu.link)
     longest = spec.rollout.max_response_tokens
     steps_left = max(0, longest - assumed.response_tokens)
     if spec.allocation.schedule == "two_stage":  # a stage waits for all prompts
@@ -70,7 +70,7 @@ def sampling(
     elif work.num_rounds > 1:
         steps_left = max(steps_left, work.num_rounds * longest - round(num_steps))
     tail = steps_left * alone
-    prefill = forward_operations(shape, assumed.prompt_tokens) * own * assumed.prompt_tokens / (peak * num_gpus)
+    prefill = forward_operations(shape, assumed.prompt_tokens) * per_server * assumed.prompt_tokens / (peak * num_gpus)
     fix = "rollout.maxResponseTokens bounds it" if tail > together else "more rollout.replicas help"
     if tail > together and work.num_rounds > 1 and spec.allocation.schedule == "sequential":
         fix = f"a lower allocation.maxSamples means fewer than {work.num_rounds} rounds, and {fix}"

@@ -75,7 +75,7 @@ class Estimate:
 
     @property
     def gpu_hours(self) -> float:
-        """Of all iterations, on all GPUs that the job requests."""
+        """GPU hours of all iterations, on all GPUs that the job requests."""
         return self.seconds * self.num_iterations * self.num_gpus / 3600
 
     @property
@@ -127,8 +127,8 @@ def estimate(job: GVMTrainingJob, shape: ModelShape, gpu: str, assumed: Assumpti
 
 def check_gpus(spec: JobSpec) -> None:
     """Raise ValueError if servers or learner request no GPU."""
-    for role, given in (("rollout", spec.rollout), ("learner", spec.learner)):
-        if not given.resources.num_gpus:
+    for role, pod in (("rollout", spec.rollout), ("learner", spec.learner)):
+        if not pod.resources.num_gpus:
             raise SpecError(
                 f"spec.{role}.resources",
                 "requests no GPU, so it cannot be planned on one",

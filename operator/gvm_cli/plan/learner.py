@@ -92,9 +92,9 @@ def learner_memory(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> Lea
 def _resident(spec: JobSpec, size: int) -> int:
     """How many of a model's `size` parameters are on one GPU: its share, and those that ZeRO 3 has gathered."""
     learner = spec.learner
-    own = size // (learner.replicas * learner.processes_per_node) if learner.zero_stage == 3 else size
-    own = 0 if learner.offload == "all" else own
-    return own + (min(size, _MOST_GATHERED) if own < size else 0)
+    kept = size // (learner.replicas * learner.processes_per_node) if learner.zero_stage == 3 else size
+    kept = 0 if learner.offload == "all" else kept
+    return kept + (min(size, _MOST_GATHERED) if kept < size else 0)
 
 
 def offloaded_bytes(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> int:
@@ -105,7 +105,7 @@ def offloaded_bytes(spec: JobSpec, shape: ModelShape, *, value_bytes: int) -> in
     if spec.rollout.colocate:
         size += learner.processes_per_node * learner_memory(spec, shape, value_bytes=value_bytes).persistent
     if learner.offload == "all":
-        size += value_bytes * sum(each.num_parameters for each in (shape, shape.teacher) if each) // learner.replicas
+        size += value_bytes * sum(model.num_parameters for model in (shape, shape.teacher) if model) // learner.replicas
     if learner.offload_activations:
         # torch rounds pinned blocks up to a power of two, and keeps those of smaller micro-batches: as much again.
         block = 1 << (learner.micro_batch_tokens * value_bytes * shape.width - 1).bit_length()
@@ -156,7 +156,7 @@ def _head_parts(shape: ModelShape, tokens: int) -> int:
 
 
 def _teacher(spec: JobSpec, shape: ModelShape, e: int) -> int:
-    """With ZeRO 3, each process has a copy of its head. A part of the head has three more float32 per logit."""
+    """The teacher's bytes. With ZeRO 3 each process copies its head, whose parts take three more float32 per logit."""
     if (teacher := shape.teacher) is None:
         return 0
     tokens = spec.learner.micro_batch_tokens

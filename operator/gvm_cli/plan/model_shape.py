@@ -53,7 +53,7 @@ _WITH_IMAGES = {
     "qwen2_5_vl": "qwen2",
     "qwen3_vl": "qwen3",
 }
-"""The architectures of their language parts."""
+"""The architecture of each vision-language model's language part."""
 _GEMMA3 = {"vocab_size": 262_208, "num_attention_heads": 8, "num_key_value_heads": 4, "head_dim": 256}
 """Defaults that Gemma 3's published files leave out."""
 _REQUIRED = ("hidden_size", "vocab_size", "num_hidden_layers", "num_attention_heads")
@@ -81,7 +81,7 @@ class ModelShape:
     num_active: int
     """Parameters used for one token. With experts, these are fewer than all."""
     largest_layer: int
-    """All parameters."""
+    """Number of parameters in the largest layer, with all its experts."""
     is_tied: bool
     """Whether the same matrix embeds tokens and computes logits."""
     window: int | None
@@ -98,7 +98,7 @@ class ModelShape:
     softcaps_logits: bool
     softcaps_attention: bool
     num_frozen: int = 0
-    """Those of `num_parameters` in a vision encoder."""
+    """How many of `num_parameters` are in a vision encoder."""
     takes_rows: bool = False
     """Whether the learner is known to pack its sequences without padding, which sharing prefixes needs."""
     teacher: "ModelShape | None" = None
@@ -149,7 +149,7 @@ def model_shape(config: Mapping[str, Any]) -> ModelShape:
 
 
 def _vision_parameters(config: Mapping[str, Any], text_width: int) -> int:
-    """Roughly those of the encoder's layers, and of a projection of four patches to a token. Defaults are SigLIP's."""
+    """Approximate parameters of the encoder's layers and a projection of 4 patches to a token. Defaults: SigLIP's."""
     width = config.get("embed_dim") or config.get("hidden_size", 1152)
     num_matrices = 3 if config.get("hidden_act") == "silu" else 2
     layer = width * (4 * width + num_matrices * config.get("intermediate_size", 4 * width))
@@ -235,7 +235,7 @@ def _num_windowed(kind: str, config: Mapping[str, Any]) -> int:
     """Number of layers with a sliding window."""
     num_layers = int(config["num_hidden_layers"])
     if config.get("layer_types"):
-        return sum(each == "sliding_attention" for each in config["layer_types"])
+        return sum(layer_type == "sliding_attention" for layer_type in config["layer_types"])
     if not config.get("sliding_window") or not config.get("use_sliding_window", kind not in ("qwen2", "qwen3")):
         return 0
     if kind == "gemma2":

@@ -23,21 +23,21 @@ LORA_LEARNING_RATE = 1e-5
 """Ten times the usual rate for all weights, at which an adapter would hardly learn."""
 
 
-def faults(job: GVMTrainingJob, shape: ModelShape, found: Estimate, assumed: Assumptions) -> list[str]:
+def faults(job: GVMTrainingJob, shape: ModelShape, planned: Estimate, assumed: Assumptions) -> list[str]:
     """One line for each thing that does not fit, with the field that helps. Empty if everything fits."""
-    memory, lines = GPUS[found.gpu].memory / GB, []
-    if not found.learner_fits:
-        parts = sorted(found.learner_parts.items(), key=lambda part: -part[1])[:2]
+    memory, lines = GPUS[planned.gpu].memory / GB, []
+    if not planned.learner_fits:
+        parts = sorted(planned.learner_parts.items(), key=lambda part: -part[1])[:2]
         most = " and ".join(f"{size / GB:.1f} GB of {name}" for name, size in parts)
-        fix = _first_that_helps(job, shape, found.gpu, assumed, _for_learner(job), "learner_fits")
+        fix = _first_that_helps(job, shape, planned.gpu, assumed, _for_learner(job), "learner_fits")
         lines.append(
-            f"spec.learner: needs {sum(found.learner_parts.values()) / GB:.1f} GB on each GPU, including {most}, but "
-            f"the {found.gpu} has {memory:g} GB; {fix}"
+            f"spec.learner: needs {sum(planned.learner_parts.values()) / GB:.1f} GB on each GPU, including {most}, but "
+            f"the {planned.gpu} has {memory:g} GB; {fix}"
         )
-    if more := _for_host(job, shape, found):
+    if more := _for_host(job, shape, planned):
         lines.append(
             f"spec.learner.resources.limits.memory: {job.spec.learner.resources.limits['memory']} is less than the "
-            f"{found.offloaded / GB:.1f} GB that each pod may offload; {_to_set(more)}"
+            f"{planned.offloaded / GB:.1f} GB that each pod may offload; {_to_set(more)}"
         )
     split = job.spec.rollout.tensor_parallel_size
     if not shape.can_be_split(split):
@@ -46,25 +46,25 @@ def faults(job: GVMTrainingJob, shape: ModelShape, found: Estimate, assumed: Ass
             f"spec.rollout: {split} GPUs cannot share the {shape.num_heads} attention heads ({shape.num_pairs} of keys "
             f"and values) and an MLP width of {shape.mlp_width}; set rollout.engineArgs.tensor-parallel-size: {fitting}"
         )
-    elif not found.servers_fit and (cache := job.spec.rollout.engine_args.get(FIXED_CACHE)):
+    elif not planned.servers_fit and (cache := job.spec.rollout.engine_args.get(FIXED_CACHE)):
         fault = "holds no sequence of full length"
-        if found.server.num_sequences:
-            fault = f"makes a server need {found.server.usable / GB:.1f} GB, but the {found.gpu} has {memory:g} GB"
+        if planned.server.num_sequences:
+            fault = f"makes a server need {planned.server.usable / GB:.1f} GB, but the {planned.gpu} has {memory:g} GB"
         lines.append(
             f"spec.rollout.engineArgs.{FIXED_CACHE}: a cache of {cache} {fault}; remove it, so that the cache takes "
             "the memory that is left"
         )
-    elif not found.servers_fit and found.server.num_sequences:
-        share = math.floor(100 * (1 - found.left_by_learner / GB / memory)) / 100
+    elif not planned.servers_fit and planned.server.num_sequences:
+        share = math.floor(100 * (1 - planned.left_by_learner / GB / memory)) / 100
         lines.append(
-            f"spec.rollout: a server takes {found.server.usable / GB:.1f} of {memory:g} GB, but the learner keeps "
-            f"{found.left_by_learner / GB:.1f} GB; set rollout.engineArgs.gpu-memory-utilization: {share}"
+            f"spec.rollout: a server takes {planned.server.usable / GB:.1f} of {memory:g} GB, but the learner keeps "
+            f"{planned.left_by_learner / GB:.1f} GB; set rollout.engineArgs.gpu-memory-utilization: {share}"
         )
-    elif not found.servers_fit:
-        fix = _first_that_helps(job, shape, found.gpu, assumed, _for_servers(job, shape), "servers_fit")
+    elif not planned.servers_fit:
+        fix = _first_that_helps(job, shape, planned.gpu, assumed, _for_servers(job, shape), "servers_fit")
         lines.append(
-            f"spec.rollout: {found.server.weights / GB:.1f} GB of weights on each GPU leave no room for one sequence "
-            f"of full length on the {found.gpu} of {memory:g} GB; {fix}"
+            f"spec.rollout: {planned.server.weights / GB:.1f} GB of weights on each GPU leave no room for one sequence "
+            f"of full length on the {planned.gpu} of {memory:g} GB; {fix}"
         )
     return lines
 
@@ -124,13 +124,13 @@ def _for_host(job: GVMTrainingJob, shape: ModelShape, planned: Estimate, *, is_n
 
 
 def _for_servers(job: GVMTrainingJob, shape: ModelShape) -> Iterator[Changes]:
-    own = job.spec.rollout.resources.num_gpus
+    current_gpus = job.spec.rollout.resources.num_gpus
     if job.spec.model.dtype == "float32":
         yield {"model.dtype": "bfloat16"}
     if "gpu-memory-utilization" in job.spec.rollout.engine_args:
         yield {"rollout.engineArgs.gpu-memory-utilization": SHARE_TAKEN}
     for num_gpus in (2, 4, GPUS_PER_NODE):
-        if num_gpus > own and shape.can_be_split(num_gpus):
+        if num_gpus > current_gpus and shape.can_be_split(num_gpus):
             yield _gpu_limit(job, "rollout", num_gpus)
     correction = {} if job.spec.algorithm.importance_cap else {"algorithm.importanceCap": 2}
     yield {"rollout.engineArgs.kv-cache-dtype": "fp8", **correction}  # last, because it changes the samples
@@ -171,7 +171,7 @@ def _to_set(changes: Changes) -> str:
 
 def _written(value: Any) -> str:
     if isinstance(value, dict):
-        return "{" + ", ".join(f"{key}: {each}" for key, each in value.items()) + "}"
+        return "{" + ", ".join(f"{key}: {element}" for key, element in value.items()) + "}"
     if isinstance(value, float) and value < 1e-3:
         return f"{value:.1e}"  # YAML 1.1 reads 1e-05 as text
     return str(value).lower() if isinstance(value, bool) else str(value)

@@ -80,10 +80,10 @@ def server_memory(spec: JobSpec, shape: ModelShape, *, longest: int, value_bytes
 
 def _size(args: Mapping[str, object], name: str, default: int) -> int:
     """An option that vLLM also accepts with a suffix: 8k is 8,000, and 8K is 8,192."""
-    given = str(args.get(name, default))
-    found = re.fullmatch(r"(\d+(?:\.\d+)?)([kmgtKMGT]?)", given)
-    if found is None:
-        raise SpecError(f"spec.rollout.engineArgs.{name}", f"{given} is not a size", "write it like 8192, 8k or 20G")
-    number, suffix = found.groups()
+    text = str(args.get(name, default))
+    match = re.fullmatch(r"(\d+(?:\.\d+)?)([kmgtKMGT]?)", text)
+    if match is None:
+        raise SpecError(f"spec.rollout.engineArgs.{name}", f"{text} is not a size", "write it like 8192, 8k or 20G")
+    number, suffix = match.groups()
     power = "kmgt".index(suffix.lower()) + 1 if suffix else 0
     return int(float(number) * (1024 if suffix.isupper() else 1000) ** power)

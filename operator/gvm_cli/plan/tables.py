@@ -20,55 +20,57 @@ from gvm_cli.plan.workload import Assumptions
 from gvm_cli.records.figures import Table
 
 
-def memory_table(found: Estimate) -> Table:
+def memory_table(estimate: Estimate) -> Table:
     """A row for each part, a column for learner and servers."""
-    learner, server = found.learner_parts, found.server.parts()
+    learner, server = estimate.learner_parts, estimate.server.parts()
     names = list(dict.fromkeys([*learner, *server]))
     rows: Table = [("GB on each GPU", "learner", "server")]
     rows += [(name, _gigabytes(learner.get(name)), _gigabytes(server.get(name))) for name in names]
-    total = (sum(learner.values()), found.server.usable)
+    total = (sum(learner.values()), estimate.server.usable)
     return [
         *rows,
         ("all", *(_gigabytes(size) for size in total)),
-        ("the GPU has", *[_gigabytes(GPUS[found.gpu].memory)] * 2),
+        ("the GPU has", *[_gigabytes(GPUS[estimate.gpu].memory)] * 2),
     ]
 
 
-def time_table(found: Estimate) -> Table:
+def time_table(estimate: Estimate) -> Table:
     """A row for each stage of an iteration."""
     rows: Table = [("stage", "time", "share", "bound by")]
-    rows += [(s.name, seconds(s.seconds), f"{s.seconds / found.seconds:.0%}", s.bound) for s in found.stages]
-    return [*rows, ("iteration", seconds(found.seconds), "", "")]
+    rows += [(s.name, seconds(s.seconds), f"{s.seconds / estimate.seconds:.0%}", s.bound) for s in estimate.stages]
+    return [*rows, ("iteration", seconds(estimate.seconds), "", "")]
 
 
 def gpu_table(estimates: Sequence[Estimate]) -> Table:
     """A row for each type of GPU."""
     rows: Table = [("GPU", "learner", "servers", "iteration", "run", "idle", "GPU-hours")]
-    for each in estimates:
-        run = each.seconds * each.num_iterations
-        fits = each.learner_fits and each.servers_fit
-        times = (seconds(each.seconds), seconds(run), f"{each.idle_share:.0%}", _hours(each.gpu_hours))
-        rows.append((each.gpu, _fits(each.learner_fits), _fits(each.servers_fit), *(times if fits else "–" * 4)))
+    for estimate in estimates:
+        run = estimate.seconds * estimate.num_iterations
+        fits = estimate.learner_fits and estimate.servers_fit
+        times = (seconds(estimate.seconds), seconds(run), f"{estimate.idle_share:.0%}", _hours(estimate.gpu_hours))
+        rows.append(
+            (estimate.gpu, _fits(estimate.learner_fits), _fits(estimate.servers_fit), *(times if fits else "–" * 4))
+        )
     return rows
 
 
-def facts(shape: ModelShape, found: Estimate, spec: JobSpec, assumed: Assumptions) -> list[str]:
+def facts(shape: ModelShape, estimate: Estimate, spec: JobSpec, assumed: Assumptions) -> list[str]:
     """Facts that are not in the tables."""
-    work, at_once, concurrency = found.work, found.server.num_sequences, spec.rollout.concurrency
+    work, at_once, concurrency = estimate.work, estimate.server.num_sequences, spec.rollout.concurrency
     waiting = f", fewer than rollout.concurrency {concurrency}: the others wait if all are long"
     room = "" if at_once >= concurrency else waiting
-    offloaded = _gigabytes(found.offloaded)
-    apart = f"{found.num_learner_gpus} for the learner, {found.num_server_gpus} for servers"
+    offloaded = _gigabytes(estimate.offloaded)
+    apart = f"{estimate.num_learner_gpus} for the learner, {estimate.num_server_gpus} for servers"
     return [
-        f"{counted(found.num_gpus, 'GPU')}: {'learner and servers take turns' if found.is_shared else apart}. "
+        f"{counted(estimate.num_gpus, 'GPU')}: {'learner and servers take turns' if estimate.is_shared else apart}. "
         f"The policy ({shape.architecture}) has {shape.num_parameters:,} parameters.",
         f"An iteration draws {work.num_samples:,} samples, generates {work.tokens_generated:,} tokens and trains on "
         f"about {work.tokens_trained:,}. A weight sync sends {_gigabytes(work.bytes_per_sync)} GB to the servers.",
         *([f"Shared prompts save {work.tokens_shared:,} of the trained tokens."] * bool(work.tokens_shared)),
         f"A server holds {at_once:,} sequences of full length at once{room}.",
         *([f"A prompt is sampled in up to {work.num_rounds} rounds, one after the other."] * (work.num_rounds > 1)),
-        *([_traffic(found, assumed)] if work.bytes_between_nodes else []),
-        *([f"Each pod of the learner offloads up to {offloaded} GB to host memory."] * bool(found.offloaded)),
+        *([_traffic(estimate, assumed)] if work.bytes_between_nodes else []),
+        *([f"Each pod of the learner offloads up to {offloaded} GB to host memory."] * bool(estimate.offloaded)),
         _storage(shape, spec),
     ]
 
@@ -81,9 +83,9 @@ def run_cost(estimate: Estimate) -> str:
     )
 
 
-def _traffic(found: Estimate, assumed: Assumptions) -> str:
-    sent = found.work.bytes_between_nodes
-    share = sent / assumed.interconnect / found.stages[1].seconds
+def _traffic(estimate: Estimate, assumed: Assumptions) -> str:
+    sent = estimate.work.bytes_between_nodes
+    share = sent / assumed.interconnect / estimate.stages[1].seconds
     return (
         f"Each of the learner's nodes sends {_gigabytes(sent)} GB per iteration, which takes {share:.0%} of the "
         f"training time: {'efficient' if share <= EFFICIENT_TRAFFIC else 'inefficient'}."
@@ -117,19 +119,25 @@ def assumptions(assumed: Assumptions) -> str:
     )
 
 
-def as_object(shape: ModelShape, found: Estimate, assumed: Assumptions, problems: Sequence[str]) -> Mapping[str, Any]:
+def as_object(
+    shape: ModelShape, estimate: Estimate, assumed: Assumptions, problems: Sequence[str]
+) -> Mapping[str, Any]:
     """The whole estimate for programs. Sizes are in bytes."""
     return {
-        "gpu": found.gpu,
-        "num_gpus": {"learner": found.num_learner_gpus, "servers": found.num_server_gpus, "all": found.num_gpus},
+        "gpu": estimate.gpu,
+        "num_gpus": {
+            "learner": estimate.num_learner_gpus,
+            "servers": estimate.num_server_gpus,
+            "all": estimate.num_gpus,
+        },
         "model": asdict(shape),
-        "learner_memory": {**found.learner.parts(), "peak": found.learner.peak},
-        "offloaded_per_pod": found.offloaded,
-        "server_memory": {**found.server.parts(), "num_sequences": found.server.num_sequences},
-        "iteration": {**asdict(found.work), "seconds": found.seconds},
-        "gpu_hours": found.gpu_hours,
-        "idle_share": found.idle_share,
-        "stages": [asdict(stage) for stage in found.stages],
+        "learner_memory": {**estimate.learner.parts(), "peak": estimate.learner.peak},
+        "offloaded_per_pod": estimate.offloaded,
+        "server_memory": {**estimate.server.parts(), "num_sequences": estimate.server.num_sequences},
+        "iteration": {**asdict(estimate.work), "seconds": estimate.seconds},
+        "gpu_hours": estimate.gpu_hours,
+        "idle_share": estimate.idle_share,
+        "stages": [asdict(stage) for stage in estimate.stages],
         "assumed": asdict(assumed),
         "problems": list(problems),
     }
@@ -141,14 +149,14 @@ def cpu_table(parts: Mapping[str, int], available: int) -> Table:
     return [("part", "GB"), *((name, f"{size / GB:.2f}") for name, size in sizes.items())]
 
 
-def cpu_object(shape: ModelShape, found: CpuEstimate, room: Room, problems: Sequence[str]) -> Mapping[str, Any]:
+def cpu_object(shape: ModelShape, estimate: CpuEstimate, room: Room, problems: Sequence[str]) -> Mapping[str, Any]:
     """The estimate of a job without GPUs for programs. Sizes are in bytes."""
     return {
         "gpu": None,
         "num_gpus": {"learner": 0, "servers": 0, "all": 0},
         "model": asdict(shape),
-        "memory": {**found.memory, "peak": found.needs.memory, "available": room.memory},
-        "disk": {**found.disk, "peak": found.needs.disk, "available": room.disk},
+        "memory": {**estimate.memory, "peak": estimate.needs.memory, "available": room.memory},
+        "disk": {**estimate.disk, "peak": estimate.needs.disk, "available": room.disk},
         "problems": list(problems),
     }
 
@@ -169,5 +177,5 @@ def _gigabytes(size: float | None) -> str:
     return "" if size is None else f"{size / GB:.1f}"
 
 
-def _fits(does: bool) -> str:
-    return "fits" if does else "too large"
+def _fits(has_room: bool) -> str:
+    return "fits" if has_room else "too large"

@@ -1,7 +1,7 @@
 """What the learner's processes send each other and their host in an iteration, with our DeepSpeed settings. Pure.
 
 Collectives are taken to be rings: each rank sends nearly the whole tensor once to gather or to scatter it, and twice to
-sum it on all ranks. Tests compare the results with the bytes that two ranks move on a pretended GPU.
+sum it on all ranks. Tests compare the results with the bytes that two ranks move on a simulated GPU.
 """
 
 import math
@@ -20,7 +20,7 @@ def bytes_between_nodes(spec: JobSpec, shape: ModelShape, *, tokens_trained: int
 
 
 def micro_batches_per_update(spec: JobSpec, tokens_trained: int) -> int:
-    """Of each process."""
+    """Number of micro-batches that each process runs for one update."""
     learner = spec.learner
     capacity = learner.replicas * learner.processes_per_node * learner.micro_batch_tokens
     return math.ceil(tokens_trained / (spec.algorithm.updates_per_iteration * capacity))

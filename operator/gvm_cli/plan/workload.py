@@ -28,7 +28,7 @@ class Assumptions:
     accept_rate: float = ACCEPT_RATE
     """Share of the sampled responses that are accepted."""
     trained_share: float | None = None
-    """Share of them that have a gradient. None: derived from the algorithm and `accept_rate`."""
+    """Share of the sampled responses that have a gradient. None: derived from the algorithm and `accept_rate`."""
     compute_share: float = COMPUTE_SHARE
     """Share of the peak compute rate reached in training and prefill."""
     bandwidth_share: float = BANDWIDTH_SHARE
@@ -60,7 +60,7 @@ class Workload:
     num_samples: int
     tokens_generated: int
     tokens_trained: int
-    """Of new and replayed responses, with their prompts."""
+    """Tokens of new and replayed responses, with their prompts."""
     tokens_shared: int
     """The part of `tokens_trained` that is not computed, because another sample has the same prompt."""
     tokens_packed: int

@@ -27,16 +27,16 @@ class Advice:
 
 def advise(job: GVMTrainingJob, probe: Probe) -> Advice:
     """The design with the lowest forecast cost. What the probe cannot decide is left as the job has it."""
-    found, spec, algorithm = probe.forecast, job.spec, job.spec.algorithm
-    if found is None:
+    forecast, spec, algorithm = probe.forecast, job.spec, job.spec.algorithm
+    if forecast is None:
         return Advice(settings={}, reasons=[_too_few(probe)])
     if algorithm.needs_groups and algorithm.name not in WITH_BASELINES:
         return Advice(settings={}, reasons=[f"{algorithm.name} needs groups; the savings are those of name: grpo"])
     if algorithm.family == "raft":
-        keeps_groups = found.breadth.high * found.ceiling.value < 1
+        keeps_groups = forecast.breadth.high * forecast.ceiling.value < 1
     else:
-        keeps_groups = algorithm.needs_groups and found.breadth.value <= 1
-    policy, per_prompt, why = _design(found, keeps_groups=keeps_groups, is_raft=algorithm.family == "raft")
+        keeps_groups = algorithm.needs_groups and forecast.breadth.value <= 1
+    policy, per_prompt, why = _design(forecast, keeps_groups=keeps_groups, is_raft=algorithm.family == "raft")
     num_samples, reasons = _num_samples(spec, probe), [why]
     if policy == "gvm" and spec.allocation.known_rates is not None:
         policy, per_prompt, reasons = (
@@ -81,15 +81,15 @@ def advise(job: GVMTrainingJob, probe: Probe) -> Advice:
     return Advice(settings=needed, reasons=[*reasons, *_obstacles(job, needed)])
 
 
-def _design(found: Forecast, *, keeps_groups: bool, is_raft: bool) -> tuple[str, float, str]:
+def _design(forecast: Forecast, *, keeps_groups: bool, is_raft: bool) -> tuple[str, float, str]:
     """Policy, samples per prompt, and the reason for them."""
     if keeps_groups:
-        return "uniform", found.width, "groups cost no more than single samples here, so use them"
-    if found.realised.low > 1:
-        return "gvm", found.share, "predicting the prompts' difficulty finds those that are worth a sample"
-    if found.breadth.value < 1 and is_raft:
+        return "uniform", forecast.width, "groups cost no more than single samples here, so use them"
+    if forecast.realised.low > 1:
+        return "gvm", forecast.share, "predicting the prompts' difficulty finds those that are worth a sample"
+    if forecast.breadth.value < 1 and is_raft:
         return "gvm", 0.5, "reading prompts is costly here; a run draws several samples of each if that pays"
-    if found.ceiling.value < _WORTH_IT:
+    if forecast.ceiling.value < _WORTH_IT:
         return "uniform", 1, "the prompts are too alike for a choice among them to pay"
     return (
         "gvm",
@@ -99,11 +99,11 @@ def _design(found: Forecast, *, keeps_groups: bool, is_raft: bool) -> tuple[str,
 
 
 def _num_samples(spec: JobSpec, probe: Probe) -> float:
-    """Of an iteration. A budget in tokens is converted at the probe's typical lengths."""
+    """Samples per iteration. A budget in tokens is converted at the probe's typical lengths."""
     per_prompt = spec.allocation.samples_per_prompt
     if spec.allocation.tokens_per_prompt is not None:
-        kinds = [each for each in (probe.accepted, probe.rejected) if each]
-        length = sum(each.count * each.tokens.median for each in kinds) / sum(each.count for each in kinds)
+        kinds = [kind for kind in (probe.accepted, probe.rejected) if kind]
+        length = sum(kind.count * kind.tokens.median for kind in kinds) / sum(kind.count for kind in kinds)
         per_prompt = spec.allocation.tokens_per_prompt / max(1, length)
     return per_prompt * spec.algorithm.prompts_per_iteration
 
@@ -120,7 +120,7 @@ def _obstacles(job: GVMTrainingJob, settings: dict[str, Fields]) -> list[str]:
 
 
 def _too_few(probe: Probe) -> str:
-    num_accepted, num_rejected = (each.count if each else 0 for each in (probe.accepted, probe.rejected))
+    num_accepted, num_rejected = (responses.count if responses else 0 for responses in (probe.accepted, probe.rejected))
     if num_accepted < num_rejected:
         return (
             "too few responses are accepted for a forecast; raise --prompts, or use easier prompts or a stronger model"

@@ -74,38 +74,38 @@ def probe(
         warn([*warnings, *check_job(job, runs_here=True)])
         exit_unless_installed(job.spec, has_gpus=bool(visible_gpus()))
         outcome = run_here(copy, beside=run_dir or Path("runs") / job.metadata.name)
-    found = finding_of(outcome, Probe, "a probe")
-    if not found.remarks:  # which refer to the samples
+    measured = finding_of(outcome, Probe, "a probe")
+    if not measured.remarks:  # which refer to the samples
         outcome.tidy()
-    advice = advise(job, found)
+    advice = advise(job, measured)
     if as_json:
-        typer.echo(json.dumps(found.model_dump(mode="json") | asdict(advice), indent=2))
+        typer.echo(json.dumps(measured.model_dump(mode="json") | asdict(advice), indent=2))
     else:
-        print_probe(new_console(), found, advice)
+        print_probe(new_console(), measured, advice)
 
 
-def print_probe(console: Console, found: Probe, advice: Advice) -> None:
+def print_probe(console: Console, measured: Probe, advice: Advice) -> None:
     """Print a probe for people."""
-    counts = found.prompts_by_accepted
+    counts = measured.prompts_by_accepted
     rows = [
         (f"{k} of {len(counts) - 1}", f"{num:,}", "█" * round(_BAR * num / max(counts))) for k, num in enumerate(counts)
     ]
     console.print(f"{_opening(counts)}\n", soft_wrap=False)
     print_table(console, "", [("responses accepted", "prompts", ""), *rows])
-    kinds = {"accepted": found.accepted, "rejected": found.rejected}
+    kinds = {"accepted": measured.accepted, "rejected": measured.rejected}
     described = [(name, f"{r.count:,}", _spread(r.tokens), _spread(r.grad_norm)) for name, r in kinds.items() if r]
     print_table(console, "responses: median (10 to 90 %)", [("", "number", "tokens", "gradient norm"), *described])
     console.print(
-        f"{percent(found.accepted_token_share)} of the generated tokens are in accepted responses, and "
-        f"{percent(found.cut_off_share)} of the responses were cut off."
+        f"{percent(measured.accepted_token_share)} of the generated tokens are in accepted responses, and "
+        f"{percent(measured.cut_off_share)} of the responses were cut off."
     )
-    if found.num_unjudged:
+    if measured.num_unjudged:
         console.print(
-            f"{found.num_unjudged} of {found.num_samples} samples were not judged; their prompts are left out."
+            f"{measured.num_unjudged} of {measured.num_samples} samples were not judged; their prompts are left out."
         )
-    if found.forecast is not None:
-        _print_forecast(console, found.forecast, found.prices)
-    for line in (*found.remarks, *advice.reasons):
+    if measured.forecast is not None:
+        _print_forecast(console, measured.forecast, measured.prices)
+    for line in (*measured.remarks, *advice.reasons):
         console.print(f"\n{printable(line[0].upper() + line[1:])}.")
     if advice.settings:
         console.print("Use these settings, which keep the number of samples per iteration:\n")
@@ -132,11 +132,11 @@ def _opening(counts: Sequence[int]) -> str:
     )
 
 
-def _print_forecast(console: Console, found: Forecast, prices: dict[str, float]) -> None:
+def _print_forecast(console: Console, forecast: Forecast, prices: dict[str, float]) -> None:
     ways = {
-        f"1 sample each of more prompts, instead of groups of {found.width}": found.breadth,
-        "on top: choosing prompts by their predicted difficulty": found.realised,
-        "or, at best: if their difficulty were known for free": found.ceiling,
+        f"1 sample each of more prompts, instead of groups of {forecast.width}": forecast.breadth,
+        "on top: choosing prompts by their predicted difficulty": forecast.realised,
+        "or, at best: if their difficulty were known for free": forecast.ceiling,
     }
     rows = [(way, _saving(saving), _verdict(saving)) for way, saving in ways.items()]
     header = ("way of sampling", "times cheaper (90 % interval)", "verdict")
@@ -148,18 +148,20 @@ def _print_forecast(console: Console, found: Forecast, prices: dict[str, float])
     )
 
 
-def _verdict(found: Interval) -> str:
-    if found.low <= 1 <= found.high:
+def _verdict(saving: Interval) -> str:
+    if saving.low <= 1 <= saving.high:
         return "no clear difference"
-    if found.value >= 1:
-        return f"saves {percent(1 - 1 / found.value)}"
-    return f"a loss: costs {100 * (1 / found.value - 1):,.0f} % more" if found.value > 0 else "a loss"
+    if saving.value >= 1:
+        return f"saves {percent(1 - 1 / saving.value)}"
+    return f"a loss: costs {100 * (1 / saving.value - 1):,.0f} % more" if saving.value > 0 else "a loss"
 
 
-def _spread(found: Quantiles) -> str:
-    p10, median, p90 = (f"{x:,.0f}" if x >= 100 else f"{x:.3g}" for x in (found.p10, found.median, found.p90))
+def _spread(quantiles: Quantiles) -> str:
+    p10, median, p90 = (
+        f"{x:,.0f}" if x >= 100 else f"{x:.3g}" for x in (quantiles.p10, quantiles.median, quantiles.p90)
+    )
     return f"{median} ({p10} to {p90})"
 
 
-def _saving(found: Interval) -> str:
-    return f"{found.value:.2f} ({found.low:.2f} to {found.high:.2f})"
+def _saving(saving: Interval) -> str:
+    return f"{saving.value:.2f} ({saving.low:.2f} to {saving.high:.2f})"

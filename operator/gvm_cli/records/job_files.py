@@ -56,7 +56,7 @@ class JobFiles:
     """
 
     job: GVMTrainingJob
-    """Of a deleted job only the name, the namespace and how to mount its claim are known."""
+    """For a deleted job, only the name, the namespace and how to mount its claim are known."""
     is_deleted: bool
 
     def __init__(
@@ -92,7 +92,7 @@ class JobFiles:
 
     @cached_property
     def status(self) -> JobStatus:
-        """As it was at the beginning of the block. A deleted job has succeeded if it left its final model."""
+        """The status at the beginning of the block. A deleted job has succeeded if it left its final model."""
         if not self.is_deleted:
             return self._status
         with self.models() as models:
@@ -110,7 +110,7 @@ class JobFiles:
 
     @cached_property
     def has_started(self) -> bool:
-        """Whether it can have files. A reader must not be a claim's first pod, which decides the volume's zone."""
+        """Whether the job can have files. A reader must not be a claim's first pod, which decides the volume's zone."""
         if not self.is_deleted and self._status.start_time is None:
             return False
         storage = self.job.spec.storage
@@ -134,7 +134,7 @@ class JobFiles:
     def download(
         self, destination: Path, paths: Sequence[str], on_progress: Callable[[int, int], None] | None = None
     ) -> list[str]:
-        """Copy the files at or below these paths, and return theirs. A file arrives whole or not at all.
+        """Copy the files at or below these paths, and return the files' paths. Each file is written atomically.
 
         Paths that do not exist are skipped. `on_progress` gets the bytes that have arrived, and their total.
         """
@@ -161,7 +161,9 @@ class JobFiles:
         origin = f"checkpoints/final/{ModelOrigin.FILE}"
         self.download(copy.path, [copy.job.name, copy.metrics.name, RunInputs.FILE, origin])
         recorded = {line.iteration for line in copy.read_metrics().records}
-        if unrecorded := [path.name for at, path in copy.find_checkpoints().items() if at not in recorded]:
+        if unrecorded := [
+            path.name for iteration, path in copy.find_checkpoints().items() if iteration not in recorded
+        ]:
             self.download(copy.path, [f"checkpoints/{name}/loop.json" for name in unrecorded])
 
     def _transfer(
@@ -186,10 +188,10 @@ class JobFiles:
         ):
             assert process.stdout is not None
             try:
-                return _unpack(_Patient(process.stdout, on_read), destination)
+                return _unpack(_TimeoutPipe(process.stdout, on_read), destination)
             except (tarfile.TarError, TimeoutError) as error:
                 with suppress(subprocess.TimeoutExpired):
-                    process.wait(5)  # for its last words
+                    process.wait(5)  # for its error message
                 errors.seek(0)
                 why = cause(errors.read().decode(errors="replace")) or f"the transfer broke off ({error})"
                 raise ClusterFilesError(f"cannot read the files of job {self.name} in {self._pod}: {why}") from error
@@ -239,7 +241,7 @@ class JobFiles:
             raise ClusterFilesError(f"{error}; as for the job, {self.state}") from error  # often the same cause
 
 
-class _Patient(RawIOBase):
+class _TimeoutPipe(RawIOBase):
     """A pipe that raises TimeoutError if nothing arrives for too long. A large file may take as long as it needs."""
 
     def __init__(self, pipe: IO[bytes], on_read: _OnRead = lambda _: None) -> None:

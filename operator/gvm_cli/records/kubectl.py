@@ -61,20 +61,22 @@ class Kubectl:
         """The command line for these arguments."""
         return [*self._command, *arguments]
 
-    def call(self, *arguments: str, given: str = "") -> str:
-        """The output of kubectl, which reads `given`."""
+    def call(self, *arguments: str, stdin: str = "") -> str:
+        """The output of kubectl, which reads `stdin`."""
         command = self.command(*arguments)
         try:
-            done = subprocess.run(
-                command, input=given, capture_output=True, text=True, timeout=ANSWER_SECONDS, check=False
+            process = subprocess.run(
+                command, input=stdin, capture_output=True, text=True, timeout=ANSWER_SECONDS, check=False
             )
         except subprocess.TimeoutExpired as error:
             raise ClusterFilesError(f"kubectl did not answer within {ANSWER_SECONDS:g} s") from error
-        if done.returncode and re.search(f'no matches for kind "{KIND}"|resource type "gvmtrainingjobs"', done.stderr):
+        if process.returncode and re.search(
+            f'no matches for kind "{KIND}"|resource type "gvmtrainingjobs"', process.stderr
+        ):
             raise ClusterFilesError(NO_OPERATOR)
-        if done.returncode:
-            raise ClusterFilesError(f"kubectl {arguments[0]} failed: {cause(done.stderr)}")
-        return done.stdout
+        if process.returncode:
+            raise ClusterFilesError(f"kubectl {arguments[0]} failed: {cause(process.stderr)}")
+        return process.stdout
 
     def get(self, kind: str, name: str) -> Manifest | None:
         """An object, or None if it does not exist."""
@@ -83,7 +85,7 @@ class Kubectl:
 
     def create(self, manifest: Manifest) -> None:
         """Create an object that stays."""
-        self.call("create", "--filename", "-", given=json.dumps(manifest))
+        self.call("create", "--filename", "-", stdin=json.dumps(manifest))
 
     def python(self, pod: str, source: str, *arguments: str, reads_input: bool = False) -> list[str]:
         """The command that runs a program in an allocator's pod, or in one that was made from its template."""
@@ -148,9 +150,9 @@ class Kubectl:
         metadata = {"name": f"gvm-transfer-{secrets.token_hex(3)}"}
         job = {"apiVersion": API_VERSION, "kind": KIND, "metadata": metadata, "spec": spec}
         name, deadline = self._create_temporary("gvmtrainingjobs", job), time.monotonic() + ANSWER_SECONDS
-        while (found := self.get("gvmtrainingjobs", name)) is not None and time.monotonic() < deadline:
-            if (found.get("status") or {}).get("observedGeneration", -1) > 0:
-                return found
+        while (resource := self.get("gvmtrainingjobs", name)) is not None and time.monotonic() < deadline:
+            if (resource.get("status") or {}).get("observedGeneration", -1) > 0:
+                return resource
             time.sleep(_POLL_SECONDS)
         return None
 
@@ -169,17 +171,17 @@ class Kubectl:
 def is_running(pod: Manifest) -> bool:
     """Whether programs can be run in a pod."""
     containers = pod["status"].get("containerStatuses") or ()
-    is_up = any(each["name"] == names.ALLOCATOR and "running" in each["state"] for each in containers)
+    is_up = any(container["name"] == names.ALLOCATOR and "running" in container["state"] for container in containers)
     return is_up and "deletionTimestamp" not in pod["metadata"]
 
 
 def _obstacle(pod: Manifest) -> tuple[str, str]:
     """Reason and message why a pod does not run."""
     status = pod["status"]
-    states = [state for each in status.get("containerStatuses") or () for state in each["state"].values()]
-    conditions = [each for each in status.get("conditions") or () if each["status"] == "False"]
-    found: dict[str, str] = next((each for each in (*states, *conditions, status) if each.get("reason")), {})
-    return found.get("reason", status.get("phase", "Pending")), found.get("message", "")
+    states = [state for container in status.get("containerStatuses") or () for state in container["state"].values()]
+    conditions = [condition for condition in status.get("conditions") or () if condition["status"] == "False"]
+    with_reason: dict[str, str] = next((part for part in (*states, *conditions, status) if part.get("reason")), {})
+    return with_reason.get("reason", status.get("phase", "Pending")), with_reason.get("message", "")
 
 
 def cause(errors: str) -> str:

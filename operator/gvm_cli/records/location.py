@@ -30,9 +30,9 @@ class Location:
     """Where a run's files are."""
 
     name: Path
-    """As the user gave it."""
+    """The directory or the job's name, as the user gave it."""
     directory: Path
-    """For a job in a cluster a temporary one, with job.yaml and what has been fetched."""
+    """The local directory. For a job in a cluster it is temporary, with job.yaml and what has been fetched."""
     files: "JobFiles | None" = None
 
     @property

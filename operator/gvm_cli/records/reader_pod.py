@@ -115,14 +115,16 @@ def manifest(
     site, name = cluster_site(job, images, sets_user_id=sets_user_id), job.metadata.name
     template = pod_template(job, names.ALLOCATOR, job.spec.allocator, containers.allocator(job, site), site)
     spec = template["spec"]
-    own, *sidecars = spec["containers"]
+    container, *sidecars = spec["containers"]
     # The token's Secret may be gone, and a reader needs no settings.
-    own = {key: value for key, value in own.items() if key not in ("env", "envFrom", "args") and "Probe" not in key}
+    container = {
+        key: value for key, value in container.items() if key not in ("env", "envFrom", "args") and "Probe" not in key
+    }
     access = {"readOnly": role == "reader"}
-    own |= {
+    container |= {
         "image": images.allocator,
         "command": ["python", "-c", f"import time; time.sleep({_LIFE_SECONDS})"],
-        "volumeMounts": [m | access if m["mountPath"] == RUN_DIR else m for m in own["volumeMounts"]],
+        "volumeMounts": [m | access if m["mountPath"] == RUN_DIR else m for m in container["volumeMounts"]],
     }
     # It does not wait for a learner. Without the job's labels the operator and the Services ignore it.
     affinity = {kind: rule for kind, rule in spec.get("affinity", {}).items() if kind == "nodeAffinity"}
@@ -141,7 +143,7 @@ def manifest(
         },
         "spec": spec
         | {
-            "containers": [own, *sidecars],
+            "containers": [container, *sidecars],
             "affinity": affinity,
             "restartPolicy": "Never",
             "activeDeadlineSeconds": _LIFE_SECONDS,

@@ -150,11 +150,11 @@ def read_plan(path: Path) -> RecordedPlan | None:
     """A recorded plan. None if it is missing or incomplete."""
     plan = read_object(path.read_text(encoding="utf-8", errors="replace")) if path.is_file() else None
     lists: list[Any] = [(plan or {}).get(key) for key in _PLAN_LISTS]
-    if not all(isinstance(each, list) and len(each) == len(lists[0]) for each in lists):
+    if not all(isinstance(values, list) and len(values) == len(lists[0]) for values in lists):
         return None
     prompt_ids, pilot, main, rates, norms = lists
     firsts: list[Any] = [(plan or {}).get(key) for key in _FIRST_ROUND_LISTS]
-    is_priced = all(isinstance(each, list) and len(each) == len(prompt_ids) for each in firsts)
+    is_priced = all(isinstance(values, list) and len(values) == len(prompt_ids) for values in firsts)
     return RecordedPlan(
         iteration=int(path.stem),
         prompt_ids=tuple(prompt_ids),

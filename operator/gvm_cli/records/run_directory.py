@@ -46,20 +46,20 @@ def choose(base: Path, *, job: GVMTrainingJob, fresh: bool, is_named: bool = Fal
     """
     base = base if base.name not in ("", "..") else base.resolve()  # "." has no name to which a number could be added
     job_names = {n: _job_name(_numbered(base, n)) for n in _numbers(base) if _holds_run(_numbered(base, n))}
-    own = [n for n, name in job_names.items() if name == job.metadata.name]
+    numbers_of_job = [n for n, name in job_names.items() if name == job.metadata.name]
     beside = _numbered(base, max(job_names, default=0) + 1)
     if not fresh:
-        _check_readable(base, job_names, after=max(own, default=0))
-    if not own:
+        _check_readable(base, job_names, after=max(numbers_of_job, default=0))
+    if not numbers_of_job:
         return Choice(path=beside, resumes=False)
-    newest = _numbered(base, own[-1])
+    newest = _numbered(base, numbers_of_job[-1])
     if fresh:
         return Choice(path=beside, resumes=False, why=f", next to {newest} (--new)")
     phase = read_status(newest).phase
     if phase == "Succeeded":
-        if is_named and 1 in own and _unfinished([base]) and not changes(job, job_to_resume(base)):
+        if is_named and 1 in numbers_of_job and _unfinished([base]) and not changes(job, job_to_resume(base)):
             return Choice(path=base, resumes=True, why=", which was interrupted")
-        left = _unfinished([_numbered(base, n) for n in reversed(own)])
+        left = _unfinished([_numbered(base, n) for n in reversed(numbers_of_job)])
         remark = f" (to train it further, use --resume --run-dir {newest})"
         remark += f" (to resume {left}, which did not succeed, use --run-dir {left})" if left else ""
         return Choice(path=beside, resumes=False, why=f", next to {newest}, which succeeded{remark}")
@@ -113,10 +113,10 @@ def _unfinished(run_dirs: Sequence[Path]) -> Path | None:
 def _check_readable(base: Path, job_names: Mapping[int, str | None], *, after: int) -> None:
     for number in (n for n, name in job_names.items() if name is None and n > after):
         file = RunDirectory(_numbered(base, number)).job
-        what = "is not a job file" if file.exists() else "is missing"
+        fault = "is not a job file" if file.exists() else "is missing"
         raise InvalidJobError(
             [
-                f"{file}: {what}, so it is unclear whether the run there can be resumed; "
+                f"{file}: {fault}, so it is unclear whether the run there can be resumed; "
                 "copy the run's own job file to this place to resume it, or start anew with gvm run --new"
             ]
         )
@@ -137,8 +137,8 @@ def _numbers(base: Path) -> list[int]:
     """The existing ones among base (1), base-2 (2), …, ascending."""
     form = re.compile(re.escape(base.name) + r"-([1-9][0-9]*)")
     siblings = base.parent.iterdir() if base.parent.is_dir() else ()
-    found = {int(match[1]) for path in siblings if (match := form.fullmatch(path.name))}
-    return sorted((found - {1}) | ({1} if base.exists() else set()))
+    suffixes = {int(match[1]) for path in siblings if (match := form.fullmatch(path.name))}
+    return sorted((suffixes - {1}) | ({1} if base.exists() else set()))
 
 
 def _job_name(run_dir: Path) -> str | None:
@@ -213,7 +213,7 @@ def job_to_resume(run_dir: Path) -> GVMTrainingJob:
 
 def changes(job: GVMTrainingJob, recorded: GVMTrainingJob) -> list[Change]:
     """The changes with which the job would not continue the recorded run."""
-    return [each for each in differences(recorded.spec, resuming(job, recorded).spec) if each.affects > ON_RESUME]
+    return [change for change in differences(recorded.spec, resuming(job, recorded).spec) if change.affects > ON_RESUME]
 
 
 def job_file(run_dir: Path) -> Path:
@@ -266,9 +266,9 @@ def write_targets(run_dir: Path, job: GVMTrainingJob, ports: Mapping[str, int]) 
     Args:
         ports: port by name of the process, e.g. rollout-0.
     """
-    own = {"namespace": job.metadata.namespace, "job": job.metadata.name}
+    job_labels = {"namespace": job.metadata.namespace, "job": job.metadata.name}
     groups = [
-        {"targets": [f"127.0.0.1:{port}"], "labels": {**own, "role": name.partition("-")[0], "process": name}}
+        {"targets": [f"127.0.0.1:{port}"], "labels": {**job_labels, "role": name.partition("-")[0], "process": name}}
         for name, port in ports.items()
     ]
     replace_file(RunDirectory(run_dir).targets, json.dumps(groups, indent=2) + "\n")

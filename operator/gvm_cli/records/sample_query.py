@@ -84,7 +84,7 @@ def choose(files: Mapping[int, Path], asked: str | None, *, what: str = "samples
     Raises:
         ValueError: the request has another format, or these iterations do not exist.
     """
-    known = f"{what} exist for {_spelled(list(files))}"
+    available = f"{what} exist for {_spelled(list(files))}"
     if asked is None:
         return dict([list(files.items())[-1]])
     if asked == "all":
@@ -95,17 +95,17 @@ def choose(files: Mapping[int, Path], asked: str | None, *, what: str = "samples
     first, last = int(match[1]), int(match[2] or match[1])
     chosen = {iteration: path for iteration, path in files.items() if first <= iteration <= last}
     if not chosen:
-        raise ValueError(f"--iteration {asked}: {known}; choose from these, or all")
+        raise ValueError(f"--iteration {asked}: {available}; choose from these, or all")
     return chosen
 
 
 def _spelled(iterations: Sequence[int]) -> str:
     """Iterations in readable form, e.g. iterations 1-3, 5, 8-9."""
     parts: list[list[int]] = []
-    for each in iterations:
-        if parts and each == parts[-1][-1] + 1:
-            parts[-1] = [parts[-1][0], each]
+    for iteration in iterations:
+        if parts and iteration == parts[-1][-1] + 1:
+            parts[-1] = [parts[-1][0], iteration]
         else:
-            parts.append([each])
+            parts.append([iteration])
     text = ", ".join("-".join(map(str, part)) for part in parts)
     return f"iteration{'' if len(iterations) == 1 else 's'} {text}"

@@ -30,7 +30,7 @@ _SORT_COLUMNS: Mapping[SortKey, str] = {
     "G": "grad_norm",
     "reward": "reward",
 }
-_OF_PLANS = ("accept_rate", "grad_norm", "sample_size")
+_PLAN_COLUMNS = ("accept_rate", "grad_norm", "sample_size")
 _TEXTS = ("prompt", "answer", "completion")
 _OPTIONAL: Mapping[str, Callable[[Any], Any]] = {
     "source": str,
@@ -78,8 +78,8 @@ def _sorted(run_dir: Path, files: Mapping[int, Path], query: Query, columns: Seq
     by = [(_SORT_COLUMNS[query.sort], "ascending" if query.is_ascending else "descending")]
     best: list[pa.Table] = []
     for iteration, path in files.items():
-        found = _File.open(run_dir, iteration, path, columns).batches(query, None)
-        tables = [*best, *found]
+        batches = _File.open(run_dir, iteration, path, columns).batches(query, None)
+        tables = [*best, *batches]
         if tables:
             best = [pa.concat_tables(tables, promote_options="permissive").sort_by(by).slice(0, query.limit or None)]
     for table in best:
@@ -99,13 +99,13 @@ def _without_nan(value: Any) -> Any:
 def texts_of(row: Row) -> list[tuple[str, str]]:
     """Label and text of a sample's prompt, its answer, and its completion or else each part of its episode."""
     episode = row.get("transcript") or transcript(row.get("messages") or ())
-    given = [(label, row.get(label) or "") for label in ("prompt", "answer")]
-    return given + ([(label, text) for label, text in episode] or [("completion", row.get("completion") or "")])
+    task = [(label, row.get(label) or "") for label in ("prompt", "answer")]
+    return task + ([(label, text) for label, text in episode] or [("completion", row.get("completion") or "")])
 
 
 def scores_of(row: Row) -> list[str]:
     """A sample's reward parts and metrics, each with its name."""
-    scores = [each for key in ("reward_parts", "reward_metrics") for each in (row.get(key) or {}).items()]
+    scores = [score for key in ("reward_parts", "reward_metrics") for score in (row.get(key) or {}).items()]
     return [f"{name} {'–' if value is None else format(value, '.3g')}" for name, value in scores]
 
 
@@ -128,7 +128,7 @@ class _File:
 
         with _readable(path):
             source = ds.dataset(path, format="parquet")
-        is_whole = set(_OF_PLANS) <= set(source.schema.names)
+        is_whole = set(_PLAN_COLUMNS) <= set(source.schema.names)
         plan = None if is_whole else read_plan(RunDirectory(run_dir).plan_file(iteration))
         return cls(iteration=iteration, path=path, source=source, plan=plan, columns=columns)
 
@@ -151,10 +151,10 @@ class _File:
     def _projection(self) -> dict[str, Any]:
         import pyarrow.compute as pc
 
-        known = {name: pc.field(name) for name in self.columns if name in self.source.schema.names}
-        if "num_tokens" in self.columns and "num_tokens" not in known:
-            known["num_tokens"] = pc.list_value_length(pc.field("token_ids"))
-        return known | ({"prompt_id": pc.field("prompt_id")} if self.columns else {})
+        projection = {name: pc.field(name) for name in self.columns if name in self.source.schema.names}
+        if "num_tokens" in self.columns and "num_tokens" not in projection:
+            projection["num_tokens"] = pc.list_value_length(pc.field("token_ids"))
+        return projection | ({"prompt_id": pc.field("prompt_id")} if self.columns else {})
 
     def _completed(self, table: "pa.Table") -> "pa.Table":
         """The table with missing columns added, in the requested order."""
@@ -165,7 +165,7 @@ class _File:
         for name in self.columns:
             if name in table.column_names:
                 arrays[name] = table[name]
-            elif name in _OF_PLANS:
+            elif name in _PLAN_COLUMNS:
                 of_prompt = self._of_plan(name)
                 place = pc.index_in(table["prompt_id"], value_set=pa.array(of_prompt.keys(), pa.string()))
                 kind = pa.int32() if name == "sample_size" else pa.float64()
@@ -195,8 +195,8 @@ class _File:
             texts = dict.fromkeys(_TEXTS, query.search)
             if "messages" in names:
                 texts["messages"] = json.dumps(query.search, ensure_ascii=False)[1:-1]
-            found = [pc.match_substring(pc.field(name), text, ignore_case=True) for name, text in texts.items()]
-            parts.append(reduce(or_, found))
+            matches = [pc.match_substring(pc.field(name), text, ignore_case=True) for name, text in texts.items()]
+            parts.append(reduce(or_, matches))
         low, high = query.min_accept_rate, query.max_accept_rate
         if low is not None or high is not None:
             parts.append(self._has_accept_rate(-math.inf if low is None else low, math.inf if high is None else high))

@@ -23,14 +23,14 @@ def main(action: str, run_dir: str, *paths: str) -> None:
     """Write the archive."""
     root, sizes = Path(run_dir), {}
     with tarfile.open(fileobj=sys.stdout.buffer, mode="w|", bufsize=2**16) as archive:
-        found = dict.fromkeys(file for each in paths for file in _files(root / each))
-        for path in found:
+        files = dict.fromkeys(file for requested in paths for file in _files(root / requested))
+        for path in files:
             with suppress(FileNotFoundError), path.open("rb") as file:  # a resumed run removes some samples
                 entry = _entry(str(path.relative_to(root)), os.fstat(file.fileno()).st_size)
                 sizes[entry.name] = entry.size
                 if action == "send":
                     archive.addfile(entry, file)
-        if gone := [path for path in found if root / "checkpoints" in path.parents and not path.exists()]:
+        if gone := [path for path in files if root / "checkpoints" in path.parents and not path.exists()]:
             sys.exit(f"the job has removed {gone[0].relative_to(root)} meanwhile; copy a newer checkpoint")
         text = json.dumps(sizes).encode()
         archive.addfile(_entry(LIST, len(text)), io.BytesIO(text))
@@ -42,7 +42,7 @@ def _files(path: Path) -> Iterator[Path]:
         yield path
     elif path.is_dir():
         with suppress(FileNotFoundError):
-            yield from (file for each in sorted(path.iterdir()) if each.name[0] != "." for file in _files(each))
+            yield from (file for child in sorted(path.iterdir()) if child.name[0] != "." for file in _files(child))
 
 
 def _entry(name: str, size: int) -> tarfile.TarInfo:

@@ -66,20 +66,20 @@ def _digest(name: str) -> str:
     path = Path(name).expanduser()
     if not path.exists():
         return name  # a hub ID
-    together = hashlib.sha256()
-    for each in sorted(filter(Path.is_file, path.rglob("[!.]*"))) if path.is_dir() else [path]:
-        with each.open("rb") as file:
-            together.update(hashlib.file_digest(file, "sha256").digest())
-    return f"sha256-{together.hexdigest()[:16]}"
+    digest = hashlib.sha256()
+    for member in sorted(filter(Path.is_file, path.rglob("[!.]*"))) if path.is_dir() else [path]:
+        with member.open("rb") as file:
+            digest.update(hashlib.file_digest(file, "sha256").digest())
+    return f"sha256-{digest.hexdigest()[:16]}"
 
 
-def differences(one: JobSpec, other: JobSpec) -> list[str]:
+def differences(first: JobSpec, second: JobSpec) -> list[str]:
     """The fields in which two jobs differ, except those that do not matter for a comparison at equal tokens."""
-    is_stretched = one.learner.learning_rate_schedule != "constant"  # over the run's length
+    is_stretched = first.learner.learning_rate_schedule != "constant"  # over the run's length
     exceptions = {"spec.algorithm.seed": False, "spec.algorithm.maxIterations": is_stretched}
     return sorted(
         change.field.removeprefix("spec.")
-        for change in changes.differences(one, other)
+        for change in changes.differences(first, second)
         if exceptions.get(change.field, change.affects in changes.RESULTS)
     )
 

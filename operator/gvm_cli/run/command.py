@@ -121,8 +121,11 @@ def _check_mirror(job: GVMTrainingJob, *, beside: Path) -> None:
     if (mirror := job.spec.storage.mirror) is None or not beside.parent.is_dir():
         return
     for earlier in sorted(beside.parent.iterdir()):
-        theirs = _mirror_of(RunDirectory(earlier))
-        if theirs and (theirs.url.rstrip("/"), theirs.endpoint) == (mirror.url.rstrip("/"), mirror.endpoint):
+        earlier_mirror = _mirror_of(RunDirectory(earlier))
+        if earlier_mirror and (earlier_mirror.url.rstrip("/"), earlier_mirror.endpoint) == (
+            mirror.url.rstrip("/"),
+            mirror.endpoint,
+        ):
             fault = f"{mirror.url!r} holds the run in {earlier}, which a new run would continue"
             raise InvalidJobError([SpecError("spec.storage.mirror.url", fault, "give the new run its own url")])
 
@@ -149,8 +152,8 @@ def _check_length(job: GVMTrainingJob, run: RunDirectory) -> list[str]:
     """Check that a run that succeeded can go on, and return the warnings about its new length."""
     if run_directory.read_status(run.path).phase == "Succeeded":
         check_goes_on(job.spec, run)
-    found = run.find_checkpoints()
-    return schedule_warnings(job.spec, run.read_job().spec, iteration=max(found)) if found else []
+    checkpoints = run.find_checkpoints()
+    return schedule_warnings(job.spec, run.read_job().spec, iteration=max(checkpoints)) if checkpoints else []
 
 
 def _first_release_warning(job: GVMTrainingJob, run_dir: Path) -> str:

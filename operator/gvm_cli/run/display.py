@@ -69,7 +69,7 @@ class Display:
     _first: tuple[float, int] | None = None
     """When training began or went on, and the number of completed iterations at that time."""
     _last: tuple[float, int] = (0.0, 0)
-    """The same for the last completed iteration."""
+    """When the last iteration was completed, and its number."""
     _printed_at: float = field(init=False)
     _began_at: float = field(init=False)
     _has_legend: bool = False
@@ -104,9 +104,11 @@ class Display:
         """Print new iterations and messages, and the progress of the current stage."""
         lines = self._read_lines()
         self._seen = min(self._seen, len(lines))  # a restarted learner removes lines
-        for at in range(self._seen, len(lines)):
-            self._print_line(lines[at], lines[max(0, at - RECENT_ITERATIONS) : at], status.progress.max_iterations)
-            self._print_findings(lines[: at + 1])
+        for index in range(self._seen, len(lines)):
+            self._print_line(
+                lines[index], lines[max(0, index - RECENT_ITERATIONS) : index], status.progress.max_iterations
+            )
+            self._print_findings(lines[: index + 1])
         self._seen = len(lines)
         # The message of a run that succeeded follows the final table.
         is_final = status.phase == "Succeeded" or (progress is not None and progress.has_stopped_early)
@@ -187,7 +189,7 @@ class Display:
         return f"iteration {current}/{progress.max_iterations} {stage}"
 
     def _facts(self, progress: LearnerProgress | None) -> list[str]:
-        """Most important first."""
+        """The figures next to the progress bar, the most important first."""
         if progress is None or not progress.max_iterations:
             return []
         reward = progress.eval_reward
@@ -227,7 +229,7 @@ def _fact(name: str, value: float | None, form: str) -> str:
 
 
 def _within(width: int, texts: Sequence[str]) -> str:
-    """Those texts that fit, earlier ones first."""
+    """A line with the texts that fit into the width. Earlier ones take priority."""
     line = ""
     for text in filter(None, texts):
         longer = f"{line}  {text}".lstrip()

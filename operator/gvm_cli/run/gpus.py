@@ -27,12 +27,12 @@ def share_gpus(wanted: Mapping[str, int], gpus: Sequence[str]) -> dict[str, str]
         return {}
     num_wanted = sum(wanted.values())
     if num_wanted > len(gpus):
-        found = "is 1" if len(gpus) == 1 else f"are {len(gpus)}"
+        available = "is 1" if len(gpus) == 1 else f"are {len(gpus)}"
         raise InvalidJobError(
             [
                 SpecError(
                     "spec.rollout.resources, spec.learner.resources",
-                    f"the job needs {num_wanted} GPUs, but there {found} ({VARIABLE} counts)",
+                    f"the job needs {num_wanted} GPUs, but there {available} ({VARIABLE} counts)",
                     "lower rollout.replicas or the limits of nvidia.com/gpu",
                 )
             ]
@@ -42,7 +42,7 @@ def share_gpus(wanted: Mapping[str, int], gpus: Sequence[str]) -> dict[str, str]
 
 
 def in_turns(servers: Mapping[str, int], learner: str, gpus: Sequence[str]) -> dict[str, str]:
-    """The same if the learner uses the GPUs of all servers while these sleep.
+    """CUDA_VISIBLE_DEVICES for each process, if the learner uses the GPUs of all servers while they sleep.
 
     Raises:
         InvalidJobError: the machine has no GPUs, or fewer than all servers together request.

@@ -249,8 +249,8 @@ class LocalRun:
         Raises:
             RunFailedError: a port of this process is in use.
         """
-        own = [name, "weights", "rendezvous"] if name == f"{names.LEARNER}-0" else [name]
-        for port in (self._ports[key] for key in own):
+        port_names = [name, "weights", "rendezvous"] if name == f"{names.LEARNER}-0" else [name]
+        for port in (self._ports[key] for key in port_names):
             if not ports.is_free(port):
                 raise RunFailedError(
                     f"{name}: port {port} is used by {ports.holder(port)}; "
@@ -280,7 +280,7 @@ class LocalRun:
     def _environment(self, name: str, container: dict[str, Any]) -> dict[str, str]:
         """A container's `env`. References to the job's own Secret are resolved; others only exist in a cluster."""
         role, _, index = name.partition("-")
-        own = {env.HOST: "127.0.0.1", env.PORT: str(self._ports[name])} if name in self._ports else {}
+        address = {env.HOST: "127.0.0.1", env.PORT: str(self._ports[name])} if name in self._ports else {}
         variables = {"JOB_COMPLETION_INDEX": index} if role == names.LEARNER else {}
         if name in self._gpus:
             variables[local_gpus.VARIABLE] = self._gpus[name]
@@ -291,7 +291,7 @@ class LocalRun:
             elif key == env.LEARNER_ID and "fieldRef" in entry.get("valueFrom", {}):
                 continue  # a pod field; `_start` sets one for each gang
             elif "valueFrom" not in entry:
-                variables[key] = own.get(key) or processes.expand([entry.get("value", "")], variables)[0]
+                variables[key] = address.get(key) or processes.expand([entry.get("value", "")], variables)[0]
             elif key not in os.environ:
                 raise InvalidJobError(
                     [
@@ -360,12 +360,12 @@ class LocalRun:
     def _termination_message(self) -> str:
         """The learner's message about its end. Raises an error if a restart cannot help."""
         path = Path(self._site.termination_log)
-        words = path.read_text(errors="replace").strip() if path.exists() else ""
-        if words.startswith(env.INVALID_INPUT):
-            raise InvalidJobError([words.removeprefix(env.INVALID_INPUT)])
-        if words.startswith(env.STORAGE_UNUSABLE):
-            raise RunFailedError(words.removeprefix(env.STORAGE_UNUSABLE), "volume")
-        return words
+        message = path.read_text(errors="replace").strip() if path.exists() else ""
+        if message.startswith(env.INVALID_INPUT):
+            raise InvalidJobError([message.removeprefix(env.INVALID_INPUT)])
+        if message.startswith(env.STORAGE_UNUSABLE):
+            raise RunFailedError(message.removeprefix(env.STORAGE_UNUSABLE), "volume")
+        return message
 
     def _poll(self) -> None:
         time.sleep(_POLL_SECONDS)

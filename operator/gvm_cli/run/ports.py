@@ -13,14 +13,14 @@ _FIRST, _LAST = 20000, 29999
 
 def free_ports(num_ports: int) -> list[int]:
     """TCP ports that are currently free."""
-    found: list[int] = []
+    ports: list[int] = []
     for port in random.sample(range(_FIRST, _LAST + 1), _LAST + 1 - _FIRST):
-        if len(found) == num_ports:
+        if len(ports) == num_ports:
             break
         if is_free(port):
-            found.append(port)
-    assert len(found) == num_ports, f"nearly all ports from {_FIRST} to {_LAST} are in use"
-    return found
+            ports.append(port)
+    assert len(ports) == num_ports, f"nearly all ports from {_FIRST} to {_LAST} are in use"
+    return ports
 
 
 def is_free(port: int) -> bool:

@@ -56,22 +56,22 @@ class Process:
         Descendants found by an earlier call are included even if their parent has ended: torchrun's workers have
         sessions of their own, and outlive a torchrun that was killed.
         """
-        found: set[psutil.Process] = set()
+        members: set[psutil.Process] = set()
         for member in self._members | self._session():
-            if member not in found and is_running(member):
+            if member not in members and is_running(member):
                 with contextlib.suppress(psutil.NoSuchProcess):
-                    found |= {member, *member.children(recursive=True)}
-        self._members = found
-        self.segments |= shared_memory.used_by(found)
-        return found
+                    members |= {member, *member.children(recursive=True)}
+        self._members = members
+        self.segments |= shared_memory.used_by(members)
+        return members
 
     def _session(self) -> set[psutil.Process]:
-        found: set[psutil.Process] = set()
+        members: set[psutil.Process] = set()
         for pid in () if self._is_recycled else psutil.pids():
             with contextlib.suppress(ProcessLookupError, psutil.NoSuchProcess):
                 if os.getsid(pid) == self.popen.pid:
-                    found.add(psutil.Process(pid))
-        return found
+                    members.add(psutil.Process(pid))
+        return members
 
     @property
     def _is_recycled(self) -> bool:
@@ -99,8 +99,8 @@ class Process:
             return f"{self.name} was stopped by {signal.Signals(-code).name}; see {self.log}"
         if not cause or is_consequence(cause):
             tail = self._log_tail(self.log_start)
-            found = root_cause(tail)
-            cause = found if found and not is_consequence(found) else cause or found or last_line(tail)
+            logged = root_cause(tail)
+            cause = logged if logged and not is_consequence(logged) else cause or logged or last_line(tail)
         return f"{self.name} ended with exit code {code}{cause and f': {cause}'}; see {self.log}"
 
     def _log_tail(self, start: int) -> str:
@@ -283,13 +283,13 @@ def end_recorded(path: Path) -> int:
         raise ValueError(
             f"{path}: is damaged, so processes left by a killed run may still be running; look with ps, and stop them"
         ) from error
-    us, runner = psutil.Process(), recorded.runner and recorded.runner.running()
+    this_process, runner = psutil.Process(), recorded.runner and recorded.runner.running()
     left: set[psutil.Process] = set()
-    for process in (entry.running() for entry in recorded.processes if runner in (None, us)):
+    for process in (entry.running() for entry in recorded.processes if runner in (None, this_process)):
         if process is not None:
             with contextlib.suppress(psutil.NoSuchProcess):
                 left |= {process, *process.children(recursive=True)}
-    left.discard(us)
+    left.discard(this_process)
     _kill(left)
     shared_memory.remove_unused(recorded.segments)
     path.unlink()

@@ -27,7 +27,7 @@ from gvm_operator.clients.cluster import Cluster, ClusterError, Manifest, connec
 
 _WAIT_SECONDS = 60.0
 _CLAIM = "PersistentVolumeClaim"
-_OF_VOLUME = ("existing_claim", "volume", "size", "storage_class_name", "access_modes")
+_VOLUME_FIELDS = ("existing_claim", "volume", "size", "storage_class_name", "access_modes")
 
 
 @exit_on_problems()
@@ -98,7 +98,7 @@ def _check(job: GVMTrainingJob, before: GVMTrainingJob, status: JobStatus) -> No
         fix = "set spec.suspend: false" if status.phase == "Suspended" else "wait until it has ended"
         raise InvalidJobError([f"{name}: is {status.phase}; {fix}"])
     is_same_run = (job.metadata.name, job.metadata.namespace) == (name, before.metadata.namespace) and all(
-        getattr(job.spec.storage, field) == getattr(before.spec.storage, field) for field in _OF_VOLUME
+        getattr(job.spec.storage, field) == getattr(before.spec.storage, field) for field in _VOLUME_FIELDS
     )
     changed = [change.field for change in changes(job, before) if not is_path_of_input(change)]
     if status.phase == "Failed" and not status.progress.iteration:  # e.g. with a wrong path, which has to change
@@ -106,7 +106,7 @@ def _check(job: GVMTrainingJob, before: GVMTrainingJob, status: JobStatus) -> No
     changed += [] if is_same_run else ["the name or the volume"]
     if changed:
         raise InvalidJobError(
-            [f"--set: {what} cannot change while a run continues; create a new job" for what in changed]
+            [f"--set: {setting} cannot change while a run continues; create a new job" for setting in changed]
         )
     if status.phase == "Succeeded":
         check_longer(job.spec, iteration=status.progress.iteration, name=name)

@@ -98,7 +98,7 @@ def check_longer(spec: JobSpec, *, iteration: int, name: str) -> None:
 def schedule_warnings(spec: JobSpec, before: JobSpec, *, iteration: int) -> list[str]:
     """Say what another length does to a decaying learning rate after this iteration."""
     position = iteration * spec.algorithm.updates_per_iteration
-    old, new = (learning_rate(each, num_updates=position, position=position) for each in (before, spec))
+    old, new = (learning_rate(version, num_updates=position, position=position) for version in (before, spec))
     if old == new or iteration >= spec.algorithm.max_iterations:
         return []
     return [

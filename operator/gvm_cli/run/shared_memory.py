@@ -38,6 +38,6 @@ def _mapped(pid: int) -> Iterator[str]:
     """Mapped segments that still have a name."""
     with contextlib.suppress(OSError), Path(f"/proc/{pid}/maps").open(encoding="utf-8", errors="replace") as maps:
         for line in maps:
-            _, found, name = line.rstrip("\n").partition(f" {_FOLDER}/")
-            if found and not name.endswith(" (deleted)"):
+            _, separator, name = line.rstrip("\n").partition(f" {_FOLDER}/")
+            if separator and not name.endswith(" (deleted)"):
                 yield f"{_FOLDER}/{name}"

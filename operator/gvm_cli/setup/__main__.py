@@ -14,10 +14,10 @@ def main() -> None:
     parser.add_argument("folder", type=Path, help="the folder with the lists, such as requirements")
     parser.add_argument("lists", nargs="+", help="their names, such as cpu dev")
     parser.add_argument("--torch-index", default=pins.TORCH_INDEX, help="index of torch's CPU wheels; empty for none")
-    given = parser.parse_args()
+    arguments = parser.parse_args()
     try:
         System.here().check()
-        pins.install(given.folder, given.lists, torch_index=given.torch_index)
+        pins.install(arguments.folder, arguments.lists, torch_index=arguments.torch_index)
     except SetupError as error:
         sys.exit(f"setup: {error}")
 

@@ -44,14 +44,16 @@ def setup(
         folder = bundled("requirements")
         wanted, present = pins.read(folder, [chosen]), pip.installed()
         changes = _changes(wanted, present)
-        what = f"the learner and vLLM for {'CPUs' if chosen == 'cpu' else 'NVIDIA GPUs'} in {sys.prefix}"
+        target = f"the learner and vLLM for {'CPUs' if chosen == 'cpu' else 'NVIDIA GPUs'} in {sys.prefix}"
         if dry_run:
-            typer.echo("\n".join([f"changes for {what}:" if changes else f"nothing to change for {what}", *changes]))
+            typer.echo(
+                "\n".join([f"changes for {target}:" if changes else f"nothing to change for {target}", *changes])
+            )
             _warn(problems)
             return
         if changes:
             _check_environment(is_system_allowed=system)
-            typer.echo(f"installing {what}; this takes some minutes")
+            typer.echo(f"installing {target}; this takes some minutes")
         pins.install(folder, [chosen], torch_index=torch_index)
     except SetupError as error:
         typer.echo(f"gvm: {error}", err=True)
@@ -60,10 +62,10 @@ def setup(
         typer.echo("gvm: interrupted; run the same command to continue", err=True)
         raise typer.Exit(130) from error
     if problems:
-        typer.echo(f"installed {what}")
+        typer.echo(f"installed {target}")
         _warn(problems)
     else:
-        typer.echo(f"ready: {what}\nnext: gvm example arithmetic, or gvm init for your own model and data")
+        typer.echo(f"ready: {target}\nnext: gvm example arithmetic, or gvm init for your own model and data")
 
 
 def _device_for(gpus: LocalGpus) -> str:

@@ -25,8 +25,8 @@ def read(folder: Path, lists: Iterable[str]) -> dict[str, str]:
 
 def _lines(folder: Path, lists: Iterable[str]) -> dict[str, re.Match[str]]:
     text = "".join((folder / f"{name}.txt").read_text() for name in lists)
-    found = re.finditer(r'^([\w.-]+)===?(\S+)(?: ; platform_machine == "(\w+)")?.*', text, re.MULTILINE)
-    return {match[1]: match for match in found if match[3] in (None, platform.machine())}
+    matches = re.finditer(r'^([\w.-]+)===?(\S+)(?: ; platform_machine == "(\w+)")?.*', text, re.MULTILINE)
+    return {match[1]: match for match in matches if match[3] in (None, platform.machine())}
 
 
 def missing(pins: Mapping[str, str], present: Mapping[str, str]) -> dict[str, str]:
@@ -113,7 +113,7 @@ def _install_missing(
         return
     pip.say(f"{title}: installing {len(left)} of {len(pins)} pins")
     if fast is not None:
-        # Only those, because uv does not see the packages that an environment inherits, and would replace its torch.
+        # Only the missing pins, because uv does not see an environment's inherited packages, and would replace torch.
         lines = [match[0] for name, match in _lines(folder, lists).items() if name in left]
         try:
             fast.install("\n".join(lines), options, title=title)

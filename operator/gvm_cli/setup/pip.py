@@ -15,7 +15,7 @@ from gvm_cli.setup.system import SetupError
 
 _PIP = (sys.executable, "-m", "pip", "--disable-pip-version-check", "--no-input")
 _LOG_EVERY_SECONDS = 20.0
-"""Between lines of progress in a file. A terminal has one line that changes."""
+"""Interval between lines of progress in a file. A terminal has one line that changes."""
 
 
 def say(message: str) -> None:
@@ -27,8 +27,8 @@ def installed() -> dict[str, str]:
     """Versions of the packages that this Python finds, by normalised name."""
     folders = reversed(sys.path)  # the first one wins, as in an import
     # An old pip installs a source package, such as DeepSpeed, as NAME-VERSION.egg-info.
-    found = (each.stem.split("-") for folder in folders for each in Path(folder).glob("*-*.*-info"))
-    return {_normalised(parts[0]): parts[1] for parts in found if len(parts) > 1}
+    stems = (info.stem.split("-") for folder in folders for info in Path(folder).glob("*-*.*-info"))
+    return {_normalised(parts[0]): parts[1] for parts in stems if len(parts) > 1}
 
 
 def ensure_pip() -> None:
@@ -69,10 +69,10 @@ def configuration() -> str:
 
 
 def _output(*arguments: str) -> str:
-    done = subprocess.run([*_PIP, *arguments], capture_output=True, text=True, check=False)
-    if done.returncode:
-        raise SetupError(_failure("pip", done.returncode, done.stderr))
-    return done.stdout
+    process = subprocess.run([*_PIP, *arguments], capture_output=True, text=True, check=False)
+    if process.returncode:
+        raise SetupError(_failure("pip", process.returncode, process.stderr))
+    return process.stdout
 
 
 def install(arguments: Sequence[str], *, title: str) -> None:
@@ -131,8 +131,8 @@ def _failure(name: str, code: int, output: str) -> str:
     """An installer's last lines, without those that only tell its progress."""
     routine = ("Collecting ", "Requirement already", "Processing ", "Downloading ", "Using cached ", "Ignoring ")
     lines = [line[:300] for line in output.splitlines() if line.strip() and not line.lstrip().startswith(routine)]
-    said = "".join(f"\n  {line}" for line in lines[-15:])
-    return f"{name} failed with exit code {code}; fix the cause below, then run the same command to continue{said}"
+    tail = "".join(f"\n  {line}" for line in lines[-15:])
+    return f"{name} failed with exit code {code}; fix the cause below, then run the same command to continue{tail}"
 
 
 def _normalised(name: str) -> str:

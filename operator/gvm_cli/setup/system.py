@@ -47,16 +47,16 @@ class System:
     def check(self) -> None:
         """Raise SetupError unless the pins have files for this system."""
         if self.name != "Linux":
-            needed, found = "Linux", "macOS" if self.name == "Darwin" else self.name
+            needed, actual = "Linux", "macOS" if self.name == "Darwin" else self.name
         elif self.machine not in MACHINES:
-            needed, found = " or ".join(MACHINES), self.machine
+            needed, actual = " or ".join(MACHINES), self.machine
         elif not self.glibc or _numbers(self.glibc) < _numbers(GLIBC):
-            needed, found = f"glibc {GLIBC} or newer", f"glibc {self.glibc}" if self.glibc else "another C library"
+            needed, actual = f"glibc {GLIBC} or newer", f"glibc {self.glibc}" if self.glibc else "another C library"
         elif self.python not in PYTHONS:
-            needed, found = f"Python {', '.join(PYTHONS[:-1])} or {PYTHONS[-1]}", f"Python {self.python}"
+            needed, actual = f"Python {', '.join(PYTHONS[:-1])} or {PYTHONS[-1]}", f"Python {self.python}"
         else:
             return
-        raise SetupError(f"training needs {needed}, and this is {found}. {_IMAGE}")
+        raise SetupError(f"training needs {needed}, and this is {actual}. {_IMAGE}")
 
 
 def has_libnuma() -> bool:

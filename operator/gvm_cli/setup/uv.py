@@ -40,7 +40,7 @@ _IRRELEVANT = (
     "root-user-action",
 )
 _SECTIONS = ("global", "install", ":env:")
-"""Of pip's configuration. Later ones override earlier ones."""
+"""Sections of pip's configuration. Later ones override earlier ones."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,16 +69,16 @@ class Uv:
 
 @contextlib.contextmanager
 def temporary(pin_options: Sequence[str]) -> Iterator[Uv | None]:
-    """The uv that pip installs it with these options, outside the environment. None, and a line on why, if unusable."""
-    found: Uv | None
+    """A uv that pip installs with these options, outside the environment. If unusable, print why and yield None."""
+    uv: Uv | None
     with tempfile.TemporaryDirectory() as folder:
         try:
-            found = Uv(Path(folder, "bin/uv"), variables(pip.configuration()))
+            uv = Uv(Path(folder, "bin/uv"), variables(pip.configuration()))
             pip.install(["--no-compile", f"--target={folder}", *pin_options], title="uv")
         except SetupError as error:
             pip.say(f"installing with pip, which is slower than uv: {pip.last_line(error)}")
-            found = None
-        yield found
+            uv = None
+        yield uv
 
 
 def variables(configuration: str) -> dict[str, str]:
@@ -98,5 +98,5 @@ def variables(configuration: str) -> dict[str, str]:
         value = ("," if name == "find-links" else " ").join(ast.literal_eval(text).split())
         if value and sections[section].setdefault(_VARIABLES[name], value) != value:
             raise SetupError(f"pip's setting {name} has two values")
-    found = {name: value for section in sections.values() for name, value in section.items()}
-    return found | ({"UV_NO_CACHE": "1"} if "UV_NO_CACHE" in found else {})  # any value switches pip's cache off
+    merged = {name: value for section in sections.values() for name, value in section.items()}
+    return merged | ({"UV_NO_CACHE": "1"} if "UV_NO_CACHE" in merged else {})  # any value switches pip's cache off

@@ -78,9 +78,9 @@ def status(
 def _check(name: str | None, namespace: str | None, all_namespaces: bool) -> None:
     if all_namespaces and (name or namespace):
         raise ValueError("--all-namespaces cannot be combined with NAME or --namespace; remove one of them")
-    for what, text in (("NAME", name), ("--namespace", namespace)):
+    for argument, text in (("NAME", name), ("--namespace", namespace)):
         if text is not None and not _OBJECT_NAME.fullmatch(text):
-            raise ValueError(f"{what}: {text!r} is not a valid name; use lower-case letters, digits and '-'")
+            raise ValueError(f"{argument}: {text!r} is not a valid name; use lower-case letters, digits and '-'")
 
 
 def _look(source: "Cluster", place: str, name: str | None) -> Callable[[], View]:

@@ -106,11 +106,11 @@ def next_steps(job: Manifest, status: JobStatus, now: datetime) -> Iterator[str]
             f"no operator has picked up the job; is one running that serves namespace {metadata['namespace']}? "
             "kubectl get pods -A -l app.kubernetes.io/name=gvm-operator"
         )
-    found: dict[str, list[str]] = {}
+    types_by_hint: dict[str, list[str]] = {}
     for condition in status.conditions:
         if hint := _hint(condition, status, now):
-            found.setdefault(hint.format(**_words(condition, status, metadata)), []).append(condition.type)
-    for hint, types in found.items():
+            types_by_hint.setdefault(hint.format(**_words(condition, status, metadata)), []).append(condition.type)
+    for hint, types in types_by_hint.items():
         yield f"{', '.join(types)}: {hint}"
 
 

@@ -34,7 +34,7 @@ class View:
 
     shown: RenderableType
     data: Any
-    """The same for programs."""
+    """The same content as JSON data."""
     remark: str = ""
     """What could not be read."""
 
@@ -167,10 +167,16 @@ def _roles(status: JobStatus) -> Table:
 
 def _conditions(status: JobStatus, now: datetime) -> Group:
     shown = _table("CONDITION", "STATUS", "REASON", "AGE", "MESSAGE")
-    for each in (each for each in status.conditions if each.type not in HEALTH):  # they repeat the others
-        verdict = Text(each.status, style=_condition_style(each))
-        message = "see the warnings above" if (each.type, each.status) == (LEARNING, "False") else each.message
-        shown.add_row(each.type, verdict, each.reason, _age(each.last_transition_time, now), Text(message))
+    for condition in (
+        condition for condition in status.conditions if condition.type not in HEALTH
+    ):  # they repeat the others
+        verdict = Text(condition.status, style=_condition_style(condition))
+        message = (
+            "see the warnings above" if (condition.type, condition.status) == (LEARNING, "False") else condition.message
+        )
+        shown.add_row(
+            condition.type, verdict, condition.reason, _age(condition.last_transition_time, now), Text(message)
+        )
     return Group(Text(), shown)
 
 
@@ -182,10 +188,10 @@ def _condition_style(condition: Condition) -> str:
 
 def _events(events: Sequence[Manifest], now: datetime) -> Group:
     shown = _table("LAST SEEN", "TYPE", "EVENT", "COUNT", "MESSAGE")
-    for each in map(_event, events):
-        style = "red" if each["type"] == "Warning" else ""
-        last_seen, count = _age(each["lastTimestamp"], now), str(each["count"])
-        shown.add_row(last_seen, Text(each["type"], style=style), each["reason"], count, Text(each["message"]))
+    for event in map(_event, events):
+        style = "red" if event["type"] == "Warning" else ""
+        last_seen, count = _age(event["lastTimestamp"], now), str(event["count"])
+        shown.add_row(last_seen, Text(event["type"], style=style), event["reason"], count, Text(event["message"]))
     return Group(Text(), shown)
 
 
@@ -220,7 +226,7 @@ def _iterations(status: JobStatus) -> str:
 
 
 def _variance_ratio(status: JobStatus) -> str:
-    """From the field that the operators of all releases with a measured ratio publish."""
+    """The measured variance ratio, from the field that the operators of all releases that measure it publish."""
     reduction = status.progress.realised_variance_reduction
     return _number(None if reduction is None else 1 - reduction, ".2f")
 

@@ -72,7 +72,7 @@ def run_in_cluster(job: GVMTrainingJob, *, namespace: str | None, timeout: int) 
 
 def _follow(job: ClusterJob, timeout: float) -> tuple[Outcome, JobStatus]:
     """Wait until the job ends, gets stuck, or runs out of time."""
-    begun, said, manifest = time.monotonic(), "", job.read()
+    begun, last_line, manifest = time.monotonic(), "", job.read()
     waiting = JobStatus()
     while True:
         status = read_status(manifest)
@@ -81,15 +81,15 @@ def _follow(job: ClusterJob, timeout: float) -> tuple[Outcome, JobStatus]:
         if "DeadlineExceeded" in reasons:  # the copy's own deadline is --timeout
             hints = (*next_steps(manifest, waiting, datetime.now(UTC)), "raise --timeout if it only needs more time")
             return Outcome(failure=_timed_out(waiting, timeout), subject=_subject(waiting), hints=hints), status
-        if (line := f"{status.phase}: {_message(status)}".removesuffix(": ")) != said:
-            typer.echo(printable(said := line), err=True)
+        if (line := f"{status.phase}: {_message(status)}".removesuffix(": ")) != last_line:
+            typer.echo(printable(last_line := line), err=True)
         if status.phase == "Succeeded":
             return Outcome(), status
         if failure := _failure(job.name, status, waited=time.monotonic() - begun, timeout=timeout):
             is_invalid = "InvalidInput" in reasons
-            told = (waiting, status) if "StartupDeadlineExceeded" in reasons else () if is_invalid else (status,)
-            hints = tuple(hint for each in told for hint in next_steps(manifest, each, datetime.now(UTC)))
-            subject = next(filter(None, map(_subject, reversed(told))), "")
+            statuses = (waiting, status) if "StartupDeadlineExceeded" in reasons else () if is_invalid else (status,)
+            hints = tuple(hint for snapshot in statuses for hint in next_steps(manifest, snapshot, datetime.now(UTC)))
+            subject = next(filter(None, map(_subject, reversed(statuses))), "")
             return Outcome(failure=failure, subject=subject, is_invalid=is_invalid, hints=hints), status
         time.sleep(min(1 + (time.monotonic() - begun) / 30, 15))  # each look may fetch a token
         manifest = job.poll() or manifest
@@ -114,7 +114,7 @@ def _subject(status: JobStatus) -> str:
         return "volume"
     unmet = [condition for condition in status.conditions if condition.status != "True"]
     causes = [condition for condition in unmet if condition.reason in _BLOCKED][:1] or unmet
-    waits_for_servers = status.phase not in TERMINAL and any(each.type == ROLLOUT_READY for each in causes)
+    waits_for_servers = status.phase not in TERMINAL and any(cause.type == ROLLOUT_READY for cause in causes)
     return names.ROLLOUT if waits_for_servers else ""
 
 
@@ -123,8 +123,10 @@ def _timed_out(status: JobStatus, timeout: float) -> str:
 
 
 def _message(status: JobStatus) -> str:
-    """Without the count of iterations, which a trial does not have."""
-    is_progress = any(each.reason == "Running" and each.message == status.message for each in status.conditions)
+    """The status message, unless it only counts iterations, which a trial does not have."""
+    is_progress = any(
+        condition.reason == "Running" and condition.message == status.message for condition in status.conditions
+    )
     return "" if is_progress or status.phase == "Succeeded" else status.message
 
 

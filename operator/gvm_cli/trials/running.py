@@ -53,19 +53,19 @@ class Outcome:
     """Removes logs and samples, if nobody needs them."""
 
 
-def finding_of(outcome: Outcome, kind: type[Finding], what: str) -> Finding:
-    """The one finding of a trial. Without it, say why `what` is missing, and exit."""
+def finding_of(outcome: Outcome, kind: type[Finding], description: str) -> Finding:
+    """The one finding of a trial. Without it, say why it is missing, naming it by `description`, and exit."""
     if outcome.is_invalid:
         raise InvalidJobError([printable(str(outcome.failure))])
     with exit_on_problems():
-        found = read_findings(outcome.log, kind)
-    if not found:
+        findings = read_findings(outcome.log, kind)
+    if not findings:
         failure = outcome.failure or (
-            f"the learner has not reported {what}; use container images of the same release as gvm"
+            f"the learner has not reported {description}; use container images of the same release as gvm"
         )
         typer.echo(printable("\n".join([f"gvm: {failure}", *outcome.hints])), err=True)
         raise typer.Exit(1)
-    return found[-1]
+    return findings[-1]
 
 
 def trial_job(job: GVMTrainingJob, trial: Trial, *, timeout: int, variables: Mapping[str, str] = {}) -> GVMTrainingJob:
@@ -74,11 +74,11 @@ def trial_job(job: GVMTrainingJob, trial: Trial, *, timeout: int, variables: Map
     suffix = f"-{trial}-{secrets.token_hex(2)}"
     kept = {key: value for key, value in manifest["metadata"].items() if key in ("namespace", "labels")}
     manifest["metadata"] = {**kept, "name": job.metadata.name[: names.MAX_JOB_NAME - len(suffix)] + suffix}
-    own = [{"name": name, "value": value} for name, value in {TRIAL: trial, **variables}.items()]
+    trial_env = [{"name": name, "value": value} for name, value in {TRIAL: trial, **variables}.items()]
     storage = job.spec.storage  # the doctor asks for as much room as the job's own checkpoints take
     num_kept = min(storage.keep_last, -(-job.spec.algorithm.max_iterations // storage.checkpoint_every_iterations))
     changes: dict[str, dict[str, object]] = {
-        "learner": {"env": [*job.spec.learner.env, *own], "reportTo": []},
+        "learner": {"env": [*job.spec.learner.env, *trial_env], "reportTo": []},
         "dataset": {"shuffle": True},
         "algorithm": {"maxIterations": 1},  # the learner of an earlier release would train
         "storage": {"claimRetentionPolicy": "Delete", "saveSamples": True, "keepLast": num_kept},

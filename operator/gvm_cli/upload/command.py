@@ -35,11 +35,11 @@ def upload(
     job, _ = load_with_warnings(file, overrides or ())
     refuse_unknown_keys(job)
     with exit_on_transfer_errors(), progress("uploading") as on_progress:
-        done = upload_code(job, namespace, size=size, deletes=delete, on_progress=on_progress)
-    deleted = f", {len(done.deleted)} deleted" if done.deleted else ""
+        uploaded = upload_code(job, namespace, size=size, deletes=delete, on_progress=on_progress)
+    deleted = f", {len(uploaded.deleted)} deleted" if uploaded.deleted else ""
     typer.echo(
-        f"uploaded {counted(done.num_files, 'file')} ({done.num_bytes / 1e6:,.1f} MB) to claim {done.claim}; "
-        f"{done.num_unchanged} unchanged{deleted}"
+        f"uploaded {counted(uploaded.num_files, 'file')} ({uploaded.num_bytes / 1e6:,.1f} MB) "
+        f"to claim {uploaded.claim}; {uploaded.num_unchanged} unchanged{deleted}"
     )
-    if done.extra:
-        typer.echo(f"gvm: {printable(extra_warning(done, '--delete'))}", err=True)
+    if uploaded.extra:
+        typer.echo(f"gvm: {printable(extra_warning(uploaded, '--delete'))}", err=True)

@@ -88,11 +88,11 @@ def upload_code(
             f"writes to claim {name}",
         )
         listing = _run(kubectl, pod, "list", ())
-        there: dict[str, list[int]] = listing["files"]
-        changed = [file for file in files if there.get(file.path) != [file.size, file.mtime_ns]]
-        extra = sorted(there.keys() - {file.path for file in files})
+        on_claim: dict[str, list[int]] = listing["files"]
+        changed = [file for file in files if on_claim.get(file.path) != [file.size, file.mtime_ns]]
+        extra = sorted(on_claim.keys() - {file.path for file in files})
         deleted, num_bytes = extra if deletes else [], sum(file.size for file in changed)
-        freed = sum(there[path][0] for path in (*deleted, *(file.path for file in changed)) if path in there)
+        freed = sum(on_claim[path][0] for path in (*deleted, *(file.path for file in changed)) if path in on_claim)
         if num_bytes - freed > listing["free"]:
             raise ClusterFilesError(
                 f"claim {name} has {listing['free'] / 1e6:,.0f} MB free, but the upload needs "
@@ -138,7 +138,7 @@ def _folder_and_claim(job: GVMTrainingJob) -> tuple[Path, str]:
 
 
 def _claim(job: GVMTrainingJob, name: str, size: str) -> dict[str, Any]:
-    """Of the same kind as the job's own claim, but without an owner, because other jobs may use it too."""
+    """A claim of the same kind as the job's own, but without an owner, because other jobs may use it too."""
     storage = job.spec.storage
     spec: dict[str, Any] = {"accessModes": list(storage.access_modes), "resources": {"requests": {"storage": size}}}
     if storage.storage_class_name is not None:

@@ -30,18 +30,18 @@ def files_in(folder: Path) -> list[File]:
     """
 
     def walk(path: Path, above: tuple[Path, ...]) -> Iterator[File]:
-        found = path.stat()
-        if stat.S_ISREG(found.st_mode):
-            relative, is_executable = path.relative_to(folder).as_posix(), bool(found.st_mode & stat.S_IXUSR)
+        info = path.stat()
+        if stat.S_ISREG(info.st_mode):
+            relative, is_executable = path.relative_to(folder).as_posix(), bool(info.st_mode & stat.S_IXUSR)
             yield File(
-                source=path, path=relative, size=found.st_size, mtime_ns=found.st_mtime_ns, is_executable=is_executable
+                source=path, path=relative, size=info.st_size, mtime_ns=info.st_mtime_ns, is_executable=is_executable
             )
-        elif stat.S_ISDIR(found.st_mode):
+        elif stat.S_ISDIR(info.st_mode):
             if (real := path.resolve()) in above:
                 raise ValueError(f"{path}: is a link to a folder that contains it; remove the link")
-            for each in sorted(path.iterdir()):
-                if not is_left_out(each.name):
-                    yield from walk(each, (*above, real))
+            for child in sorted(path.iterdir()):
+                if not is_left_out(child.name):
+                    yield from walk(child, (*above, real))
 
     try:
         return list(walk(folder, ()))

@@ -24,7 +24,7 @@ def is_left_out(name: str) -> bool:
 
 
 def main(action: str, folder: str) -> None:
-    """Do it, and answer."""
+    """List or receive the files, and print the answer."""
     try:
         print(json.dumps(_list(Path(folder)) if action == "list" else _receive(Path(folder))))
     except OSError as error:
@@ -38,8 +38,8 @@ def _list(root: Path) -> dict[str, Any]:
     for folder, folders, names in os.walk(root):
         folders[:] = [name for name in folders if not is_left_out(name)]
         for path in (Path(folder, name) for name in names if not is_left_out(name)):
-            found = path.lstat()
-            files[str(path.relative_to(root))] = found.st_size, found.st_mtime_ns
+            info = path.lstat()
+            files[str(path.relative_to(root))] = info.st_size, info.st_mtime_ns
     return {"files": files, "free": shutil.disk_usage(root).free}
 
 
@@ -59,7 +59,7 @@ def _receive(root: Path) -> dict[str, Any]:
 
 
 def _write(root: Path, target: Path, entry: dict[str, Any]) -> None:
-    """A file arrives whole or not at all."""
+    """Write one file from standard input, atomically."""
     descriptor, partial = tempfile.mkstemp(prefix=_PARTIAL, dir=root)
     try:
         digest, left = hashlib.sha256(), entry["size"]

@@ -193,7 +193,7 @@ def test_a_silent_stream_is_given_up(monkeypatch):
     monkeypatch.setattr(job_files, "_ANSWER_SECONDS", 0.01)
     reading, writing = os.pipe()
     with os.fdopen(reading, "rb") as pipe, os.fdopen(writing, "wb"), pytest.raises(TimeoutError):
-        job_files._unpack(job_files._Patient(pipe), None)
+        job_files._unpack(job_files._TimeoutPipe(pipe), None)
 
 
 @pytest.mark.parametrize(("name", "kind"), [("../out", tarfile.REGTYPE), ("link", tarfile.SYMTYPE)])
