@@ -37,9 +37,11 @@ def estimator_of(spec: JobSpec, prices: Prices | None = None) -> Estimator:
     advantage: Advantage = ALGORITHMS[algorithm.name].advantage
     baseline = None
     if algorithm.fits_baseline:
-        paid = prices if spec.allocation.cost == "total" else None
+        thinning_prices = prices if spec.allocation.cost == "total" else None
         advantage = Alone()
-        baseline = _BASELINES[algorithm.baseline](standardises=standardises, prices=paid, seed=algorithm.seed)
+        baseline = _BASELINES[algorithm.baseline](
+            standardises=standardises, prices=thinning_prices, seed=algorithm.seed
+        )
     elif spec.stops_by_verdicts and spec.counts_rewards:
         advantage = PartialCredit(advantage, standardises=standardises)
     if algorithm.advantage is not None and algorithm.trains_on_reward:
@@ -60,7 +62,7 @@ def estimator_of(spec: JobSpec, prices: Prices | None = None) -> Estimator:
 
 
 def loss_of(algorithm: AlgorithmSpec) -> PolicyLoss:
-    """The loss of a job. With `loss: clip`, the formula is the algorithm's own, or GRPO's next to a teacher.
+    """The loss of a job. With `loss: clip`, the formula is the algorithm's own, or GRPO's with a teacher.
 
     Raises:
         ValueError: the user's own loss cannot be used.

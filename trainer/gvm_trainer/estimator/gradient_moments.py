@@ -21,8 +21,8 @@ def moments(sketches: Sequence[np.ndarray]) -> GradientMoments:
     """
     if not sketches:
         return GradientMoments()
-    own = np.asarray(sketches, dtype=np.float64)
-    squares, total, k = (own**2).sum(axis=1), own.sum(axis=0), len(own)
+    stacked = np.asarray(sketches, dtype=np.float64)
+    squares, total, k = (stacked**2).sum(axis=1), stacked.sum(axis=0), len(stacked)
     return GradientMoments(
         num_responses=k,
         square_sum=float(squares.sum()),

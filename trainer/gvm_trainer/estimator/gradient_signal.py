@@ -59,11 +59,13 @@ def agreement(samples: Sequence[TrainingSample], sketches: dict[TrainingKey, np.
         sketch = sketches.get(sample.key)
         if sample.is_replayed or sketch is None or not np.isfinite(sketch).all():
             continue
-        # A sketch is of the whole response, so its tokens count with their mean advantage.
-        own = sample.weight * np.mean(sample.advantages, where=sample.is_scored) * np.asarray(sketch, dtype=np.float64)
-        contributions[sample.key[0]] = contributions.get(sample.key[0], 0.0) + own
+        # A sketch covers the whole response, so its tokens count with their mean advantage.
+        contribution = (
+            sample.weight * np.mean(sample.advantages, where=sample.is_scored) * np.asarray(sketch, dtype=np.float64)
+        )
+        contributions[sample.key[0]] = contributions.get(sample.key[0], 0.0) + contribution
     if not contributions:
         return Agreement()
-    each = np.stack(list(contributions.values()))
-    total, squares, m = each.sum(axis=0), float((each**2).sum()), len(each)
+    stacked = np.stack(list(contributions.values()))
+    total, squares, m = stacked.sum(axis=0), float((stacked**2).sum()), len(stacked)
     return Agreement(num_prompts=m, num_pairs=m * (m - 1), products=float(total @ total) - squares, squares=squares)

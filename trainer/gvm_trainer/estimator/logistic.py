@@ -25,15 +25,15 @@ def most_likely(
     Args:
         x: [m, D].
         n, k: (m,).
-        mean, precision: of the previous estimate, (D,) and (D, D).
+        mean, precision: parameters of the previous estimate, (D,) and (D, D).
         offsets: known parts of the log odds, (m,).
     """
 
     def gain(w: FloatArray) -> float:
-        z, moved = offsets + x @ w, w - mean
-        return float(k @ z - n @ np.logaddexp(0.0, z) - 0.5 * moved @ precision @ moved)
+        z, shift = offsets + x @ w, w - mean
+        return float(k @ z - n @ np.logaddexp(0.0, z) - 0.5 * shift @ precision @ shift)
 
-    w, reached = mean, gain(mean)
+    w, current_gain = mean, gain(mean)
     for _ in range(_MAX_STEPS):
         p = sigmoid(offsets + x @ w)
         gradient = x.T @ (k - n * p) - precision @ (w - mean)
@@ -42,17 +42,17 @@ def most_likely(
             step = np.linalg.solve(curvature, gradient)
         except np.linalg.LinAlgError:
             return None
-        promised = float(gradient @ step)
-        if 0.0 <= promised < _CLOSE:
+        expected_gain = float(gradient @ step)
+        if 0.0 <= expected_gain < _CLOSE:
             return w, curvature
         for halvings in range(_MAX_HALVINGS):
-            tried = w + step * 0.5**halvings
-            found = gain(tried)
-            if found >= reached + 0.1 * promised * 0.5**halvings:
+            candidate = w + step * 0.5**halvings
+            candidate_gain = gain(candidate)
+            if candidate_gain >= current_gain + 0.1 * expected_gain * 0.5**halvings:
                 break
         else:
             return None
-        w, reached = tried, found
+        w, current_gain = candidate, candidate_gain
     return None
 
 

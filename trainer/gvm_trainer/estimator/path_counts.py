@@ -80,8 +80,8 @@ def _paths(rule: StoppingRule, is_judged: tuple[bool, ...], beginning: tuple[boo
         if num_samples in rule.looks:
             paths = [c if rule.next_round(num_samples, k) else 0 for k, c in enumerate(paths)]
         if has_verdict:
-            given = next(ahead, None)
-            accepted = [0, *paths] if given is not False else [0] * (len(paths) + 1)
-            rejected = [*paths, 0] if given is not True else [0] * (len(paths) + 1)
+            required = next(ahead, None)
+            accepted = [0, *paths] if required is not False else [0] * (len(paths) + 1)
+            rejected = [*paths, 0] if required is not True else [0] * (len(paths) + 1)
             paths = [a + r for a, r in zip(accepted, rejected, strict=True)]
     return tuple(paths)

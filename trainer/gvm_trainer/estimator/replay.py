@@ -57,8 +57,8 @@ class ReplayBuffer:
 
     @property
     def mean_tokens(self) -> float:
-        """Mean length of a drawn response together with its prompt. There must be one."""
-        newest = (own[-1] for own in self._stored.values())
+        """Mean length of a drawn response together with its prompt. The buffer must not be empty."""
+        newest = (responses[-1] for responses in self._stored.values())
         return sum(len(r.prompt.token_ids) + len(r.rollout.token_ids) for r in newest) / self.num_prompts
 
     def add(self, iteration: int, groups: Iterable[Group]) -> None:
@@ -68,8 +68,8 @@ class ReplayBuffer:
         for group in groups:
             # Only what training needs is kept, as in a checkpoint.
             prompt = group.prompt.for_training()
-            own = self._stored.pop(prompt.id, [])
-            own += [
+            responses = self._stored.pop(prompt.id, [])
+            responses += [
                 StoredResponse(
                     prompt=prompt, rollout=replace(rollout, text="", score=None, episode=None), iteration=iteration
                 )
@@ -78,13 +78,13 @@ class ReplayBuffer:
                 and rollout.num_generated
                 and not (self._masks_truncated and rollout.finish_reason == "length")
             ]
-            if own:
-                self._stored[prompt.id] = own[-KEPT_PER_PROMPT:]
+            if responses:
+                self._stored[prompt.id] = responses[-KEPT_PER_PROMPT:]
         fresh = {
-            prompt_id: [r for r in own if iteration - r.iteration < self.max_age]
-            for prompt_id, own in self._stored.items()
+            prompt_id: [r for r in responses if iteration - r.iteration < self.max_age]
+            for prompt_id, responses in self._stored.items()
         }
-        self._stored = {prompt_id: own for prompt_id, own in fresh.items() if own}
+        self._stored = {prompt_id: responses for prompt_id, responses in fresh.items() if responses}
 
     def draw(self, count: int, *, without: Collection[str], generator: np.random.Generator) -> list[StoredResponse]:
         """Up to `count` randomly chosen stored responses, one per prompt, without the prompts in `without`."""
@@ -93,20 +93,20 @@ class ReplayBuffer:
             return []
         chosen = generator.choice(len(candidates), size=min(count, len(candidates)), replace=False)
         stored = [self._stored[candidates[i]] for i in chosen]
-        return [own[generator.integers(len(own))] for own in stored]
+        return [responses[generator.integers(len(responses))] for responses in stored]
 
     def save(self, directory: Path, *, reward: str = "") -> None:
         """Write all responses into `directory`, with the checksum of the reward function that accepted them."""
         if not self.is_on:
             return
-        stored = [r for own in self._stored.values() for r in own]
+        stored = [r for responses in self._stored.values() for r in responses]
         rollouts = [r.rollout for r in stored]
         prompts = list({r.prompt.id: r.prompt for r in stored}.values())
-        place = {p.id: i for i, p in enumerate(prompts)}
+        prompt_index = {p.id: i for i, p in enumerate(prompts)}
         arrays = {
             "prompt_lengths": np.array([len(p.token_ids) for p in prompts], dtype=np.int64),
             "prompt_tokens": np.array([t for p in prompts for t in p.token_ids], dtype=np.int64),
-            "owners": np.array([place[r.prompt.id] for r in stored], dtype=np.int64),
+            "owners": np.array([prompt_index[r.prompt.id] for r in stored], dtype=np.int64),
             "iterations": np.array([r.iteration for r in stored], dtype=np.int64),
             "indices": np.array([r.index for r in rollouts], dtype=np.int64),
             "lengths": np.array([len(r.token_ids) for r in rollouts], dtype=np.int64),
@@ -124,7 +124,7 @@ class ReplayBuffer:
     def load(self, directory: Path, *, reward: str = "", may_begin: bool = True) -> None:
         """Restore what `save` wrote. Without a file, or if the reward function was edited since, the buffer is empty.
 
-        A run without a file has not replayed so far. Unless `may_begin`, it does not begin to: the default may have
+        A run without a file has not replayed so far. Replay then stays off unless `may_begin`: the default may have
         changed with a release, but a run keeps what it started with.
 
         Raises:
@@ -149,9 +149,9 @@ class ReplayBuffer:
 
     def change_prompts(self, change: Callable[[Prompt], Prompt]) -> None:
         """Replace each prompt, e.g. by one with its images, which `save` does not write."""
-        for own in self._stored.values():
-            prompt = change(own[0].prompt)
-            own[:] = [replace(each, prompt=prompt) for each in own]
+        for responses in self._stored.values():
+            prompt = change(responses[0].prompt)
+            responses[:] = [replace(response, prompt=prompt) for response in responses]
 
     def _fill(self, content: dict[str, np.ndarray], texts: str) -> None:
         prompt_tokens = _split(content["prompt_tokens"], content["prompt_lengths"])
@@ -169,15 +169,15 @@ class ReplayBuffer:
             _split(content.get("starts", np.empty(0, np.int64)), num_starts),
             strict=True,
         )
-        for owner, iteration, index, own_tokens, own_logprobs, own_mask, own_starts in rows:
+        for owner, iteration, index, response_tokens, response_logprobs, response_mask, response_starts in rows:
             prompt = prompts[owner]
             rollout = Rollout(
                 prompt_id=prompt.id,
                 index=index,
-                token_ids=own_tokens,
-                logprobs=own_logprobs,
-                loss_mask=own_mask,
-                starts=tuple(own_starts.tolist()),
+                token_ids=response_tokens,
+                logprobs=response_logprobs,
+                loss_mask=response_mask,
+                starts=tuple(response_starts.tolist()),
                 text="",
                 finish_reason="stop",
                 policy_version=iteration - 1,
@@ -206,7 +206,7 @@ def with_replay(
         stored: one response for each further prompt.
         num_prompts: number of prompts in the mini-batch, including those without samples.
         response_length: T0, in tokens.
-        weighting: that of `samples`.
+        weighting: the weighting used for `samples`.
     """
     if not stored:
         return list(samples)
@@ -229,5 +229,5 @@ def with_replay(
 
 
 def _split(flat: np.ndarray, lengths: np.ndarray) -> list[np.ndarray]:
-    """Copies, so that the last response that is kept does not keep the whole file in memory."""
+    """Split into copies, so that one remaining response does not keep the whole file in memory."""
     return [part.copy() for part in np.split(flat, np.cumsum(lengths)[:-1])] if len(lengths) else []

@@ -67,7 +67,7 @@ def training_samples(groups: Sequence[Group], estimator: Estimator, *, focus: fl
         groups: every prompt of the mini-batch, including those without rollouts, except filtered ones (see
             `unfiltered`).
         estimator: advantage and weights.
-        focus: that of the plan. Above 0, RAFT's advantages are the `accepted_weight` of their prompt.
+        focus: the plan's focus. Above 0, RAFT's advantages are the `accepted_weight` of their prompt.
     """
     strata = [(group, share, rollouts) for group in groups for share, rollouts in estimator.strata(group)]
     if estimator.weighting == "token_mean" and any(group.rule is not None for group in groups):
@@ -114,9 +114,15 @@ def to_replay(groups: Sequence[Group], estimator: Estimator) -> Sequence[Group]:
     rewards: dict[str, list[float]] = defaultdict(list)
     for group in groups:
         rewards[group.prompt.source] += [r.reward for r in group.rollouts if r.is_accepted and r.reward is not None]
-    least = {source: statistics.median_high(own) for source, own in rewards.items() if own}
+    medians = {
+        source: statistics.median_high(accepted_rewards)
+        for source, accepted_rewards in rewards.items()
+        if accepted_rewards
+    }
     return [
-        replace(g, rollouts=tuple(r for r in g.rollouts if r.reward is not None and r.reward >= least[g.prompt.source]))
+        replace(
+            g, rollouts=tuple(r for r in g.rollouts if r.reward is not None and r.reward >= medians[g.prompt.source])
+        )
         for g in groups
         if g.num_accepted
     ]

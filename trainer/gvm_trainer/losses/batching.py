@@ -47,7 +47,7 @@ class TokenBatch:
     """The tokens that the model computes, if shared prefixes are computed once. Without it, that is the whole row."""
 
     def to(self, device: torch.device | str) -> Self:
-        """The same on another device."""
+        """The same batch on another device."""
         values = {name: getattr(self, name) for name in self.__dataclass_fields__ if not name.endswith("lengths")}
         moved: dict[str, Any] = {name: v.to(device) for name, v in values.items() if isinstance(v, Tensor | PrefixTree)}
         return replace(self, **moved)
@@ -85,7 +85,7 @@ class TokenBatch:
 
     @cached_property
     def rows(self) -> Tensor:
-        """[R] the sequence that each of them belongs to."""
+        """[R] the sequence that each token in the loss mask belongs to."""
         return self.sequences[self.contexts]
 
     @cached_property
@@ -137,8 +137,8 @@ def collate(samples: Sequence[TrainingSample]) -> TrainingBatch:
     floats: dict[str, Any] = {name: torch.from_numpy(_joined(c, np.float32)[is_scored]) for name, c in columns.items()}
     baselines = np.zeros((max(len(samples), 1), 3 + NUM_TOKEN_FEATURES))
     for row, sample in zip(baselines, samples, strict=False):
-        if (own := sample.token_baseline) is not None:
-            row[:] = own.low, own.span, own.intercept, *own.coefficients
+        if (baseline := sample.token_baseline) is not None:
+            row[:] = baseline.low, baseline.span, baseline.intercept, *baseline.coefficients
     return TrainingBatch(
         **token_tensors(samples),
         **floats,

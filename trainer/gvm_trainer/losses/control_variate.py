@@ -48,20 +48,20 @@ def control_variate(scores: TokenScores, batch: TrainingBatch) -> ControlVariate
     """The parts for scores with likely tokens. They are 0 for samples without a token baseline."""
     assert scores.likely is not None, "the head was asked for them"
     with torch.no_grad():
-        numbers = batch.token_baselines.to(scores.likely)[batch.rows]
-        low, span, intercept = numbers[:, :3].unbind(dim=1)
-        before = prefix_features(scores, batch.scored_lengths)
-        of_prefix, of_token = numbers[:, 3:].tensor_split([before.shape[1]], dim=1)
+        parameters = batch.token_baselines.to(scores.likely)[batch.rows]
+        low, span, intercept = parameters[:, :3].unbind(dim=1)
+        prefix = prefix_features(scores, batch.scored_lengths)
+        prefix_weights, token_weights = parameters[:, 3:].tensor_split([prefix.shape[1]], dim=1)
         drawn = _drawn_logprobs(scores)[:, None]
         candidates = torch.cat([drawn, torch.full_like(drawn, _RAREST), scores.likely], dim=1)
-        odds = (token_features(candidates, scores.entropy[:, None]) * of_token[:, None]).sum(dim=2)
-        odds += (intercept + (before * of_prefix).sum(dim=1))[:, None]
+        odds = (token_features(candidates, scores.entropy[:, None]) * token_weights[:, None]).sum(dim=2)
+        odds += (intercept + (prefix * prefix_weights).sum(dim=1))[:, None]
         Q = low[:, None] + span[:, None] * odds.sigmoid()
-        of_drawn, of_others, of_likely = Q[:, 0], Q[:, 1], Q[:, 2:]
-    exact = (scores.likely.exp() * (of_likely - of_others[:, None])).sum(dim=1)
-    values = of_others + exact.detach()
+        q_drawn, q_others, q_likely = Q[:, 0], Q[:, 1], Q[:, 2:]
+    exact = (scores.likely.exp() * (q_likely - q_others[:, None])).sum(dim=1)
+    values = q_others + exact.detach()
     ratio = bounded_log_ratio(scores.logprobs, batch.old_logprobs).exp().clamp(max=_MAX_RATIO)
-    return ControlVariate(values, exact - exact.detach(), (ratio - ratio.detach()) * (of_drawn - values))
+    return ControlVariate(values, exact - exact.detach(), (ratio - ratio.detach()) * (q_drawn - values))
 
 
 @torch.no_grad()
@@ -71,14 +71,14 @@ def prefix_features(scores: TokenScores, lengths: Tensor) -> Tensor:
     log(1 + Σ) over the earlier tokens of 1, of their `_rarity` and of their entropy; and the entropy here.
     """
     entropy = scores.entropy[:, None]
-    each = torch.cat([torch.ones_like(entropy), _rarity(scores.logprobs), entropy], dim=1).double()
-    sums = torch.nn.functional.pad(each, (0, 0, 1, 0)).cumsum(dim=0)
+    per_token = torch.cat([torch.ones_like(entropy), _rarity(scores.logprobs), entropy], dim=1).double()
+    sums = torch.nn.functional.pad(per_token, (0, 0, 1, 0)).cumsum(dim=0)
     starts = (lengths.cumsum(0) - lengths).repeat_interleave(lengths).to(sums.device)
     return torch.cat([(sums[:-1] - sums[starts]).log1p().to(entropy), entropy], dim=1)
 
 
 def token_features(logprobs: Tensor, entropy: Tensor) -> Tensor:
-    """[…, 4] of tokens with these log-probabilities […]: their `_rarity`, and their surprise times the entropy."""
+    """Features […, 4] of tokens with these log-probabilities […]: `_rarity`, and surprise times entropy."""
     rarity = _rarity(logprobs)
     return torch.cat([rarity, rarity[..., :1] * entropy[..., None]], dim=-1)
 

@@ -32,7 +32,7 @@ def custom_loss(name: str) -> TokenLoss:
     batch = collate([_made_up(length=3, advantage=1.0), _made_up(length=4, advantage=-1.0)])
     logprobs = (batch.old_logprobs + 0.01).requires_grad_()
     older = replace(batch, old_logprobs=batch.old_logprobs - 0.05, rollout_logprobs=batch.rollout_logprobs - 0.05)
-    first, second = (_gradient(function, logprobs, each) for each in (batch, older))
+    first, second = (_gradient(function, logprobs, trial_batch) for trial_batch in (batch, older))
     return TokenLoss(terms, has_ratio=not torch.equal(first, second))
 
 
@@ -50,7 +50,7 @@ def _gradient(function: UserFunction, logprobs: Tensor, batch: TrainingBatch) ->
 
 
 def _losses(function: UserFunction, logprobs: Tensor, batch: TrainingBatch, clip: Clip) -> Tensor:
-    """[R]. Rows hold only the tokens that the policy sampled, followed by zeros."""
+    """The user's loss [R] of each token. Its padded rows hold only the tokens that the policy sampled, then zeros."""
     lengths = batch.scored_lengths
     mask = (torch.arange(int(lengths.max())) < lengths[:, None]).to(logprobs.device)
 
@@ -67,9 +67,9 @@ def _losses(function: UserFunction, logprobs: Tensor, batch: TrainingBatch, clip
         clip_high=clip.high,
     )
     if not isinstance(losses, Tensor) or losses.shape != mask.shape:
-        what = f"the shape {list(losses.shape)}" if isinstance(losses, Tensor) else f"a {type(losses).__name__}"
+        description = f"the shape {list(losses.shape)}" if isinstance(losses, Tensor) else f"a {type(losses).__name__}"
         function.refuse(
-            f"returned {what}",
+            f"returned {description}",
             "return a tensor with the loss of each token, shaped like logprobs "
             f"({list(mask.shape)}), which algorithm.weights then averages",
         )

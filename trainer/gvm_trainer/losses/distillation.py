@@ -14,11 +14,11 @@ from gvm_api.spec.teacher import TeacherSpec
 def divergence(log_probs: Tensor, teacher_log_probs: Tensor, *, clip: float) -> Tensor:
     """KL(π, π_teacher) [n] from both distributions [n, V]. The limit only applies to its gradient."""
     probs, gaps = log_probs.exp(), log_probs.detach() - teacher_log_probs
-    value = (probs.detach() * gaps).sum(dim=-1)
+    kl = (probs.detach() * gaps).sum(dim=-1)
     limited = (probs * gaps.clamp_(-clip, clip)).sum(dim=-1)
-    return value + (limited - limited.detach())
+    return kl + (limited - limited.detach())
 
 
 def teacher_advantages(logprobs: Tensor, teacher_logprobs: Tensor, teacher: TeacherSpec) -> Tensor:
-    """[R], without gradient, from the log-probabilities [R] of the same tokens."""
+    """The teacher's advantages [R], without gradient, from both models' log-probabilities [R] of the same tokens."""
     return teacher.weight * (teacher_logprobs - logprobs.detach()).clamp(-teacher.clip, teacher.clip)

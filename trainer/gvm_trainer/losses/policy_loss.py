@@ -34,7 +34,7 @@ class PolicyLoss:
     mask_mismatch_above: float | None = None
     """See `masked`."""
     teacher: TeacherSpec | None = None
-    """If it is set, scores have the divergence from it, or else batches have its log-probabilities."""
+    """If set, either the scores hold the divergence from the teacher, or the batches hold its log-probabilities."""
 
     def __call__(
         self, scores: TokenScores, batch: TrainingBatch, reference_logprobs: Tensor | None = None
@@ -54,8 +54,8 @@ class PolicyLoss:
         if control is not None:
             batch = replace(batch, advantages=batch.advantages - control.values)
         if self.teacher is not None and scores.teacher_kl is None:
-            taught = teacher_advantages(scores.logprobs, batch.teacher_logprobs, self.teacher)
-            batch = replace(batch, advantages=batch.advantages + taught)
+            from_teacher = teacher_advantages(scores.logprobs, batch.teacher_logprobs, self.teacher)
+            batch = replace(batch, advantages=batch.advantages + from_teacher)
         terms = self.formula.terms(scores, batch, self.clip)
         importance = self._importance(scores, batch)
         values = terms.values if control is None else terms.values - control.sampled
@@ -87,6 +87,6 @@ class PolicyLoss:
     def _importance(self, scores: TokenScores, batch: TrainingBatch) -> ImportanceWeights | None:
         if not self.importance_cap:
             return None
-        is_own = self.formula.has_ratio or self.old_logprobs == "learner"
-        learner = batch.old_logprobs if is_own else scores.logprobs
+        uses_old_logprobs = self.formula.has_ratio or self.old_logprobs == "learner"
+        learner = batch.old_logprobs if uses_old_logprobs else scores.logprobs
         return importance_weights(learner, batch.rollout_logprobs, self.importance_cap)

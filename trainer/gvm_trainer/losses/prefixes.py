@@ -42,7 +42,7 @@ class PrefixTree:
     @classmethod
     def of(cls, sequences: Sequence[TokenSequence]) -> Self:
         """The tree of at least one sequence."""
-        parts = [part for of_sequence in comparable_parts(sequences) for part in of_sequence]
+        parts = [part for sequence_parts in comparable_parts(sequences) for part in sequence_parts]
         inputs = [part[: max(len(part) - 1, 1)] for part in parts]
         starts = [0, *accumulate(map(len, parts))]
         nodes = np.full(starts[-1], -1)

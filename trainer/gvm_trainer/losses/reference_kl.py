@@ -1,8 +1,8 @@
 """The penalty for distance from a reference policy: Σ_a w_a Σ_t (r − 1 − log r), r = π_ref(y_t)/π(y_t).
 
 An estimate of KL(π, π_ref) with low variance that is never negative: "k3" in J. Schulman, Approximating KL Divergence
-(joschu.net/blog/kl-approx.html, 2020); equation 4 of arXiv 2402.03300. As in GRPO it is differentiated as it is, and
-the expected gradient of that is the one of KL(π_ref, π), which has the same minimum.
+(joschu.net/blog/kl-approx.html, 2020); equation 4 of arXiv 2402.03300. As in GRPO it is differentiated directly, so
+its expected gradient is that of KL(π_ref, π), which has the same minimum.
 """
 
 from dataclasses import replace

@@ -24,7 +24,7 @@ class LossStats:
     approx_kl: Tensor
     """KL(π_old, π), nats, by (ρ − 1) − log ρ"""
     entropy: Tensor
-    """nats"""
+    """Entropy of the policy, in nats."""
     reference_kl: Tensor
     """KL(π, π_ref), nats, by the same estimator"""
     teacher_kl: Tensor

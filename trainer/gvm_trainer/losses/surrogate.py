@@ -14,7 +14,7 @@ def surrogate_terms(scores: TokenScores, batch: TrainingBatch, clip: Clip) -> To
 
 
 def clipped_terms(ratio: Tensor, log_ratio: Tensor, batch: TrainingBatch, clip: Clip) -> TokenTerms:
-    """The terms for any `ratio` [R]. `log_ratio` is each token's own."""
+    """The clipped terms for any `ratio` [R]. `log_ratio` is always the per-token one."""
     unclipped = ratio * batch.advantages
     bounded = ratio.clamp(1.0 - clip.low, 1.0 + clip.high) * batch.advantages
     return TokenTerms(torch.minimum(unclipped, bounded), log_ratio, (unclipped > bounded).detach())

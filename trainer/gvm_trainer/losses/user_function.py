@@ -25,21 +25,21 @@ class UserFunction:
         self._name, self._field = name, field
         self._function = resolve_in_learner(name, field=field)
         parameters = inspect.signature(self._function).parameters.values()
-        by_name = [each for each in parameters if each.kind not in (each.VAR_POSITIONAL, each.VAR_KEYWORD)]
-        if unknown := [each.name for each in by_name if each.name not in offered and each.default is each.empty]:
+        by_name = [param for param in parameters if param.kind not in (param.VAR_POSITIONAL, param.VAR_KEYWORD)]
+        if unknown := [param.name for param in by_name if param.name not in offered and param.default is param.empty]:
             self.refuse(f"needs the argument {unknown[0]!r}", f"take any of {', '.join(offered)}")
-        takes_all = any(each.kind is each.VAR_KEYWORD for each in parameters)
-        self._taken = set(offered) if takes_all else {each.name for each in by_name} & set(offered)
+        takes_all = any(param.kind is param.VAR_KEYWORD for param in parameters)
+        self._taken = set(offered) if takes_all else {param.name for param in by_name} & set(offered)
 
     def __call__(self, **arguments: Any) -> Any:
-        """Its result. Raises InvalidInputError if it fails, unless memory ran out."""
+        """Call the function. Raises InvalidInputError if it fails, unless memory ran out."""
         try:
             return self._function(**{name: arguments[name] for name in self._taken})
         except (Exception, SystemExit) as error:
             if isinstance(error, MemoryError) or type(error).__name__ == "OutOfMemoryError":
                 raise
-            own = traceback.extract_tb(error.__traceback__)[1:2]
-            place = "".join(f" (line {frame.lineno} of {frame.filename})" for frame in own)
+            user_frames = traceback.extract_tb(error.__traceback__)[1:2]
+            place = "".join(f" (line {frame.lineno} of {frame.filename})" for frame in user_frames)
             raise _FunctionError(self._field, f"{self._name} {raised(error)}{place}", "correct it") from error
 
     def refuse(self, problem: str, fix: str) -> NoReturn:

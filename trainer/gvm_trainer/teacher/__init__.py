@@ -1,1 +1,1 @@
-"""Checks that a teacher suits the policy, and asks one on a server. The engine runs one that the learner loads."""
+"""Checks that a teacher suits the policy, and queries a teacher on a server. The engine runs a local teacher."""

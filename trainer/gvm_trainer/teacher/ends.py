@@ -39,14 +39,14 @@ def check_ends(
     Args:
         spec: the job.
         tokenizer: the policy's. The teacher has the same vocabulary.
-        folder: has the policy's configuration.
+        folder: the folder with the policy's configuration.
         field: the job's field that names the teacher.
-        teacher: its name.
+        teacher: the teacher's name.
         stops: the teacher's `stop_tokens`.
         chat: `CONVERSATION` in the teacher's chat template. Empty if it has none.
 
     Raises:
-        ValueError: one of them does not stop at the token with which the other ends a response.
+        ValueError: one model does not stop at the token with which the other ends a response.
     """
     policy_stops, name = stop_tokens(tokenizer, folder), tokenizer.convert_ids_to_tokens
     turn_end = next((token for token in reversed(chat[-2:]) if token in stops), None)
@@ -65,17 +65,17 @@ def check_ends(
             "choose a teacher of the policy's kind (base or instruction-tuned)",
         )
     warnings = []
-    trained = _configured(folder, "config.json")
-    if turn_end is not None and trained and turn_end not in trained:
+    configured_ends = _configured(folder, "config.json")
+    if turn_end is not None and configured_ends and turn_end not in configured_ends:
         warnings.append(
             f"{field}: {teacher} ends a response with {name(turn_end)!r}, which is not an eos_token_id in the "
             "policy's config.json. "
             f"If the policy was not trained to write it, {_GROWTH}; renaming the token does not replace fine-tuning"
         )
-    if others := stops - policy_stops - {end_of_turn(tokenizer, spec.dataset), *spec.rollout.stop_token_ids}:
+    if unmatched := stops - policy_stops - {end_of_turn(tokenizer, spec.dataset), *spec.rollout.stop_token_ids}:
         warnings.append(
-            f"{field}: {teacher} also stops at {name(min(others))!r}, but the policy's responses go on after it; add "
-            f"{sorted(others)} to spec.rollout.stopTokenIds"
+            f"{field}: {teacher} also stops at {name(min(unmatched))!r}, but the policy's responses go on after it; "
+            f"add {sorted(unmatched)} to spec.rollout.stopTokenIds"
         )
     return warnings
 

@@ -21,5 +21,5 @@ def check_own_teacher(spec: JobSpec, tokenizer: PreTrainedTokenizerBase) -> list
     with blaming_the_teacher():
         source = locate(model)
         check_teacher(spec, folder=source.weights)
-        theirs = load_tokenizer(model)
-    return check_tokens(spec, tokenizer, theirs, folders=(locate(spec.model).weights, source.weights))
+        teacher_tokenizer = load_tokenizer(model)
+    return check_tokens(spec, tokenizer, teacher_tokenizer, folders=(locate(spec.model).weights, source.weights))

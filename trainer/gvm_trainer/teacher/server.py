@@ -1,4 +1,4 @@
-"""A teacher on a vLLM server. It needs no plugin, and no other option than `vllm serve MODEL` has."""
+"""A teacher on a vLLM server. Plain `vllm serve MODEL` is enough, without a plugin or further options."""
 
 import asyncio
 import logging
@@ -67,13 +67,13 @@ class TeacherServer:
         await self._http.aclose()
 
     async def check_if_new(self) -> None:
-        """A server that has worked is only checked when it is needed, so that its outage cannot delay the start."""
+        """Check a server that has never worked. Others are checked on first use, so no outage delays the start."""
         if not self._service.has_worked:
             await self.check()
 
     async def check(self) -> list[str]:
         """Find the teacher's name, check its length, vocabulary and end tokens, and return the warnings."""
-        served = {each["id"]: each for each in await self._ask("/v1/models", None, "data")}
+        served = {model["id"]: model for model in await self._ask("/v1/models", None, "data")}
         if self._model is None and len(served) == 1:
             self._model = next(iter(served))
         if self._model not in served:
@@ -117,7 +117,7 @@ class TeacherServer:
         return replace(sample, teacher_logprobs=logprobs[len(prompt) :])
 
     async def _logprobs(self, tokens: list[int]) -> Logprobs:
-        """Of each token, with 0 for the first."""
+        """The teacher's log-probability of each token, with 0 for the first."""
         body = {"prompt": tokens, "max_tokens": 1, "temperature": 0.0, "prompt_logprobs": 0}
         (choice,) = await self._ask("/v1/completions", body, "choices")
         try:
@@ -127,12 +127,12 @@ class TeacherServer:
             raise InvalidInputError(_FIELD, "the server gave no prompt_logprobs", "use a vLLM server") from None
 
     async def _check_vocabulary(self) -> None:
-        """Spaces do not count, because versions of transformers put them between tokens differently."""
+        """Compare vocabularies. Spaces are ignored, as versions of transformers put them between tokens differently."""
 
         async def read(tokens: Sequence[int]) -> tuple[str, str]:
-            theirs = await self._ask("/detokenize", {"tokens": list(tokens)}, "prompt")
-            own = self._tokenizer.decode(list(tokens), skip_special_tokens=False)
-            return "".join(str(own).split()), "".join(str(theirs).split())
+            teacher_text = await self._ask("/detokenize", {"tokens": list(tokens)}, "prompt")
+            policy_text = self._tokenizer.decode(list(tokens), skip_special_tokens=False)
+            return "".join(str(policy_text).split()), "".join(str(teacher_text).split())
 
         for start in range(0, self._last_token + 1, _TOKENS_PER_COMPARISON):
             tokens = range(start, min(start + _TOKENS_PER_COMPARISON, self._last_token + 1))
@@ -141,16 +141,16 @@ class TeacherServer:
             while len(tokens) > 1:
                 half = tokens[: len(tokens) // 2]
                 tokens = half if len(set(await read(half))) > 1 else tokens[len(half) :]
-            own, theirs = await read(tokens)
+            policy_text, teacher_text = await read(tokens)
             raise InvalidInputError(
                 _FIELD,
-                f"{self._model} has another vocabulary than the policy: token {tokens[0]} is {line(theirs)!r} for the "
-                f"teacher and {own!r} for the policy",
+                f"{self._model} has another vocabulary than the policy: token {tokens[0]} is {line(teacher_text)!r} "
+                f"for the teacher and {policy_text!r} for the policy",
                 OTHER_VOCABULARY,
             )
 
     async def _check_ends(self) -> list[str]:
-        """A server does not name its stop tokens, so it is made to write each candidate."""
+        """Check the end tokens. A server does not list its stop tokens, so it is forced to generate each candidate."""
         tokenizer, teacher = self._tokenizer, str(self._model)
         body = {"messages": CONVERSATION, "add_generation_prompt": False}
         chat = await self._ask("/tokenize", body, "tokens", otherwise=[])
@@ -176,7 +176,7 @@ class TeacherServer:
         return bool(choice.get("finish_reason") == "stop")
 
     async def _ask(self, route: str, body: dict[str, Any] | None, key: str, *, otherwise: Any = None) -> Any:
-        """An entry of the reply. `otherwise` stands in for it if the server refuses the request."""
+        """The field `key` of the reply, or `otherwise`, if given, when the server refuses the request."""
         try:
             call = partial(self._request, route, body, key)
             return await self._service.call(call, retries=self._spec.rollout.request_retries)
@@ -193,15 +193,15 @@ class TeacherServer:
         seconds = self._spec.rollout.request_timeout_seconds
         try:
             async with asyncio.timeout(seconds):
-                method, sent = ("GET", None) if body is None else ("POST", {"model": self._model, **body})
-                response = await self._http.request(method, route, json=sent)
+                method, payload = ("GET", None) if body is None else ("POST", {"model": self._model, **body})
+                response = await self._http.request(method, route, json=payload)
         except TimeoutError:
             raise CallError(took_longer(seconds), is_timeout=True, transient=Transient()) from None
         except httpx.HTTPError as error:
             raise CallError(line(f"gave no reply ({type(error).__name__}: {error})"), transient=Transient()) from None
         if not response.is_success:
-            said = f"replied to {route} with status {response.status_code}: {line(response.text)}"
-            raise CallError(said, transient=of_response(response.status_code, response.headers))
+            message = f"replied to {route} with status {response.status_code}: {line(response.text)}"
+            raise CallError(message, transient=of_response(response.status_code, response.headers))
         try:
             return response.json()[key]
         except (ValueError, KeyError, TypeError):

@@ -16,20 +16,28 @@ def check_tokens(
 ) -> list[str]:
     """Compare the policy's tokenizer with the teacher's, and return the warnings.
 
-    `folders` have the configurations of the policy and of the teacher, or of an adapter's model.
+    `folders` hold the configurations of the policy and of the teacher, or of an adapter's model.
 
     Raises:
         ValueError: the vocabularies or the end tokens differ.
     """
     assert spec.algorithm.teacher is not None
     field, name = f"{TEACHER}.path", repr(spec.algorithm.teacher.path)
-    own, theirs = ({number: token for token, number in each.get_vocab().items()} for each in (student, teacher))
-    if differing := [number for number in sorted(own | theirs) if own.get(number) != theirs.get(number)]:
-        here, there = (repr(each[differing[0]]) if differing[0] in each else "missing" for each in (own, theirs))
+    policy_vocab, teacher_vocab = (
+        {number: token for token, number in tokenizer.get_vocab().items()} for tokenizer in (student, teacher)
+    )
+    if differing := [
+        number
+        for number in sorted(policy_vocab | teacher_vocab)
+        if policy_vocab.get(number) != teacher_vocab.get(number)
+    ]:
+        policy_token, teacher_token = (
+            repr(vocab[differing[0]]) if differing[0] in vocab else "missing" for vocab in (policy_vocab, teacher_vocab)
+        )
         raise SpecError(
             field,
             f"{name} has another vocabulary than the policy, in {len(differing):,} tokens: token {differing[0]} is "
-            f"{there} for the teacher and {here} for the policy",
+            f"{teacher_token} for the teacher and {policy_token} for the policy",
             OTHER_VOCABULARY,
         )
     stops = stop_tokens(teacher, folders[1])

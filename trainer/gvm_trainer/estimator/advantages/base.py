@@ -38,7 +38,7 @@ class Advantage(ABC):
         """The rollouts that contribute, in their order, including those with advantage 0.
 
         Args:
-            rollouts: all of a prompt, in the order in which they were started, including those without a result.
+            rollouts: all of a prompt's rollouts, in the order they were started, including those without a result.
             rule: the stopping rule; None if their number was fixed beforehand.
         """
 
@@ -61,7 +61,7 @@ class TwoSided(Advantage):
 
     @abstractmethod
     def contrast(self, stopped: Stopped) -> float:
-        """A for a group with both accepted and rejected rollouts."""
+        """The contrast A for a group with both accepted and rejected rollouts."""
 
     def grade(self, rollouts: Sequence[Rollout], rule: StoppingRule | None) -> list[Graded]:
         """All judged rollouts. If all results or all rewards are equal, the advantage is 0."""

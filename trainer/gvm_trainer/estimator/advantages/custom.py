@@ -24,7 +24,7 @@ class Custom(Advantage):
     def __init__(self, name: str) -> None:
         self._function = UserFunction(name, field="spec.algorithm.advantage", offered=_OFFERED)
         for rewards in ([1.0, 0.0, 0.0, 1.0], [0.0] * 4, [1.0]):
-            self._advantages(rewards, accepted=[each > 0 for each in rewards], lengths=[3, 4, 5, 6][: len(rewards)])
+            self._advantages(rewards, accepted=[reward > 0 for reward in rewards], lengths=[3, 4, 5, 6][: len(rewards)])
 
     def grade(self, rollouts: Sequence[Rollout], rule: StoppingRule | None) -> list[Graded]:
         """The judged rollouts, which are averaged."""
@@ -40,14 +40,14 @@ class Custom(Advantage):
         return [Graded(rollout, advantage, len(judged)) for rollout, advantage in zip(judged, advantages, strict=True)]
 
     def _advantages(self, rewards: list[float], *, accepted: list[bool], lengths: list[int]) -> list[float]:
-        result = self._function(rewards=np.array(rewards), accepted=np.array(accepted), lengths=np.array(lengths))
+        returned = self._function(rewards=np.array(rewards), accepted=np.array(accepted), lengths=np.array(lengths))
         try:
-            advantages: list[float] = [float(each) for each in result]
+            advantages: list[float] = [float(advantage) for advantage in returned]
         except (TypeError, ValueError):
             advantages = []
         if len(advantages) != len(rewards) or not np.isfinite(advantages).all():
             self._function.refuse(
-                f"returned {' '.join(repr(result).split())[:100]} for the rewards {rewards[:8]}",
+                f"returned {' '.join(repr(returned).split())[:100]} for the rewards {rewards[:8]}",
                 "return a finite number for each response, also if there is only one or all rewards are equal",
             )
         return advantages

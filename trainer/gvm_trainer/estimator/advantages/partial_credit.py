@@ -55,14 +55,22 @@ class PartialCredit(Advantage):
 
 
 def _coefficient(reward: float, side: bool, classes: dict[bool, list[float]], stopped: Stopped) -> float:
-    own, other = classes[side], classes[not side]
-    coefficient = stopped.spread * statistics.fmean(reward - r for r in other) / len(own) if other else 0.0
-    if len(own) > 1:
-        coefficient += stopped.share(side, side) * statistics.fmean(reward - r for r in own) / (len(own) - 1)
+    same_class, other_class = classes[side], classes[not side]
+    coefficient = (
+        stopped.spread * statistics.fmean(reward - r for r in other_class) / len(same_class) if other_class else 0.0
+    )
+    if len(same_class) > 1:
+        coefficient += (
+            stopped.share(side, side) * statistics.fmean(reward - r for r in same_class) / (len(same_class) - 1)
+        )
     return coefficient
 
 
 def _variance(classes: dict[bool, list[float]], stopped: Stopped) -> float:
-    within = sum(stopped.share(side, side) * statistics.variance(own) for side, own in classes.items() if len(own) > 1)
+    within = sum(
+        stopped.share(side, side) * statistics.variance(rewards)
+        for side, rewards in classes.items()
+        if len(rewards) > 1
+    )
     between = [(accepted - rejected) ** 2 for accepted in classes[True] for rejected in classes[False]]
     return within + (stopped.spread * statistics.fmean(between) if between else 0.0)

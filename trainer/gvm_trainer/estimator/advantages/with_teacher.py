@@ -24,5 +24,5 @@ class WithTeacher(Advantage):
         """All rollouts, with the advantage 0 where the reward gives none."""
         assert rule is None, "the spec allows no policy that stops by results"
         graded = self._of_reward.grade(rollouts, rule) if self._reward_weight else []
-        shares = {each.rollout.key: self._reward_weight * each.advantage / each.divisor for each in graded}
+        shares = {term.rollout.key: self._reward_weight * term.advantage / term.divisor for term in graded}
         return [Graded(rollout, shares.get(rollout.key, 0.0) * len(rollouts), len(rollouts)) for rollout in rollouts]

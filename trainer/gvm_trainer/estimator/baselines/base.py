@@ -32,7 +32,7 @@ Updates = Iterable[tuple[Sequence[TrainingSample], NDArray[Any] | None]]
 """The samples of each update of an iteration, and its `UpdateStats.for_baseline`."""
 
 NUM_ITERATIONS = 6
-"""A fit uses the responses of this many iterations, but no fewer and no more than the following."""
+"""A fit uses the responses of this many iterations, within the following bounds on their number."""
 FEWEST_RESPONSES, MOST_RESPONSES = 256, 4096
 
 _LEAST_RATE = 1e-3
@@ -45,9 +45,9 @@ class Responses(NamedTuple):
     rewards: Floats
     is_accepted: NDArray[np.bool_]
     accept_rates: Floats
-    """p̂ of their prompts, from before they were drawn."""
+    """p̂ of each response's prompt, as estimated before sampling."""
     shares: Floats
-    """Their weights, which add up to 1 for a prompt, on average if some were left out at random."""
+    """The responses' weights. They sum to 1 for a prompt, or to 1 on average if some were dropped at random."""
     measured: NDArray[Any]
     """[B, …] what the update measured for the baseline."""
     lengths: NDArray[np.int64] = np.empty((0, 2), np.int64)
@@ -64,11 +64,11 @@ class Baseline(ABC, Generic[Fit]):
     Args:
         standardises: whether advantages are divided by the expected standard deviation, as for GRPO.
         prices: if given, rejected responses are only trained on as far as this pays, see `thinning`.
-        seed: chooses these responses.
+        seed: seed for choosing which rejected responses are trained on.
     """
 
     name: ClassVar[str]
-    """Its value of `algorithm.baseline`."""
+    """The value of `algorithm.baseline` that selects this baseline."""
 
     def __init__(self, *, standardises: bool = False, prices: Prices | None = None, seed: int = 0) -> None:
         self._standardises, self._prices, self._seed = standardises, prices, seed
@@ -89,7 +89,7 @@ class Baseline(ABC, Generic[Fit]):
 
     @abstractmethod
     def _figures(self, fit: Fit) -> dict[str, float | None]:
-        """What the records show of a fit."""
+        """The statistics of a fit, for the iteration's record."""
 
     def _check(self, fit: Fit, new: Responses) -> None:
         """Raise DivergedError if a fit has failed on responses that it has not seen."""
@@ -104,11 +104,11 @@ class Baseline(ABC, Generic[Fit]):
 
     def rejected_share(self) -> float:
         """The share of rejected responses that will be trained on, if prompts are like the last ones. 1 at first."""
-        if self._thinning is None or (seen := self._kept) is None:
+        if self._thinning is None or (responses := self._kept) is None:
             return 1.0
-        kept, _ = self._thinning.at(seen.accept_rates, self._scales(seen.accept_rates))
-        kept[seen.rewards != self._thinning.plain_reward] = 1.0
-        return float(np.average(kept, weights=seen.shares * ~seen.is_accepted))
+        kept, _ = self._thinning.at(responses.accept_rates, self._scales(responses.accept_rates))
+        kept[responses.rewards != self._thinning.plain_reward] = 1.0
+        return float(np.average(kept, weights=responses.shares * ~responses.is_accepted))
 
     def subtracted(self, sample: TrainingSample, accept_rate: float) -> TrainingSample:
         """A sample whose advantages are its reward, with the baseline. `accept_rate` is p̂ of its prompt."""
@@ -118,16 +118,16 @@ class Baseline(ABC, Generic[Fit]):
         return self._subtracted(replace(sample, advantages=scale * rewards), accept_rate, scale * shrunk)
 
     def factor(self, rollout: Rollout, accept_rate: float) -> float:
-        """What a rollout's weight is multiplied by: 1, or if it is thinned out, 1/κ with probability κ and else 0."""
+        """The factor on a rollout's weight: 1, or under thinning 1/κ with probability κ and otherwise 0."""
         plain_reward, kept, _ = self._thinned(accept_rate)
         if rollout.is_accepted or rollout.reward != plain_reward or kept == 1.0:
             return 1.0
-        name = repr((self._seed, rollout.policy_version, rollout.key)).encode()
-        lot = int.from_bytes(hashlib.blake2b(name, digest_size=8).digest(), "big") / 2**64
-        return 1 / kept if lot < kept else 0.0
+        identity = repr((self._seed, rollout.policy_version, rollout.key)).encode()
+        uniform_draw = int.from_bytes(hashlib.blake2b(identity, digest_size=8).digest(), "big") / 2**64
+        return 1 / kept if uniform_draw < kept else 0.0
 
     def learn(self, groups: Sequence[Group], updates: Updates) -> str | None:
-        """Fit the baseline of the next iteration. Returns a warning if it has diverged, and starts again then."""
+        """Fit the next iteration's baseline. If it has diverged, reset it and return a warning."""
         new = self._responses(groups, updates)
         if new is None:
             return None
@@ -187,8 +187,8 @@ class Baseline(ABC, Generic[Fit]):
         self.fit = self._fitted(kept)
         if self._prices is not None:
             prompts = (kept.accept_rates, self._scales(kept.accept_rates), kept.lengths)
-            seen = Observed(kept.rewards, kept.is_accepted, kept.shares, *prompts, *self._terms(self.fit, kept))
-            self._thinning = fit_thinning(seen, self._prices)
+            observed = Observed(kept.rewards, kept.is_accepted, kept.shares, *prompts, *self._terms(self.fit, kept))
+            self._thinning = fit_thinning(observed, self._prices)
 
     def _scales(self, accept_rates: Floats | float) -> Floats:
         variances = np.maximum(accept_rates * (1 - accept_rates), _LEAST_VARIANCE)
@@ -207,22 +207,26 @@ class Baseline(ABC, Generic[Fit]):
 
     def _responses(self, groups: Sequence[Group], updates: Updates) -> Responses | None:
         """The new responses that were trained on, except in an update that was skipped for its NaNs."""
-        found: dict[TrainingKey, NDArray[Any]] = {}
+        measured_by_key: dict[TrainingKey, NDArray[Any]] = {}
         for samples, measured in updates:
             assert measured is not None, "the engine measures what the job's baseline needs"
-            found |= {sample.key: own for sample, own in zip(samples, measured, strict=True) if np.isfinite(own).all()}
+            measured_by_key |= {
+                sample.key: measurement
+                for sample, measurement in zip(samples, measured, strict=True)
+                if np.isfinite(measurement).all()
+            }
         rows = [
             (
                 reward,
                 rollout.is_accepted,
                 group.accept_rate,
                 self.factor(rollout, group.accept_rate) / divisor,
-                found[rollout.key],
+                measured_by_key[rollout.key],
                 (len(group.prompt.token_ids), len(rollout.token_ids)),
             )
             for group in groups
             for rollout, reward, divisor in Alone().grade(group.rollouts, group.rule)
-            if rollout.key in found
+            if rollout.key in measured_by_key
         ]
         return Responses(*(np.array(column) for column in zip(*rows, strict=True))) if rows else None
 

@@ -54,7 +54,7 @@ class Thinning(NamedTuple):
             return kept, np.where(Y0 > 0, (Y + Y0) / (Y + Y0 / kept), 1.0)
 
     def noise_and_cost(self, accept_rates: Floats, scales: Floats) -> tuple[Floats, Floats]:
-        """Of one sample of each prompt."""
+        """The noise and the cost of one sample of each prompt."""
         N, X, Y, Y0, c, c0 = self._terms(accept_rates, scales)
         kept, _ = self.at(accept_rates, scales)
         return N - X**2 / np.maximum(Y + Y0 / kept, np.finfo(float).tiny), c + kept * c0
@@ -82,25 +82,25 @@ class Observed(NamedTuple):
     """[B, M] b of each term; None if it is one number for each prompt."""
 
 
-def fit_thinning(seen: Observed, prices: Prices) -> Thinning:
+def fit_thinning(observed: Observed, prices: Prices) -> Thinning:
     """The rule with the least product of noise and cost on these responses."""
-    values, places = np.unique(seen.rewards[~seen.is_accepted], return_inverse=True)
-    plain_reward = float(values[np.bincount(places, seen.shares[~seen.is_accepted]).argmax()])
-    is_plain = ~seen.is_accepted & (seen.rewards == plain_reward)
-    above = seen.rewards[:, None] - plain_reward
-    control = 1.0 if seen.baselines is None else seen.baselines - plain_reward
-    N, X, Y = ((seen.squares * each).sum(axis=1) for each in (above**2, above * control, control**2))
-    prompt, response = seen.lengths.T
+    values, inverse = np.unique(observed.rewards[~observed.is_accepted], return_inverse=True)
+    plain_reward = float(values[np.bincount(inverse, observed.shares[~observed.is_accepted]).argmax()])
+    is_plain = ~observed.is_accepted & (observed.rewards == plain_reward)
+    above = observed.rewards[:, None] - plain_reward
+    control = 1.0 if observed.baselines is None else observed.baselines - plain_reward
+    N, X, Y = ((observed.squares * factor).sum(axis=1) for factor in (above**2, above * control, control**2))
+    prompt, response = observed.lengths.T
     sampling, training = response + prices.prefilled * prompt, prices.trained * (prompt + response)
     terms = np.stack([N, X, Y * ~is_plain, Y * is_plain, sampling + training * ~is_plain, training * is_plain])
     accepted, rejected = (
-        np.average(terms[:, own], axis=1, weights=seen.shares[own]) if own.any() else np.zeros(len(terms))
-        for own in (seen.is_accepted, ~seen.is_accepted)
+        np.average(terms[:, mask], axis=1, weights=observed.shares[mask]) if mask.any() else np.zeros(len(terms))
+        for mask in (observed.is_accepted, ~observed.is_accepted)
     )
 
     def totals(price: float) -> Floats:
         rule = Thinning(plain_reward, accepted, rejected, price)
-        return np.asarray(np.stack(rule.noise_and_cost(seen.accept_rates, seen.scales)) @ seen.shares)
+        return np.asarray(np.stack(rule.noise_and_cost(observed.accept_rates, observed.scales)) @ observed.shares)
 
     noise, cost = totals(0.0)
     # Many prices can give these prompts the same κ, so the one that also suits others is taken from the result.
@@ -112,7 +112,7 @@ def fit_thinning(seen: Observed, prices: Prices) -> Thinning:
 def first_thinning(accept_rate: float, prices: Prices) -> Thinning:
     """The rule before anything is measured: for rewards of 0 and 1, and equal lengths."""
     ones = np.ones(2)
-    seen = Observed(
+    observed = Observed(
         rewards=np.array([1.0, 0.0]),
         is_accepted=np.array([True, False]),
         shares=ones,
@@ -121,4 +121,4 @@ def first_thinning(accept_rate: float, prices: Prices) -> Thinning:
         lengths=np.ones((2, 2), np.int64),
         squares=np.array([[1.0], [FIRST_NORM_RATIO]]),
     )
-    return fit_thinning(seen, prices)
+    return fit_thinning(observed, prices)

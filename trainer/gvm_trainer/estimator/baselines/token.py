@@ -24,7 +24,7 @@ _WORSE_BY, _STANDARD_ERRORS = 1.5, 3.0
 
 
 class TokenFit(NamedTuple):
-    """Q's numbers."""
+    """The fitted parameters of Q."""
 
     low: float
     span: float
@@ -57,30 +57,32 @@ def fit_token(responses: Responses) -> TokenFit:
     weights *= responses.shares.sum() ** 2 / (responses.shares**2).sum() / weights.sum()
     successes = weights * (rewards[:, None] - low) / span
     ridge = np.diag([_RIDGE_OF_CONSTANT] + [_RIDGE] * (len(start) - 1))
-    found = most_likely(_rows(responses).reshape(-1, len(start)), weights.ravel(), successes.ravel(), start, ridge)
-    if found is None:
+    posterior = most_likely(_rows(responses).reshape(-1, len(start)), weights.ravel(), successes.ravel(), start, ridge)
+    if posterior is None:
         raise DivergedError("its regression does not converge")
-    fit = TokenFit(low, span, found[0], mean=float(np.average(rewards, weights=weights.sum(axis=1))))
-    own, constant = (errors.sum() for errors in squared_errors(fit, responses))
-    return fit._replace(explained=float(1 - own / constant) if constant else None)
+    fit = TokenFit(low, span, posterior[0], mean=float(np.average(rewards, weights=weights.sum(axis=1))))
+    fit_error, constant_error = (errors.sum() for errors in squared_errors(fit, responses))
+    return fit._replace(explained=float(1 - fit_error / constant_error) if constant_error else None)
 
 
 def squared_errors(fit: TokenFit, responses: Responses) -> tuple[Floats, Floats]:
     """Each response's weighted squared error [B]: of Q, and of the best constant."""
     weights, rewards = _weights(responses), responses.rewards[:, None]
-    own, constant = ((weights * (rewards - each) ** 2).sum(axis=1) for each in (fit.predicted(responses), fit.mean))
-    return own, constant
+    fit_errors, constant_errors = (
+        (weights * (rewards - prediction) ** 2).sum(axis=1) for prediction in (fit.predicted(responses), fit.mean)
+    )
+    return fit_errors, constant_errors
 
 
 def _rows(responses: Responses) -> Floats:
-    """[B, M, 2 + F]"""
+    """The regression's design matrix [B, M, 2 + F]."""
     features = responses.measured[..., :-1]
     ones = np.ones((*features.shape[:2], 1))
     return np.concatenate([ones, ones * log_odds(responses.accept_rates)[:, None, None], features], axis=2)
 
 
 def _weights(responses: Responses) -> Floats:
-    """[B, M]"""
+    """The regression's weights [B, M]."""
     return np.asarray(responses.shares[:, None] * responses.measured[..., -1])
 
 
@@ -93,15 +95,15 @@ class Token(Baseline[TokenFit]):
         return fit_token(responses)
 
     def _check(self, fit: TokenFit, new: Responses) -> None:
-        own, constant = squared_errors(fit, new)
-        excess = own - _WORSE_BY * constant
+        fit_errors, constant_errors = squared_errors(fit, new)
+        excess = fit_errors - _WORSE_BY * constant_errors
         # If all responses have the same reward, a constant is hard to beat, and both errors are too small to matter.
-        is_large = own.sum() > 0.01 * fit.span**2 * _weights(new).sum()
+        is_large = fit_errors.sum() > 0.01 * fit.span**2 * _weights(new).sum()
         if is_large and excess.sum() > _STANDARD_ERRORS * np.linalg.norm(excess):
             raise DivergedError("it predicted this iteration's rewards far worse than their earlier mean did")
 
     def _subtracted(self, sample: TrainingSample, accept_rate: float, scale: float) -> TrainingSample:
-        """The advantages lose the prompt's expected reward, and Q says what is left to subtract at each token."""
+        """Subtract the prompt's expected reward from the advantages. Q gives the rest to subtract at each token."""
         fit = self.fit or _UNFITTED
         constant, slope, *coefficients = fit.coefficients.tolist()
         baseline = TokenBaseline(

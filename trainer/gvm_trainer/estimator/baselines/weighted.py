@@ -20,7 +20,7 @@ from gvm_trainer.samples import TrainingSample
 
 
 class Moments(NamedTuple):
-    """Of accepted or of rejected responses; 0 if there are none."""
+    """The moments of either the accepted or the rejected responses; 0 if there are none."""
 
     square: float
     """G = E‖s‖²"""
