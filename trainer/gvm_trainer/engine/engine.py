@@ -163,24 +163,24 @@ class Engine:
             # DeepSpeed averages over ranks, but the loss is a sum. An infinite loss can have finite gradients.
             self.engine.backward(loss * self.gang.size * torch.where(loss.isfinite(), 1.0, math.nan))
             total += torch.cat([loss.detach().double().reshape(1).cpu(), stats.stacked().cpu()])
-        own_norm = self._unsharded_grad_norm()
-        if own_norm is None or own_norm.isfinite():  # sharding optimisers skip such steps themselves
+        unsharded_norm = self._unsharded_grad_norm()
+        if unsharded_norm is None or unsharded_norm.isfinite():  # sharding optimisers skip such steps themselves
             self.engine.step()
         else:
             self.policy.zero_grad(set_to_none=True)
         dist.all_reduce(total, group=self.gang.control)
-        done = UpdateStats(
+        update_stats = UpdateStats(
             loss=float(total[0]),
-            grad_norm=float(self.engine.get_global_grad_norm() if own_norm is None else own_norm),
+            grad_norm=float(self.engine.get_global_grad_norm() if unsharded_norm is None else unsharded_norm),
             learning_rate=float(self.engine.optimizer.param_groups[0]["lr"]),
             num_samples=len(samples),
             means=LossStats.from_stacked(total[1:]).means(),
-            **{name: self._gather_rows(shard, [each[name] for each in rows]) for name in rows[0]},
+            **{name: self._gather_rows(shard, [batch_rows[name] for batch_rows in rows]) for name in rows[0]},
         )
-        self.num_updates += not done.is_skipped
-        if done.is_skipped:
+        self.num_updates += not update_stats.is_skipped
+        if update_stats.is_skipped:
             self._forget_gradients()
-        return done
+        return update_stats
 
     def _per_sample(self, scores: TokenScores, batch: TrainingBatch, sketch: SketchSum | None) -> Tensors:
         """The rows of a micro-batch in the arrays of `UpdateStats` that the job needs."""
@@ -243,8 +243,8 @@ class Engine:
 
     def _gather_rows(self, shard: Shard[Batch], rows: Sequence[Tensor]) -> np.ndarray | None:
         """Leader: one row per sequence, in their order. None on the other ranks."""
-        found = self.gang.gather({"rows": torch.cat(list(rows)).cpu()})["rows"]
-        return np.stack(shard.in_order(found.numpy())) if self.gang.is_leader else None
+        gathered = self.gang.gather({"rows": torch.cat(list(rows)).cpu()})["rows"]
+        return np.stack(shard.in_order(gathered.numpy())) if self.gang.is_leader else None
 
     def _head_sketch(self) -> HeadSketch:
         num_vocab, width = whole_shape(self.policy.head.weight)
@@ -278,7 +278,9 @@ class Engine:
         signed = self._signed_sum(next(iter(shard)).coefficients.shape[1])
         with self.policy.at_temperature(temperature):
             scored = [self._scored(batch.to(self.gang.device), signed, with_norms=with_norms) for batch in shard]
-        found = self.gang.gather({name: torch.cat([each[name] for each in scored]).cpu() for name in scored[0]})
+        gathered = self.gang.gather(
+            {name: torch.cat([batch_scores[name] for batch_scores in scored]).cpu() for name in scored[0]}
+        )
         sums: list[float] = []
         if signed is not None:
             dist.reduce(signed.sums, 0)
@@ -286,11 +288,13 @@ class Engine:
         if not self.gang.is_leader:
             return [], []
         lengths = [int(sequences[i].is_scored.sum()) if i >= 0 else 0 for i in shard.order]
-        logprobs = shard.in_order(torch.split(found["logprobs"], lengths))
-        norms = shard.in_order(found["grad_norms"].tolist())
+        logprobs = shard.in_order(torch.split(gathered["logprobs"], lengths))
+        norms = shard.in_order(gathered["grad_norms"].tolist())
         return [
-            SequenceScore(logprobs=_unmasked(own, sequence.is_scored), grad_norm=norm if with_norms else None)
-            for sequence, own, norm in zip(sequences, logprobs, norms, strict=True)
+            SequenceScore(
+                logprobs=_unmasked(sequence_logprobs, sequence.is_scored), grad_norm=norm if with_norms else None
+            )
+            for sequence, sequence_logprobs, norm in zip(sequences, logprobs, norms, strict=True)
         ], sums
 
     @torch.no_grad()
@@ -308,7 +312,7 @@ class Engine:
             tokens = batch.to(self.gang.device)
             rows.append(pooled(self.policy(tokens, without_head=True), tokens))
         matrix = projection(rows[0].shape[1], self.gang.device)
-        return self._gather_rows(shard, rows if matrix is None else [each @ matrix for each in rows])
+        return self._gather_rows(shard, rows if matrix is None else [features @ matrix for features in rows])
 
     @torch.no_grad()
     def sketch(self, sequences: Sequence[TokenSequence] | None) -> np.ndarray | None:
@@ -320,7 +324,7 @@ class Engine:
         for batch in shard:
             sums.append(SketchSum(maps, num_samples=len(batch.lengths)))
             self.policy(batch.to(self.gang.device), sums[-1])
-        return self._gather_rows(shard, [own.sketches() for own in sums])
+        return self._gather_rows(shard, [sketch_sum.sketches() for sketch_sum in sums])
 
     def survey(self) -> list[RankFacts]:
         """What each rank runs on, see `hardware`."""
@@ -460,7 +464,7 @@ class Engine:
         head: tuple[Tensor, ...] = tuple(module.head.parameters())
         if self.spec.learner.zero_stage == 3:
             with self._gathered(head):
-                head = tuple(each.detach().clone() for each in head)
+                head = tuple(parameter.detach().clone() for parameter in head)
         return Teacher(module=module, head=head, clip=settings.clip)
 
     @property

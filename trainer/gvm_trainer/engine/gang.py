@@ -54,7 +54,7 @@ class Gang:
 
     @property
     def is_leader(self) -> bool:
-        """Rank 0 drives the loop."""
+        """Whether this is rank 0, which drives the loop."""
         return self.rank == 0
 
     def call(self, target: object, method: str, *args: Any) -> Any:
@@ -89,8 +89,8 @@ class Gang:
     def scatter(self, parts: Sequence[T] | None) -> T:
         """Send each rank its part, and return this rank's own. Only the leader passes the parts, ordered by rank."""
         if parts is None:
-            own: T = pickle.loads(self._receive(0))
-            return own
+            received: T = pickle.loads(self._receive(0))
+            return received
         for rank, part in enumerate(parts[1:], start=1):
             self._send(_pickled(part), rank)
         return parts[0]

@@ -21,6 +21,6 @@ def learning_rate(spec: JobSpec, *, num_updates: int, position: int) -> float:
     if num_updates < learner.warmup_steps:
         return learner.learning_rate * (num_updates + 1) / (learner.warmup_steps + 1)
     total = algorithm.max_iterations * algorithm.updates_per_iteration
-    done = min(1.0, max(0, position - learner.warmup_steps) / max(1, total - learner.warmup_steps))
-    share = {"constant": 1.0, "linear": 1.0 - done, "cosine": 0.5 * (1.0 + math.cos(math.pi * done))}
-    return learner.learning_rate * share[learner.learning_rate_schedule]
+    progress = min(1.0, max(0, position - learner.warmup_steps) / max(1, total - learner.warmup_steps))
+    factors = {"constant": 1.0, "linear": 1.0 - progress, "cosine": 0.5 * (1.0 + math.cos(math.pi * progress))}
+    return learner.learning_rate * factors[learner.learning_rate_schedule]

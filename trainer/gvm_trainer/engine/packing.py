@@ -42,7 +42,7 @@ def micro_batches(
 def balanced(
     lengths: Sequence[int], work: Sequence[float], max_tokens: int, num_ranks: int, *, at_least: int = 0
 ) -> Packing:
-    """Like `micro_batches` without padding, for items whose work is given. There are `at_least` so many batches."""
+    """Like `micro_batches` without padding, for items whose work is given. Makes `at_least` batches or more."""
     fewest = max(-(-sum(min(length, max_tokens) for length in lengths) // max_tokens), at_least)
     while True:
         count = -(-fewest // num_ranks) * num_ranks
@@ -67,15 +67,15 @@ def _spread(lengths: Sequence[int], work: Sequence[float], max_tokens: int, coun
     tokens = [0] * count
     least = [(0.0, at) for at in range(count)]  # a heap
     for i in sorted(range(len(lengths)), key=lambda i: (-lengths[i], i)):
-        done, at = least[0]
+        load, at = least[0]
         if tokens[at] and tokens[at] + lengths[i] > max_tokens:
-            done, at = 0.0, len(batches)
+            load, at = 0.0, len(batches)
             batches.append([])
             tokens.append(0)
-            heappush(least, (done, at))
+            heappush(least, (load, at))
         batches[at].append(i)
         tokens[at] += lengths[i]
-        heapreplace(least, (done + work[i], at))
+        heapreplace(least, (load + work[i], at))
     return batches
 
 

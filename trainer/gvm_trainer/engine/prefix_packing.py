@@ -23,7 +23,7 @@ class _Bundle(NamedTuple):
 
     indices: list[int]
     size: int
-    """Their memory, in tokens."""
+    """The sequences' memory, in tokens."""
     work: float
 
 
@@ -83,7 +83,7 @@ class _Sizes:
         self.common_work = sequence_work(self._common, width)
 
     def bundle(self, indices: list[int]) -> _Bundle:
-        """These sequences together. Scored tokens always count in full, because each of them goes through the head."""
+        """Bundle these sequences. Scored tokens always count in full, because each of them goes through the head."""
         owners, parts = zip(*((index, part) for index in indices for part in self.parts[index]), strict=True)
         unscored = {index: self._num_unscored[index] for index in indices}
         size, work = float(-self.common_size), -self.common_work

@@ -74,7 +74,7 @@ class AdapterGradients:
     def _add(self, start: int, inputs: Tensor, grads: Tensor) -> None:
         narrow, wide = sorted((grads.flatten(0, -2), inputs.flatten(0, -2)), key=lambda side: side.shape[1])
         at_once = max(1, self._chunk_elements // (narrow.shape[1] * wide.shape[1]))
-        parts = (zip(*(torch.split(each, at_once) for each in group), strict=True) for group in self._groups)
+        parts = (zip(*(torch.split(tensor, at_once) for tensor in group), strict=True) for group in self._groups)
         for rows, index, mask in chain.from_iterable(parts):
             # Half of them are transposed, which changes no norm.
             gradients = ((narrow[index] * mask[..., None]).mT @ wide[index]).flatten(1).float()

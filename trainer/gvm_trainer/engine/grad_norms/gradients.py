@@ -75,7 +75,7 @@ def score_batch(
         raise ValueError("signed_sum and coefficients go together: give both or neither")
     chunk_elements = chunk_elements or default_chunk_elements(tokens.input_ids.device)
     if parameters == "adapter":
-        found = AdapterGradients(
+        adapter_gradients = AdapterGradients(
             adapter_layers(policy.model),
             tokens,
             is_padded=not policy.takes_rows,
@@ -83,9 +83,9 @@ def score_batch(
             signed_sum=signed_sum,
             coefficients=coefficients,
         )
-        with found.watching():
+        with adapter_gradients.watching():
             logprobs = _forward_and_backward(policy, tokens, gathered, chunk_elements)
-        return BatchScores(logprobs, found.sq_norms)
+        return BatchScores(logprobs, adapter_gradients.sq_norms)
     needs_embeddings = parameters == "embeddings"
     hidden, embeddings = _decoded(policy, tokens, needs_embeddings)
     inputs = _head_inputs(hidden, tokens)
@@ -217,5 +217,5 @@ def _embedding_sq_norms(grads: Tensor, tokens: TokenBatch) -> Tensor:
 def _cross_terms(residuals: Sequence[Tensor], inputs: HeadInputs, grads: Tensor, tokens: TokenBatch) -> Tensor:
     """⟨E, DᵀH⟩ [B]."""
     hidden = torch.split(inputs.hidden.to(grads.dtype), list(inputs.lengths))
-    own = torch.split(grads, tokens.lengths.tolist())
-    return torch.stack([(D * (H @ g.mT)).sum() for D, H, g in zip(residuals, hidden, own, strict=True)])
+    by_sequence = torch.split(grads, tokens.lengths.tolist())
+    return torch.stack([(D * (H @ g.mT)).sum() for D, H, g in zip(residuals, hidden, by_sequence, strict=True)])

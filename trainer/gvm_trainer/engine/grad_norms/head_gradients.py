@@ -120,8 +120,8 @@ def residuals_at(inputs: HeadInputs, head: Head, scores: HeadScores, tokens: Tok
     columns = (inputs.hidden, inputs.targets, scores.logprobs, scores.log_normalisers)
     by_sequence = zip(*(torch.split(column, list(inputs.lengths)) for column in columns), strict=True)
     residuals = []
-    for ids, own in zip(torch.split(tokens.input_ids, tokens.lengths.tolist()), by_sequence, strict=True):
-        hidden, targets, logprobs, normalisers = own
+    for ids, sequence_columns in zip(torch.split(tokens.input_ids, tokens.lengths.tolist()), by_sequence, strict=True):
+        hidden, targets, logprobs, normalisers = sequence_columns
         logits = head.logits(hidden, ids)
         others = (logits - normalisers[:, None]).exp()
         D = torch.where(targets[:, None] == ids, logprobs.expm1()[:, None], others)
@@ -175,7 +175,7 @@ class _LogitSlices:
 
 
 def _zero_scores(inputs: HeadInputs) -> HeadScores:
-    """The inputs with one additional token."""
+    """Zeroed scores for the inputs, with one additional token for padding."""
     zeros = inputs.hidden.new_zeros(len(inputs.targets) + 1, dtype=inputs.dtype)
     return HeadScores(
         logprobs=zeros,

@@ -50,19 +50,21 @@ def add_adapter(model: PreTrainedModel, spec: LoraSpec) -> None:
         ValueError: a name in `spec.target_modules` does not match a linear layer.
     """
     head = model.get_output_embeddings()  # type: ignore[no-untyped-call]  # transformers
-    layers = [name for name, each in model.named_modules() if isinstance(each, nn.Linear | Conv1D) and each is not head]
+    layers = [
+        name for name, module in model.named_modules() if isinstance(module, nn.Linear | Conv1D) and module is not head
+    ]
     layers = [name for name in layers if not is_other_part(model, name) and not _is_router(model.get_submodule(name))]
     adapted: set[str] = set()
     for name in spec.target_modules:
-        found = {layer for layer in layers if f".{layer}".endswith(f".{name}")}
-        if not found:
-            known = ", ".join(sorted({layer.rpartition(".")[2] for layer in layers}))
+        matching = {layer for layer in layers if f".{layer}".endswith(f".{name}")}
+        if not matching:
+            valid_names = ", ".join(sorted({layer.rpartition(".")[2] for layer in layers}))
             raise SpecError(
                 "spec.model.lora.targetModules",
                 f"{name!r} does not match a linear layer of {type(model).__name__}",
-                f"use some of {known}, or leave it empty for all",
+                f"use some of {valid_names}, or leave it empty for all",
             )
-        adapted |= found
+        adapted |= matching
     config = LoraConfig(
         r=spec.rank,
         lora_alpha=spec.alpha,
@@ -92,11 +94,11 @@ def weights(model: nn.Module, *, trained_only: bool = False) -> Iterator[Weight]
         yield from _matrices(layers)
         return
     for name, parameter in model.named_parameters():
-        place, _, own = name.rpartition(".base_layer.")
-        if own == "weight":
-            left, right = _product(layers[place])
-            merged = partial(_merged, f"{place}.weight", parameter, left.read, right.read)
-            yield Weight(f"{place}.weight", (parameter, *left.parameters, *right.parameters), merged)
+        layer_name, _, suffix = name.rpartition(".base_layer.")
+        if suffix == "weight":
+            left, right = _product(layers[layer_name])
+            merged = partial(_merged, f"{layer_name}.weight", parameter, left.read, right.read)
+            yield Weight(f"{layer_name}.weight", (parameter, *left.parameters, *right.parameters), merged)
         elif ".lora_" not in name:
             yield Weight(name.replace(".base_layer.", "."), (parameter,), parameter.detach)
 
@@ -115,7 +117,9 @@ def adapter_parameters(model: nn.Module) -> list[nn.Parameter]:
 
 def adapter_layers(model: nn.Module) -> list[nn.Linear]:
     """The linear layers that multiply by A and by B, for every adapted layer."""
-    return [cast(nn.Linear, each[_NAME]) for _, layer in _layers(model) for each in (layer.lora_A, layer.lora_B)]
+    return [
+        cast(nn.Linear, matrices[_NAME]) for _, layer in _layers(model) for matrices in (layer.lora_A, layer.lora_B)
+    ]
 
 
 def without_adapter(policy: nn.Module) -> Callable[..., Any]:
@@ -154,8 +158,8 @@ def rounded(values: Tensor, dtype: torch.dtype, *, seed: int) -> Tensor:
     if dtype != torch.bfloat16:
         return values.to(dtype)
     generator = torch.Generator(values.device).manual_seed(seed)
-    chance = torch.randint(1 << 16, values.shape, generator=generator, dtype=torch.int32, device=values.device)
-    return (values.view(torch.int32) + chance).bitwise_and_(-1 << 16).view(torch.float32).to(dtype)
+    noise = torch.randint(1 << 16, values.shape, generator=generator, dtype=torch.int32, device=values.device)
+    return (values.view(torch.int32) + noise).bitwise_and_(-1 << 16).view(torch.float32).to(dtype)
 
 
 def _layers(model: nn.Module) -> Iterator[tuple[str, LoraLayer]]:

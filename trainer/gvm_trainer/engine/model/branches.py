@@ -14,7 +14,7 @@ from gvm_trainer.losses.prefixes import PrefixTree
 _LENGTH_RATIO = 1.25
 """Lengths within this factor of each other are padded to the same length."""
 _SHORT = 16
-"""So are all lengths up to this one."""
+"""All lengths up to this one are also padded to the same length."""
 
 
 class PaddedBranches(NamedTuple):
@@ -61,12 +61,14 @@ class Branches:
         for (branch_class, _), indices in batches.items():
             ends = torch.tensor([[tree.path_lengths[i]] for i in indices], device=device)
             starts = ends - torch.tensor([[tree.branch_lengths[i]] for i in indices], device=device)
-            of_keys = torch.arange(max(tree.path_lengths[i] for i in indices), device=device)
-            of_queries = starts + of_keys[: max(tree.branch_lengths[i] for i in indices)] if branch_class else of_keys
-            queries.append(tree.paths[path_starts[indices, None] + of_queries.minimum(ends - 1)])
-            keys.append(tree.paths[path_starts[indices, None] + of_keys.minimum(ends - 1)])
-            is_result.append(((starts <= of_queries) & (of_queries < ends)).flatten())
-            query_positions.append(of_queries.minimum(ends - 1)[:, None] if branch_class else None)
+            key_places = torch.arange(max(tree.path_lengths[i] for i in indices), device=device)
+            query_places = (
+                starts + key_places[: max(tree.branch_lengths[i] for i in indices)] if branch_class else key_places
+            )
+            queries.append(tree.paths[path_starts[indices, None] + query_places.minimum(ends - 1)])
+            keys.append(tree.paths[path_starts[indices, None] + key_places.minimum(ends - 1)])
+            is_result.append(((starts <= query_places) & (query_places < ends)).flatten())
+            query_positions.append(query_places.minimum(ends - 1)[:, None] if branch_class else None)
         all_queries, results = torch.cat([q.flatten() for q in queries]), torch.cat(is_result).nonzero()[:, 0]
         return PaddedBranches(
             queries=all_queries,

@@ -11,12 +11,12 @@ from torch import Tensor
 
 
 class HeadScores(NamedTuple):
-    """Of n positions, in float32 or wider."""
+    """The head's scores at n positions, in float32 or wider."""
 
     ids: Tensor
     """[n, 1 + K]: each target, and the most likely tokens in its place."""
     logprobs: Tensor
-    """[n, 1 + K] of these tokens."""
+    """[n, 1 + K] log-probabilities of these tokens."""
     entropy: Tensor
     """[n]"""
 
@@ -55,7 +55,7 @@ class _Logprobs(torch.autograd.Function):
     def backward(ctx: Any, grad: Tensor) -> tuple[Tensor, None, None]:
         logits, ids, logprobs = ctx.saved_tensors
         total = grad.sum(dim=1, keepdim=True)
-        result = logits.softmax(dim=-1).mul_(-total.to(logits.dtype))
+        logit_grads = logits.softmax(dim=-1).mul_(-total.to(logits.dtype))
         # 1 − π of a likely token would be lost in 16 bits. A target may be among the likely tokens too.
-        own = ((ids[:, :, None] == ids[:, None, :]) * grad[:, None, :]).sum(dim=2)
-        return result.scatter_(1, ids, (own - total * logprobs.exp()).to(logits.dtype)), None, None
+        per_token = ((ids[:, :, None] == ids[:, None, :]) * grad[:, None, :]).sum(dim=2)
+        return logit_grads.scatter_(1, ids, (per_token - total * logprobs.exp()).to(logits.dtype)), None, None

@@ -10,7 +10,7 @@ from pathlib import Path
 from transformers import AutoModelForCausalLM, AutoModelForImageTextToText, PretrainedConfig, PreTrainedModel
 
 WHOLE = ("idefics3", "qwen2_vl", "qwen2_5_vl", "qwen3_vl", "qwen3_5", "qwen3_5_moe")
-"""Types of which AutoModelForCausalLM would load nothing, or the language part alone under other names."""
+"""Model types for which AutoModelForCausalLM would load nothing, or only the language part under other names."""
 
 _PROCESSORS = ("preprocessor_config.json", "processor_config.json", "video_preprocessor_config.json")
 
@@ -29,7 +29,7 @@ def is_other_part(model: PreTrainedModel, name: str) -> bool:
 
 
 def freeze_other_parts(model: PreTrainedModel) -> None:
-    """They get no gradients, but would have optimiser states and weight decay."""
+    """Freeze the non-text parts. They get no gradients, but would otherwise have optimiser states and weight decay."""
     for name, parameter in model.named_parameters():
         if is_other_part(model, name):
             parameter.requires_grad_(False)

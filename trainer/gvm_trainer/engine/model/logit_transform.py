@@ -17,7 +17,7 @@ _CAPS = ("final_logit_softcapping", "logits_soft_cap", "output_logit_soft_cap") 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class LogitTransform:
-    """The three numbers. By default, logits are W h."""
+    """The scale, cap and temperature of the logits. By default, logits are W h."""
 
     scale: float = 1.0
     """s, the factor of the head's inputs"""

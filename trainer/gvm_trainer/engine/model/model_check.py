@@ -35,7 +35,7 @@ logging.getLogger("transformers.configuration_utils").addFilter(
 def check_model(spec: JobSpec, *, folder: str | None = None) -> None:
     """Check that the model's configuration can be read and supports the job's settings.
 
-    `folder` contains it, if the model has been downloaded.
+    `folder` contains the configuration, if the model has been downloaded.
 
     Raises:
         ValueError: it cannot be read, or does not support them. The message names field, value and fix.
@@ -67,7 +67,7 @@ def check_model(spec: JobSpec, *, folder: str | None = None) -> None:
 
 
 def check_teacher(spec: JobSpec, *, folder: str) -> None:
-    """The same for a teacher that the learner loads from this folder. The messages name `spec.model`."""
+    """Like `check_model`, for a teacher that the learner loads from this folder. The messages name `spec.model`."""
     model = spec.teacher_model
     assert model is not None
     config = AutoConfig.from_pretrained(folder, trust_remote_code=model.trust_remote_code)
@@ -155,13 +155,13 @@ def _check_split(spec: JobSpec, config: PretrainedConfig) -> None:
     size, layers = spec.rollout.tensor_parallel_size, layer_configs(config)
     if (unsplit := next((layer for layer in layers if not _can_be_split(layer, size)), None)) is None:
         return
-    most = max(n for n in range(1, size) if all(_can_be_split(layer, n) for layer in layers))
+    max_gpus = max(n for n in range(1, size) if all(_can_be_split(layer, n) for layer in layers))
     num_heads, num_pairs, width = _split_sizes(unsplit)
     is_given = "tensor-parallel-size" in spec.rollout.engine_args
-    where, fix = "engineArgs.tensor-parallel-size", f"set rollout.engineArgs.tensor-parallel-size: {most}"
+    where, fix = "engineArgs.tensor-parallel-size", f"set rollout.engineArgs.tensor-parallel-size: {max_gpus}"
     if not is_given:
         where = "resources"
-        fix = f"set rollout.resources.limits {{nvidia.com/gpu: {most}}}, and more rollout.replicas for the rest"
+        fix = f"set rollout.resources.limits {{nvidia.com/gpu: {max_gpus}}}, and more rollout.replicas for the rest"
     raise SpecError(
         f"spec.rollout.{where}",
         f"{size} GPUs cannot share the {num_heads} attention heads ({num_pairs} for keys and values) and an MLP width "

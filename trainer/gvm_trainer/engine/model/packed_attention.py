@@ -36,8 +36,8 @@ def use_packed_attention(model: PreTrainedModel) -> bool:
     convolutions do not).
     """
     config: Any = model.config.get_text_config()
-    hands_on = model._supports_attention_backend and model._supports_flash_attn and model._supports_sdpa
-    if not hands_on or config.model_type in _WITHOUT_ARGUMENTS:
+    forwards_arguments = model._supports_attention_backend and model._supports_flash_attn and model._supports_sdpa
+    if not forwards_arguments or config.model_type in _WITHOUT_ARGUMENTS:
         return False
     if getattr(model, "_is_stateful", False) or not _LAYER_TYPES.issuperset(getattr(config, "layer_types", None) or ()):
         return False
@@ -109,7 +109,7 @@ def flash_attention(
     window: int | None,
     branches: Branches | None = None,
 ) -> Tensor:
-    """The same for a query [N, H, d] and keys and values [N, h, d], in one call. Returns [N, H, d].
+    """Causal attention for a query [N, H, d] and keys and values [N, h, d], in one call. Returns [N, H, d].
 
     Where a sequence has more keys than queries, the kernel aligns its last query with its last key, for the causal mask
     and for the window. `torch.nn.attention.bias.causal_lower_right` relies on that too.

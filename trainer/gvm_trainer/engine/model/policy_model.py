@@ -110,20 +110,20 @@ class TokenLogprobs(nn.Module):
         if without_head:
             return hidden
         columns, num_parts = (tokens.at_contexts(hidden), tokens.targets, tokens.rows), self.num_head_parts(tokens)
-        known: dict[int, HeadScores] = {}
-        score = partial(self._scores, sketch=sketch, num_likely=num_likely, divergence=divergence, known=known)
+        cache: dict[int, HeadScores] = {}
+        score = partial(self._scores, sketch=sketch, num_likely=num_likely, divergence=divergence, cache=cache)
         recomputed = partial(checkpoint, score, use_reentrant=False, preserve_rng_state=False)
         # A single part's logits would be recomputed at once. A teacher's comparison keeps several times as much.
         keeps_logits = num_parts == 1 and self.chunk_tokens is not None and divergence is None
         parts = [
-            (score if keeps_logits else recomputed)(part, *of_part)
-            for part, of_part in enumerate(zip(*(c.tensor_split(num_parts) for c in columns), strict=True))
+            (score if keeps_logits else recomputed)(part, *part_columns)
+            for part, part_columns in enumerate(zip(*(c.tensor_split(num_parts) for c in columns), strict=True))
         ]
         logprobs, entropy, *teacher_kl = (torch.cat(column) for column in zip(*parts, strict=True))
         scores = TokenScores(logprobs[:, 0], entropy, teacher_kl=teacher_kl[0] if teacher_kl else None)
         if not num_likely:
             return scores
-        ids = torch.cat([each.ids for each in known.values()])
+        ids = torch.cat([cached.ids for cached in cache.values()])
         return scores._replace(likely=logprobs[:, 1:], is_likely=(ids[:, 1:] == ids[:, :1]).any(dim=1))
 
     def num_head_parts(self, tokens: TokenBatch) -> int:
@@ -182,29 +182,29 @@ class TokenLogprobs(nn.Module):
         sketch: SketchSum | None,
         num_likely: int,
         divergence: Divergence | None,
-        known: dict[int, HeadScores],
+        cache: dict[int, HeadScores],
     ) -> tuple[Tensor, ...]:
         """Log-probabilities [n, 1 + K] of a part's targets and its likely tokens, and entropy [n], in float32 or wider.
 
-        `known` keeps them by part, so that the backward pass does not compute them again. The divergence [n] follows
+        `cache` keeps them by part, so that the backward pass does not compute them again. The divergence [n] follows
         them if it is wanted.
         """
         logits = self.head(inputs)
         if logits.dtype == torch.bfloat16 and self.transform.keeps_logits and divergence is None:
-            if part not in known:
-                known[part], probs = from_logits(logits, targets, num_likely)
+            if part not in cache:
+                cache[part], probs = from_logits(logits, targets, num_likely)
                 if sketch is not None:
                     sketch.add(part, rows, probs, targets, inputs)
-            return with_gradient(logits, known[part]), known[part].entropy
+            return with_gradient(logits, cache[part]), cache[part].entropy
         logits = self.transform.capped(logits.to(torch.promote_types(logits.dtype, torch.float32)))
         log_probs = logits.log_softmax(dim=-1)
-        if part not in known:
+        if part not in cache:
             with torch.no_grad():
                 ids, probs = with_likely(targets, log_probs, num_likely), log_probs.exp()
-                known[part] = HeadScores(ids, log_probs.gather(-1, ids), -(probs * log_probs).sum(dim=-1))
+                cache[part] = HeadScores(ids, log_probs.gather(-1, ids), -(probs * log_probs).sum(dim=-1))
                 if sketch is not None:
                     sketch.add(part, rows, probs, targets, inputs, self.transform.slope(logits))
-        scores = log_probs.gather(-1, known[part].ids), known[part].entropy
+        scores = log_probs.gather(-1, cache[part].ids), cache[part].entropy
         return scores if divergence is None else (*scores, divergence(log_probs, part))
 
 

@@ -1,4 +1,4 @@
-"""Mends what transformers does to a model when it is loaded, trained and saved."""
+"""Corrects what transformers does to a model when it is loaded, trained and saved."""
 
 from pathlib import Path
 from typing import Any
@@ -69,9 +69,9 @@ def choose_frequencies(model: PreTrainedModel, *, longest: int) -> None:
 
 
 def switch_off_dropout(model: PreTrainedModel) -> None:
-    """Servers compute probabilities without dropout, and updates must compare with these.
+    """Disable dropout, because updates are compared with the servers' probabilities, which have none.
 
-    Layers that recompute their activations only do so in training mode, so their own probabilities are set to 0.
+    Layers that recompute their activations only do so in training mode, so their dropout rates are set to 0 instead.
     """
     for module in model.modules():
         module.training = bool(getattr(module, "gradient_checkpointing", False))

@@ -30,5 +30,5 @@ def projection(width: int, device: torch.device) -> Tensor | None:
     features."""
     if width <= MOST_FEATURES:
         return None
-    drawn = np.random.default_rng(_SEED).standard_normal((width, MOST_FEATURES), dtype=np.float32)
-    return torch.from_numpy(drawn / np.sqrt(np.float32(MOST_FEATURES))).to(device)
+    gaussian = np.random.default_rng(_SEED).standard_normal((width, MOST_FEATURES), dtype=np.float32)
+    return torch.from_numpy(gaussian / np.sqrt(np.float32(MOST_FEATURES))).to(device)

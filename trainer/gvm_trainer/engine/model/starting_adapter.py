@@ -19,7 +19,7 @@ from gvm_trainer.engine.model.adapter import adapter_layers, add_adapter, merged
 from gvm_trainer.engine.model.language_part import is_other_part
 
 _OTHER_NAMES = {"model.": "model.language_model.", "language_model.model.": "model.language_model."}
-"""Of a model that also reads images: the names in its language part alone, and those in transformers 4."""
+"""Maps layer prefixes of a vision-language model, from its language part alone or transformers 4, to current ones."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,9 +44,9 @@ class StartingAdapter:
         matrices = {}
         for key in [key for key in tensors if key.endswith(".lora_A.weight")]:
             name = _in_model(key.removeprefix("base_model.model.").removesuffix(".lora_A.weight"), layers)
-            other = key.replace(".lora_A.", ".lora_B.")
-            if name in layers and other in tensors and _fits(layers[name], tensors[key], tensors[other], config["r"]):
-                matrices[name] = tensors.pop(key), tensors.pop(other)
+            b_key = key.replace(".lora_A.", ".lora_B.")
+            if name in layers and b_key in tensors and _fits(layers[name], tensors[key], tensors[b_key], config["r"]):
+                matrices[name] = tensors.pop(key), tensors.pop(b_key)
         # An adapter for all linear layers also has matrices in the vision encoder. Text alone leaves their B at 0.
         unused = [name for name, (_, B) in matrices.items() if is_other_part(model, name) and not B.any()]
         matrices = {name: pair for name, pair in matrices.items() if name not in unused}
@@ -62,7 +62,7 @@ class StartingAdapter:
 
     @torch.no_grad()
     def merge_into(self, model: PreTrainedModel) -> None:
-        """Add it to the model's weights."""
+        """Add the adapter to the model's weights."""
         for name, (A, B) in self.matrices.items():
             layer = model.get_submodule(name)
             weight = layer.get_parameter("weight")
@@ -73,16 +73,16 @@ class StartingAdapter:
 
     @torch.no_grad()
     def add_to(self, model: PreTrainedModel, spec: LoraSpec) -> None:
-        """Make it the adapter that is trained. Its own rank, alpha and layers count.
+        """Install this adapter for further training, with its own rank, alpha and layers.
 
         Raises:
-            ValueError: the job asks for others, or the adapter changes a part that is not trained.
+            ValueError: the job asks for other settings, or the adapter changes a part that is not trained.
         """
-        if other := [name for name in self.matrices if is_other_part(model, name)]:
-            raise SpecError("spec.model.path", f"the adapter changes {other[0]}, which is not trained", MERGE_BY_HAND)
+        if frozen := [name for name in self.matrices if is_other_part(model, name)]:
+            raise SpecError("spec.model.path", f"the adapter changes {frozen[0]}, which is not trained", MERGE_BY_HAND)
         self._check(spec)
-        own = {"rank": self.rank, "alpha": self.alpha, "target_modules": tuple(self.matrices)}
-        add_adapter(model, spec.model_copy(update=own))
+        settings = {"rank": self.rank, "alpha": self.alpha, "target_modules": tuple(self.matrices)}
+        add_adapter(model, spec.model_copy(update=settings))
         for name, pair in self.matrices.items():
             for layer, matrix in zip(adapter_layers(model.get_submodule(name)), pair, strict=True):
                 layer.weight.copy_(matrix)
@@ -95,7 +95,7 @@ class StartingAdapter:
         has_layers = all(map(is_named, self.matrices)) and {n.rpartition(".")[2] for n in spec.target_modules} == {
             *kinds
         }
-        for field, given, own, agrees in (
+        for field, requested, actual, agrees in (
             ("rank", spec.rank, self.rank, spec.rank in (self.rank, LoraSpec().rank)),
             ("alpha", spec.alpha, self.alpha, spec.alpha in (self.alpha, LoraSpec().alpha)),
             ("targetModules", list(spec.target_modules), kinds, has_layers or not spec.target_modules),
@@ -103,7 +103,7 @@ class StartingAdapter:
             if not agrees:
                 raise SpecError(
                     f"spec.model.lora.{field}",
-                    f"is {given}, but the adapter in model.path has {own}",
+                    f"is {requested}, but the adapter in model.path has {actual}",
                     "remove the field",
                 )
 
@@ -115,8 +115,8 @@ def _tensors(folder: Path) -> dict[str, Tensor]:
 
 
 def _in_model(name: str, layers: dict[str, nn.Linear | Conv1D]) -> str:
-    others = [new + name.removeprefix(old) for old, new in _OTHER_NAMES.items() if name.startswith(old)]
-    return next((each for each in (name, *others, f"model.{name}") if each in layers), name)
+    renamed = [new + name.removeprefix(old) for old, new in _OTHER_NAMES.items() if name.startswith(old)]
+    return next((candidate for candidate in (name, *renamed, f"model.{name}") if candidate in layers), name)
 
 
 def _fits(layer: nn.Linear | Conv1D, A: Tensor, B: Tensor, rank: int) -> bool:

@@ -20,7 +20,7 @@ from gvm_trainer.images.processor import QWEN, ImageProcessor
 from gvm_trainer.losses.batching import TokenBatch
 
 _REMEMBERED_BYTES = 2**30
-"""Of features in the host's memory, for a prompt's other samples, later passes and replay."""
+"""Size of the cache of image features in host memory. It serves a prompt's other samples, later passes and replay."""
 
 
 class _Features(NamedTuple):
@@ -55,14 +55,14 @@ class Vision:
                 return tokens.computed(row)[None]
             return row.new_zeros(tokens.mask.shape).masked_scatter(tokens.mask, row)
 
-        features = self._features([each.image for each in tokens.images])
+        features = self._features([placed.image for placed in tokens.images])
         # With and without images the same modules are called in the same order, as ZeRO 3 requires of all ranks.
         decoder = self._model.base_model
         is_image = torch.zeros_like(tokens.input_ids, dtype=torch.bool)
         for _, start, end in tokens.images:
             is_image[start:end] = tokens.input_ids[start:end] == self._model.config.image_token_id
         embeddings = self._model.get_input_embeddings()(arguments.pop("input_ids"))
-        layers = [each.layers for each in features] or [torch.empty(1, 0, embeddings.shape[-1])]
+        layers = [feature.layers for feature in features] or [torch.empty(1, 0, embeddings.shape[-1])]
         stacked = torch.cat(layers, dim=1)
         if tokens.prefixes is not None:  # in the order of the tree, and only once for a shared image
             stacked = stacked[:, tokens.computed(is_image.cumsum(0) - 1)[tokens.computed(is_image)].cpu()]
@@ -73,7 +73,7 @@ class Vision:
             arguments["token_type_ids"] = is_image.long()
         if self._processor.kind in QWEN:
             decoder = decoder.language_model
-            arguments["position_ids"] = torch.stack([shaped(each) for each in _positions(tokens, features)])
+            arguments["position_ids"] = torch.stack([shaped(axis) for axis in _positions(tokens, features)])
         if deeper:
             arguments |= {"visual_pos_masks": is_image, "deepstack_visual_embeds": deeper}
         return decoder(**arguments).last_hidden_state  # type: ignore[no-any-return]  # transformers
@@ -82,13 +82,13 @@ class Vision:
         distinct = list(dict.fromkeys(images))
         if hasattr(next(self._model.parameters()), "ds_id"):
             # ZeRO 3 gathers the encoder's weights in each call, so every rank must make exactly one.
-            found = dict(zip(distinct, self._encoded(distinct or [_blank()]), strict=False))
+            by_image = dict(zip(distinct, self._encoded(distinct or [_blank()]), strict=False))
         else:
-            found = {image: self._remember(image) for image in distinct}
-        return [found[image] for image in images]
+            by_image = {image: self._remember(image) for image in distinct}
+        return [by_image[image] for image in images]
 
     def _remember(self, image: Image) -> _Features:
-        """Each image is encoded alone, so that its features are the same in a resumed run, which has forgotten some."""
+        """An image's cached features. Images are encoded singly, so a resumed run's empty cache changes no result."""
         if image not in self._remembered:
             (self._remembered[image],) = self._encoded([image])
             self._num_bytes += self._remembered[image].layers.nbytes
@@ -104,7 +104,9 @@ class Vision:
         inputs["pixel_values"] = inputs["pixel_values"].to(dtype)
         output = self._model.base_model.get_image_features(**inputs, return_dict=True)
         outputs = [output.pooler_output, *(getattr(output, "deepstack_features", None) or ())]
-        layers = torch.stack([each.flatten(0, -2) if torch.is_tensor(each) else torch.cat(each) for each in outputs])
+        layers = torch.stack(
+            [layer.flatten(0, -2) if torch.is_tensor(layer) else torch.cat(layer) for layer in outputs]
+        )
         grids = [(0, 0)] * len(images)
         if "image_grid_thw" in inputs:
             grids = (inputs["image_grid_thw"][:, 1:] // self._model.config.vision_config.spatial_merge_size).tolist()

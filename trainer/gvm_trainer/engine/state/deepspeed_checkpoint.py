@@ -54,7 +54,7 @@ def read_optimizer(directory: Path, shapes: Mapping[str, Sequence[int]]) -> Iter
         by_rank = [_partitions(rank, group) for rank in ranks]
         paddings = ranks[0].get("param_alignment_paddings")
         for kind in (MASTER, *MOMENTS):
-            partitions = [own[kind] for own in by_rank]
+            partitions = [rank_partitions[kind] for rank_partitions in by_rank]
             start = 0
             for place, (name, shape) in enumerate(saved_shapes.items()):
                 size = math.prod(shape)
@@ -87,7 +87,7 @@ def _partitions(rank: dict[str, Any], group: int) -> dict[str, Tensor]:
 
 
 def _with_moments(weight: Tensor, moments: Mapping[str, Tensor] | None) -> dict[str, Tensor]:
-    """Moments only exist after a parameter's first step."""
+    """A weight and its moments, which are zeros before the parameter's first step."""
     zeros = torch.zeros(()).expand(weight.shape)
     return {MASTER: weight.detach(), **{kind: moments[kind] if moments else zeros for kind in MOMENTS}}
 

@@ -1,4 +1,4 @@
-"""Writes a rank's files of a checkpoint beside training, as far as the host has memory for what is still waiting."""
+"""Writes a rank's files of a checkpoint during training, as long as the host has memory for the queued tensors."""
 
 import os
 import resource
@@ -30,7 +30,7 @@ class FileWriter:
     Args:
         gang: the ranks, each of which has a writer.
         checkpoint: the directory to name in errors.
-        room: most bytes that may wait.
+        room: the largest number of bytes that may be queued.
     """
 
     def __init__(self, gang: Gang, checkpoint: Path, *, room: int) -> None:
@@ -40,7 +40,7 @@ class FileWriter:
         self._error: tuple[int | None, str] | None = None
 
     def write(self, path: Path, tensors: Tensors) -> None:
-        """Write tensors that nobody changes any more. Waits while too many bytes are waiting."""
+        """Queue tensors that will not change any more. Blocks while too many bytes are queued."""
         num_bytes = sum(tensor.nbytes for tensor in tensors.values())
         self._waiting.append((self._gang.background.submit(self._write, path, tensors), num_bytes))
         while sum(size for _, size in self._waiting) > self._room:
@@ -75,7 +75,7 @@ class FileWriter:
 
 
 def spare_bytes(cgroup: Path = Path("/sys/fs/cgroup")) -> int:
-    """Half of this rank's share of the free memory, of machine and container, once it is at its own peak again."""
+    """Half of this rank's share of the free memory (of machine and container), after allowing for its own peak."""
     free = psutil.virtual_memory().available
     for limit, statistics, names in _CGROUP_FILES:
         with suppress(OSError, ValueError):  # the other version, or no limit

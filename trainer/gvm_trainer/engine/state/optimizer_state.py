@@ -30,10 +30,10 @@ def save_optimizer(engine: Any, directory: Path, write: Callable[[Path, dict[str
     share: dict[str, Tensor] = {}
     for place, (name, parameter) in enumerate(_trained(engine.module)):
         # All ranks gather each parameter, and one of them keeps it.
-        found = {f"{name}/{kind}": _whole(engine, parameter, kind) for kind in (MASTER, *MOMENTS)}
+        tensors = {f"{name}/{kind}": _whole(engine, parameter, kind) for kind in (MASTER, *MOMENTS)}
         if place % dist.get_world_size() != rank:
             continue
-        share |= {key: tensor.to("cpu", copy=True) for key, tensor in found.items()}
+        share |= {key: tensor.to("cpu", copy=True) for key, tensor in tensors.items()}
         if sum(tensor.nbytes for tensor in share.values()) > _FILE_BYTES:
             write(directory / f"{rank:04}-{number:04}.safetensors", share)
             share, number = {}, number + 1
@@ -67,7 +67,7 @@ def load_deepspeed_optimizer(engine: Any, checkpoint: Path, *, num_steps: int) -
 
 
 def _read(directory: Path) -> Iterator[Saved]:
-    """The tensors are mapped into memory, so a rank only reads the parts that it uses."""
+    """The saved tensors. They are memory-mapped, so a rank reads only the parts that it uses."""
     for file in sorted(directory.glob("*.safetensors")):
         with safe_open(file, framework="pt") as tensors:
             for key in tensors.keys():  # noqa: SIM118 (not a dictionary)
@@ -169,12 +169,12 @@ def _take(engine: Any, parameter: Any, kind: str, value: Tensor) -> None:
     """Give the optimiser this rank's part of a tensor."""
     if hasattr(parameter, "ds_id"):
         size = parameter.ds_tensor.numel()
-        own = value.flatten()[size * dist.get_rank() :][:size]
-        own = nn.functional.pad(own, (0, size - len(own)))
+        shard = value.flatten()[size * dist.get_rank() :][:size]
+        shard = nn.functional.pad(shard, (0, size - len(shard)))
         if kind == MASTER:
-            utils.safe_set_local_fp32_param(parameter, own)
+            utils.safe_set_local_fp32_param(parameter, shard)
         else:
-            utils.safe_set_local_optimizer_state(parameter, own, kind)
+            utils.safe_set_local_optimizer_state(parameter, shard, kind)
     elif hasattr(parameter, "_hp_mapping"):
         if kind == MASTER:
             utils.safe_set_full_fp32_param(parameter, value)

@@ -31,8 +31,8 @@ def save_state(engine: Any, gang: Gang, directory: Path, *, num_updates: int) ->
     with nullcontext() if gang.is_leader else writing(directory):
         state.mkdir(parents=True, exist_ok=True)
         save_optimizer(engine, state, writer.write)
-        own = {"num_updates": num_updates, "random": random_states(gang.device), "is_linked": True}
-        torch.save(own, state / _rank_file(gang.rank))
+        rank_state = {"num_updates": num_updates, "random": random_states(gang.device), "is_linked": True}
+        torch.save(rank_state, state / _rank_file(gang.rank))
         writer.add(state / _rank_file(gang.rank))
     return writer.finish()
 
@@ -46,10 +46,10 @@ def load_state(engine: Any, gang: Gang, directory: Path) -> int:
     if (directory / FIRST_RELEASE_RANKS).exists():
         return _load_first_release(engine, gang, directory)
     state = directory / _STATE
-    own = state / _rank_file(gang.rank)
+    rank_file = state / _rank_file(gang.rank)
     try:
         # weights_only: whoever wrote the file cannot make this process run code.
-        known = torch.load(own if own.exists() else state / _rank_file(0), weights_only=True)
+        rank_state = torch.load(rank_file if rank_file.exists() else state / _rank_file(0), weights_only=True)
     except (FileNotFoundError, pickle.UnpicklingError) as error:
         raise InvalidInputError(
             "",
@@ -57,10 +57,10 @@ def load_state(engine: Any, gang: Gang, directory: Path) -> int:
             f"start a new run with another name, and with model.path: {directory}/model if it should continue from "
             "these weights",
         ) from error
-    num_updates: int = known["num_updates"]
-    load_optimizer(engine, state, num_steps=num_updates, is_linked=known.get("is_linked", False))
-    if own.exists():
-        set_random_states(known["random"], gang.device)
+    num_updates: int = rank_state["num_updates"]
+    load_optimizer(engine, state, num_steps=num_updates, is_linked=rank_state.get("is_linked", False))
+    if rank_file.exists():
+        set_random_states(rank_state["random"], gang.device)
     return num_updates
 
 
