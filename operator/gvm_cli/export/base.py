@@ -28,16 +28,16 @@ class Base:
     """The folder of that adapter, if its settings are needed."""
 
 
-def find_base(run: RunDirectory, spec: JobSpec, chosen: Chosen, *, given: str | None, extracts: bool) -> Base:
-    """Find the base model. `given` replaces spec.model.path; `extracts` says that the adapter is only in state/."""
-    path, revision, commits, adapter = given or spec.model.path, spec.model.revision, _hub_commits(chosen), None
+def find_base(run: RunDirectory, spec: JobSpec, chosen: Chosen, *, base_model: str | None, extracts: bool) -> Base:
+    """Find the base model. `base_model` replaces spec.model.path. With `extracts`, the adapter is only in state/."""
+    path, revision, commits, adapter = base_model or spec.model.path, spec.model.revision, _hub_commits(chosen), None
     declare_code(spec)  # so that a path below code.path is never taken for a hub ID
     inputs = RunInputs.read(run.path)
-    local = inputs.model.base if given is None and inputs and not inputs.model.is_on_hub else None
-    config = read_adapter_config(str(chosen.model)) if given is None and is_adapter(str(chosen.model)) else None
-    if given not in (None, spec.model.path):
+    local = inputs.model.base if base_model is None and inputs and not inputs.model.is_on_hub else None
+    config = read_adapter_config(str(chosen.model)) if base_model is None and is_adapter(str(chosen.model)) else None
+    if base_model not in (None, spec.model.path):
         revision, commits = None, None
-    with contextlib.chdir(Path.cwd() if given else working_directory(run, spec)):
+    with contextlib.chdir(Path.cwd() if base_model else working_directory(run, spec)):
         if config is not None:  # the model may have moved since this checkpoint was written
             path, revision = local or config["base_model_name_or_path"], config.get("revision")
         elif (below := base_of(path)) is not None:

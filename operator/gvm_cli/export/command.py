@@ -56,9 +56,9 @@ def export(
         if push is not None:
             hub.check_push(push)
         with located(run_dir, namespace) as location:
-            what = _write(location, directory, checkpoint, form, base_model=base_model, repository=push)
+            description = _write(location, directory, checkpoint, form, base_model=base_model, repository=push)
         if push is not None:
-            url = hub.push(directory, push, endpoint=endpoint, is_public=public, message=f"Upload {what}")
+            url = hub.push(directory, push, endpoint=endpoint, is_public=public, message=f"Upload {description}")
             typer.echo(f"pushed to {url}")
     except (ModuleNotFoundError, OutageError, hub.PushError) as error:
         problem = str(missing_package(error.name or "") if isinstance(error, ModuleNotFoundError) else error)
@@ -75,7 +75,7 @@ def _write(
     base_model: str | None,
     repository: str | None,
 ) -> str:
-    """Export, say so, and return what was exported in words."""
+    """Export the model, print a summary, and return a description of what was exported."""
     run = open_run(location.directory)
     job = run.read_job()
     if form == "adapter" and job.spec.model.lora is None:
@@ -89,10 +89,10 @@ def _write(
         raise ValueError(f"{f'--checkpoint {asked}' if asked else location.name}: {error}") from error
     lines = models.saved_lines
     extracts = _fetch(
-        location, run, chosen, form, first=min((each.iteration for each in lines if each.eval), default=0)
+        location, run, chosen, form, first=min((line.iteration for line in lines if line.eval), default=0)
     )
     writing.check_intact(chosen, ("model", "state") if extracts else ("model",))
-    base = find_base(run, job.spec, chosen, given=base_model, extracts=extracts)
+    base = find_base(run, job.spec, chosen, base_model=base_model, extracts=extracts)
     if extracts or is_adapter(str(chosen.model)):
         warn(check_base(run, chosen, base, merges=form == "merged"))
     with writing.new_folder(directory) as folder:
@@ -108,19 +108,23 @@ def _write(
     if form == "adapter" and repository and not base.is_on_hub:
         warn([f"the adapter names its model as {base.path}, which others cannot load; give a hub ID with --base-model"])
     kind = "adapter" if form == "adapter" else "model"
-    what = f"the {f'{chosen.role} {kind}'.strip()} of {job.metadata.name}, from iteration {chosen.iteration}"
+    description = f"the {f'{chosen.role} {kind}'.strip()} of {job.metadata.name}, from iteration {chosen.iteration}"
     typer.echo(
         printable(
-            "\n  ".join([f"wrote {what}, to {directory}", *card.evaluation(run, job.spec, lines, chosen), *notes])
+            "\n  ".join(
+                [f"wrote {description}, to {directory}", *card.evaluation(run, job.spec, lines, chosen), *notes]
+            )
         )
     )
-    return what
+    return description
 
 
 def _fetch(location: Location, run: RunDirectory, chosen: Chosen, form: Format, *, first: int) -> bool:
     """Get the files that the export needs. Returns whether the adapter has to be taken from the optimiser's state."""
-    own = [chosen.checkpoint / name for name in ("loop.json", "hub.json", "SHA256SUMS") if chosen.checkpoint]
-    location.fetch([chosen.model, *own, *map(run.evaluation_results, (first, chosen.iteration))])
+    checkpoint_files = [
+        chosen.checkpoint / name for name in ("loop.json", "hub.json", "SHA256SUMS") if chosen.checkpoint
+    ]
+    location.fetch([chosen.model, *checkpoint_files, *map(run.evaluation_results, (first, chosen.iteration))])
     if not chosen.model.is_dir():
         raise ValueError(f"{chosen.model}: is missing; restore it, or choose another --checkpoint")
     extracts = form == "adapter" and not is_adapter(str(chosen.model))

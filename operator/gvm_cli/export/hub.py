@@ -7,7 +7,7 @@ from pathlib import Path
 from gvm_api.load import one_line
 from gvm_host.model_folder import ADAPTER_CONFIG
 
-_OF_EARLIER_MODEL = (
+_EARLIER_MODEL_FILES = (
     "config.json",
     ADAPTER_CONFIG,
     "model*.safetensors",
@@ -54,7 +54,7 @@ def push(directory: Path, repository: str, *, endpoint: str | None, is_public: b
         created = api.create_repo(repository, private=not is_public, exist_ok=True)
         # The hub's patterns also match across slashes, so it is given the names of the files.
         top_level = [name for name in api.list_repo_files(created.repo_id) if "/" not in name]
-        earlier = [name for name in top_level if any(fnmatchcase(name, each) for each in _OF_EARLIER_MODEL)]
+        earlier = [name for name in top_level if any(fnmatchcase(name, pattern) for pattern in _EARLIER_MODEL_FILES)]
         api.upload_folder(
             repo_id=created.repo_id,
             folder_path=directory,

@@ -9,7 +9,7 @@ from gvm_api.spec import JobSpec
 from gvm_host.model_folder import is_adapter
 
 _KEPT = ("bos_token_id", "eos_token_id", "pad_token_id", "cache_implementation", "use_cache", "transformers_version")
-"""Of a model's defaults for generation. A run ignores the others, such as penalties and top_k."""
+"""The model's defaults for generation that are kept. A run ignores the others, such as penalties and top_k."""
 
 
 def adapt_for_serving(folder: Path, spec: JobSpec) -> list[str]:
@@ -71,7 +71,7 @@ def _set_defaults(folder: Path, spec: JobSpec, *, temperature: float, top_p: flo
 
 
 def tokenizer_end(folder: Path) -> int | None:
-    """vLLM stops at this token too, but transformers only at those in generation_config.json."""
+    """The tokenizer's EOS token. vLLM stops at it too, but transformers only at those in generation_config.json."""
     end = read_settings(folder / "tokenizer_config.json").get("eos_token")
     added = read_settings(folder / "tokenizer.json").get("added_tokens", ())
     return next((token["id"] for token in added if token["content"] == end), None)

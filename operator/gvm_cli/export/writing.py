@@ -17,7 +17,7 @@ from gvm_trainer.disk.checksums import SUMS, sha256
 
 Format = Literal["merged", "adapter"]
 
-_OF_MERGED = ("config.json", "*.safetensors", "*.safetensors.index.json")
+_MERGED_FILES = ("config.json", "*.safetensors", "*.safetensors.index.json")
 
 
 @contextmanager
@@ -66,7 +66,7 @@ def write_model(chosen: Chosen, folder: Path, spec: JobSpec, base: Base, *, form
             origin.write(folder)
         return
     extracts = form == "adapter" and not has_adapter
-    left_out = shutil.ignore_patterns(SUMS, "README.md", *(_OF_MERGED if extracts else ()))
+    left_out = shutil.ignore_patterns(SUMS, "README.md", *(_MERGED_FILES if extracts else ()))
     shutil.copytree(chosen.model, folder, ignore=left_out, copy_function=shutil.copyfile, dirs_exist_ok=True)
     if extracts:
         _extract(chosen, folder, spec, base)

@@ -52,11 +52,13 @@ def other_question_columns(rows: Rows, *, taken: Sequence[str]) -> list[str]:
 def _choose(option: str, wanted: str, usual: Sequence[str], rows: Rows) -> str:
     if wanted and (wanted in rows.columns or ("." in wanted and rows.has(wanted))):
         return wanted
-    found = _named(rows, usual)
-    if wanted or not found:
+    candidates = _named(rows, usual)
+    if wanted or not candidates:
         problem = f"{option}: {wanted!r} is not a column of the file" if wanted else f"{option} is required here"
         raise ValueError(f"{problem}; choose one of the columns {_all(rows)}{rows.hint}")
-    return next((name for name in found if not all(is_empty(value_of(row, name)) for row in rows.rows)), found[0])
+    return next(
+        (name for name in candidates if not all(is_empty(value_of(row, name)) for row in rows.rows)), candidates[0]
+    )
 
 
 def _named(rows: Rows, names: Sequence[str]) -> list[str]:
@@ -113,7 +115,7 @@ class TemplateBuilder:
         for row in itertools.islice(self._answered(), _NUM_SAMPLED):
             question, value = value_of(row, self.question), value_of(row, column)
             messages = question if isinstance(question, list) else []
-            text = " ".join(str(each.get("content")) for each in messages if isinstance(each, dict)) or str(question)
+            text = " ".join(str(turn.get("content")) for turn in messages if isinstance(turn, dict)) or str(question)
             if not all(str(part).strip() in text for part in (value if isinstance(value, list) else [value])):
                 return False
         return True
@@ -123,9 +125,9 @@ class TemplateBuilder:
         kinds = {"item", "letter", "labelled", "from 0", "from 1"}
         for row in self._answered():
             answer = value_of(row, self.answer)
-            for each in answer if isinstance(answer, list) else [answer]:
-                if not is_empty(each):
-                    kinds &= _references(as_text(each), value_of(row, column))
+            for alternative in answer if isinstance(answer, list) else [answer]:
+                if not is_empty(alternative):
+                    kinds &= _references(as_text(alternative), value_of(row, column))
         if "item" in kinds:
             return f"{{{column}}}"
         if "letter" in kinds:
@@ -150,7 +152,7 @@ class TemplateBuilder:
         """Columns such as A, B, C or option_1, option_2."""
         others = [name for name in self.rows.columns if name not in (self.question, self.answer, *self.images)]
         matches = {name: _ONE_CHOICE.fullmatch(folded(name)) for name in others}
-        labels = {(found[1] or found[2]).upper(): name for name, found in matches.items() if found}
+        labels = {(match[1] or match[2]).upper(): name for name, match in matches.items() if match}
         is_series = {"A", "B"} <= labels.keys() or {"1", "2"} <= labels.keys()
         if not is_series or not all(map(self._is_filled, labels.values())):
             return []
@@ -167,16 +169,16 @@ class TemplateBuilder:
 def _references(answer: str, choices: object) -> set[str]:
     """The ways in which an answer can refer to one of the choices."""
     letter = answer.strip("(). ").upper()
-    if own := own_labels(choices):
-        if letter.isalpha() and letter in (str(label).upper() for label, _ in own):
+    if labelled := own_labels(choices):
+        if letter.isalpha() and letter in (str(label).upper() for label, _ in labelled):
             return {"letter", "labelled"}
-        return {"item"} if any(answer in map(str, pair) for pair in own) else set()
+        return {"item"} if any(answer in map(str, pair) for pair in labelled) else set()
     choices = as_listed(choices)
     if not isinstance(choices, list) or not choices:
         is_label = len(letter) == 1 and letter.isalpha() and re.search(rf"\b{letter}\s*[.):]", str(choices))
         return {"letter", "labelled"} if is_label else set()
     items = ["" if is_empty(item) else as_text(item) for item in choices]
-    numbers = [str(at) for at in range(len(items) + 1)]
+    numbers = [str(index) for index in range(len(items) + 1)]
     holds = {
         "item": answer in items,
         "letter": letter in list(string.ascii_uppercase[: len(items)]),

@@ -63,8 +63,8 @@ def plan_data(
     elif images:
         plan = replace(plan, notes=[f"The column {images[0]} has images, but this model reads only text."])
     plan, evaluated = _with_evaluation(plan, training, num_rows or len(rows.rows), most_held_out)
-    known = {file.resolve() for file, _ in evaluated.rows.files}
-    warnings = [*rows.remarks_on_files(field="spec.dataset", known=known), *training.remarks()]
+    evaluation_files = {file.resolve() for file, _ in evaluated.rows.files}
+    warnings = [*rows.remarks_on_files(field="spec.dataset", known=evaluation_files), *training.remarks()]
     numbers = training.rows.numbers
     spread = list(filter(None, map(training.at, numbers[:: -(-len(numbers) // _NUM_ANSWERS)])))
     column_notes = _notes_on_columns(training, is_compared=needs_answer, not_text=(rates, *images))
@@ -78,16 +78,16 @@ def plan_data(
     )
 
 
-def _unread(given: DataPlan, num_held_out: int, cause: ValueError) -> DataPlan:
-    """For a data set that may be readable where the job will run."""
-    is_default = given.path == DEFAULT_DATASET
+def _unread(plan: DataPlan, num_held_out: int, cause: ValueError) -> DataPlan:
+    """The plan for a data set that cannot be read here, but may be readable where the job will run."""
+    is_default = plan.path == DEFAULT_DATASET
     question, answer, rates = (
         ("prompt", "solution", "llama8b_solve_rate") if is_default else (QUESTIONS[0], ANSWERS[0], "")
     )
     return replace(
-        given,
-        question=given.question or question,
-        answer=given.answer or answer,
+        plan,
+        question=plan.question or question,
+        answer=plan.answer or answer,
         rates=rates,
         evaluation={"holdOut": num_held_out},
         notes=[
@@ -166,7 +166,7 @@ def _other_splits(training: Problems) -> Iterator[tuple[Problems, int]]:
 
 
 def _notes_on_columns(training: Problems, *, is_compared: bool, not_text: Collection[str]) -> Iterator[str]:
-    data, used = training.data, [each.column for each in training.placeholders]
+    data, used = training.data, [placeholder.column for placeholder in training.placeholders]
     if used:
         yield f"The prompt also contains: {', '.join(used)}."
     used += not_text

@@ -88,16 +88,16 @@ def _closest_known(device: LocalGpu, num_gpus: int) -> Machine:
             num_gpus=num_gpus, problem=f"nvidia-smi does not tell the memory of this machine's {device.name}"
         )
     # With ECC, drivers report a little less than the nominal memory.
-    no_larger = [known for known, card in GPUS.items() if card.memory <= 1.02 * device.memory]
+    no_larger = [name for name, card in GPUS.items() if card.memory <= 1.02 * device.memory]
     if not no_larger:
         size = round(device.memory / (10**9 if device.is_mig_slice else 2**30))
         problem = f"this machine's {device.name} has {size} GB, less than any GPU that gvm plan knows"
         return Machine(num_gpus=num_gpus, problem=problem)
-    same = [known for known in no_larger if re.search(rf"\b{re.sub(r'^RTX-|-[48]0$', '', known)}\b", device.name)]
+    same = [name for name in no_larger if re.search(rf"\b{re.sub(r'^RTX-|-[48]0$', '', name)}\b", device.name)]
     same = [] if device.is_mig_slice else same
     return Machine(
         num_gpus=num_gpus,
-        gpu=max(same or no_larger, key=lambda known: GPUS[known].memory),
+        gpu=max(same or no_larger, key=lambda name: GPUS[name].memory),
         origin="detected" if same else f"the closest in memory to this machine's {device.name}",
     )
 

@@ -43,7 +43,7 @@ class Model:
 
     @property
     def may_read_images(self) -> bool:
-        """True if unknown."""
+        """Whether the model has a vision encoder. True if unknown."""
         return not self.config or "vision_config" in self.config
 
     @property
@@ -72,7 +72,7 @@ class Model:
 
 
 def read_model(path: str) -> Model:
-    """From a folder or the hub. A model that cannot be read here may still exist where the job will run."""
+    """Read a model from a folder or the hub. One that cannot be read here may still exist where the job will run."""
     config: Mapping[str, Any] = {}
     problem, template, name = "", None, Path(path).name
     try:

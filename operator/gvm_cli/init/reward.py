@@ -10,25 +10,25 @@ from gvm_cli.init.function_reward import function_reward
 from gvm_cli.init.plan import DataPlan, RewardPlan
 
 
-def check_option(given: str) -> None:
+def check_option(option: str) -> None:
     """Raise ValueError unless `--reward` is empty, a built-in reward, the name of a function, or an address."""
-    if given in ("", "math", "exact"):
+    if option in ("", "math", "exact"):
         return
-    if "://" in given:
-        if not IS_ADDRESS.evaluate(RewardSpec.model_construct(url=given)):  # the message must not repeat a password
+    if "://" in option:
+        if not IS_ADDRESS.evaluate(RewardSpec.model_construct(url=option)):  # the message must not repeat a password
             raise ValueError("--reward: is not an address, or has a password; write http://HOST:PORT/PATH")
         return
-    module, _, function = given.partition(":")
-    if not re.fullmatch(r"[\w.]+:\w+", given) or module.endswith(".py") or function.isdigit():
+    module, _, function = option.partition(":")
+    if not re.fullmatch(r"[\w.]+:\w+", option) or module.endswith(".py") or function.isdigit():
         is_function = function.isidentifier()
         meant = f"{module.removesuffix('.py').rpartition('/')[2]}:{function}" if is_function else "rewards:correct"
         raise ValueError(
-            f"--reward: {given!r} is not math, exact, http://HOST:PORT/PATH or module:function; write, for example, "
+            f"--reward: {option!r} is not math, exact, http://HOST:PORT/PATH or module:function; write, for example, "
             f"{meant}"
         )
 
 
-def choose_reward(given: str, data: DataPlan, can_be_told: Callable[[str], bool]) -> RewardPlan:
+def choose_reward(option: str, data: DataPlan, can_be_told: Callable[[str], bool]) -> RewardPlan:
     """The reward that `--reward` names, or else the built-in one that the answers justify.
 
     `can_be_told` says whether the model can read an instruction.
@@ -36,27 +36,27 @@ def choose_reward(given: str, data: DataPlan, can_be_told: Callable[[str], bool]
     Raises:
         ValueError: none is named, and no built-in reward can judge the answers.
     """
-    if "://" in given:
+    if "://" in option:
         note = (
             "The reward is your service, which was not called; try it with gvm validate --call-services. Its values "
             "are not known, so the mean reward chooses the best model."
         )
-        return RewardPlan(type="http", url=given, accepts=None, note=note)
-    return function_reward(given, data) if ":" in given else built_in_reward(given, data, can_be_told)
+        return RewardPlan(type="http", url=option, accepts=None, note=note)
+    return function_reward(option, data) if ":" in option else built_in_reward(option, data, can_be_told)
 
 
-def choose_algorithm(given: str, reward: RewardPlan, *, has_gpus: bool) -> str:
+def choose_algorithm(option: str, reward: RewardPlan, *, has_gpus: bool) -> str:
     """GRPO, except on CPUs with a reward that is known to accept correct answers and to reject the others.
 
     Raises:
         ValueError: `--algorithm` is not known, or might have nothing to train on.
     """
-    if given not in ("", "grpo", "raftpp"):
-        raise ValueError(f"--algorithm: {given!r} is not grpo or raftpp; for another, edit algorithm.name in the file")
-    if given == "raftpp" and not reward.accepts:
+    if option not in ("", "grpo", "raftpp"):
+        raise ValueError(f"--algorithm: {option!r} is not grpo or raftpp; for another, edit algorithm.name in the file")
+    if option == "raftpp" and not reward.accepts:
         result = "could not be tried here" if reward.accepts is None else "accepted none of the made-up ones"
         raise ValueError(
             f"--algorithm: raftpp only trains on accepted responses, and the reward {result}; use grpo, and if the "
             "reward can reach reward.acceptThreshold, edit algorithm.name in the file"
         )
-    return given or ("grpo" if has_gpus or reward.is_graded or not reward.accepts else "raftpp")
+    return option or ("grpo" if has_gpus or reward.is_graded or not reward.accepts else "raftpp")

@@ -118,8 +118,8 @@ def _nothing_fits(recipe: Recipe, shape: ModelShape, machine: Machine) -> str:
     more = [Machine(num_gpus=count, gpu=machine.gpu) for count in counts]
     larger = [Machine(num_gpus=count, gpu=gpu) for count in (machine.num_gpus, *counts) for gpu in GPUS]
     fitting = (next((m for m in options if _first_that_fits(recipe, shape, m)), None) for options in (more, larger))
-    would = dict.fromkeys(f"--gpus {other.num_gpus} --gpu {other.gpu}" for other in fitting if other)
-    return f"{refusal}, because GPU memory is the limit; it would fit with {', or '.join([*would, 'a smaller model'])}"
+    flags = dict.fromkeys(f"--gpus {candidate.num_gpus} --gpu {candidate.gpu}" for candidate in fitting if candidate)
+    return f"{refusal}, because GPU memory is the limit; it would fit with {', or '.join([*flags, 'a smaller model'])}"
 
 
 def _named(machine: Machine) -> str:

@@ -29,8 +29,8 @@ def read_task(
     problems, notes = _with_template(rows, data, images, is_question_given=is_question_given)
     if not is_question_given and not images and _lacks_questions(problems):
         columns = other_question_columns(rows, taken=(data.prompt_field, data.answer_field))
-        others = (_with_template(rows, data.model_copy(update={"prompt_field": name}), images) for name in columns)
-        if better := next((other for other in others if not _lacks_questions(other[0])), None):
+        attempts = (_with_template(rows, data.model_copy(update={"prompt_field": name}), images) for name in columns)
+        if better := next((attempt for attempt in attempts if not _lacks_questions(attempt[0])), None):
             problems, notes = better
         elif is_compared:
             raise ValueError(

@@ -39,7 +39,9 @@ def advice(run: Run) -> str:
         time = sum(seconds_with(line, spec, now, size) for line in lines) / sum(_of(line, "total") for line in lines)
         return time * _num_devices(spec, size) / _num_devices(spec, now), time, size
 
-    cost, time, best = min(each for each in map(relative, _sizes(spec, now)) if each[1] <= 1 + _MOST_SLOWER)
+    cost, time, best = min(
+        candidate for candidate in map(relative, _sizes(spec, now)) if candidate[1] <= 1 + _MOST_SLOWER
+    )
     if cost > 1 - _LEAST_SAVED:
         return "Other numbers of servers or learner processes are not estimated to save much without slowing the run."
     fields = " and ".join(f"{name}: {new}" for name, old, new in zip(_FIELDS, now, best, strict=True) if new != old)

@@ -32,7 +32,7 @@ def allocation_plots(run: Run) -> list[Plot]:
         return []
     last, iterations = run.plans[-1], [plan.iteration for plan in run.plans]
     shares = [shares_by_difficulty(plan).samples for plan in run.plans]
-    by_class = {class_name(place): [each[place] for each in shares] for place in range(len(CLASSES))}
+    by_class = {class_name(place): [of_plan[place] for of_plan in shares] for place in range(len(CLASSES))}
     traits = policy_traits(run.job.spec.allocation)
     sizes = finished(
         (
@@ -99,11 +99,11 @@ def _belief_plots(run: Run) -> list[Plot]:
 
 
 def _reliability(plans: Sequence[RecordedPlan]) -> Figure | None:
-    found = reliability(plans)
-    if not found:
+    tenths = reliability(plans)
+    if not tenths:
         return None
     estimated, accepted, error, num_judged = np.array(
-        [(t.estimated, t.accepted, t.error, t.num_judged) for t in found]
+        [(t.estimated, t.accepted, t.error, t.num_judged) for t in tenths]
     ).T
     figure, (axes,) = new_figure(x="estimated acceptance rate", y="accepted share")
     axes.plot([0, 1], [0, 1], color=INK, linewidth=1, linestyle="--")
@@ -185,7 +185,7 @@ def _double_up(axes: Axes, largest: int) -> None:
 def _histogram(plan: RecordedPlan) -> Figure:
     bins, mean = histogram(plan.sample_sizes), float(np.mean(plan.sample_sizes))
     figure, (axes,) = new_figure(x="samples per prompt", y="prompts")
-    centres, counts = [(each.low + each.high) / 2 for each in bins], [each.num_prompts for each in bins]
+    centres, counts = [(bar.low + bar.high) / 2 for bar in bins], [bar.num_prompts for bar in bins]
     axes.bar(centres, counts, color=SERIES[0], width=0.9 * (bins[0].high - bins[0].low + 1))
     axes.axvline(mean, color=INK, linewidth=1, linestyle="--", label=f"mean {mean:.1f}")
     axes.xaxis.set_major_locator(whole_numbers(10))

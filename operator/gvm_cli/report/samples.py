@@ -67,18 +67,18 @@ def sample_card(row: Row) -> Card:
 _NUMBERS = (("samples of this prompt", "sample_size"), ("its estimated acceptance rate", "accept_rate"))
 
 
-def before_and_after_cards(name: str, found: BeforeAndAfter) -> list[Card]:
+def before_and_after_cards(name: str, comparison: BeforeAndAfter) -> list[Card]:
     """For a few prompts of a set, the response in the first evaluation, and that in the last."""
     whens = [
-        f"after iteration {each:,}" if each else "before training"
-        for each in (found.change.since, found.change.iteration)
+        f"after iteration {iteration:,}" if iteration else "before training"
+        for iteration in (comparison.change.since, comparison.change.iteration)
     ]
     return [
         replace(
             sample_card(row | {key: None for _, key in _NUMBERS}),
             heading=printable(f"{name} {row.get('prompt_id')}, {when}"),
         )
-        for pair in found.pairs[:_NUM_PAIRS]
+        for pair in comparison.pairs[:_NUM_PAIRS]
         for row, when in zip(pair, whens, strict=True)
     ]
 

@@ -35,9 +35,9 @@ def tiles(run: Run) -> list[tuple[str, str, str]]:
 
 def cost_table(run: Run) -> Table:
     """Header and a row for each part: its tokens, and its cost and share at the job's and at GPU-like prices."""
-    if (own := spending(run.lines[-1])) is None:
+    if (spent := spending(run.lines[-1])) is None:
         return []
-    work, both = own.work, (own, Spending(work=own.work, prices=GPU_LIKE))
+    work, both = spent.work, (spent, Spending(work=spent.work, prices=GPU_LIKE))
     tokens = {
         "prefill": work.predicted + work.prefilled,
         "generation": work.generated,
@@ -46,20 +46,22 @@ def cost_table(run: Run) -> Table:
         "teacher": work.teacher,
     }
     rows: Table = [("", "tokens", "cost", "share", "at GPU-like prices", "share")]
-    for part in own.shares:
-        cells = [cell for each in both for cell in (f"{getattr(each.cost, part):,.0f}", f"{each.shares[part]:.1%}")]
+    for part in spent.shares:
+        cells = [
+            cell for priced in both for cell in (f"{getattr(priced.cost, part):,.0f}", f"{priced.shares[part]:.1%}")
+        ]
         rows.append((PARTS[part], f"{tokens[part]:,}", *cells))
-    return [*rows, ("total", "", *(cell for each in both for cell in (f"{each.cost.total:,.0f}", "")))]
+    return [*rows, ("total", "", *(cell for priced in both for cell in (f"{priced.cost.total:,.0f}", "")))]
 
 
 def cost_note(run: Run) -> str:
     """The text below `cost_table`."""
-    if (own := spending(run.lines[-1])) is None:
+    if (spent := spending(run.lines[-1])) is None:
         return ""
-    predicted = f" The predictor read {own.work.predicted:,} of the prefilled tokens." if own.work.predicted else ""
+    predicted = f" The predictor read {spent.work.predicted:,} of the prefilled tokens." if spent.work.predicted else ""
     return (
-        f"The run has cost {own.total_text}. "
-        f"In this job {own.basis}; at GPU-like prices {GPU_LIKE.prefilled:g} and {GPU_LIKE.trained:g}. Prices follow "
+        f"The run has cost {spent.total_text}. "
+        f"In this job {spent.basis}; at GPU-like prices {GPU_LIKE.prefilled:g} and {GPU_LIKE.trained:g}. Prices follow "
         f"from the job and the model's size, not from a clock.{predicted} Evaluations are not included."
     )
 
@@ -75,8 +77,10 @@ def decision_table(run: Run) -> Table:
                 (setting, f"{line.iteration:,}", decision_value(decision), decision.reason)
             )
     rows: Table = [("set by the run", "from iteration", "chosen", "reason")]
-    for setting, own in changes.items():
-        if (num_hidden := len(own) - _MOST_DECISIONS) > 1:
-            own[_MOST_DECISIONS - 1 : -1] = [(setting, "…", "", f"{num_hidden:,} more changes are in metrics.jsonl")]
-        rows += own
+    for setting, setting_rows in changes.items():
+        if (num_hidden := len(setting_rows) - _MOST_DECISIONS) > 1:
+            setting_rows[_MOST_DECISIONS - 1 : -1] = [
+                (setting, "…", "", f"{num_hidden:,} more changes are in metrics.jsonl")
+            ]
+        rows += setting_rows
     return rows

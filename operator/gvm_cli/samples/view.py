@@ -95,7 +95,7 @@ def _texts(texts: Sequence[tuple[str, str]]) -> Text:
 def sample_json(row: Row) -> str:
     """A sample as one line of strict JSON, without control characters."""
     text = json.dumps(row, allow_nan=False, ensure_ascii=False)
-    return _CONTROL.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
+    return _CONTROL.sub(lambda match: f"\\u{ord(match[0]):04x}", text)
 
 
 def _labelled(label: str, value: str, width: int) -> Text:
