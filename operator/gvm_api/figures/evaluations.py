@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 from typing import Any
 
 from pydantic import BaseModel, ValidationError
@@ -90,6 +91,22 @@ def scoring_change(lines: Sequence[IterationRecord], name: str) -> str:
     is_code = before and after and before.code and before.code != after.code
     what = "the code of the reward or the environment" if is_code else "the set"
     return f"{what} has changed, so only scores from iteration {since:,} on count"
+
+
+def since_code_change(lines: Sequence[IterationRecord]) -> list[IterationRecord]:
+    """The records whose training rewards can be compared with the latest.
+
+    Only scores name the reward's code, so after a change these begin with the first evaluation under the new code.
+    """
+    codes = [(index, score.code) for index, line in enumerate(lines) for score in line.scores.values() if score.code]
+    return list(lines[max((index for (_, before), (index, code) in pairwise(codes) if code != before), default=0) :])
+
+
+def code_change(lines: Sequence[IterationRecord]) -> str:
+    """Why `since_code_change` leaves out records, as a clause. Empty if it has all of them."""
+    if len(current := since_code_change(lines)) == len(lines):
+        return ""
+    return f"the code of the reward or the environment was changed before iteration {current[0].iteration:,}"
 
 
 def values_of(lines: Sequence[IterationRecord], name: str, metric: Metric) -> dict[int, float]:

@@ -64,6 +64,11 @@ class Chart:
         """Whether it has a point for each evaluation instead of each training iteration."""
         return self.series[0].key.startswith("eval.")
 
+    @property
+    def is_of_rewards(self) -> bool:
+        """Whether its values depend on the reward's code, so that it begins anew when that changes."""
+        return self.series[0].key.startswith(("reward_", "eval.")) or self.series[0].key.endswith("accept_rate")
+
 
 def values(series: Series, records: Sequence[Mapping[str, Any]]) -> dict[str, list[float | None]]:
     """The lines of a series by their labels, with one value for each of the records, which are given as JSON."""

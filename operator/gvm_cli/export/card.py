@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from gvm_api import yaml_format
-from gvm_api.figures.evaluations import change, scores_of, scoring_change, values_of
+from gvm_api.figures.evaluations import change, code_change, scores_of, scoring_change, superseded, values_of
 from gvm_api.figures.health.judgement import findings
 from gvm_api.figures.intervals import score_text
 from gvm_api.figures.summary import UNCHANGED, unchanged_message
@@ -56,7 +56,7 @@ def model_card(
         f"that model{', of its teacher' * (spec.algorithm.teacher is not None)} and of the training data apply.",
         *(f"> **Warning.** {_plain(warning)}" for warning in health_warnings(spec, lines, chosen)),
         "## Training",
-        "\n".join(f"- {line}" for line in _training(spec, chosen)),
+        "\n".join(f"- {line}" for line in _training(spec, _until(lines, chosen), chosen)),
         "## Prompts",
         "It was trained on prompts of this form, and may do worse on others.",
         _fenced(yaml_format.dump(_prompts(spec)), "yaml"),
@@ -71,12 +71,16 @@ def model_card(
 
 def health_warnings(spec: JobSpec, lines: Sequence[IterationRecord], chosen: Chosen) -> list[str]:
     """The findings that the run had when it wrote the chosen model."""
-    until = [line for line in lines if line.iteration <= chosen.iteration]
+    until = _until(lines, chosen)
     unchanged = [f"{UNCHANGED.capitalize()}."] if unchanged_message(until) else []
     return [*unchanged, *(finding.public_text for finding in findings(spec, until))]
 
 
-def _training(spec: JobSpec, chosen: Chosen) -> Iterator[str]:
+def _until(lines: Sequence[IterationRecord], chosen: Chosen) -> list[IterationRecord]:
+    return [line for line in lines if line.iteration <= chosen.iteration]
+
+
+def _training(spec: JobSpec, lines: Sequence[IterationRecord], chosen: Chosen) -> Iterator[str]:
     role = f"the {chosen.role} checkpoint, " if chosen.role else ""
     yield f"Checkpoint: {role}after iteration {chosen.iteration} of {spec.algorithm.max_iterations}"
     if spec.algorithm.trains_on_reward:
@@ -88,6 +92,8 @@ def _training(spec: JobSpec, chosen: Chosen) -> Iterator[str]:
     yield f"Data: {', '.join(map(_data, spec.dataset.sets))}"
     if spec.algorithm.trains_on_reward:
         yield f"Reward: {', '.join(_code(part.function or part.type) for part in spec.reward.resolved_parts)}"
+    if changed := code_change(lines):
+        yield f"Earlier iterations trained on other code: {changed}"
     yield f"Learning rate: {spec.learner.learning_rate:g}, {spec.learner.learning_rate_schedule}"
     yield f"Responses: up to {spec.rollout.max_response_tokens:,} tokens, at temperature {spec.rollout.temperature:g}"
     if spec.environment is not None:
@@ -121,23 +127,27 @@ def _prompts(spec: JobSpec) -> dict[str, object]:
 def evaluation(run: RunDirectory, spec: JobSpec, lines: Sequence[IterationRecord], chosen: Chosen) -> Iterator[str]:
     """One line for each set and metric on which the chosen model was evaluated."""
     for at, data in enumerate(spec.evaluation.datasets):
-        scores = scores_of(lines, data.name)
+        is_superseded = chosen.iteration in superseded(lines, data.name)
+        records = _until(lines, chosen) if is_superseded else lines
+        scores = scores_of(records, data.name)
         how = "greedy" if not data.temperature else f"avg@{data.samples} at temperature {data.temperature:g}"
         for metric in METRICS:
-            values = values_of(lines, data.name, metric)
+            values = values_of(records, data.name, metric)
             if chosen.iteration not in values:
                 continue
             score = scores[chosen.iteration]
             said = [f"{_name(data.name)} ({how}): {score.label(metric)} {score_text(score, metric)}"]
             said += [f"{values[0]:.3f} before training"] if 0 in values else []
             is_best = chosen.role == "best" and at == 0  # a choice by one metric favours the other one too
-            if difference := change(run, lines, data.name, chosen.iteration, metric=metric, is_best=is_best):
+            if difference := change(run, records, data.name, chosen.iteration, metric=metric, is_best=is_best):
                 said += [f"change {difference.text}", difference.caveat * (metric == spec.evaluation.metric)]
             elif is_best and len(values.keys() - {0}) > 1:
                 said.append("the best of the run's evaluations, and so probably too high")
             yield "; ".join(filter(None, [*said, score.overlap_remark]))
-        if chosen.iteration in scores and (changed := scoring_change(lines, data.name)):
+        if chosen.iteration in scores and (changed := scoring_change(records, data.name)):
             yield f"{_name(data.name)}: {changed}"
+        if is_superseded:
+            yield f"{_name(data.name)}: not comparable with the run's last scores; {scoring_change(lines, data.name)}"
 
 
 def _code(text: str) -> str:

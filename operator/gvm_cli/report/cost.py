@@ -3,6 +3,7 @@
 import math
 from collections.abc import Sequence
 
+from gvm_api.figures.evaluations import code_change, since_code_change
 from gvm_api.figures.summary import counted, percent, stage_name, variance_basis, variance_ratio
 from gvm_api.iteration import EvaluationScore, IterationRecord, VarianceKind
 from gvm_cli.records.figures import (
@@ -59,13 +60,14 @@ def cost_table(run: Run) -> Table:
     lines, last = run.trained, run.lines[-1]
     if not lines:
         return []
-    rates = [line.accept_rate for line in lines if line.accept_rate is not None]
+    rates = [line.accept_rate for line in since_code_change(run.lines) if line.accept_rate is not None]
+    span = "first with the reward's current code" if code_change(run.lines) else "first"
     return [
         ("iterations", f"{len(lines):,}", f"of {run.job.spec.algorithm.max_iterations:,}"),
         ("optimiser steps", "not recorded" if last.step is None else f"{last.step:,}", ""),
         ("wall time", duration(or_nan(last.elapsed_seconds)), "including repeated iterations"),
         *(row for role in _IDLE for row in _machines(run, role)),
-        ("accept rate", f"{rates[0]:.1%} to {rates[-1]:.1%}" if rates else "not measured", "first, last iteration"),
+        ("accept rate", f"{rates[0]:.1%} to {rates[-1]:.1%}" if rates else "not measured", f"{span}, last iteration"),
         _variance(lines, "predicted"),
         _variance(lines, "realised"),
         _signal(lines),

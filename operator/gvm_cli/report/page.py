@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 
 from gvm_api.figures.early_stop import recorded_stop_message
-from gvm_api.figures.evaluations import scoring_change
+from gvm_api.figures.evaluations import code_change, scoring_change
 from gvm_api.figures.health.judgement import findings
 from gvm_api.figures.summary import unchanged_message
 from gvm_api.status import TERMINAL
@@ -88,6 +88,8 @@ def _remarks(run: Run) -> list[str]:
         remarks.append(f"The run failed: {run.status.message or 'see its logs'}.")
     elif run.status.phase not in TERMINAL and not run.is_whole:
         remarks.append(f"The run has not finished ({run.status.phase}); this report shows its progress so far.")
+    if changed := code_change(run.lines):
+        remarks.append(f"Training rewards and accept rates begin late, because {changed}.")
     for name in run.evaluation_sets:
         _, latest, _ = run.curve(name)[-1]
         if changed := scoring_change(run.lines, name):

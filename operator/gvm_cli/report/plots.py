@@ -8,6 +8,7 @@ from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
 from gvm_api.figures.derived import chart_values
+from gvm_api.figures.evaluations import since_code_change
 from gvm_api.figures.intervals import score_estimate
 from gvm_api.figures.series import CHARTS, Chart, Section, values
 from gvm_api.figures.traits import policy_traits
@@ -68,7 +69,8 @@ def series_plots(run: Run, section: Section, size: Size = "normal") -> list[Plot
     for chart in CHARTS:
         if chart.section != section or not chart.in_report or chart.needs not in (None, *traits):
             continue
-        lines = run.evaluated if chart.is_of_evaluations else run.trained
+        shown = since_code_change(run.lines) if chart.is_of_rewards else run.lines
+        lines = [line for line in shown if (line.eval if chart.is_of_evaluations else line.iteration > 0)]
         curves = {series: values(series, [records[line.iteration] for line in lines]) for series in chart.series}
         series = {label: list(map(or_nan, ys)) for by_label in curves.values() for label, ys in by_label.items()}
         caption = " ".join([chart.caption, *(drawn.remark for drawn in curves if drawn.remark and curves[drawn])])

@@ -6,7 +6,7 @@ from types import MappingProxyType
 
 from gvm_api.figures.before_and_after import BeforeAndAfter
 from gvm_api.figures.derived import gradient_share, has_moved_since_sampling
-from gvm_api.figures.evaluations import scores_of
+from gvm_api.figures.evaluations import scores_of, since_code_change
 from gvm_api.figures.intervals import score_estimate
 from gvm_api.figures.summary import (
     VARIANCE_CAVEAT,
@@ -90,7 +90,8 @@ def tiles(run: Run, compared: Compared = NONE) -> list[tuple[str, str, str]]:
     if (with_gradient := gradient_share(run.trained)) is not None:
         shown.append(("groups with a gradient", percent(with_gradient), "of all sampled groups"))
     for name, (read, remark) in _TRAINING.items():
-        if values := [_short(own) for line in run.trained if (own := read(line)) is not None]:
+        lines = since_code_change(run.lines) if name == "reward" else run.lines
+        if values := [_short(value) for line in lines if line.iteration > 0 and (value := read(line)) is not None]:
             shown.append((name, f"{values[0]} → {values[-1]}" if len(values) > 1 else values[0], remark))
     done = f"{len(run.trained):,} of {counted(run.job.spec.algorithm.max_iterations, 'iteration')}"
     return [*shown, ("wall time", duration(or_nan(run.lines[-1].elapsed_seconds)), done)]

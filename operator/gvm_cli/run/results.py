@@ -7,7 +7,7 @@ from rich.table import Table
 from rich.text import Text
 
 from gvm_api.figures.derived import gradient_share
-from gvm_api.figures.evaluations import change, scores_of, scoring_change, values_of
+from gvm_api.figures.evaluations import change, code_change, scores_of, scoring_change, values_of
 from gvm_api.figures.health.judgement import findings
 from gvm_api.figures.intervals import score_text
 from gvm_api.figures.summary import counted, largest_stages, percent
@@ -33,7 +33,7 @@ def closing_rows(
         **_held_out(run, job.spec, lines),
         "warning": "\n".join(finding.text for finding in findings(job.spec, lines)),
         **baseline_facts(job, lines),
-        **(_training(trained) if trained else {}),
+        **(_training(trained, has_one_reward=not code_change(lines)) if trained else {}),
         "time, memory": "\n".join([*_time(trained), f"peak memory {peak_memory_bytes / 2**30:.1f} GiB"]),
         "checkpoint": str(run.final_model),
         "best checkpoint": _best(run, job.spec, lines),
@@ -81,14 +81,13 @@ def _course(run: RunDirectory, lines: Sequence[IterationRecord], name: str, metr
     return "\n".join(said)
 
 
-def _training(lines: Sequence[IterationRecord]) -> dict[str, str]:
+def _training(lines: Sequence[IterationRecord], *, has_one_reward: bool) -> dict[str, str]:
     last = lines[-1]
     num_samples = last.samples_total or total(lines, lambda line: line.num_samples)
     num_tokens = last.tokens_total or total(lines, lambda line: line.tokens_generated)
     said = [counted(num_samples, "response") + (f" with {counted(num_tokens, 'token')}" if num_tokens else "")]
     if (with_gradient := gradient_share(lines)) is not None:
         said.append(f"{percent(with_gradient)} of the sampled groups gave a gradient")
-    has_one_reward = len({score.code for line in lines for score in line.scores.values()} - {None}) <= 1
     if has_one_reward and len(rewards := [line.reward_mean for line in lines if line.reward_mean is not None]) > 1:
         said.append(f"mean reward {rewards[0]:.3f} at first, {rewards[-1]:.3f} at the end")
     return {

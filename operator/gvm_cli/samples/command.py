@@ -27,7 +27,7 @@ from gvm_cli.records.sample_query import (
 from gvm_cli.records.samples import count, find
 from gvm_cli.samples.evaluations import by_prompt, evaluation_files
 from gvm_cli.samples.view import evaluations_text, sample_json, sample_text
-from gvm_cli.terminal import exit_on_problems, new_console
+from gvm_cli.terminal import exit_on_problems, new_console, printable
 
 
 @exit_on_problems()
@@ -132,7 +132,10 @@ def samples(
     with located(run_dir, namespace) as location:
         if evaluations or changed or iteration == "0":  # before training there is only an evaluation
             location.list_samples(of_evaluations=True)
-            files = evaluation_files(location.directory, iteration)
+            location.fetch([RunDirectory(location.directory).metrics])
+            files, remark = evaluation_files(location.directory, iteration, source)
+            if remark:
+                typer.echo(printable(f"gvm: {remark}"), err=True)
             if changed and len(files) < 2:
                 raise ValueError("--changed: needs two evaluations, and there is one; use --eval, or more iterations")
             location.fetch(list(files.values()))

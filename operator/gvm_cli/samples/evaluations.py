@@ -5,20 +5,28 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from gvm_api.figures.evaluations import scoring_change, superseded
+from gvm_api.iteration import IterationRecord
 from gvm_cli.records.run import open_run
 from gvm_cli.records.sample_query import Query, Row, choose
 from gvm_cli.records.samples import find
 
 
-def evaluation_files(run_dir: Path, asked: str | None) -> dict[int, Path]:
-    """The files of the requested evaluations, by default of the first and the last.
+def evaluation_files(run_dir: Path, asked: str | None, source: str | None) -> tuple[dict[int, Path], str]:
+    """The files of the requested evaluations, and a remark if their scoring changed.
+
+    By default they are the last, and the first that is comparable with it on the set `source`, or else on all sets.
 
     Raises:
         ValueError: there are none.
     """
     run = open_run(run_dir)
     if files := run.find_evaluations():
-        return choose(files, asked, what="evaluations") if asked else {at: files[at] for at in (min(files), max(files))}
+        files = choose(files, asked, what="evaluations") if asked else files
+        lines = [line for line in run.read_metrics().records if min(files) <= line.iteration <= max(files)]
+        outdated, remark = _last_superseded(lines, source)
+        first = min((at for at in files if at > outdated), default=max(files))
+        return files if asked else {at: files[at] for at in (first, max(files))}, remark
     spec = run.read_job().spec
     if not spec.evaluation.datasets:
         why = "its job has no spec.evaluation.datasets"
@@ -27,6 +35,13 @@ def evaluation_files(run_dir: Path, asked: str | None) -> dict[int, Path]:
     else:
         why = "none has finished yet, or a release before 0.5.0 ran it"
     raise ValueError(f"{run_dir}: has no responses of evaluations, because {why}; gvm eval --keep writes some")
+
+
+def _last_superseded(lines: Sequence[IterationRecord], source: str | None) -> tuple[int, str]:
+    """The last iteration whose scores are not comparable with the latest, and why. -1 if there is none."""
+    names = {name for line in lines for name in line.scores if source in (None, name)}
+    iteration, name = max(((at, name) for name in names for at in superseded(lines, name)), default=(-1, ""))
+    return iteration, f"for {name}, {scoring_change(lines, name)}" if name else ""
 
 
 def by_prompt(

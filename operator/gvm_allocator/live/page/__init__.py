@@ -120,7 +120,11 @@ def assemble() -> Document:
     plotly = _text(_plotly())
     plotly_name = f"plotly-{hashlib.sha256(plotly.encode()).hexdigest()[:16]}.js"
     charts = json.dumps(
-        [asdict(chart) | {"is_of_evaluations": chart.is_of_evaluations} for chart in CHARTS if chart.on_page]
+        [
+            asdict(chart) | {"is_of_evaluations": chart.is_of_evaluations, "is_of_rewards": chart.is_of_rewards}
+            for chart in CHARTS
+            if chart.on_page
+        ]
     )
     scripts = [
         f"const SERIES_CHARTS = {charts};",

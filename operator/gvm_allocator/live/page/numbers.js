@@ -29,9 +29,11 @@ function numbers(state) {
     .slice(0, 2)
     .flatMap((name) => [accuracyNumber(state, name), ...(isGraded(state, name) ? [rewardNumber(state, name)] : [])]);
   if (!lines.length) return results;
+  const since = codeChange(state);
+  const rewarded = lines.filter((line) => line.iteration >= since);
   const cards = [
     trainingNumber(lines, "Groups with a gradient", derivedValue("gradient_share"), "of those sampled in the last iteration", percent),
-    trainingNumber(lines, "Reward", key("reward_mean"), "mean of the last iteration"),
+    trainingNumber(rewarded, "Reward", key("reward_mean"), "mean of the last iteration"),
     trainingNumber(lines, "Response length", key("response_tokens_mean"), "tokens"),
     trainingNumber(lines, "Entropy", key("entropy"), "nats per token"),
   ];

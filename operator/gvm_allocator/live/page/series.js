@@ -43,6 +43,12 @@ function scored(state, name, field) {
   return evaluated(state).filter((line) => isNumber(line.eval[name]?.[field]) && !superseded.includes(line.iteration));
 }
 
+/** The first iteration that was evaluated with the reward's current code, or 0 if that code never changed. */
+function codeChange(state) {
+  const codes = evaluated(state).flatMap((line) => Object.values(line.eval).flatMap((score) => (score?.code ? [[line.iteration, score.code]] : [])));
+  return codes.findLast(([, code], at) => at > 0 && code !== codes[at - 1][1])?.[0] ?? 0;
+}
+
 /** Whether a set's mean reward differs from its accuracy. */
 const isGraded = (state, name) =>
   scored(state, name, "reward_mean").some((line) => line.eval[name].reward_mean !== line.eval[name].accuracy);
@@ -209,9 +215,11 @@ function seriesTraces({ key: path, label, needs_nonzero: needsNonzero, remark },
 }
 
 /** A chart of gvm_api/figures/series.py. Those on learning and health follow their values, so that changes can be seen. */
-function plain({ section, unit, scale, needs, is_stacked: isStacked, is_of_evaluations: isOfEvaluations, series }, state) {
+function plain({ section, unit, scale, needs, is_stacked: isStacked, is_of_evaluations: isOfEvaluations, is_of_rewards: isOfRewards, series }, state) {
   if (needs && !state.facts.traits.includes(needs)) return null;
-  const lines = isOfEvaluations ? evaluated(state) : trained(state);
+  const since = isOfRewards ? codeChange(state) : 0;
+  const lines = (isOfEvaluations ? evaluated(state) : trained(state)).filter((line) => line.iteration >= since);
+  const changed = since ? [`The code of the reward or the environment was changed before iteration ${count(since)}.`] : [];
   const by = section === "convergence" ? BY[state.by] : BY.iteration;
   const x = lines.map(by.read);
   const traces = series
@@ -228,6 +236,6 @@ function plain({ section, unit, scale, needs, is_stacked: isStacked, is_of_evalu
     y: { title: unit, ...SCALES[scale], ...(["convergence", "health"].includes(section) && { fromZero: false }) },
     traces: isStacked ? parts : traces,
     hasLegend: isStacked || series.some((each) => each.key.includes("*")),
-    remark: traces.flatMap((trace) => trace.remark || []).join(" "),
+    remark: [...traces.flatMap((trace) => trace.remark || []), ...changed].join(" "),
   };
 }

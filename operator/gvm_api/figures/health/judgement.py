@@ -6,6 +6,7 @@ when their fault does. A figure that an earlier release did not record gives no 
 
 from collections.abc import Iterator, Sequence
 
+from gvm_api.figures.evaluations import since_code_change
 from gvm_api.figures.health.constant_answer import is_at_baseline, repeats_one_answer
 from gvm_api.figures.health.finding import Finding
 from gvm_api.figures.health.learning_signal import accepts_everything, no_gradient
@@ -38,8 +39,9 @@ def findings(spec: JobSpec, lines: Sequence[IterationRecord]) -> list[Finding]:
 def relevant_records(lines: Sequence[IterationRecord]) -> list[IterationRecord]:
     """The few records that `findings` reads, so that a process that follows a run need not keep the others."""
     by_iteration = {line.iteration: line for line in lines}  # a repeated iteration replaces its earlier record
-    trained = sorted(by_iteration.keys() - {0})
-    evaluated = [iteration for iteration in trained if by_iteration[iteration].scores]
+    current = since_code_change([by_iteration[iteration] for iteration in sorted(by_iteration)])
+    trained = [line.iteration for line in current if line.iteration > 0]
+    evaluated = [line.iteration for line in current if line.scores]
     kept = {*trained[:1], *evaluated[-1:], *trained[-RECENT_ITERATIONS:]}
     return [by_iteration[iteration] for iteration in sorted(kept)]
 

@@ -19,7 +19,7 @@ _MOSTLY = 0.8
 
 
 def accepts_everything(spec: JobSpec, lines: Sequence[IterationRecord], first: IterationRecord) -> Finding | None:
-    """A finding if all responses are accepted. `first` is the run's first iteration."""
+    """A finding if all responses are accepted. `first` is the first iteration with this reward's code."""
     if spec.counts_rewards and spec.evaluation.metric == "reward":
         return None
     is_graded = _is_graded(lines[-1:])  # differences among accepted responses are evidence too
