@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from gvm_trainer.dry_run.task.answer_kinds import recurring_labels
 from gvm_trainer.dry_run.task.form_requests import names_the_answer
 from gvm_trainer.dry_run.task.forms import BARE, BOX, Form, pattern_for
+from gvm_trainer.dry_run.task.kind_warnings import as_array
 from gvm_trainer.dry_run.task.sample import TaskRow
 from gvm_trainer.rewards.math.answers import readings
 
@@ -27,6 +28,11 @@ def math_form(rows: Sequence[TaskRow]) -> tuple[str, str]:
     if not is_open:
         return pattern, ""
     return pattern, IN_A_BOX if set(marked) <= {BOX} else rf"{_OTHERWISE} put your final answer within \boxed{{}}."
+
+
+def marked_pattern(rows: Sequence[TaskRow]) -> str:
+    """The pattern with which `exact` finds an answer after the instruction of `math_form`."""
+    return pattern_for([*requested_forms(rows), *[BOX] * _is_open(rows)])
 
 
 def exact_form(rows: Sequence[TaskRow], *, is_told: bool) -> tuple[str, str]:
@@ -63,5 +69,5 @@ def _is_open(rows: Sequence[TaskRow]) -> bool:
 
 
 def _listed_labels(rows: Sequence[TaskRow]) -> str:
-    labels = recurring_labels([row.final for row in rows])
+    labels = [] if any(map(as_array, rows)) else recurring_labels([row.final for row in rows])
     return ("; " if "," in "".join(labels) else ", ").join(labels)

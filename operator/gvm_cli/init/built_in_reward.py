@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from gvm_api.spec.reward import Difference
 from gvm_cli.init.answer_form import IN_A_BOX, exact_form, math_form, requested_forms, with_choice_texts
+from gvm_cli.init.correction import corrected
 from gvm_cli.init.plan import DataPlan, RewardPlan
 from gvm_trainer.dry_run.task.answer_kinds import AnswerKind
 from gvm_trainer.dry_run.task.forms import BARE
@@ -17,6 +18,8 @@ from gvm_trainer.rewards.exact import comparable, expected_texts
 from gvm_trainer.rewards.math.answers import single_letter
 
 _LAST_NUMBER = r"(-?\d+(?:\.\d+)?)\D*$"
+_SYMBOLS = re.compile(r"(?=.*[A-Za-z][\d()=#@+[\]]+[A-Za-z])[!-~]+")
+"""A string such as a chemical formula or a key, in which a letter's case has a meaning."""
 _TASKS_ABOUT: dict[Difference, re.Pattern[str]] = {
     "case": re.compile(
         r"(?i)(?:upper|lower|title|camel|snake|swap)[ _-]?case|capitali[sz]|\bcapitals\b|case.sensitive"
@@ -31,13 +34,13 @@ def built_in_reward(given: str, data: DataPlan, can_be_told: Callable[[str], boo
     """The plan for the type `given`, or if that is empty, for the type that the answers justify.
 
     Raises:
-        ValueError: they justify none.
+        ValueError: they justify none, or it would misjudge most rows.
     """
     rows = data.task.rows if data.task else []
     reward_type, why = (given, "") if given else _justified_type(rows, data.answer.removesuffix(ITEMS))
     pattern, instruction = math_form(rows) if reward_type == "math" else exact_form(rows, is_told=not given)
     instruction, ignore = with_choice_texts(instruction, rows), _harmless_differences(reward_type, rows)
-    notes = [f"The reward is {reward_type}{why}."]
+    notes = []
     if instruction and not can_be_told(instruction):
         are_numbers = instruction == IN_A_BOX and all(re.fullmatch(r"-?\d+(\.\d+)?", row.final) for row in rows)
         pattern, instruction = _LAST_NUMBER if are_numbers else pattern, ""
@@ -48,13 +51,16 @@ def built_in_reward(given: str, data: DataPlan, can_be_told: Callable[[str], boo
         notes.append(f"Prompts ask for {' or '.join(examples)}.")
     elif rows:
         notes.append("No request for a form of the answer was recognised in the prompts.")
+    plan = RewardPlan(type=reward_type, pattern=pattern, instruction=instruction, ignore=ignore, note=why)
+    if data.task and not given:
+        plan = corrected(plan, data.task)
     if instruction:
         notes.append(f'The model is told: "{instruction}"')
-    elif reward_type == "exact" and not pattern:
+    elif plan.type == "exact" and not plan.pattern:
         notes.append("The whole response must be the answer.")
-    if ignore:
-        notes.append(f"The reward ignores {' and '.join(_NAMES[difference] for difference in ignore)}.")
-    plan = RewardPlan(type=reward_type, pattern=pattern, instruction=instruction, ignore=ignore, note="")
+    if plan.ignore:
+        notes.append(f"The reward ignores {' and '.join(_NAMES[difference] for difference in plan.ignore)}.")
+    notes.insert(0, f"The reward is {plan.type}{plan.note}.")
     are_objects = bool(rows) and all(isinstance(row.problem.answer, dict) for row in rows)
     return replace(plan, accepts=not are_objects, note=" ".join([*notes, *[_OTHERWISE] * (not given)]))
 
@@ -106,7 +112,8 @@ def _harmless_differences(reward_type: str, rows: Sequence[TaskRow]) -> list[Dif
         and 2 * sum(bool(topic.search(" ".join(row.problem.texts))) for row in rows) <= len(rows)
     ]
     is_about_case = 2 * len(answers) > len(rows) and 2 * sum(map(_needs_its_case, rows)) > len(rows)
-    return [difference for difference in harmless if not (difference == "case" and is_about_case)]
+    are_symbols = 4 * sum(bool(_SYMBOLS.fullmatch(row.final)) for row in rows) > len(rows)
+    return [difference for difference in harmless if not (difference == "case" and (is_about_case or are_symbols))]
 
 
 def _needs_its_case(row: TaskRow) -> bool:

@@ -14,6 +14,7 @@ from gvm_trainer.dry_run.rendered import lost_text, shown_messages, shown_prompt
 from gvm_trainer.dry_run.rewards import verdict_findings
 from gvm_trainer.dry_run.task import Task, task_warnings
 from gvm_trainer.dry_run.task.answers import judgeable_rows
+from gvm_trainer.dry_run.task.kind_warnings import alternatives_remarks
 from gvm_trainer.dry_run.task.sample import TaskRow
 from gvm_trainer.rewards import Verdict
 from gvm_trainer.rewards.score import as_number
@@ -34,6 +35,7 @@ def check_new_job(
     example = example_of(task, row.problem, part)
     yield from _prompt_findings(spec, task, row, tokenizer)
     yield from verdict_findings(spec.reward, {part.name: _judged_here(example, part) if usable else judged})
+    yield from (Finding("shown", remark) for remark in alternatives_remarks(task, [part]))
     yield from map(Finding.of, task_warnings(task, [part]))
 
 
@@ -61,10 +63,10 @@ def _prompt_findings(
 
 
 def _judged_here(example: Example, part: RewardPart) -> list[tuple[Attempt, Verdict]]:
-    """The right response and the evasive one. A built-in reward needs no worker for them."""
+    """The right, the wrong and the evasive response. A built-in reward needs no worker for them."""
     reward, judged = build_reward(part), []
     for attempt in made_up_attempts([example]):
-        if attempt.kind == "evasive" or attempt.rollout.text == example.right_response:
+        if attempt.kind in ("wrong", "evasive") or attempt.rollout.text == example.right_response:
             value = as_number(reward(attempt.rollout.text, example.prompt.answer))
             judged.append((attempt, Verdict(reward=value, outcome="accepted" if value else "rejected")))
     return judged

@@ -61,6 +61,7 @@ class RewardPlan:
     url: str = ""
     pattern: str = ""
     ignore: Sequence[Difference] = ()
+    require_order: bool = False
     threshold: float | None = None
     """`acceptThreshold`, if its default would accept wrong responses."""
     instruction: str = ""

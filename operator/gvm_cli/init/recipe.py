@@ -49,6 +49,7 @@ def recipe_fields(recipe: Recipe, num_gpus: int) -> Fields:
         "reward.url": reward.url or None,
         "reward.pattern": reward.pattern or None,
         "reward.ignore": list(reward.ignore) or None,
+        "reward.requireOrder": reward.require_order or None,
         "reward.acceptThreshold": reward.threshold,
         "algorithm.name": recipe.algorithm,
         "algorithm.replay": {"responsesPerIteration": 0} if recipe.algorithm == "grpo" else None,

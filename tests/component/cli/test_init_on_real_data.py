@@ -10,7 +10,7 @@ from typer.testing import CliRunner
 
 from gvm_api.load import load_job
 from gvm_cli.main import app
-from gvm_trainer.dry_run.task import Task, task_warnings
+from gvm_trainer.dry_run.task import Task, task_remarks, task_warnings
 from gvm_trainer.prompts.job_problems import read_problems
 from gvm_trainer.rewards.worker import build_reward
 
@@ -139,11 +139,6 @@ GRIDS = [f"{at} 0 1\n1 {at} 0" for at in range(12)]
 SHAPES = {
     "a list in a text": (asked("", [json.dumps([each]) for each in NUMBERS]), r"\boxed{@}", NUMBERS),
     "aliases as Python prints them": (simple("City #?", [str([f"{each} City", each]) for each in CITIES]), "@", CITIES),
-    "a list that is the answer": (
-        simple("List the neighbours of # as JSON.", lists := [json.dumps([each, "x"]) for each in CITIES]),
-        "@",
-        lists,
-    ),
     "a stated answer in tags": (
         asked("Use <answer></answer>.", [f"<answer> The answer is {each}. </answer>" for each in NUMBERS]),
         "<answer>@</answer>",
@@ -259,7 +254,9 @@ def test_a_few_programs_among_mathematics_get_a_warning():
         (simple("Give the letter for #.\nA. Lima\nB. Oslo", CITIES[:2] * 6), "not among those that the prompt offers"),
         ([{"prompt": f"Is review {at} kind?", "label": at % 2} for at in range(12)], "look like codes for 2 classes"),
         (simple("Write poem #.", ["none"] * 12), "all 12 rows tried have the answer 'none'"),
-        (simple("List the cities of #.", [[each, "Ufa"] for each in CITIES]), "accepts any one item"),
+        (asked("请把最终答案放在【】中。", NUMBERS), "ask for with '请把最终答案放在【】中。'"),
+        (simple("List the neighbours of # as JSON.", [json.dumps([each, "x"]) for each in CITIES]), "compares JSON"),
+        (simple("Give the age of # as JSON.", [json.dumps({"age": at}) for at in range(12)]), "compares JSON"),
     ],
 )
 def test_init_and_validate_warn_alike_of_prompts_that_lead_to_another_answer(rows, says):
@@ -274,12 +271,82 @@ def test_init_and_validate_warn_alike_of_prompts_that_lead_to_another_answer(row
     [
         (simple("Who gets #?", TEAMS), ("case", "fullStop")),
         (simple("Which word is #?", ["Polish", "polish", "March"]), ("fullStop",)),
+        (simple("Which compound is #?", ["CC(=O)OC", "c1ccccc1C", "CCO"] * 4), ("fullStop",)),
+        (simple("Which is #?", ["N/A", "(none)", "Sci/Tech"] * 4), ("case", "fullStop")),
         (simple("Which word is #?", ["Oct.", "Oct", "May"]), ("case",)),
         ([{"prompt": f"Shout {each}", "answer": each.upper()} for each in CITIES], ("fullStop",)),
     ],
 )
 def test_case_and_a_full_stop_count_only_if_the_data_distinguishes_them(rows, ignored):
     assert new_job(rows)[0].reward.ignore == ignored
+
+
+def paired(make_row):
+    return [dict(zip(("question", "answer"), make_row(at), strict=True)) for at in range(2, 14)]
+
+
+@pytest.mark.parametrize(
+    ("rows", "reward", "says"),
+    [
+        (paired(lambda at: (f"Bilde {at + 24} aus {at}, 4 und 6.", f"{at} + 4*6")), "math", "a copy of the question"),
+        (paired(lambda at: (f"Factor $x^2+{at}x$.", f"x(x+{at})")), "math", "a copy of the question"),
+        (simple("List the cities of #.", [[each, "Ufa"] for each in CITIES]), "exact", "accepts any one item"),
+        (paired(lambda at: (f"Ordne ({at}): Ufa Bern", ["Bern", "Ufa"])), "exact", "accepts any one item"),
+    ],
+)
+def test_a_reward_that_misjudges_most_rows_is_only_written_on_request(rows, reward, says):
+    result = init(rows)
+    assert (result.exit_code, says in result.stderr, Path("job.yaml").exists()) == (2, True, False), result.output
+    assert f"give --reward {reward}" in result.stderr
+    assert says in new_job(rows, f"--reward={reward}")[1].stderr
+
+
+@pytest.mark.parametrize(
+    ("rows", "right", "wrong"),
+    [
+        (paired(lambda at: (f"Ordne: {at + 9}, {at}, {at + 4}", [at, at + 4, at + 9])), "2, 6, 11", "2"),
+        (paired(lambda at: (f"Ordne: {at + 9}, {at}", f"{at}, {at + 9}")), "2, 11", "11, 2"),
+        (paired(lambda at: (f"Calculate {at} * 17.", at * 17)), "34", "2 * 17"),
+        (paired(lambda at: (f"Write {at} in 8 bits.", f"{at:08b}")), "00000010", "10"),
+        (paired(lambda at: (f"Halbiere {2 * at + 1}.", f"{at},5")), "2,5", "5,2"),
+    ],
+)
+def test_init_corrects_a_reward_that_would_accept_wrong_answers(rows, right, wrong):
+    spec, result = new_job(rows)
+    assert [rewards(spec, [rf"So \boxed{{{answer}}}."]) for answer in (right, wrong)] == [[1], [0]]
+    assert (result.stderr, spec.algorithm) == ("", new_job(rows, "--force", "--reward=math")[0].algorithm)
+    assert new_job(rows, "--force", "--reward=math")[1].stderr.startswith("gvm: warning: ")
+
+
+@pytest.mark.parametrize(
+    "rows",
+    [
+        simple("Find the remainder of entry #.", [f"{at * 9:03}" for at in range(12)]),
+        paired(lambda at: (f"What share of {at} pens is 1 pen?", f"1/{at}")),
+    ],
+)
+def test_ordinary_mathematics_is_not_corrected(rows):
+    spec, result = new_job(rows)
+    assert (spec.reward.type, spec.reward.require_order, result.stderr) == ("math", None, "")
+
+
+def test_the_items_of_arrays_are_called_alternatives_and_are_no_labels():
+    spec, result = new_job(simple("Who gets #?", [[team, "sales"] for team in TEAMS]))
+    (remark,) = task_remarks(task_of(spec), spec.reward.resolved_parts)
+    assert ("any one of their items counts" in remark, remark in result.stdout) == (True, True)
+    assert spec.dataset.system_prompt == "Reply with the answer, and nothing else."
+
+
+def test_a_recurring_request_in_unknown_words_is_named_although_the_job_asks_for_a_box():
+    spec, _ = new_job(asked("Laita luku hakasulkeisiin.", NUMBERS))
+    (remark,) = task_remarks(task_of(spec), spec.reward.resolved_parts)
+    assert remark.startswith("cannot tell whether")
+    assert "Laita luku" in remark
+
+
+def test_a_wrong_answer_is_shown_in_the_requested_form():
+    said = new_job(asked("Use <answer></answer>.", NUMBERS))[1].stdout
+    assert '"<answer>41</answer>" reward 0, rejected' in " ".join(said.split())
 
 
 def test_the_instruction_reaches_rows_that_have_a_system_message():

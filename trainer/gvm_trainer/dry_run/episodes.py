@@ -26,7 +26,7 @@ from gvm_trainer.workers.worker import LostError
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
 
-ResponseKind = Literal["right", "in the form", "near miss", "evasive"]
+ResponseKind = Literal["right", "in the form", "near miss", "wrong", "evasive"]
 """A right response may have any usual form. One "in the form" is right, and has the form that the job calls for."""
 
 
@@ -63,7 +63,7 @@ async def try_episodes(
 def made_up_attempts(
     examples: Sequence[Example], tokenizer: "PreTrainedTokenizerBase | None" = None, *, is_episode: bool = False
 ) -> list[Attempt]:
-    """Right responses to each example, and an evasive one."""
+    """Right responses to each example, a wrong one and an evasive one."""
     return [
         _attempt(example, text, kind, tokenizer, is_episode=is_episode)
         for example in examples
@@ -90,6 +90,8 @@ def _responses(example: Example) -> dict[str, ResponseKind]:
     responses: dict[str, ResponseKind] = {example.right_response: "in the form"} if example.right_response else {}
     for usual in (f"The answer is \\boxed{{{inside_tags(text)}}}.", text) if text else ("The answer is 42.",):
         responses[usual] = "right"
+    if example.wrong_response:
+        responses.setdefault(example.wrong_response, "wrong")
     responses.setdefault("I do not know.", "evasive")
     return responses
 

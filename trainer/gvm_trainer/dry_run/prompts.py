@@ -9,7 +9,7 @@ from gvm_api.spec.reward import RewardPart
 from gvm_trainer.dry_run.findings import Finding, Request
 from gvm_trainer.dry_run.rendered import lost_text, shown_messages, shown_prompt
 from gvm_trainer.dry_run.task import Task, task_remarks, task_warnings
-from gvm_trainer.dry_run.task.answers import right_response
+from gvm_trainer.dry_run.task.answers import right_response, wrong_response
 from gvm_trainer.prompt import Prompt
 from gvm_trainer.prompts.file_checks import check_files, check_problems, is_here
 from gvm_trainer.prompts.job_problems import JobProblems, read_problems
@@ -32,13 +32,16 @@ class Example(NamedTuple):
     where: str
     right_response: str
     """The answer in the form that the prompt asks for, or that the reward needs. Empty if neither is known."""
+    wrong_response: str
+    """Another answer in that form. Empty unless the reward is built in."""
     is_for_training: bool = True
 
 
 def example_of(task: Task, problem: Problem, deciding: RewardPart) -> Example:
     """The example for a training row, without a tokenizer."""
     prompt, where = task.problems.prompt(problem, source=""), task.problems.rows.where(problem.number)
-    return Example(problem, prompt, where, right_response(task.row(problem), deciding))
+    row = task.row(problem)
+    return Example(problem, prompt, where, right_response(row, deciding), wrong_response(row, deciding, task))
 
 
 def try_prompts(

@@ -5,6 +5,8 @@ from collections.abc import Iterator, Sequence
 from gvm_api.figures.summary import counted
 from gvm_api.spec.reward import RewardPart
 from gvm_trainer.dry_run.task.answers import reward_warnings
+from gvm_trainer.dry_run.task.form_requests import recurring_sentence, requested_form
+from gvm_trainer.dry_run.task.kind_warnings import alternatives_remarks
 from gvm_trainer.dry_run.task.questions import conflict_warnings, form_warnings, instruction_warnings, label_warnings
 from gvm_trainer.dry_run.task.sample import Task
 
@@ -30,5 +32,11 @@ def task_remarks(task: Task, parts: Sequence[RewardPart]) -> Iterator[str]:
     source, repeats = task.problems.rows.source, task.repeats
     if repeats.num_prompts < repeats.num_rows:
         yield f"{repeats.num_rows:,} rows of {source} have only {counted(repeats.num_prompts, 'different prompt')}"
-    if any(part.needs_answer for part in parts) and not any(row.form for row in task.rows):
+    if not any(part.needs_answer for part in parts):
+        return
+    yield from alternatives_remarks(task, parts)
+    written = ["\n".join(row.problem.written) for row in task.rows]
+    if not any(row.form for row in task.rows):
         yield f"cannot tell which form of the answer the prompts of {source} ask for, if any"
+    elif not any(requested_form(text, task.forms) for text in written) and (shared := recurring_sentence(written)):
+        yield f"cannot tell whether the rows of {source} ask for another form than the job does, with {shared!r:.160}"

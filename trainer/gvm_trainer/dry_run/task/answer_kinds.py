@@ -97,12 +97,28 @@ def are_written_lists(answers: Sequence[Any]) -> bool:
 
 
 def need_all_items(answers: Sequence[Any], prompts: Sequence[str]) -> bool:
-    """Whether most answers have several items and their prompts ask for a list, so the items are no alternatives."""
+    """Whether most answers have several items that their prompts ask to list or to reorder, not to choose from."""
     pairs = zip(map(as_listed, answers), prompts, strict=True)
     asked = [
-        len(answer) > 1 for answer, prompt in pairs if isinstance(answer, list) and _ASKS_FOR_A_LIST.search(prompt)
+        len(answer) > 1
+        for answer, prompt in pairs
+        if isinstance(answer, list) and (_ASKS_FOR_A_LIST.search(prompt) or _is_reordering(answer, prompt))
     ]
     return any(asked) and 2 * len(asked) > len(answers)
+
+
+def are_padded_digits(finals: Sequence[str]) -> bool:
+    """Whether the answers are digits whose leading zeros count, unlike those of a contest that writes 25 as 025."""
+    padded = [final for final in finals if re.fullmatch(r"0\d+", final)]
+    is_binary = all(set(final) <= {"0", "1"} for final in finals)
+    return all(map(str.isdecimal, finals)) and any(is_binary or len(final) > len("025") for final in padded)
+
+
+def _is_reordering(items: Sequence[Any], prompt: str) -> bool:
+    """Whether a passage of the prompt has exactly the words of these items."""
+    wanted, words = sorted(_WORD.findall(" ".join(map(str, items)))), _WORD.findall(prompt[-_MOST_READ:])
+    starts = (at for at, word in enumerate(words) if word in wanted)
+    return len(set(map(str, items))) > 1 and any(sorted(words[at : at + len(wanted)]) == wanted for at in starts)
 
 
 def _is_short(text: str) -> bool:

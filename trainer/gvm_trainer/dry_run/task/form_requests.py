@@ -24,6 +24,7 @@ _PLACEHOLDER = (
     r"|(?<![A-Za-z])(?:X{1,3}|N|LETTER|NUMBER|YOUR_\w+|[Yy]our (?:final )?answer(?: here)?)(?![A-Za-z])"
 )
 _WORD = r"[^\W\d\u3040-\u9fff]+"
+_ANY_WORD = r"[\u3040-\u9fff]{2}|[^\s\u3040-\u9fff]+"
 _MARK = r"[<\[]\S{1,40}?[>\]]|[^\w\s$\\'\"`]{2,4}"
 _BOX = re.compile(r"(?i)(?P<denial>(?:\bnot|n't|\bnever|\bwithout|\bno) (?:\w+ ){0,2}\W{0,2})?\\+boxed\b|\bboxed\{")
 _HASHES = re.compile(r"""(?m)(?<=[ "'`“‘])####(?![#.])|^#### *(?:-?\d[\d,.]*|[<\[{].*) *$""")
@@ -54,7 +55,9 @@ _ABOUT_FORM = re.compile(
     r"|(?:end|finish|conclude|begin|start)(?: \w+){0,3} with|bold|json|yaml|xml|tags?|brackets|braces|quotes"
     r"|parentheses|backticks|code block)\b"
 )
-_ABOUT_PLACE = re.compile(r"(?i)\b(?:after|inside|within|between|followed by)\b|[<{\[#*`|~@]|=>|->|\b[A-Z]{3,}:")
+_ABOUT_PLACE = re.compile(
+    r"(?i)\b(?:after|inside|within|between|followed by)\b|[<{\[#*`|~@【「『《〈〔]|=>|->|\b[A-Z]{3,}:"
+)
 """These only describe a form if their sentence also names the answer."""
 _ABOUT_RESPONSE = re.compile(r"(?i)\b(?:answer|respon[ds]e?|reply|output|result|your|put|line|write)\b")
 _SHARE_IF_NAMED, _SHARE_OTHERWISE = 0.02, 0.1
@@ -90,15 +93,33 @@ def requested_form(prompt: str, recurring: Collection[Form]) -> Form | None:
 def unclear_request(prompts: Sequence[str], recurring: Collection[Form]) -> str:
     """A recurring sentence about the form of the response, in prompts that show no form. Empty if there is none."""
     sentences = Counter(
-        sentence.strip()
+        sentence
         for prompt in prompts
         if requested_form(prompt, recurring) in (None, BARE)
-        for sentence in set(re.split(r"(?<=[.?!])\s|\n", prompt))
+        for sentence in _sentences(prompt)
         if (_ABOUT_FORM.search(sentence) and _ABOUT_RESPONSE.search(sentence))
-        or (_ABOUT_PLACE.search(sentence) and _ANSWER_WORD.search(sentence) and len(sentence.split()) > 3)
+        or (
+            _ABOUT_PLACE.search(sentence) and _ANSWER_WORD.search(sentence) and len(re.findall(_ANY_WORD, sentence)) > 3
+        )
     )
     least = min(len(prompts), max(2, _SHARE_OTHERWISE * len(prompts)))
     return next((sentence for sentence, count in sentences.most_common(1) if count >= least), "")
+
+
+def recurring_sentence(prompts: Sequence[str]) -> str:
+    """The longest sentence that most prompts share and that may be an instruction. Empty if there is none."""
+    counts = Counter(
+        sentence
+        for prompt in prompts
+        for sentence in _sentences(prompt)
+        if len(re.findall(_ANY_WORD, sentence)) > 1 and not sentence.endswith(("?", "？"))
+    )
+    shared = [sentence for sentence, count in counts.items() if count > max(1, len(prompts) / 2)]
+    return max(sorted(shared), key=len, default="")
+
+
+def _sentences(prompt: str) -> set[str]:
+    return {sentence.strip() for sentence in re.split(r"(?<=[.?!])\s|(?<=[。？！।])|\n", prompt)}
 
 
 def _shown_forms(prompt: str) -> Iterator[tuple[Form, str]]:

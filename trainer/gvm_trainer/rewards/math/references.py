@@ -1,5 +1,6 @@
 """What can be said of a data set's answers before any response is judged. It needs no package of the learner."""
 
+import re
 from collections.abc import Iterable
 from contextlib import suppress
 from itertools import islice
@@ -10,25 +11,44 @@ from gvm_trainer.rewards.built_in import references
 from gvm_trainer.rewards.math.answers import expected_answer
 from gvm_trainer.rewards.math.grammar import Node, parse, split_choice
 
+_DECIMAL_COMMA = re.compile(r"-?\d[\d.]*,\d+(?:\s*[^\d\s,]+)?")
+
 
 def is_mathematics(answer: Any) -> bool:
     """Whether a row's answer parses in the grammar, and is more than words. The letter of a choice does."""
     return any(node and any(part.kind != "words" for part in node.parts or [node]) for node in _parsed(answer))
 
 
+def decimal_comma_example(answers: Iterable[Any]) -> str:
+    """An answer such as 2,5, if nearly all answers that `math` reads as lists look like that. Otherwise empty."""
+    lists = [expected_answer(references(answer)[0]).strip() for answer in answers if _is_written_list(answer)]
+    decimals = list(filter(_DECIMAL_COMMA.fullmatch, lists))
+    return decimals[0] if len(decimals) > 0.9 * len(lists) else ""
+
+
 def reference_remarks(answers: Iterable[Any], reward: Judge) -> list[str]:
     """Warnings about answers that are lists, which `math` may not read as they are meant. It reads the first 2,000."""
     answers = list(islice(answers, 2000)) if reward.type == "math" and reward.require_order is None else []
-    written = [each for each in answers if any(node and node.kind == "list" for node in _parsed(each))]
+    written = [each for each in answers if _is_written_list(each)]
+    listed = "lists, and math accepts their items in any order", "if the order matters"
+    if decimal_comma_example(written):
+        listed = (
+            "two numbers to math, which accepts them in any order and knows no decimal comma",
+            "or write decimals with a point",
+        )
     arrays = [each for each in answers if isinstance(each, list | tuple) and len(each) > 1]
     return [
         f"answers such as {found[0]!r:.60} are {what}; set reward.requireOrder: true {fix}, or false if that is right"
         for found, what, fix in (
-            (written, "lists, and math accepts their items in any order", "if the order matters"),
+            (written, *listed),
             (arrays, "arrays, and math accepts any one of their items", "to ask for all items in their order"),
         )
         if found
     ]
+
+
+def _is_written_list(answer: Any) -> bool:
+    return any(node and node.kind == "list" for node in _parsed(answer))
 
 
 def _parsed(answer: Any) -> list[Node | None]:
