@@ -23,7 +23,7 @@ class Reward(Protocol):
         ...
 
     async def score(self, prompt: Prompt, rollout: Rollout, ending: Ending | None = None) -> Verdict:
-        """Judge one rollout, within a time limit. A failure is a verdict without a reward, and no exception."""
+        """Judge one rollout, within a time limit. A failure is a verdict without a reward, not an exception."""
         ...
 
 

@@ -17,7 +17,7 @@ class ProbeText(str):
         return _Character.of(self, super().__getitem__(key))
 
     def __iter__(self) -> Iterator[str]:
-        return (_Character.of(self, each) for each in super().__iter__())
+        return (_Character.of(self, character) for character in super().__iter__())
 
     def notice(self) -> None:
         """Record that one of its characters was used as a message."""
@@ -36,9 +36,9 @@ class _Character(str):
 
     @classmethod
     def of(cls, text: ProbeText, character: str) -> Self:
-        made = cls(character)
-        made.text = text
-        return made
+        probe = cls(character)
+        probe.text = text
+        return probe
 
     def __getitem__(self, key: Any) -> str:
         if isinstance(key, str):

@@ -23,7 +23,7 @@ class Ending:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Context:
-    """Where a response comes from. `question`, `row`, `source` and `rewards` are those of its `Prompt`."""
+    """Where a response comes from. `question`, `row`, `source` and `rewards` come from its `Prompt`."""
 
     question: str | list[dict[str, Any]] = ""
     row: Mapping[str, Any] = field(default_factory=dict)

@@ -25,7 +25,7 @@ def rejection_causes(
 ) -> Iterator[RejectionCause]:
     """The causes that apply to a complete, rejected response. `removed_tokens`: see `ResponseText.removed_tokens`."""
     expected = reference_texts(answer)
-    right = {plain_form(text) for text in expected} - {""}
+    correct_forms = {plain_form(text) for text in expected} - {""}
     unreadable = _why_unreadable(response, reward, removed_tokens)
     if unreadable:
         yield unreadable
@@ -33,7 +33,7 @@ def rejection_causes(
         yield "other_form"
     elif _with_unknown_unit(response, answer, reward):
         yield "unknown_unit"
-    elif (unreadable or not _extracts_answer(reward)) and _ends_with_one_of(right, response):
+    elif (unreadable or not _extracts_answer(reward)) and _ends_with_one_of(correct_forms, response):
         yield "within_text"
     if reward.is_built_in and any(map(_DECIMAL_COMMA.fullmatch, expected)):
         yield "decimal_comma"
@@ -44,18 +44,20 @@ def has_other_form(response: str, answer: Any, reward: RewardSpec | RewardPart) 
 
     A user's reward may ask for more than the answer, so only a response that is nothing else counts.
     """
-    given = given_answer(response, reward) if reward.needs_answer else thinking.reply(response) or ""
+    stated = given_answer(response, reward) if reward.needs_answer else thinking.reply(response) or ""
     expected = reference_texts(answer)
-    return given.strip() not in expected and plain_form(given) in {plain_form(text) for text in expected} - {""}
+    return stated.strip() not in expected and plain_form(stated) in {plain_form(text) for text in expected} - {""}
 
 
 def thoughts_remark(responses: Iterable[tuple[str, Any]], reward: RewardSpec | RewardPart) -> str | None:
-    """A warning if `reward.pattern` fits more of these (text, answer) only with their thoughts than without."""
+    """A warning if `reward.pattern` mostly matches these (text, answer) pairs only when thoughts are included."""
     if not _hides_thoughts(reward):
         return None
-    whole = reward.model_copy(update={"include_thinking": True})
+    with_thoughts = reward.model_copy(update={"include_thinking": True})
     finished = ((text, answer) for text, answer in responses if thinking.reply(text) not in (None, text))
-    counts = Counter((_fits(reward, *each), _fits(whole, *each)) for each in islice(finished, _MOST_TRIED))
+    counts = Counter(
+        (_fits(reward, *response), _fits(with_thoughts, *response)) for response in islice(finished, _MOST_TRIED)
+    )
     if counts[False, True] <= counts[True, True] + counts[True, False]:
         return None
     return (
@@ -65,7 +67,7 @@ def thoughts_remark(responses: Iterable[tuple[str, Any]], reward: RewardSpec | R
 
 
 def unknown_words_remark(rejected: Iterable[tuple[str, Any]], reward: RewardSpec | RewardPart) -> str | None:
-    """A warning that counts the (text, answer) that `math` has only rejected for the words after the right number."""
+    """A warning that counts the (text, answer) pairs that `math` rejected only for words after the right number."""
     candidates = (_with_unknown_unit(text, answer, reward) for text, answer in islice(rejected, _MOST_READ))
     affected = list(filter(None, candidates))
     if not affected:

@@ -25,9 +25,9 @@ class ExactReward(BuiltInReward):
 
     def accepts(self, text: str, reference: str) -> bool:
         """Whether the text gives this answer."""
-        found = text if self.pattern is None else self.pattern.find(text)
+        extracted = text if self.pattern is None else self.pattern.find(text)
         expected = {comparable(answer, self.ignore) for answer in expected_texts(reference)}
-        return found is not None and comparable(as_text(found), self.ignore) in expected
+        return extracted is not None and comparable(as_text(extracted), self.ignore) in expected
 
 
 def comparable(text: str, ignore: Collection[Difference]) -> str:

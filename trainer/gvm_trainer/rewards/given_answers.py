@@ -1,4 +1,4 @@
-"""Reads the answers that responses give, leniently. This explains a reward's verdicts, and never makes one."""
+"""Reads the answers that responses give, leniently. This explains a reward's verdicts, but never decides one."""
 
 import math
 import re
@@ -68,32 +68,32 @@ def excerpt(text: str) -> str:
 
 def common_answers(groups: Sequence[Group], reward: Judge) -> dict[str, CommonAnswer | None]:
     """`top_answer` and `top_reference` of an evaluation set's score. Each prompt has the same weight."""
-    given: list[tuple[str, float]] = []
+    stated: list[tuple[str, float]] = []
     expected: list[tuple[str, float]] = []
     are_references: list[bool] = []
     for group in groups:
-        right = {plain_form(text): text for text in reference_texts(group.prompt.answer)}
-        expected += [(text, 1.0) for text in right.values()]
+        correct_forms = {plain_form(text): text for text in reference_texts(group.prompt.answer)}
+        expected += [(text, 1.0) for text in correct_forms.values()]
         for rollout in group.rollouts:
             answer = given_answer(rollout.text, reward)
-            given.append((answer, 1 / len(group.rollouts)))
-            are_references += [plain_form(answer) in right] if rollout.is_accepted else []
+            stated.append((answer, 1 / len(group.rollouts)))
+            are_references += [plain_form(answer) in correct_forms] if rollout.is_accepted else []
     # A user's reward may use the answer column for something else, such as the target of a puzzle.
     compares = reward.needs_answer or (bool(are_references) and fmean(are_references) >= 0.9)
     # The outcome of an episode may lie in its actions, so that all of them rightly end with "Done."
     is_in_text = compares or all(rollout.episode is None for group in groups for rollout in group.rollouts)
     return {
-        "top_answer": _most_common(given, len(groups)) if is_in_text else None,
+        "top_answer": _most_common(stated, len(groups)) if is_in_text else None,
         "top_reference": _most_common(expected, len(groups)) if compares else None,
     }
 
 
 def _most_common(answers: Sequence[tuple[str, float]], num_prompts: int) -> CommonAnswer | None:
-    """The heaviest of these pairs of answer and weight, in the first spelling that occurs."""
+    """The answer with the largest total weight in these (answer, weight) pairs, in its first spelling."""
     by_form: dict[str, list[tuple[str, float]]] = defaultdict(list)
     for answer, weight in answers:
         by_form[plain_form(answer)].append((answer, weight))
-    totals = [(alike[0][0], math.fsum(weight for _, weight in alike)) for alike in by_form.values()]
+    totals = [(spellings[0][0], math.fsum(weight for _, weight in spellings)) for spellings in by_form.values()]
     if not totals:
         return None
     answer, total = max(totals, key=itemgetter(1))

@@ -61,7 +61,7 @@ def score_lines(
 def _remarks(judged: list[tuple[str, Any]], reward: RewardSpec) -> Iterator[str]:
     for part in reward.resolved_parts:
         yield from reference_remarks((answer for _, answer in judged), part)
-        if remark := next(filter(None, (thoughts_remark([each], part) for each in judged)), None):
+        if remark := next(filter(None, (thoughts_remark([response], part) for response in judged)), None):
             yield remark
 
 

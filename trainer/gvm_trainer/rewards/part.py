@@ -22,7 +22,7 @@ from gvm_trainer.workers.worker import LostError, Worker
 
 _CONCURRENCY = 512
 _GRACE_SECONDS = 30.0
-"""For a request to a service to report its own timeout."""
+"""Extra time in which a request to a service can report its own timeout."""
 
 
 class Part:
@@ -32,8 +32,8 @@ class Part:
         self.spec = spec = reward.resolved_parts[index]
         self._field = f"reward.parts[{index}]" if reward.parts else "reward"
         url = urlsplit(spec.url or "")._replace(query="", fragment="").geturl()  # a query may hold a key
-        what = spec.function or url
-        self.label = (f"{spec.name} ({what or spec.type})" if reward.parts else what) or f"reward {spec.type}"
+        target = spec.function or url
+        self.label = (f"{spec.name} ({target or spec.type})" if reward.parts else target) or f"reward {spec.type}"
         self._metric_names: set[str] = set()
         self.warnings: list[str] = []
         self._pending_warnings: dict[Occasion, str] = {}
@@ -103,7 +103,7 @@ class Part:
             if len(self._metric_names) < MOST_METRICS:
                 self._metric_names.add(name)
         return score._replace(
-            metrics={name: each for name, each in score.metrics.items() if name in self._metric_names}
+            metrics={name: metric for name, metric in score.metrics.items() if name in self._metric_names}
         )
 
     async def close(self) -> None:

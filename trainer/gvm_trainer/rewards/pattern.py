@@ -39,10 +39,10 @@ class AnswerPattern:
 
     def find(self, completion: str) -> str | None:
         """The group in the last match. None without a match."""
-        found = None
+        answer = None
         for match in re.finditer(self.pattern, without_headings(completion, for_pattern=self.pattern)):
-            found = match.group(1)
-        return found
+            answer = match.group(1)
+        return answer
 
 
 def without_headings(text: str, *, for_pattern: str) -> str:

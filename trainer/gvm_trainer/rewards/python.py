@@ -41,8 +41,10 @@ class PythonReward:
         self._function, self._arguments = imports.resolve(path, field=f"{field}.function"), dict(arguments or {})
         self._parameters = Parameters(self._function, self._arguments)
         convention = self._parameters.convention(signature)
-        if callable(made := self._made(may_be_reward=convention is not None and not inspect.isclass(self._function))):
-            self._function, self._arguments, self._parameters = made, {}, Parameters(made)
+        if callable(
+            product := self._made(may_be_reward=convention is not None and not inspect.isclass(self._function))
+        ):
+            self._function, self._arguments, self._parameters = product, {}, Parameters(product)
             convention = self._parameters.convention(signature)
         if convention is None:
             raise self._signature_error(signature)
@@ -51,14 +53,14 @@ class PythonReward:
         self.warnings = self._parameters.warnings(convention, field) if self._is_inferred else {}
 
     def _made(self, *, may_be_reward: bool) -> Any:
-        """What the function returns for just `arguments`. None if it is no factory."""
+        """What the function returns when called with only `arguments`. None if it is not a factory."""
         is_reward = may_be_reward and (is_async(self._function) or not self._parameters.are_settings)
         if is_reward or not self._parameters.binds():
             return None
         try:
             return self._function(**self._arguments)
         except (Exception, SystemExit) as error:  # a user's function may raise anything
-            if may_be_reward:  # then it has missed its response
+            if may_be_reward:  # a reward that failed because it got no response
                 return None
             fault = f"{self._path!r} {raised(error)}"
             raise UserCodeError(f"{self._field}.function", fault, "correct it, or its arguments") from error
@@ -74,8 +76,8 @@ class PythonReward:
             return None
         if convention.kind == "trl":
             return parameters.names
-        of_verl = ["data_source", "extra_info"]
-        return [name for name in of_verl if convention.kind == "verl" or name in convention.roles.values()]
+        verl_columns = ["data_source", "extra_info"]
+        return [name for name in verl_columns if convention.kind == "verl" or name in convention.roles.values()]
 
     def __call__(self, completion: str, answer: Any, context: Context = NO_CONTEXT) -> Any:
         """Score one completion."""
@@ -96,8 +98,8 @@ class PythonReward:
         return asyncio.run(result) if inspect.iscoroutine(result) else result
 
     def _plain(self, text: str, answer: Any, context: Context) -> Any:
-        of_verl = _for_verl(text, answer, context)
-        values = of_verl | {"response": text, "answer": answer, "prompt": context.question}
+        verl_arguments = _for_verl(text, answer, context)
+        values = verl_arguments | {"response": text, "answer": answer, "prompt": context.question}
         keywords = {name: values[role] for name, role in self.convention.roles.items()}
         if self.convention.is_positional:
             return self._function(text, answer, **keywords | self._arguments)
@@ -114,7 +116,7 @@ class PythonReward:
             if not await self._probe(text, context):
                 raise
         else:
-            may_hide_error = not self._is_probed and (score.value or 0.0) <= 0.0  # functions catch their own
+            may_hide_error = not self._is_probed and (score.value or 0.0) <= 0.0  # it may catch the error
             if not (await self._probe(text, context) if may_hide_error else self._reads_chat):
                 return score
         return await self._trl_once(text, context.question, context, as_chat=True)
@@ -150,11 +152,11 @@ class PythonReward:
 
     def _signature_error(self, signature: Signature | None) -> SpecError:
         name = self._path.partition(":")[2]
-        given = f" and is given the arguments ({', '.join(self._arguments)})" if self._arguments else ""
+        arguments_note = f" and is given the arguments ({', '.join(self._arguments)})" if self._arguments else ""
         fault = f"does not fit {self._field}.signature {signature}" if signature else "leaves unclear what it is to get"
         return SpecError(
             f"{self._field}.function",
-            f"{self._path!r} takes ({self._parameters}){given}; that {fault}",
+            f"{self._path!r} takes ({self._parameters}){arguments_note}; that {fault}",
             f"write def {name}(completion, answer), TRL's "
             f"{name}(completions, **kwargs) or verl's {name}(data_source, solution_str, ground_truth, extra_info), or "
             f"set {self._field}.signature, and give other parameters a default or a value in `arguments`",

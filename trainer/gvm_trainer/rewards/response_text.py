@@ -99,7 +99,7 @@ class ResponseText:
                 stream, held = DecodeStream(skip_special_tokens=True), 0
             try:
                 pieces.append(stream.step(backend, token_id))
-            except Exception as error:  # tokenizers does not raise a narrower one
+            except Exception as error:  # tokenizers raises a bare Exception
                 if not str(error).startswith("Invalid prefix"):
                     raise
                 # Invalid UTF-8 breaks the stream's state, so a new one is needed, as in vLLM.

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 from gvm_trainer.workers.text import CallError
 
 MOST_METRICS = 16
-"""Of one part, because each becomes a series in records and trackers."""
+"""Limit on the metrics of one reward part, because each becomes a series in records and trackers."""
 
 _METRIC_NAME = re.compile(r"[\w./ -]{1,60}")
 _LARGEST = 1e30  # the learner computes in float32
@@ -33,7 +33,7 @@ def as_score(result: object) -> Score:
     key = "score" if "score" in result else "reward"
     if key not in result:
         raise CallError(f"returned {reprlib.repr(result)}, which has no score; return a number, or add that key")
-    return Score(as_number(result[key]), as_metrics({name: each for name, each in result.items() if name != key}))
+    return Score(as_number(result[key]), as_metrics({name: value for name, value in result.items() if name != key}))
 
 
 def as_number(value: Any) -> float:

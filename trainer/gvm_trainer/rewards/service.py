@@ -41,7 +41,7 @@ class HttpReward:
         self._headers = {"Content-Type": "application/json", "Accept-Encoding": "identity"} | headers
         self._tls = httpx.create_ssl_context()
         self._idle: list[httpx.AsyncClient] = []
-        """Each has one connection, because the time that httpx spends on a pool grows with the square of its size."""
+        """Idle clients with one connection each, because httpx's overhead is quadratic in the size of a pool."""
 
     async def __call__(self, completion: str, answer: Any, context: Context) -> Any:
         """Score one completion. Raises CallError if the request fails."""
@@ -68,14 +68,18 @@ class HttpReward:
                 reply += chunk
                 if len(reply) > _LONGEST_REPLY:
                     raise CallError("replied with more than 1 MiB; reply with a number")
-        said, status = self._safe(reply.decode("utf-8-sig", errors="replace")), response.status_code
+        reply_text, status = self._safe(reply.decode("utf-8-sig", errors="replace")), response.status_code
         if not response.is_success:
-            raise CallError(f"replied with status {status}: {said}", transient=of_response(status, response.headers))
+            raise CallError(
+                f"replied with status {status}: {reply_text}", transient=of_response(status, response.headers)
+            )
         try:
-            return json.loads(said)
+            return json.loads(reply_text)
         except (ValueError, RecursionError):
-            raise CallError(f'replied {said!r}, which is not JSON; reply with a number, or {{"score": 1}}') from None
+            raise CallError(
+                f'replied {reply_text!r}, which is not JSON; reply with a number, or {{"score": 1}}'
+            ) from None
 
     def _safe(self, text: str) -> str:
-        """A service may quote the key that it refuses."""
+        """The text with API keys redacted, because a service may quote the key that it refuses."""
         return redacted(text, [key for key in self._keys.values() if len(key) >= _SHORTEST_KEY])

@@ -61,16 +61,23 @@ class Parameters:
     def __init__(self, function: Callable[..., Any], arguments: Collection[str] = ()) -> None:
         self._function, self._arguments = function, dict.fromkeys(arguments)
         self._all = dict(_parameters(function))
-        self.takes_any = any(each.kind is each.VAR_KEYWORD for each in self._all.values())
-        free = [each for each in self._all.values() if not _is_variadic(each) and each.name not in arguments]
-        self.names = [each.name for each in free]
-        self.required = {each.name for each in free if each.default is each.empty}
+        self.takes_any = any(parameter.kind is parameter.VAR_KEYWORD for parameter in self._all.values())
+        free = [
+            parameter
+            for parameter in self._all.values()
+            if not _is_variadic(parameter) and parameter.name not in arguments
+        ]
+        self.names = [parameter.name for parameter in free]
+        self.required = {parameter.name for parameter in free if parameter.default is parameter.empty}
 
     def __str__(self) -> str:
-        return ", ".join(str(each.replace(annotation=each.empty, default=each.empty)) for each in self._all.values())
+        return ", ".join(
+            str(parameter.replace(annotation=parameter.empty, default=parameter.empty))
+            for parameter in self._all.values()
+        )
 
     def binds(self, *arguments: Any, names: Collection[str] = ()) -> bool:
-        """Whether it can be called with these arguments by position, and these names as keywords."""
+        """Whether the function can be called with these positional arguments and these keywords."""
         try:
             signature = inspect.signature(self._function, follow_wrapped=False)  # a decorator may add arguments
         except (TypeError, ValueError):
@@ -83,18 +90,19 @@ class Parameters:
 
     @property
     def reads_any(self) -> bool:
-        """Whether it may use keywords that it does not name. Many functions take **kwargs only to ignore them."""
+        """Whether the function may use keywords that it does not name. Many take **kwargs only to ignore them."""
         function = self._function
         if not self.takes_any or not inspect.isfunction(function) or hasattr(function, "__wrapped__"):
             return self.takes_any
-        (name,) = (each.name for each in self._all.values() if each.kind is each.VAR_KEYWORD)
-        operands = (each.argval for each in dis.get_instructions(function))
+        (name,) = (parameter.name for parameter in self._all.values() if parameter.kind is parameter.VAR_KEYWORD)
+        operands = (instruction.argval for instruction in dis.get_instructions(function))
         return any(name in operand if isinstance(operand, tuple) else name == operand for operand in operands)
 
     @property
     def are_settings(self) -> bool:
-        """Whether it names parameters, and none of them as a reward would. With defaults, it may then be a factory."""
-        named = {name for name, each in self._all.items() if not _is_variadic(each)}
+        """Whether there are named parameters, but none with a reward's names. With defaults, this suggests a
+        factory."""
+        named = {name for name, parameter in self._all.items() if not _is_variadic(parameter)}
         return bool(named) and named.isdisjoint({*_NAMES["response"], *_OF_TRL})
 
     def convention(self, signature: Signature | None) -> Convention | None:
@@ -146,23 +154,23 @@ class Parameters:
     def _doubts_about_the_answer(self, field: str) -> dict[Occasion, str]:
         """Every release passes the answer second, but that parameter may be meant for something else."""
         first, second, *_ = self.names
-        said, confirm = f"gets the row's answer as {second}", f"set {field}.signature: plain to confirm that"
+        fact, confirm = f"gets the row's answer as {second}", f"set {field}.signature: plain to confirm that"
         if second in _ROLES or _may_be_answer(second) or self._all[second].kind is inspect.Parameter.KEYWORD_ONLY:
             return {}
         if self._is_setting(second):
             return {
-                "always": f"{said}, in place of its default; {confirm}, or put * before {second} to keep the default"
+                "always": f"{fact}, in place of its default; {confirm}, or put * before {second} to keep the default"
             }
         if _may_be_answer(first) and _MAY_BE_RESPONSE.fullmatch(second):
-            return {"always": f"{said}, and the response as {first}; {confirm}, or exchange the two parameters"}
-        return {f"column {second}": f"{said}, and not that column; {confirm}, or use TRL's signature for columns"}
+            return {"always": f"{fact}, and the response as {first}; {confirm}, or exchange the two parameters"}
+        return {f"column {second}": f"{fact}, and not that column; {confirm}, or use TRL's signature for columns"}
 
     def _asks_for_trl(self) -> bool:
         """Optional parameters with TRL's names do not count in f(completion, answer, prompts=None, **kwargs)."""
-        of_trl = _OF_TRL.intersection(self.names)
-        if self.required and of_trl.isdisjoint(self.required) and self.binds("", ""):
-            return bool(of_trl - {"prompts"}) and _ROLES.get(self.names[0]) != "response"
-        return bool(of_trl)
+        trl_names = _OF_TRL.intersection(self.names)
+        if self.required and trl_names.isdisjoint(self.required) and self.binds("", ""):
+            return bool(trl_names - {"prompts"}) and _ROLES.get(self.names[0]) != "response"
+        return bool(trl_names)
 
     def _is_setting(self, name: str) -> bool:
         """Whether a parameter has a value of its own, as target=200 has. None and "" only stand for a missing one."""

@@ -16,7 +16,7 @@ from typing import Any, TypedDict
 from gvm_trainer.workers.text import CallError, raised
 
 _MAX_BYTES = 4 * 2**20
-"""Of one attribute."""
+"""Size limit for the pickle of one attribute."""
 
 
 class ObjectSnapshot(TypedDict):
@@ -32,12 +32,12 @@ class ObjectSnapshot(TypedDict):
 
 
 def snapshot_of(environment: object) -> ObjectSnapshot:
-    """Properties are evaluated now, because they may need connections that only this process has."""
+    """Pickle an environment's attributes. Properties are evaluated now, as they may need this process's connections."""
     kind = type(environment)
     snapshot = ObjectSnapshot(type=f"{kind.__module__}:{kind.__qualname__}", values={}, failures={}, methods=[])
-    own = getattr(environment, "__dict__", {})
-    for name in dict.fromkeys([*own, *(name for name in dir(kind) if not name.startswith("__"))]):
-        if name not in own and inspect.isroutine(getattr(kind, name, None)) and not _is_cached(kind, name):
+    attributes = getattr(environment, "__dict__", {})
+    for name in dict.fromkeys([*attributes, *(name for name in dir(kind) if not name.startswith("__"))]):
+        if name not in attributes and inspect.isroutine(getattr(kind, name, None)) and not _is_cached(kind, name):
             snapshot["methods"].append(name)
             continue
         try:
@@ -56,7 +56,7 @@ def snapshot_of(environment: object) -> ObjectSnapshot:
 
 
 class Restored:
-    """Stands for the object. Attributes are unpickled, and its class is imported, only when a reward needs them."""
+    """A proxy for the environment. Attributes are unpickled, and its class imported, only when a reward needs them."""
 
     __slots__ = ("_loaded_values", "_snapshot_data")
 
@@ -67,8 +67,8 @@ class Restored:
     @property  # type: ignore[misc]  # lets isinstance and super() see the user's class
     def __class__(self) -> type:
         with suppress(ImportError, AttributeError, ValueError):  # a class inside a function has no importable name
-            found: type = pkgutil.resolve_name(self._snapshot_data["type"])
-            return found
+            user_class: type = pkgutil.resolve_name(self._snapshot_data["type"])
+            return user_class
         return Restored
 
     @property
@@ -79,7 +79,7 @@ class Restored:
         self._loaded_values[name] = value
 
     def __getattr__(self, name: str) -> Any:
-        if name in Restored.__slots__:  # of a copy that is being made
+        if name in Restored.__slots__:  # not set yet while the object is being copied
             raise AttributeError(name)
         snapshot, loaded = self._snapshot_data, self._loaded_values
         if name not in loaded and name in snapshot["values"]:

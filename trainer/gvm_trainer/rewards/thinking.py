@@ -1,4 +1,4 @@
-"""Tells the reply of a reasoning model from its thoughts, and from its calls of tools."""
+"""Separates the reply of a reasoning model from its thoughts and its tool calls."""
 
 import re
 
@@ -17,9 +17,9 @@ TAGS = {
 """The tags that open thoughts, and those that close them."""
 
 CHANNEL_MARKS = ("<|channel|>", "<|message|>", "<|end|>", "<|start|>")
-"""Those of gpt-oss, which writes thoughts and calls of tools in other channels than its reply."""
+"""The channel tokens of gpt-oss, which writes thoughts and tool calls in channels separate from its reply."""
 
-# Calls of tools as the model families write them, up to their end or that of the reply.
+# Tool calls as each model family writes them, up to their closing tag or the end of the reply.
 _TOOL_CALL = re.compile(
     r"<(tool_call|tool_response|function)\b.*?(?:</\1>|\Z)|```(?:python|py|tool_code)\b.*?(?:```|\Z)"
     r'|(?:<\|python_tag\|>|<\|tool_call|\[TOOL_CALLS\]|<｜tool▁call|\{\s*"(?:name|type|code|arguments)"\s*:).*',
@@ -42,7 +42,7 @@ def reply(completion: str) -> str | None:
 
 
 def without_tool_calls(text: str) -> str:
-    """A reply without its calls of tools, their results, and blocks of Python."""
+    """A reply without its tool calls, their results, and blocks of Python."""
     return _TOOL_CALL.sub("\n", text)
 
 

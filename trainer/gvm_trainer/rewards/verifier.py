@@ -153,7 +153,7 @@ class Verifier:
 
     async def _open(self, hidden: Sequence[str], services: Services | None) -> None:
         parts = enumerate(self.spec.resolved_parts)
-        self._parts = {each.name: Part(self.spec, at, hidden, services) for at, each in parts}
+        self._parts = {part_spec.name: Part(self.spec, at, hidden, services) for at, part_spec in parts}
         infos = [await part.info() for part in self._parts.values()]
         self.checksum = "-".join(info.checksum for info in infos if info.checksum)
         reads_any = any(info.columns is None for info in infos)
@@ -166,13 +166,17 @@ class Verifier:
     async def _judge(self, completion: str, answer: Any, context: Context) -> Verdict:
         parts = [self._parts[name] for name in context.rewards or self.spec.deciding_first]
         results = await asyncio.gather(*(part.score(completion, answer, context) for part in parts))
-        scores = {part.spec.name: each for part, each in zip(parts, results, strict=True) if isinstance(each, Score)}
+        scores = {
+            part.spec.name: result for part, result in zip(parts, results, strict=True) if isinstance(result, Score)
+        }
         values = {name: score.value for name, score in scores.items() if score.value is not None}
         if self.spec.parts:
-            metrics = {f"{name}/{key}": each for name, score in scores.items() for key, each in score.metrics.items()}
+            metrics = {
+                f"{name}/{key}": metric for name, score in scores.items() for key, metric in score.metrics.items()
+            }
             verdict = partial(Verdict, parts=values, metrics=metrics)
         else:
-            verdict = partial(Verdict, metrics={k: each for s in scores.values() for k, each in s.metrics.items()})
+            verdict = partial(Verdict, metrics={k: metric for s in scores.values() for k, metric in s.metrics.items()})
         for part, result in zip(parts, results, strict=True):
             if isinstance(result, CallError):
                 outcome: Outcome = "timeout" if result.is_timeout else "error"

@@ -18,13 +18,13 @@ from gvm_trainer.samples import Group, Rollout, SampledBatch
 _TOO_MANY = 0.5
 _IN_A_ROW = 3
 _MOST_READ = 256
-"""Rejected responses per iteration. The learner reads them itself, and must not hold up training."""
+"""How many rejected responses are diagnosed per iteration. The learner does this itself, so it delays training."""
 
 
 def unjudged_message(rollouts: Sequence[Rollout]) -> str | None:
     """The most frequent message of samples that could not be judged. None if there are none."""
-    said = Counter(rollout.message for rollout in rollouts if rollout.outcome in ("timeout", "error"))
-    return said.most_common(1)[0][0] if said else None
+    counts = Counter(rollout.message for rollout in rollouts if rollout.outcome in ("timeout", "error"))
+    return counts.most_common(1)[0][0] if counts else None
 
 
 def has_partial_credit(rollouts: Sequence[Rollout]) -> bool:
@@ -70,7 +70,9 @@ class RewardWatch:
         """What is wrong with the reward after an iteration, and how to fix it. None if it works."""
         unjudged = [rollout for rollout in batch.rollouts if not rollout.is_judged]
         if not self._spec.algorithm.trains_on_reward:  # a teacher needs no reward, but it needs episodes
-            return self._unjudged_fault(batch, [each for each in unjudged if each.message.startswith(EPISODE_FAULT)])
+            return self._unjudged_fault(
+                batch, [rollout for rollout in unjudged if rollout.message.startswith(EPISODE_FAULT)]
+            )
         fault = self._unjudged_fault(batch, unjudged)
         if fault is None and self._needs_positive_rewards and not _is_ruled(batch):
             return negative_fault(batch.rollouts)
@@ -78,38 +80,40 @@ class RewardWatch:
 
     def remarks(self, batch: SampledBatch) -> list[str]:
         """Settings of the reward that may not be what the user meant. Nothing is said twice."""
-        found = [warning for warning in self._warnings() if warning not in self._warned]
-        self._warned.update(found)
+        remarks = [warning for warning in self._warnings() if warning not in self._warned]
+        self._warned.update(remarks)
         if not self._spec.algorithm.trains_on_reward:
-            return found
-        found += [
+            return remarks
+        remarks += [
             f"reward part {part.name}: {remark}" if self._reward.parts else remark
             for index, part in enumerate(self._reward.resolved_parts)
             for remark in self._remarks_on(part, f"reward.parts[{index}]" if self._reward.parts else "reward", batch)
         ]
         if batch.iteration != 1:
-            return found
+            return remarks
         algorithm = self._spec.algorithm
         is_discarded = algorithm.family == "rloo" and _is_ruled(batch) and not self._spec.counts_rewards
         if is_discarded and has_partial_credit(batch.rollouts):
             fix = "policy: uniform" if algorithm.name == "maxrl" else "algorithm.partialCredit: true"
-            found.append(
+            remarks.append(
                 "rewards differ among accepted or among rejected samples, but with allocation.policy "
                 f"{self._spec.allocation.policy} only the outcome counts; set {fix} to train on the rewards themselves"
             )
-        return found
+        return remarks
 
     def rejections(self, batch: SampledBatch) -> dict[RejectionCause, Rejection]:
         """How often responses were rejected for something other than a wrong answer, by cause."""
-        rejected = [(group, each) for group in batch.groups for each in group.rollouts if each.outcome == "rejected"]
-        read = random.Random(batch.iteration).sample(rejected, min(len(rejected), _MOST_READ))
+        rejected = [
+            (group, rollout) for group in batch.groups for rollout in group.rollouts if rollout.outcome == "rejected"
+        ]
+        inspected = random.Random(batch.iteration).sample(rejected, min(len(rejected), _MOST_READ))
         num_judged = sum(group.num_judged for group in batch.groups)
         examples: dict[RejectionCause, list[str]] = defaultdict(list)
-        for group, rollout in read:
+        for group, rollout in inspected:
             for cause in self._causes(group, rollout):
                 examples[cause].append(_example(group, rollout) if self._spec.storage.save_samples else "")
         causes = {
-            cause: Rejection(fraction=len(texts) / len(read) * len(rejected) / num_judged, example=texts[0])
+            cause: Rejection(fraction=len(texts) / len(inspected) * len(rejected) / num_judged, example=texts[0])
             for cause, texts in examples.items()
         }
         if num_cut_off := sum(rollout.finish_reason != "stop" for _, rollout in rejected):
@@ -125,7 +129,13 @@ class RewardWatch:
                 self._too_lenient.add(part.name)
                 yield remark
         if batch.iteration == 1 and self._reward.parts:  # a constant sum is a finding about the run's health
-            judged = [each for group, names in asked if part.name in names for each in group.rollouts if each.is_judged]
+            judged = [
+                rollout
+                for group, names in asked
+                if part.name in names
+                for rollout in group.rollouts
+                if rollout.is_judged
+            ]
             if remark := constant_values([self._value(rollout, part) for rollout in judged], part):
                 yield remark
 
@@ -148,14 +158,14 @@ class RewardWatch:
         if not is_hopeless and self._num_poor < _IN_A_ROW:
             return None
         since = "" if is_hopeless else f" (half or more, {_IN_A_ROW} iterations in a row)"
-        said = str(unjudged_message(unjudged))
-        if said.startswith(EPISODE_FAULT):
-            is_timeout = any(each.outcome == "timeout" for each in unjudged if each.message == said)
+        message = str(unjudged_message(unjudged))
+        if message.startswith(EPISODE_FAULT):
+            is_timeout = any(rollout.outcome == "timeout" for rollout in unjudged if rollout.message == message)
             fix = "raise environment.stepTimeoutSeconds, or correct that" if is_timeout else "correct that"
         else:
-            said, fix = f"reward: {said}", ". ".join([self._fix(rollouts), *self._warnings()])
+            message, fix = f"reward: {message}", ". ".join([self._fix(rollouts), *self._warnings()])
         return (
-            f"spec.{said}; {num_unjudged} of {len(rollouts)} samples of iteration {iteration} could not be "
+            f"spec.{message}; {num_unjudged} of {len(rollouts)} samples of iteration {iteration} could not be "
             f"judged{since}, and cannot be trained on: {fix}"
         )
 
@@ -170,8 +180,8 @@ class RewardWatch:
             return "correct the environment"
         field = "reward.function" if self._reward.type == "python" else "reward"
         options = {"function": self._reward.function, "pattern": self._reward.pattern}
-        given = "".join(f" --{name} {shlex.quote(value)}" for name, value in options.items() if value)
-        return f"correct {field}, and try it on a response with `gvm score --reward {self._reward.type}{given}`"
+        flags = "".join(f" --{name} {shlex.quote(value)}" for name, value in options.items() if value)
+        return f"correct {field}, and try it on a response with `gvm score --reward {self._reward.type}{flags}`"
 
 
 def _example(group: Group, rollout: Rollout) -> str:

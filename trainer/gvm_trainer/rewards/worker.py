@@ -24,7 +24,7 @@ user's function may reserve far more than it uses, as GPU libraries do."""
 
 
 class RewardInfo(NamedTuple):
-    """What only the process that has imported a reward knows of it."""
+    """Facts about a reward that are only known in the process that has imported it."""
 
     checksum: str = ""
     needs_answer: bool = True

@@ -51,7 +51,7 @@ _MOST_DECLARATIONS = 20  # only the last ones are read, because a model that rep
 
 
 class _Declaration(NamedTuple):
-    start: int  # of its answer
+    start: int  # where its answer begins
     is_label: bool = False  # a whole sentence can follow, as after "Answer:"
     is_final: bool = False
     refers_back: bool = False  # as "this answer is" does
@@ -104,16 +104,16 @@ def _corrected(boxes: Boxes, text: str) -> list[str]:
     r"""The readings of "the answer is 6" after \boxed{5}. Other forms may only restate the box, as 0.33 does 1/3."""
     later = _declared(text[boxes.end :]) or []
     boxed = _INTEGER_OR_LETTER.fullmatch(boxes.readings[0]) if boxes.readings else None
-    said = next(filter(None, map(_INTEGER_OR_LETTER.fullmatch, later)), None)
-    if said and said[2] and boxes.readings and not (boxed and boxed[2]):
-        return [*boxes.readings, said[2]]  # the value in a box, and then the letter of its choice
-    is_other = boxed and said and boxed.lastindex == said.lastindex and boxed.groups() != said.groups()
+    restated = next(filter(None, map(_INTEGER_OR_LETTER.fullmatch, later)), None)
+    if restated and restated[2] and boxes.readings and not (boxed and boxed[2]):
+        return [*boxes.readings, restated[2]]  # the value in a box, and then the letter of its choice
+    is_other = boxed and restated and boxed.lastindex == restated.lastindex and boxed.groups() != restated.groups()
     return later if is_other else []
 
 
 def _declared(marked_up: str) -> list[str] | None:
     """The readings of the last declaration that is more than a comment on an earlier one. None without any."""
-    text, found, earlier = markdown.plain(marked_up), None, ""
+    text, candidates, earlier = markdown.plain(marked_up), None, ""
     # "#### The answer is 42" is one declaration.
     hashed = [at for at in markdown.after_answer_hashes(text) if not _ANSWER_IS.search(text[at:].partition("\n")[0])]
     declarations = [*map(_Declaration, hashed), *_announced(text, _ANSWER_IS)] or _announced(text, _CLOSING_ANSWER)
@@ -123,18 +123,18 @@ def _declared(marked_up: str) -> list[str] | None:
         is_new = is_label and statements.has_value(statement)
         if not statement or (earlier and not is_new and statements.is_comment(statement, earlier, refers_back)):
             continue
-        earlier, found = statement, statements.without_remark(statement)
+        earlier, candidates = statement, statements.without_remark(statement)
         emphasised = markdown.emphasised(marked_up.split("\n")[text.count("\n", 0, start)])
         # "Answer: Tom has 5 apples. He buys" begins a solution.
         is_own_line = "\n" in text[:start].strip() and rest.startswith(".\n")
         is_conclusion = is_final or not is_label or is_own_line or not re.search(r"\d|\w\s*\Z", rest)
         if is_label or statements.begins_with_value(statement):
-            found += statements.value_in_sentence(statement, emphasised, needs_emphasis=not is_conclusion)
+            candidates += statements.value_in_sentence(statement, emphasised, needs_emphasis=not is_conclusion)
         if re.fullmatch(r"\d+!", statement) and rest.startswith("."):  # a factorial, and no exclamation
-            found = [statement]
+            candidates = [statement]
         if statements.is_retraction(rest, of=statement):
-            found = []
-    return found
+            candidates = []
+    return candidates
 
 
 def _announced(text: str, announcement: re.Pattern[str]) -> Iterator[_Declaration]:

@@ -90,7 +90,9 @@ def _has_parameters(expression: Any) -> bool:
     import sympy
 
     operations = expression.atoms(sympy.Integral, sympy.Derivative, sympy.Sum, sympy.Product, sympy.Limit)
-    own = {
-        name for each in operations for name in (each.args[1:2] if isinstance(each, sympy.Limit) else each.variables)
+    bound_variables = {
+        name
+        for operation in operations
+        for name in (operation.args[1:2] if isinstance(operation, sympy.Limit) else operation.variables)
     }
-    return any(each.args[0].free_symbols - own for each in operations)
+    return any(operation.args[0].free_symbols - bound_variables for operation in operations)

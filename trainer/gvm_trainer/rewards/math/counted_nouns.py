@@ -22,16 +22,18 @@ _AFTER_THE_NOUN = "(?:wa|ma|mi|vi)?ngapi"
 
 def without_counted_noun(answer: str, reference: str, question: Question) -> Iterator[str]:
     """The number of an answer, if the question asks how many of its noun there are, and the reference has no unit."""
-    found = _COUNT.fullmatch(tex.normalise(answer)) if question else None
-    if found and re.fullmatch(_INTEGER, tex.normalise(reference)):
-        noun = re.escape(found[2])
+    count = _COUNT.fullmatch(tex.normalise(answer)) if question else None
+    if count and re.fullmatch(_INTEGER, tex.normalise(reference)):
+        noun = re.escape(count[2])
         asking = rf"(?i)(?<!\w)(?:(?:(?:{_HOW_MANY})\s+|combien d['’]){noun}|{noun} {_AFTER_THE_NOUN})(?!\w)"
         if re.search(asking, unicodedata.normalize("NFC", _text(question))):
-            yield found[1]
+            yield count[1]
 
 
 def _text(question: Question) -> str:
     if isinstance(question, str):
         return question
-    asked = [each.get("content") for each in question if isinstance(each, dict) and each.get("role") == "user"]
-    return asked[-1] if asked and isinstance(asked[-1], str) else ""
+    user_texts = [
+        message.get("content") for message in question if isinstance(message, dict) and message.get("role") == "user"
+    ]
+    return user_texts[-1] if user_texts and isinstance(user_texts[-1], str) else ""

@@ -121,7 +121,9 @@ def _lists(gold: Node, given: Node) -> bool:
     if len(set(_names(gold))) == len(golds) > 1 and not _names(given) and given.kind == "list":
         return _in_order(golds, givens)
     for item in golds:
-        givens = next((givens[:n] + givens[n + 1 :] for n, each in enumerate(givens) if _is_same(item, each)), givens)
+        givens = next(
+            (givens[:n] + givens[n + 1 :] for n, candidate in enumerate(givens) if _is_same(item, candidate)), givens
+        )
     return not givens
 
 

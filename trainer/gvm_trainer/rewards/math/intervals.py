@@ -15,7 +15,7 @@ _HOLDS = {"<": lt, "(": lt, ")": lt, "≤": le, "[": le, "]": le, ">": gt, "≥"
 
 
 def is_same_set(gold: Node, given: Node) -> bool:
-    """Whether both contain the same end points, and the same numbers between them. False if one is no such set."""
+    """Whether both contain the same end points, and the same numbers between them. False if either is not a set."""
     if radius := re.fullmatch(r"\|([a-vxy])\| ?([<≤])([^<≤]+)", gold.text):  # z and w are complex
         gold = parse(f"-({radius[3]}){radius[2]}{radius[1]}{radius[2]}{radius[3]}") or gold
     ends: dict[Formula, Fraction | None] = {}  # None for the variable
@@ -34,8 +34,8 @@ def is_same_set(gold: Node, given: Node) -> bool:
     def contains(node: Node, x: Fraction) -> bool:
         ways = set(node.signs) - {"±"}
         if node.kind in ("union", "set", "list") and len(ways) < 2 and not ways & {",", ";"}:  # "and", or "or"?
-            found = [contains(part, x) != (n > 0 and "∖" in ways) for n, part in enumerate(node.parts)]
-            return all(found) if ways & {"and", "∩", "∖"} else any(found)
+            in_parts = [contains(part, x) != (n > 0 and "∖" in ways) for n, part in enumerate(node.parts)]
+            return all(in_parts) if ways & {"and", "∩", "∖"} else any(in_parts)
         if node.is_assignment and isinstance(node.parts[0].formula, str):
             return contains(node.parts[1], x)
         sides = [number(part, x) for part in node.parts if node.kind in ("inequality", "tuple")]

@@ -36,14 +36,14 @@ def _may_be_integral(text: str) -> bool:
 
 
 def _have_products(gold: str, given: str) -> bool:
-    """Whether adjacent letters may be factors. Those of words, codes, matrices and line segments may not."""
+    """Whether adjacent letters may be factors. In words, codes, matrices and line segments they are not."""
     texts = (gold, given)
     if not any(map(_OPERATION.search, texts)) or any(map(_MATRIX_OPERATION.search, texts)):
         return False
     if _has_abbreviations(gold, given):
         return False
     names = [set(re.findall("[A-Z]{2,}", text)) for text in texts]
-    unordered = [set(map(frozenset, each)) for each in names]
+    unordered = [set(map(frozenset, text_names)) for text_names in names]
     if list(map(len, names)) != list(map(len, unordered)):  # XY - YX is not 0
         return False
     if min(map(len, names)) > 1 and unordered[0] != unordered[1]:  # AB * CD is not AC * BD

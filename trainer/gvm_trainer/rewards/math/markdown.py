@@ -4,7 +4,7 @@ import re
 
 from gvm_trainer.rewards.math import statements
 
-# Markers inside a word or a formula are none: 2*3*4, x_1 + y_2.
+# Markers inside a word or a formula are not emphasis: 2*3*4, x_1 + y_2.
 _EMPHASIS = re.compile(
     r"(?<![A-Za-z0-9*_)}^\\])(\*{1,3}|_{1,3}|`)(?![\s*_`{])(?P<marked>.{1,300}?)(?<![\s^])\1(?![A-Za-z0-9({]|\1)"
     r"|<(b|strong|em|i|u|mark)>(?P<tagged>.{1,300}?)</\3>"
@@ -28,7 +28,7 @@ _NUMBER = re.compile(r"\d+(?:[.,]\d+)*")
 
 
 def plain(text: str) -> str:
-    """Without the markers of bold, italics and code, which can be nested."""
+    """The text without the markers of bold, italics and code, which can be nested."""
     return _EMPHASIS.sub(r"\g<marked>\g<tagged>", _EMPHASIS.sub(r"\g<marked>\g<tagged>", text))
 
 
@@ -39,9 +39,13 @@ def emphasised(line: str) -> list[str]:
 
 def after_answer_hashes(text: str) -> list[int]:
     """The indices at which an answer follows "####", which is also how a heading of the fourth level starts."""
-    found = list(_HASHES.finditer(text))
-    counted = _counted_sections(found)
-    return [match.start(1) for match in found if match not in counted and not _is_heading(match, match is found[0])]
+    hash_lines = list(_HASHES.finditer(text))
+    counted = _counted_sections(hash_lines)
+    return [
+        match.start(1)
+        for match in hash_lines
+        if match not in counted and not _is_heading(match, match is hash_lines[0])
+    ]
 
 
 def _is_heading(match: re.Match[str], is_first: bool) -> bool:
@@ -75,10 +79,10 @@ def _opens_work(match: re.Match[str]) -> bool:
     return bool((numbers and not is_restated) or statements.is_cut_off(section))
 
 
-def _counted_sections(found: list[re.Match[str]]) -> list[re.Match[str]]:
+def _counted_sections(hash_lines: list[re.Match[str]]) -> list[re.Match[str]]:
     """Headings that only count: "#### 1", "#### 2", or a first one like "#### 1." that has text below it."""
     sections, is_punctuated = list[re.Match[str]](), False
-    for match in found:
+    for match in hash_lines:
         counter = re.fullmatch(r"\(?(\d+|[A-Z])([.):]?)", match[1].strip())
         is_next = counter and counter[1] in (str(len(sections) + 1), chr(ord("A") + len(sections) % 26))
         if counter and is_next and (_has_body(match) or (is_punctuated and counter[2])):

@@ -27,14 +27,14 @@ class MathReward(BuiltInReward):
     require_order: bool = False
     question: Question = ""
     ignores_case: bool = False
-    """Only that of an answer that is a single letter. In a formula, R and r stay different."""
+    """Whether case is ignored in an answer that is a single letter. In a formula, R and r stay different."""
 
     def asked(self, question: Question) -> "MathReward":
         """The reward for responses to this question, which may name what they count."""
         return replace(self, question=question)
 
     def __call__(self, completion: str, answer: Any) -> float:
-        """Score one completion. If the order counts, an array of single values is one list, and no alternatives."""
+        """Score one completion. If the order counts, an array of single values is one list, not alternatives."""
         is_list = self.require_order and isinstance(answer, list | tuple) and "," not in "".join(references(answer))
         items = [references(item)[0] for item in answer if references(item)] if is_list else []
         return super().__call__(completion, ", ".join(items) or answer)
@@ -52,9 +52,11 @@ class MathReward(BuiltInReward):
         if self.ignores_case and (letter := single_letter(expected)):
             return any(replace(self, ignores_case=False).accepts(text, case) for case in (letter, letter.lower()))
         longest = max(_LONGEST_ANSWER, 2 * len(expected))
-        answers = [markdown.plain(given) for given in self._readings(text) if len(given) <= longest]
+        answers = [markdown.plain(reading) for reading in self._readings(text) if len(reading) <= longest]
         with suppress(RecursionError):  # hundreds of brackets are no answer
-            answers += [each for answer in answers for each in without_counted_noun(answer, expected, self.question)]
+            answers += [
+                number for answer in answers for number in without_counted_noun(answer, expected, self.question)
+            ]
             matches = partial(is_equal, require_order=self.require_order)
             if any(matches(expected, answer) for answer in answers):
                 return True
@@ -65,5 +67,5 @@ class MathReward(BuiltInReward):
     def _readings(self, text: str) -> list[str]:
         if self.pattern is None:
             return readings(thinking.without_tool_calls(text))
-        found = markdown.plain(self.pattern.find(text) or "").strip()
-        return [found, *statements.without_remark(found.removesuffix("."))] if found else []
+        captured = markdown.plain(self.pattern.find(text) or "").strip()
+        return [captured, *statements.without_remark(captured.removesuffix("."))] if captured else []

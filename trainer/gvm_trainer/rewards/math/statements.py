@@ -71,15 +71,15 @@ def without_remark(statement: str) -> list[str]:
     """The statement itself and what comes before each remark in it. "8!" can mean 40320 or, as an exclamation, 8."""
     if len(statement) > _LONGEST_SENTENCE:
         return [statement]
-    found = [statement, statement := _without_decoration(statement)]
+    readings = [statement, statement := _without_decoration(statement)]
     for separator in _SEPARATOR.finditer(statement):
         answer, remark = statement[: separator.start()], statement[separator.end() :]
         is_exclamation = separator[0].startswith("!") and not is_retraction(remark, of=answer)
         if is_exclamation or _is_remark(remark, answer):
-            found.append(_without_decoration(answer))
+            readings.append(_without_decoration(answer))
         elif restated := re.fullmatch(r"\((?:or )?([^()]*\d[^()]*)\)", remark):
-            found.append(f"{answer} = {restated[1]}")  # "0.5 (or 1/2)" is right if both are
-    return list(dict.fromkeys(found))
+            readings.append(f"{answer} = {restated[1]}")  # "0.5 (or 1/2)" is right if both are
+    return list(dict.fromkeys(readings))
 
 
 def value_in_sentence(sentence: str, emphasised: Sequence[str], *, needs_emphasis: bool) -> list[str]:
@@ -91,7 +91,7 @@ def value_in_sentence(sentence: str, emphasised: Sequence[str], *, needs_emphasi
     if _DOUBT.search(words) or _DENIAL.search(words) or is_cut_off(sentence):
         return []
     values = list(_VALUE.finditer(sentence))
-    marked = [found[0] for part in emphasised if len(found := _VALUE.findall(part)) == 1]
+    marked = [part_values[0] for part in emphasised if len(part_values := _VALUE.findall(part)) == 1]
     chosen = [value for value in values if value[0] in marked]
     is_only = len(values) == 1 and not needs_emphasis and not re.search(_NUMBER_WORD, words)
     if len({value[0] for value in chosen}) != 1 and not is_only:
@@ -131,8 +131,10 @@ def is_retraction(rest: str, *, of: str) -> bool:
 def _corrects(remark: str, answer: str) -> bool:
     if re.search(rf"(?:^\W*(?:which|that|this)|(?<![\w.-]){re.escape(answer)}){_IS_WRONG}", remark):
         return True
-    own = re.findall(r"\w+", answer)
-    return any(part not in own for new in _CORRECTION.finditer(remark) for part in re.findall(r"\w+", new["value"]))
+    answer_words = re.findall(r"\w+", answer)
+    return any(
+        part not in answer_words for new in _CORRECTION.finditer(remark) for part in re.findall(r"\w+", new["value"])
+    )
 
 
 def _is_remark(remark: str, answer: str) -> bool:
@@ -145,9 +147,9 @@ def _is_remark(remark: str, answer: str) -> bool:
         return False
     if is_bracketed:
         return not remark[1:].startswith(("and ", "\\"))
-    others = has_value(_VALUE.sub(lambda value: "" if value[0] in _VALUE.findall(answer) else "0", remark))
+    has_other_value = has_value(_VALUE.sub(lambda value: "" if value[0] in _VALUE.findall(answer) else "0", remark))
     # After words, as in "red, green and blue", more words are more of the answer.
-    return bool(begins_with_value(answer)) and not others and len(remark.removeprefix("and ").split()) > 1
+    return bool(begins_with_value(answer)) and not has_other_value and len(remark.removeprefix("and ").split()) > 1
 
 
 def _without_decoration(text: str) -> str:

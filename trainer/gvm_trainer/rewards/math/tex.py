@@ -14,7 +14,7 @@ GREEK = {
     unicodedata.name(letter).split()[-1].lower().replace("lamda", "lambda"): letter
     for letter in "αβγδεζηθικλνξπρστυφχψω"
 }
-"""By their names in TeX. µ is also a prefix of units, and stays a character."""
+"""Greek letters by their names in TeX. µ is also a prefix of units, and stays a character."""
 
 _GREEK_WORD = "[Α-ώ]{0,20}[άέήίόύώ][Α-ώ]*"  # variables have no accents
 _TOKEN = re.compile(rf"\\[a-zA-Z]+|\\.|[<>]=|[a-zA-Z]+|{_GREEK_WORD}|\d+(?:\.\d+)?|\s+|.", re.DOTALL)
@@ -74,7 +74,7 @@ def normalise(text: str) -> str:
 
 
 def _until(closing: str, ahead: list[str]) -> str:
-    """Everything up to and with a closing token. A group that is never closed stays so, and does not parse."""
+    """Everything up to and including a closing token. A group that is never closed stays so, and does not parse."""
     text = ""
     while ahead and ahead[-1] != closing:
         piece = _item(ahead)
@@ -102,7 +102,7 @@ def _item(ahead: list[str]) -> str:
 
 
 def _argument(ahead: list[str], single: str = "(?!pi$)[a-zA-Z]") -> str:
-    """A command's next argument, in braces. Of a token that begins with `single`, it is one character."""
+    """A command's next argument, in braces. If its token begins with `single`, only the first character counts."""
     while ahead and ahead[-1].isspace():
         ahead.pop()
     if ahead[-1:] == ["("]:  # as programs write it: sqrt(2(x+1))

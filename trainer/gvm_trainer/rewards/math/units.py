@@ -82,10 +82,10 @@ def split_unit(text: str) -> tuple[str, str]:
         return (text, "") if re.search(r"\b[KMB]\b", unit) else (currency[1] + value, f"{currency[2]} {unit}")
     if (foreign := _FOREIGN_WORDS.fullmatch(text)) and is_unit_name(foreign[2]):
         return foreign[1], foreign[2]
-    found = next(filter(None, (re.fullmatch(pattern, text) for pattern in _UNITS_AFTER)), None)
-    if not found or CHANGES_VALUE.search(text) or _ALTERNATIVE.search(text):
+    match = next(filter(None, (re.fullmatch(pattern, text) for pattern in _UNITS_AFTER)), None)
+    if not match or CHANGES_VALUE.search(text) or _ALTERNATIVE.search(text):
         return text, ""
-    return (text, "") if found[2] == "°" and re.search(FUNCTIONS, text) else (found[1], found[2])
+    return (text, "") if match[2] == "°" and re.search(FUNCTIONS, text) else (match[1], match[2])
 
 
 def is_known(unit: str, value: str) -> bool:

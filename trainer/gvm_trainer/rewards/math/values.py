@@ -67,8 +67,8 @@ def _agree(first: Formula, second: Formula) -> bool:
     for point in points:
         with suppress(*_UNDEFINED):
             rough = _Calculation(point, _LEAST_PRECISION)
-            one, other = rough.value(first), rough.value(second)
-            if min(point.values(), default=0) < 0 and one.imag and other.imag:
+            first_value, second_value = rough.value(first), rough.value(second)
+            if min(point.values(), default=0) < 0 and first_value.imag and second_value.imag:
                 continue  # where neither is real, the branch of a root does not matter
             gap = _Calculation(point, _LEAST_PRECISION + 4 * rough.size).value(difference)
             if gap and (isinstance(gap, Fraction) or mpmath.mag(gap) > 64 - _LEAST_PRECISION - 3 * rough.size):
@@ -93,7 +93,7 @@ def _is_rounded(decimal: Node, exact: Node) -> bool:
     written, number = (real_number(node.formula) if places else None for node in (decimal, exact))
     if not places or not written or not number:
         return False
-    written, number = (each / Fraction(10) ** int(places[2] or 0) for each in (written, number))
+    written, number = (unscaled / Fraction(10) ** int(places[2] or 0) for unscaled in (written, number))
     if abs(number - round(number, 60)) < abs(number) / 10**70:
         return False  # only a number whose digits never end is rounded
     error = max(Fraction(1, 2 * 10 ** len(places[1])), abs(number) / 2**52)
@@ -109,7 +109,7 @@ def is_proportional(terms: Sequence[Formula], others: Sequence[Formula]) -> bool
 
 
 def real_number(formula: Formula) -> Fraction | None:
-    """The value, to 75 digits if it is irrational. None if it is no real number."""
+    """The value, to 75 digits if it is irrational. None if it is not a real number."""
     with suppress(*_UNDEFINED):
         number = _Calculation({}, _LEAST_PRECISION).value(formula)
         return number if isinstance(number, Fraction) else Fraction(*mpmath.libmp.to_rational(number._mpf_))
@@ -178,7 +178,7 @@ class _Calculation:
         return number
 
     def _apply(self, name: str, *numbers: Any) -> Any:
-        is_exact, first, last = all(isinstance(each, Fraction) for each in numbers), numbers[0], numbers[-1]
+        is_exact, first, last = all(isinstance(number, Fraction) for number in numbers), numbers[0], numbers[-1]
         if name == "^" and abs(last) * max(_size(first) - 1, abs(first) != 1) > _MOST_EXACT_BITS:
             raise OverflowError
         if is_exact and name == "^" and last.denominator == 1:
@@ -213,14 +213,14 @@ class _Calculation:
             return total
         terms = {step: self._term(term, index, first + step) for step in (0, 1, 2, 3, 10, 31)}
         ratio = terms[1] / (terms[0] or 1)
-        if end is None and all(each == terms[0] * ratio**step for step, each in terms.items()):
+        if end is None and all(term_value == terms[0] * ratio**step for step, term_value in terms.items()):
             if abs(ratio) >= 1:
                 raise ValueError("the series diverges")
             return terms[0] / (1 - ratio)
         if end is not None:
             terms[-1] = self._term(term, index, first + length - 1)
         extent = length + first / 997 if is_symbolic else length  # a_k does not change with k here
-        return sum(each * (extent + Fraction(1, 1009 + step)) for step, each in terms.items())
+        return sum(term_value * (extent + Fraction(1, 1009 + step)) for step, term_value in terms.items())
 
     def _term(self, term: Formula, index: str, at: Fraction) -> Any:
         outside, self._point = self._point, self._point | {index: at}
