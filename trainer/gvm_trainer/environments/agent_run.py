@@ -64,7 +64,7 @@ class AgentRun:
         return result.reward, None
 
     async def _serve(self, run: asyncio.Task[Any], requests: asyncio.Queue[PendingRequest], recorder: Recorder) -> None:
-        """Answer requests until the agent has ended. Only a turn renews its time limit, so no loop goes on forever."""
+        """Answer requests until the agent ends. Only a turn resets its time limit, so it cannot loop forever."""
         seconds = left = self.spec.step_timeout_seconds
         while True:
             begun, waiting = time.perf_counter(), asyncio.create_task(requests.get())
@@ -99,9 +99,9 @@ def _is_policy_text(result: AgentResult, recorder: Recorder) -> bool:
 async def _answer(request: ChatRequest, recorder: Recorder) -> Turn | Refusal:
     if recorder.has_hit_limit:
         return _LIMIT
-    given = request.chat_template_kwargs or {}
-    variables = {name: value for name, value in given.items() if recorder.chat.takes_variable(name)}
-    unused = {f"chat_template_kwargs.{name}" for name in given.keys() - variables}
+    requested = request.chat_template_kwargs or {}
+    variables = {name: value for name, value in requested.items() if recorder.chat.takes_variable(name)}
+    unused = {f"chat_template_kwargs.{name}" for name in requested.keys() - variables}
     recorder.events.ignored_fields |= request.ignored_fields() | unused
     try:
         turn = await recorder.turn(

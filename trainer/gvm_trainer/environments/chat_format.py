@@ -1,4 +1,4 @@
-"""Between messages and token IDs: renders what the policy reads, and parses what it wrote.
+"""Converts between messages and token IDs: renders what the policy reads, and parses what it wrote.
 
 What the policy wrote is never encoded again. Later messages are rendered behind a placeholder for its turn, and only
 the tokens after that turn are kept.
@@ -34,7 +34,7 @@ _END_OF_CALL = "<|eom_id|>"
 
 
 class UnrenderableError(SpecError):
-    """The chat template rejects a conversation, or the model's calls of tools cannot be read."""
+    """The chat template rejects a conversation, or the model's tool calls cannot be read."""
 
 
 class Rendered(NamedTuple):
@@ -67,7 +67,7 @@ class ChatFormat:
         usual = None if spec.model.response_template else trl_template or tokenizer.response_template
         self._family = family_of(usual) if usual else None
         if usual and self._family is not None:
-            fields = {name: each for name, each in usual["fields"].items() if name != "tool_calls"}
+            fields = {name: field_format for name, field_format in usual["fields"].items() if name != "tool_calls"}
             self._response_template = templates.loaded(usual | {"fields": fields})
         reserved = {"messages", *inspect.signature(tokenizer.apply_chat_template).parameters}
         self._template_names = set(re.findall(r"\w+", str(tokenizer.chat_template))) - reserved
@@ -79,7 +79,7 @@ class ChatFormat:
         self._in_results = _starts_of([*self._special.values(), *(tag for tag in tags if re.search(r"[<\[]", tag))])
         self._before: dict[str, str] = {}
         self._tools: tuple[Tools, Tools] = (), ()
-        """The last episode's tools, and the same as text. Most episodes have the same."""
+        """The last episode's tools, and their escaped copy. Cached, because most episodes have the same tools."""
         answered = self._render([_placeholder_message("user"), _placeholder_message("assistant")], {})
         self._end_of_turn = answered.rpartition(_PLACEHOLDER)[2].rstrip()
 
@@ -91,12 +91,12 @@ class ChatFormat:
         """A whole conversation, up to where the policy continues. It continues a last message of the assistant.
 
         Raises:
-            UnrenderableError: see there.
+            UnrenderableError: the template rejects the messages, or the model cannot call tools.
         """
         if tools and self._why_no_tools:
             raise UnrenderableError.wrapping(self._why_no_tools)
-        first_turn = next((at for at, each in enumerate(messages) if each["role"] == "assistant"), len(messages))
-        safe = [self._escaped_message(each, is_result=at > first_turn) for at, each in enumerate(messages)]
+        first_turn = next((at for at, message in enumerate(messages) if message["role"] == "assistant"), len(messages))
+        safe = [self._escaped_message(message, is_result=at > first_turn) for at, message in enumerate(messages)]
         ending = "continue_final_message" if messages[-1]["role"] == "assistant" else "add_generation_prompt"
         if tools != self._tools[0]:
             self._tools = tools, _escaped(list(tools), self._in_prompts)
@@ -112,11 +112,11 @@ class ChatFormat:
         Args:
             turn: the turn as `read` parsed it.
             last_token: its last sampled token.
-            messages: those that follow it.
+            messages: the messages that follow it.
             variables: the row's variables for the chat template.
 
         Raises:
-            UnrenderableError: see there.
+            UnrenderableError: the template rejects the messages.
         """
         if messages[-1]["role"] == "assistant":
             return None
@@ -131,7 +131,7 @@ class ChatFormat:
             if len(calls) < 2:
                 raise
             return self.continuation(turn | {"tool_calls": calls[:1]}, last_token, messages, variables)  # as Llama 3's
-        safe = [self._escaped_message(each, is_result=True) for each in messages]
+        safe = [self._escaped_message(message, is_result=True) for message in messages]
         whole = self._render([*start, *safe], {**variables, "add_generation_prompt": True})
         if not whole.startswith(before):
             return None
@@ -161,14 +161,14 @@ class ChatFormat:
 
     def shortened(self, message: Message) -> Message:
         """The message itself, unless it is a tool's result with more than `maxToolResultTokens`."""
-        most, text = self._max_result_tokens, message["content"]
-        if message["role"] != "tool" or len(text.encode()) < most:
+        max_tokens, text = self._max_result_tokens, message["content"]
+        if message["role"] != "tool" or len(text.encode()) < max_tokens:
             return message
-        begun = text[: most * MAX_CHARACTERS_PER_TOKEN]
-        token_ids = self._encode(_escaped(begun, self._in_results))
-        if begun == text and len(token_ids) <= most:
+        head = text[: max_tokens * MAX_CHARACTERS_PER_TOKEN]
+        token_ids = self._encode(_escaped(head, self._in_results))
+        if head == text and len(token_ids) <= max_tokens:
             return message
-        return message | {"content": self.decode(token_ids[:most]).rstrip("\ufffd") + "…"}
+        return message | {"content": self.decode(token_ids[:max_tokens]).rstrip("\ufffd") + "…"}
 
     def _parsed(self, text: str, ending: str, after: str, tools: Tools) -> Any:
         template, parse = self._response_template, self._tokenizer.parse_response
@@ -220,8 +220,8 @@ def _validated(parsed: Any, ending: str) -> Message:
         raise TypeError("a tool's name is text")
     if functions:
         message["tool_calls"] = [
-            {"type": "function", "function": {"name": each["name"], "arguments": each.get("arguments") or {}}}
-            for each in functions
+            {"type": "function", "function": {"name": function["name"], "arguments": function.get("arguments") or {}}}
+            for function in functions
         ]
     from_json(json.dumps(message), allow_inf_nan=False)  # also refuses half a character, and very deep nesting
     return message
@@ -233,7 +233,7 @@ def _placeholder_message(role: str) -> Message:
 
 def _starts_of(tokens: Iterable[str]) -> re.Pattern[str]:
     """Matches the first character of each of the tokens."""
-    return re.compile(f"(?=(?:{'|'.join(re.escape(each) for each in tokens if each) or '(?!)'})).", re.DOTALL)
+    return re.compile(f"(?=(?:{'|'.join(re.escape(token) for token in tokens if token) or '(?!)'})).", re.DOTALL)
 
 
 def _escaped(value: Any, pattern: re.Pattern[str]) -> Any:
@@ -241,5 +241,5 @@ def _escaped(value: Any, pattern: re.Pattern[str]) -> Any:
     if isinstance(value, str):
         return pattern.sub(rf"\g<0>{_TOKEN_BOUNDARY}", value) if pattern.search(value) else value
     if isinstance(value, dict):
-        return {_escaped(key, pattern): _escaped(each, pattern) for key, each in value.items()}
-    return [_escaped(each, pattern) for each in value] if isinstance(value, list) else value
+        return {_escaped(key, pattern): _escaped(element, pattern) for key, element in value.items()}
+    return [_escaped(element, pattern) for element in value] if isinstance(value, list) else value

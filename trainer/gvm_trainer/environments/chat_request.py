@@ -53,9 +53,9 @@ class _Format(BaseModel):
 
 
 class ChatRequest(BaseModel, extra="allow"):
-    """What counts of a request. The job decides the distribution, so `temperature`, `seed` and the like are ignored.
+    """The fields of a request that count. The job sets the distribution, so `temperature`, `seed` etc. are ignored.
 
-    What would force the policy's hand, such as `tool_choice: required` or a JSON schema, is refused.
+    Anything that would constrain sampling, such as `tool_choice: required` or a JSON schema, is refused.
     """
 
     messages: Annotated[list[_Message], Field(min_length=1)]
@@ -75,12 +75,14 @@ class ChatRequest(BaseModel, extra="allow"):
     @field_validator("stop", mode="before")
     @classmethod
     def _as_list(cls, stop: Any) -> Any:
-        return [each for each in (stop if isinstance(stop, list) else [stop]) if each]
+        return [text for text in (stop if isinstance(stop, list) else [stop]) if text]
 
     def ignored_fields(self) -> set[str]:
         """The names of the fields that have a value, but no effect."""
-        given = {name: value for name, value in (self.model_extra or {}).items() if value not in (None, "", [], {})}
-        names = {name for name, value in given.items() if (name, value) != ("model", MODEL)}
+        extra_fields = {
+            name: value for name, value in (self.model_extra or {}).items() if value not in (None, "", [], {})
+        }
+        names = {name for name, value in extra_fields.items() if (name, value) != ("model", MODEL)}
         for message in self.messages:
             extra = {name for name, value in (message.model_extra or {}).items() if value}
             names |= {f"messages.{name}" for name in extra - ({"name"} if message.role == "tool" else set())}

@@ -26,7 +26,7 @@ class Opened(NamedTuple):
 
     environment: Environment
     checksum: str = ""
-    """Of the user's files. If they are edited, episodes that were stored for replay are discarded."""
+    """Checksum of the user's files. If they are edited, episodes that were stored for replay are discarded."""
 
 
 async def open_environment(

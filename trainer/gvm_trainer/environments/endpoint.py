@@ -21,7 +21,7 @@ from gvm_trainer.environments.recorder import Turn
 
 _MAX_BYTES = 32 * 2**20
 _MAX_PENDING = 64
-"""Requests of one episode."""
+"""Limit on the waiting requests of one episode."""
 
 
 class Refusal(NamedTuple):
@@ -44,7 +44,7 @@ class Endpoint:
     def __init__(self, url: str) -> None:
         self.url = url
         self._episodes: dict[str, tuple[asyncio.Queue[PendingRequest], dict[int, PendingRequest]]] = {}
-        """By key: the waiting requests, and those that get a turn by the hash of their body."""
+        """By API key: the queue of waiting requests, and the accepted requests by the hash of their body."""
 
     @classmethod
     @asynccontextmanager
@@ -120,7 +120,7 @@ class Endpoint:
 class _Server(uvicorn.Server):
     @contextmanager
     def capture_signals(self) -> Iterator[None]:
-        yield  # they are the learner's
+        yield  # the learner handles signals
 
 
 def _answer(request: ChatRequest, turn: Turn) -> Response:

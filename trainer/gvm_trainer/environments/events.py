@@ -9,18 +9,18 @@ from gvm_trainer.workers.text import line
 Event = Literal["result_cut", "result_masked", "call_unread", "argument_converted", "episode_spoiled"]
 
 _MAX_WARNINGS = 64
-"""Of one run, because an agent chooses the names of its fields."""
+"""Limit on the ignored fields that one run warns of, because an agent can send any number of names."""
 
 
 class Events:
-    """Those of one episode."""
+    """The events of one episode."""
 
     def __init__(self) -> None:
         self.counts: Counter[str] = Counter()
         self.warnings: dict[str, str] = {}
-        """By topic."""
+        """The first warning for each event and subject."""
         self.ignored_fields: set[str] = set()
-        """Of an agent's requests."""
+        """Fields of an agent's requests that had no effect."""
 
     def add(self, event: Event, warning: str, *, subject: str = "") -> None:
         """Count an event. Each `subject` gets a warning of its own."""

@@ -42,7 +42,7 @@ class AgentResult(NamedTuple):
 
     reward: float | None = None
     failure: str = ""
-    """An exception for which the policy is to blame. With `unparsed`, only if it wrote that text."""
+    """An exception for which the policy is to blame. With `unparsed`, only if the policy wrote that text."""
     unparsed: str | None = None
 
 
@@ -105,7 +105,7 @@ class Hosted:
         for route in self._imported.factories or [None]:
             self._select(route)
             tools.append((route, [_schema(name, tool) for name, tool in self._tools.items()]))
-        return Description(tools, any(hasattr(each, "get_reward") for each in self._objects.values()), checksum)
+        return Description(tools, any(hasattr(instance, "get_reward") for instance in self._objects.values()), checksum)
 
     def reset(self, route: str | None, row: dict[str, Any], seed: int) -> str:
         """Begin an episode. Returns the text to append to the prompt."""
@@ -113,10 +113,10 @@ class Hosted:
         _seed_generators(seed)
         if self._current is None:
             return ""
-        found = self._awaited(self._current.reset(**_accepted_keywords(self._current.reset, row)))
-        if found is not None and (text := _as_text(found)) is None:
-            raise CallError(f"returned {found!r} ({type(found).__name__}); return text or None")
-        return "" if found is None else (text or "")[:_MAX_CHARACTERS]
+        observation = self._awaited(self._current.reset(**_accepted_keywords(self._current.reset, row)))
+        if observation is not None and (text := _as_text(observation)) is None:
+            raise CallError(f"returned {observation!r} ({type(observation).__name__}); return text or None")
+        return "" if observation is None else (text or "")[:_MAX_CHARACTERS]
 
     def call(self, name: str, arguments: Any) -> tuple[str, str, bool, Transient | None]:
         """A tool's result as TRL writes it, what it raised, whether it ran, and whether its failure may pass.
@@ -198,7 +198,7 @@ class Hosted:
 
 
 def _sets_variables() -> bool:
-    """Whether the variables of OpenAI's client are free to name the episode's endpoint."""
+    """Whether the OpenAI client's environment variables are unset, so they can point to the episode's endpoint."""
     return not {"OPENAI_BASE_URL", "OPENAI_API_KEY"} & os.environ.keys()
 
 
@@ -207,10 +207,10 @@ def _factories(path: str) -> Mapping[str | None, Callable[[], Any]]:
         return {None: imports.resolve(path, field="spec.environment.class")}
     except ValueError:
         module, _, name = path.partition(":")
-        found = getattr(sys.modules.get(module), name, None)
-        if not (isinstance(found, dict) and found and all(map(callable, found.values()))):
+        classes = getattr(sys.modules.get(module), name, None)
+        if not (isinstance(classes, dict) and classes and all(map(callable, classes.values()))):
             raise
-        return {str(route): factory for route, factory in found.items()}
+        return {str(route): factory for route, factory in classes.items()}
 
 
 def _schema(name: str, tool: Callable[..., Any]) -> dict[str, Any]:
@@ -228,9 +228,9 @@ def _schema(name: str, tool: Callable[..., Any]) -> dict[str, Any]:
 
 
 def _accepted_keywords(function: Callable[..., Any], keywords: dict[str, Any]) -> dict[str, Any]:
-    """Those of the keywords that the function takes."""
+    """The subset of the keywords that the function accepts."""
     parameters = inspect.signature(function).parameters
-    takes_all = any(each.kind is each.VAR_KEYWORD for each in parameters.values())
+    takes_all = any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters.values())
     return {name: value for name, value in keywords.items() if takes_all or name in parameters}
 
 
@@ -242,7 +242,7 @@ def _as_text(value: Any) -> str | None:
 
 
 def _seed_generators(seed: int) -> None:
-    """Episodes differ from each other although their processes are copies, and repeat when a run is resumed."""
+    """Seed the global generators, so that episodes differ between forked processes and repeat after a resume."""
     random.seed(seed)
     if (numpy := sys.modules.get("numpy")) is not None:
         numpy.random.seed(seed)

@@ -12,8 +12,8 @@ _OF_LIBRARIES = {
 
 
 def is_policy_error(error: Exception) -> bool:
-    """Whether its class says so."""
-    return any(each.__name__ in _OF_LIBRARIES for each in type(error).__mro__)
+    """Whether the exception is of a class with which an agent library reports a model's mistake."""
+    return any(error_class.__name__ in _OF_LIBRARIES for error_class in type(error).__mro__)
 
 
 def unparsed_text(error: Exception) -> str | None:
@@ -21,5 +21,5 @@ def unparsed_text(error: Exception) -> str | None:
     if isinstance(error, json.JSONDecodeError):
         return error.doc
     if isinstance(error, ValidationError):
-        return next((str(each["input"]) for each in error.errors() if each["type"] == "json_invalid"), None)
+        return next((str(detail["input"]) for detail in error.errors() if detail["type"] == "json_invalid"), None)
     return None

@@ -128,9 +128,9 @@ class Recorder:
         completion = self._truncated_at(stop, drawn)
         ends_in_text = completion is not drawn or drawn.finish_reason != "stop"
         message = self._message(completion, context, () if max_calls == 0 else tools, max_calls)
-        for each in stop:
-            head, found, _ = message["content"].partition(each)
-            message["content"] = head + found if keeps_stop else head
+        for stop_text in stop:
+            head, matched_stop, _ = message["content"].partition(stop_text)
+            message["content"] = head + matched_stop if keeps_stop else head
 
         if self._parts:
             self.messages += new
@@ -149,24 +149,26 @@ class Recorder:
 
     def rollout(self, text: ResponseText) -> Rollout:
         """The episode so far, not yet judged. Its text is that of the last turn, so no reward reads a tool's result."""
-        token_ids = [each for part in self._parts for each in part.token_ids]
-        known = len(self.prompt.token_ids)
-        has_prompt = bool(self._parts) and tuple(token_ids[:known]) == self.prompt.token_ids
-        skipped = known if has_prompt and not any(self._parts[0].loss_mask[:known]) else 0
+        token_ids = [token_id for part in self._parts for token_id in part.token_ids]
+        prompt_length = len(self.prompt.token_ids)
+        has_prompt = bool(self._parts) and tuple(token_ids[:prompt_length]) == self.prompt.token_ids
+        skipped = prompt_length if has_prompt and not any(self._parts[0].loss_mask[:prompt_length]) else 0
         starts = np.cumsum([0, *(len(part.token_ids) for part in self._parts)])[:-1] - skipped
-        said, is_cut_off, version = "", True, 0
+        last_text, is_cut_off, version = "", True, 0
         if self._last is not None:
             context, last, ends_in_text = self._last
             is_cut_off, version = last.finish_reason != "stop", last.policy_version
             before = replace(self.prompt, text=context.text, token_ids=tuple(context.token_ids))
-            said = text.decode(before, last.token_ids.tolist(), is_cut_off=ends_in_text)
+            last_text = text.decode(before, last.token_ids.tolist(), is_cut_off=ends_in_text)
         return Rollout(
             prompt_id=self.prompt.id,
             token_ids=np.array(token_ids[skipped:], np.int32),
-            logprobs=np.array([each for part in self._parts for each in part.logprobs][skipped:], np.float32),
-            loss_mask=np.array([each for part in self._parts for each in part.loss_mask][skipped:], np.bool_),
+            logprobs=np.array([logprob for part in self._parts for logprob in part.logprobs][skipped:], np.float32),
+            loss_mask=np.array(
+                [is_trained for part in self._parts for is_trained in part.loss_mask][skipped:], np.bool_
+            ),
             starts=tuple(starts[starts >= 0].tolist()),
-            text=said,
+            text=last_text,
             finish_reason="length" if is_cut_off or self.has_hit_limit else "stop",
             policy_version=version,
             episode=EpisodeRecord(
@@ -193,7 +195,7 @@ class Recorder:
     def _num_characters(self, messages: Sequence[Message], *others: Any) -> int:
         """All text that would be tokenised. A tool's result counts as far as it may be kept."""
         results = [min(len(m["content"]), self._max_result_characters) for m in messages if m["role"] == "tool"]
-        rest = [each | {"content": ""} if each["role"] == "tool" else each for each in messages]
+        rest = [message | {"content": ""} if message["role"] == "tool" else message for message in messages]
         return sum(results) + len(json.dumps([rest, others], ensure_ascii=False, default=str))
 
     def _context(
@@ -201,13 +203,13 @@ class Recorder:
     ) -> tuple[EpisodePart, Rendered, list[Message]]:
         """The part that the conversation continues or a new one, what is added to it, and the messages that are new."""
         continued = [part for part in self._parts if part.is_continued_by(messages, tools, variables)]
-        part = max(reversed(continued), key=lambda each: len(each.messages), default=None)
-        last_turn = max((at for at, each in enumerate(messages) if each["role"] == "assistant"), default=-1)
+        part = max(reversed(continued), key=lambda candidate: len(candidate.messages), default=None)
+        last_turn = max((at for at, message in enumerate(messages) if message["role"] == "assistant"), default=-1)
         num_known = len(part.messages) if part else last_turn + 1 if self._parts else 0
-        new = [self._filter.apply(each, self.events) for each in messages[num_known:]]
+        new = [self._filter.apply(message, self.events) for message in messages[num_known:]]
         if part and (context := self.chat.continuation(part.messages[-1], part.token_ids[-1], new, variables)):
             return part, context, new
-        whole = [*(self._filter.apply(each, Events()) for each in messages[:num_known]), *new]  # those were counted
+        whole = [*(self._filter.apply(message, Events()) for message in messages[:num_known]), *new]  # counted before
         return EpisodePart(tools, variables), self.chat.opening(whole, tools, variables), whole[last_turn + 1 :]
 
     def _truncated_at(self, stop: Sequence[str], drawn: Completion) -> Completion:
@@ -216,7 +218,7 @@ class Recorder:
 
         def has_stopped(length: int) -> bool:
             text = self.chat.decode(ids[:length])
-            return any(each in text for each in stop)
+            return any(stop_text in text for stop_text in stop)
 
         if not stop or not has_stopped(len(ids)):
             return drawn
@@ -253,5 +255,5 @@ class Recorder:
 
 
 def _turn_seed(seed: int, turn: int) -> int:
-    """The first turn has the seed of a single turn. Later ones share theirs with no other episode."""
+    """The seed of a turn. The first uses the episode's seed, and later ones get seeds that no other episode has."""
     return int.from_bytes(hashlib.blake2b(f"{seed} {turn}".encode(), digest_size=7).digest()) if turn else seed

@@ -81,7 +81,7 @@ class _Episode(Generic[E]):
         return self.latest
 
     async def play_with(self, name: str) -> E:
-        """Raises the failure of this tool, if it has one."""
+        """Play the episode, and raise the named tool's failure if there is one."""
         played = await self.play()
         if error := played.calls.get(name):
             raise error
@@ -89,7 +89,7 @@ class _Episode(Generic[E]):
 
 
 class _KeptTurns:
-    """A `Generate` that draws each turn once. After `close`, it gives the old turns whatever the tools have said."""
+    """A `Generate` that draws each turn once. After `close`, it replays the kept turns regardless of tool results."""
 
     def __init__(self, generate: Generate) -> None:
         self._generate: Generate | None = generate

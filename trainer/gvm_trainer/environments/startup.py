@@ -20,20 +20,20 @@ async def start_workers(stack: AsyncExitStack, spec: JobSpec) -> tuple[Forks, ho
     Raises:
         ValueError: the user's code cannot be used. The message names the spec's field.
     """
-    own, workers = spec.environment, _workers(spec)
-    assert own is not None
+    environment, workers = spec.environment, _workers(spec)
+    assert environment is not None
     stack.push_async_callback(workers.close)
-    field = "agent" if own.agent else "class" if own.class_ else "tools"
-    name = own.agent or own.class_ or ", ".join(own.tools)
+    field = "agent" if environment.agent else "class" if environment.class_ else "tools"
+    name = environment.agent or environment.class_ or ", ".join(environment.tools)
     try:
         async with workers.acquire(once=True) as worker:
-            seconds = own.step_timeout_seconds + _IMPORT_SECONDS
+            seconds = environment.step_timeout_seconds + _IMPORT_SECONDS
             description = hosted.Description(*await worker.call("describe", seconds=seconds))
     except CallError as error:
         await workers.close()  # now, because the next attempt after an outage has its own
         raise SpecError(f"spec.environment.{field}", f"{name} {error}") from error
     types = {part.type for part in spec.reward.resolved_parts}
-    if "environment" in types and not (description.has_reward or own.agent):
+    if "environment" in types and not (description.has_reward or environment.agent):
         raise SpecError("spec.reward", f"type environment needs a class with get_reward, which {name} lacks", "add it")
     if description.has_reward and "environment" not in types:
         raise SpecError(
@@ -46,16 +46,16 @@ async def start_workers(stack: AsyncExitStack, spec: JobSpec) -> tuple[Forks, ho
 
 
 def _workers(spec: JobSpec) -> Forks:
-    own, rollout = spec.environment, spec.rollout
-    assert own is not None
+    environment, rollout = spec.environment, spec.rollout
+    assert environment is not None
     places = rollout.concurrency * rollout.data_parallel_size * rollout.replicas
     return Forks(
         hosted.prepare,
         hosted.load,
-        own,
-        size=own.concurrency or min(places, MOST_EPISODES),
+        environment,
+        size=environment.concurrency or min(places, MOST_EPISODES),
         name="environment",
         environment=credentials.environment((*credentials.of_job(spec), *credentials.OF_THE_HUB)),
-        memory_gib=own.worker_memory_gib,
+        memory_gib=environment.worker_memory_gib,
         memory_field="environment.workerMemoryGib",
     )

@@ -15,8 +15,8 @@ from gvm_api.spec import JobSpec
 def known_to_trl(tokenizer: PreTrainedTokenizerBase) -> dict[str, Any] | None:
     """TRL's response template for the chat template, also if the tokenizer has one of its own."""
     with suppress(ValueError):  # TRL does not know the chat template
-        trl_templates.add_response_schema(other := copy.copy(tokenizer))
-        template: dict[str, Any] = other.response_template
+        trl_templates.add_response_schema(tokenizer_copy := copy.copy(tokenizer))
+        template: dict[str, Any] = tokenizer_copy.response_template
         return template
     return None
 

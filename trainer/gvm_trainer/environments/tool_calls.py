@@ -1,4 +1,4 @@
-"""Reads calls of tools as vLLM's parsers do when the model is served, for the families of Qwen, GLM and Llama 3.
+"""Reads tool calls as vLLM's parsers do when the model is served, for the families of Qwen, GLM and Llama 3.
 
 TRL's response templates for them strip white space from arguments, convert other types, and miss Llama's usual form.
 Unlike vLLM, `with_declared_types` also converts the quoted arguments of calls in JSON.
@@ -17,7 +17,7 @@ from trl import chat_template_utils as trl_templates
 Tools = Sequence[dict[str, Any]]
 """JSON schemas of functions."""
 Call = dict[str, Any]
-"""`name` and `arguments`."""
+"""A tool call, with the keys `name` and `arguments`."""
 
 _HERMES_CALL = re.compile(r"<tool_call>(.*?)(?:</tool_call>|\Z)", re.DOTALL)
 _XML_CALL = re.compile(r"<function=([^>]*)>(.*?)(?:</function>|\Z)", re.DOTALL)
@@ -41,16 +41,20 @@ class Family(NamedTuple):
 
 
 def family_of(response_template: Mapping[str, Any]) -> Family | None:
-    """None unless the template describes calls in the same way as one of TRL's for these families."""
-    known = [
+    """The family whose TRL template describes calls in the same way as this one. None if there is none."""
+    families = [
         (trl_templates.qwen3_template, r"\n?<tool_call>", _hermes),
         (trl_templates.qwen3_5_template, "<tool_call>|<function=", _qwen3_xml),
         (trl_templates.glm4moe_template, "<tool_call>", _glm),
         (trl_templates.llama3_template, r"(?:<\|python_tag\|>\s*)?\{", _llama3_json),
     ]
     calls = response_template["fields"].get("tool_calls")
-    found = (Family(re.compile(start), read) for each, start, read in known if each["fields"]["tool_calls"] == calls)
-    return next(found, None)
+    matching = (
+        Family(re.compile(start), read)
+        for template, start, read in families
+        if template["fields"]["tool_calls"] == calls
+    )
+    return next(matching, None)
 
 
 def looks_like_call(text: str, tools: Tools) -> bool:
@@ -71,7 +75,7 @@ def fits_a_tool(call: Call, tools: Tools) -> bool:
 def parameters_by_name(tools: Tools) -> dict[str, dict[str, Any]]:
     """The JSON schema of each tool's arguments."""
     functions = [_object(tool.get("function", tool)) for tool in tools]
-    return {str(each["name"]): _object(each.get("parameters")) for each in functions if "name" in each}
+    return {str(function["name"]): _object(function.get("parameters")) for function in functions if "name" in function}
 
 
 def with_declared_types(call: Call, tools: Tools) -> Call:
@@ -79,14 +83,20 @@ def with_declared_types(call: Call, tools: Tools) -> Call:
     if not isinstance(call["arguments"], dict):
         return call
     properties = _object(parameters_by_name(tools).get(call["name"], {}).get("properties"))
-    return call | {"arguments": {key: _converted(each, properties.get(key)) for key, each in call["arguments"].items()}}
+    return call | {
+        "arguments": {key: _converted(argument, properties.get(key)) for key, argument in call["arguments"].items()}
+    }
 
 
 def converted_arguments(calls: Sequence[Call], text: str) -> list[str]:
     """The name of each argument that the turn's text has in quotes, and that its tool gets as another type."""
     arguments = [pair for call in calls for pair in _object(call["arguments"]).items()]
-    written, passed = (Counter(_QUOTED_VALUE.findall(each)) for each in (text, json.dumps(calls, ensure_ascii=False)))
-    return list(((written - passed) & Counter(key for key, each in arguments if not isinstance(each, str))).elements())
+    written, passed = (
+        Counter(_QUOTED_VALUE.findall(source)) for source in (text, json.dumps(calls, ensure_ascii=False))
+    )
+    return list(
+        ((written - passed) & Counter(key for key, argument in arguments if not isinstance(argument, str))).elements()
+    )
 
 
 def _converted(value: Any, schema: Any) -> Any:
@@ -130,7 +140,7 @@ def _glm(text: str, tools: Tools) -> list[Call]:
 
 
 def _typed_call(name: str, texts: dict[str, str], tools: Tools) -> Call:
-    """These formats write 7 and "7" alike, so the tool's schema decides."""
+    """A call with arguments typed by the tool's schema, because these formats write 7 and "7" alike."""
     properties = _object(parameters_by_name(tools).get(name, {}).get("properties"))
     arguments = {key: _typed(text, _types(properties.get(key)) or {"string"}) for key, text in texts.items()}
     nulls = {
@@ -161,10 +171,12 @@ def _typed(text: str, types: set[str]) -> Any:
 def _types(schema: Any) -> set[str]:
     schema = _object(schema)
     declared = schema.get("type")
-    types = {each for each in (_list(declared) or [declared]) if isinstance(each, str)}
-    types |= {_JSON_TYPES.get(type(each), "string") for each in _list(schema.get("enum"))}
+    types = {name for name in (_list(declared) or [declared]) if isinstance(name, str)}
+    types |= {_JSON_TYPES.get(type(member), "string") for member in _list(schema.get("enum"))}
     types |= {"null"} if schema.get("nullable") else set()  # how transformers describes `int | None`
-    return types.union(*(_types(each) for key in ("anyOf", "oneOf", "allOf") for each in _list(schema.get(key))))
+    return types.union(
+        *(_types(subschema) for key in ("anyOf", "oneOf", "allOf") for subschema in _list(schema.get(key)))
+    )
 
 
 def _object(value: Any) -> dict[str, Any]:

@@ -67,9 +67,9 @@ class ToolLoop:
 
     def _route(self, name: object) -> str:
         if str(name) not in self._tools:
-            known = ", ".join(map(str, self._tools))
+            routes = ", ".join(map(str, self._tools))
             raise CallError(
-                f"{self._spec.class_} has no entry {name!r}; column {ROUTE_COLUMN} must have one of {known}"
+                f"{self._spec.class_} has no entry {name!r}; column {ROUTE_COLUMN} must have one of {routes}"
             )
         return str(name)
 

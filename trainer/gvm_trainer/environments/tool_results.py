@@ -9,13 +9,13 @@ from gvm_trainer.workers.credentials import redacted, secrets
 
 
 class ResultFilter:
-    """Runs in the learner, which also knows the keys that workers do not get but might find in a file."""
+    """Masks keys and cuts results. It runs in the learner, which also knows keys that workers might find in a file."""
 
     def __init__(self, spec: JobSpec, chat: ChatFormat, prompt: Prompt) -> None:
         assert spec.environment is not None
         self._spec, self._chat = spec.environment, chat
-        known = secrets(spec.reward.header_variables)
-        self._secrets = {value: name for value, name in known.items() if value not in prompt.text}
+        all_secrets = secrets(spec.reward.header_variables)
+        self._secrets = {value: name for value, name in all_secrets.items() if value not in prompt.text}
 
     def apply(self, message: Message, events: Events) -> Message:
         """The message as the policy reads it and the run records it."""
@@ -24,10 +24,10 @@ class ResultFilter:
         is_result = message["role"] == "tool"
         text = message["content"][: max_result_characters(self._spec) if is_result else None]
         # In an agent's instructions, a plain word is not taken for a key.
-        found = [value for value in self._secrets if value in text and (is_result or not value.isalpha())]
-        masked = redacted(text, found).encode(errors="replace").decode()
-        if found:
-            names = ", ".join(sorted(self._secrets[value] for value in found))
+        leaked = [value for value in self._secrets if value in text and (is_result or not value.isalpha())]
+        masked = redacted(text, leaked).encode(errors="replace").decode()
+        if leaked:
+            names = ", ".join(sorted(self._secrets[value] for value in leaked))
             warning = f"*** replaces the value of {names} in what the policy reads; if that is no key, rename it"
             events.add("result_masked", warning, subject=names)
         elif masked != text:

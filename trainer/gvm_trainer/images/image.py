@@ -26,7 +26,7 @@ _UPRIGHT = {
     7: Transpose.TRANSVERSE,
     8: Transpose.ROTATE_90,
 }
-"""What undoes each EXIF orientation. Those from 5 on swap width and height."""
+"""What undoes each EXIF orientation. Orientations 5 to 8 swap width and height."""
 _THUMBNAIL = (256, 256)
 
 
@@ -76,7 +76,7 @@ class Image:
         return cls(hashlib.sha256(data).hexdigest(), size, source, name, is_scaled=scale < 1)
 
     def __reduce__(self) -> tuple[Any, ...]:
-        """Another rank gets the content, because its node may not have the file."""
+        """Pickle the content instead of the path, because another rank's node may not have the file."""
         return type(self), (self.digest, self.size, self._data(), self.name, self.is_scaled)
 
     def pixels(self) -> PIL.Image.Image:
@@ -128,9 +128,9 @@ def _open(data: bytes) -> PIL.Image.Image:
 
 
 def _orientation(image: PIL.Image.Image) -> int:
-    """`ImageOps.exif_transpose` would also write the other tags again, which fails for those of some cameras."""
-    found = image.getexif().get(ExifTags.Base.Orientation)
-    return found if isinstance(found, int) and found in _UPRIGHT else 1
+    """The EXIF orientation. `ImageOps.exif_transpose` would rewrite other tags too, which fails for some cameras."""
+    orientation = image.getexif().get(ExifTags.Base.Orientation)
+    return orientation if isinstance(orientation, int) and orientation in _UPRIGHT else 1
 
 
 def _encoded(image: PIL.Image.Image, kind: str, **options: int) -> bytes:

@@ -40,7 +40,7 @@ class ImageProcessor:
                 f"give a model of one of the types {', '.join(TYPES)}, or remove the fields for images",
             )
         settings = dict(model.processor_kwargs or {})
-        given = settings.pop(_TOKENS_PER_TILE, None) if self.kind == "idefics3" else None
+        tokens_per_tile = settings.pop(_TOKENS_PER_TILE, None) if self.kind == "idefics3" else None
         try:
             self._processor: Any = AutoImageProcessor.from_pretrained(folder, **settings)  # type: ignore[no-untyped-call]  # transformers
         except (OSError, ValueError, TypeError) as error:
@@ -49,25 +49,29 @@ class ImageProcessor:
                 f"the image processor of {model.path!r} cannot be loaded",
                 f"check its preprocessor_config.json and spec.model.processorKwargs ({error})",
             ) from error
-        known = self._processor.valid_kwargs.__annotations__.keys() - {"do_pan_and_scan"}
-        if unknown := sorted(settings.keys() - known):
+        supported = self._processor.valid_kwargs.__annotations__.keys() - {"do_pan_and_scan"}
+        if unknown := sorted(settings.keys() - supported):
             raise SpecError(
                 "spec.model.processorKwargs",
                 f"{unknown[0]} is not supported for {self.kind} models",
-                f"use some of {', '.join(sorted(known))}",
+                f"use some of {', '.join(sorted(supported))}",
             )
         if self.kind in QWEN and "size" in settings:  # the model's own min_pixels and max_pixels would replace it
             raise SpecError(
                 "spec.model.processorKwargs", "size is not supported for Qwen", "use min_pixels, max_pixels"
             )
         if self.kind == "idefics3":
-            self._check_tiles(given or _own_settings(folder).get(_TOKENS_PER_TILE))
+            self._check_tiles(tokens_per_tile or _own_settings(folder).get(_TOKENS_PER_TILE))
 
     def tensors(self, images: Sequence[Image]) -> dict[str, Any]:
         """The arguments of the model's `get_image_features`."""
         pixels = [image.pixels() for image in images]
-        made = self._processor(images=pixels if self.kind in QWEN else [pixels], return_tensors="pt")
-        return {name: made[name] for name in ("pixel_values", "pixel_attention_mask", "image_grid_thw") if name in made}
+        outputs = self._processor(images=pixels if self.kind in QWEN else [pixels], return_tensors="pt")
+        return {
+            name: outputs[name]
+            for name in ("pixel_values", "pixel_attention_mask", "image_grid_thw")
+            if name in outputs
+        }
 
     def num_features(self, image: Image) -> int:
         """Number of placeholders of an image. Raises ValueError if the processor does not take its shape."""
@@ -82,14 +86,14 @@ class ImageProcessor:
         ids = [self._marker_id]
         if self.kind in QWEN:
             ids = [self.config.vision_start_token_id, *ids, self.config.vision_end_token_id]
-        return "".join(_token(tokenizer, each) for each in ids)
+        return "".join(_token(tokenizer, token_id) for token_id in ids)
 
     def expanded(self, text: str, images: Sequence[Image], tokenizer: PreTrainedTokenizerBase) -> str:
         """A rendered prompt with all the tokens of each image. Raises ValueError unless it has a place for each."""
-        first, *others = text.split(_token(tokenizer, self._marker_id))
-        if len(others) != len(images):
-            raise ValueError(f"the chat template makes room for {len(others)} of {len(images)} images")
-        return first + "".join(self._text(image, tokenizer) + rest for image, rest in zip(images, others, strict=True))
+        first, *pieces = text.split(_token(tokenizer, self._marker_id))
+        if len(pieces) != len(images):
+            raise ValueError(f"the chat template makes room for {len(pieces)} of {len(images)} images")
+        return first + "".join(self._text(image, tokenizer) + rest for image, rest in zip(images, pieces, strict=True))
 
     def with_images(self, token_ids: Sequence[int], images: Sequence[Image]) -> TokensWithImages:
         """The tokens of an `expanded` text, with its images."""
@@ -120,7 +124,9 @@ class ImageProcessor:
         if self.kind in QWEN:
             return placeholder * self.num_features(image)
         if self.kind == "gemma3":
-            start, end = (_token(tokenizer, each) for each in (self.config.boi_token_id, self.config.eoi_token_id))
+            start, end = (
+                _token(tokenizer, token_id) for token_id in (self.config.boi_token_id, self.config.eoi_token_id)
+            )
             return f"\n\n{start}{placeholder * self.num_features(image)}{end}\n\n"
         _, num_rows, num_columns = self._patches(image)
         edge, tile = "<fake_token_around_image>", placeholder * self._tile_features

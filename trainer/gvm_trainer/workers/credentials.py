@@ -1,4 +1,4 @@
-"""Keeps credentials and the addresses of the job's servers out of users' code, and out of what it says."""
+"""Keeps credentials and the addresses of the job's servers out of users' code, and out of its output."""
 
 import os
 import re
@@ -25,7 +25,7 @@ _SHORTEST_SECRET = 8  # characters; shorter values, such as "true", occur in ord
 
 
 def of_job(spec: JobSpec) -> tuple[str, ...]:
-    """The variables that this job's judges and mirror use. Without a mirror, keys of a cloud are the user's own."""
+    """The variables that this job's judges and mirror use. Without a mirror, cloud keys belong to the user's code."""
     return (*spec.reward.header_variables, *(filter(is_credential, os.environ) if spec.storage.mirror else ()))
 
 

@@ -34,7 +34,7 @@ class Forks:
     Args:
         prepare: imports what the workers need, in the process that is forked. Threads that it starts are not forked.
         load: see `Worker.load`. It runs in each child, and its handler is a plain function.
-        argument: of both.
+        argument: passed to both `prepare` and `load`.
         settings: see `Worker`.
     """
 
@@ -122,7 +122,7 @@ class _ForkServer(Worker):
         self.control.close()
 
     def exit_code(self, pid: int) -> int | None:
-        """Of a child that has ended. It is given only once."""
+        """The exit code of a child, or None while it runs. Each code is returned only once."""
         with suppress(OSError):
             while status := self.control.recv(_EXIT_STATUS.size):
                 self._codes.update([_EXIT_STATUS.unpack(status)])
@@ -202,9 +202,9 @@ def _serve_forks(control: socket.socket) -> None:
                 if os.fork() == 0:
                     _run_child(control, descriptors[0])
             os.close(descriptors[0])
-    for each in psutil.Process().children(recursive=True):
+    for child in psutil.Process().children(recursive=True):
         with suppress(psutil.Error):
-            each.kill()
+            child.kill()
     os._exit(0)
 
 

@@ -20,11 +20,11 @@ Call = Callable[[], Awaitable[object]]
 _Finding = Literal["working", "recovered", "unknown"]
 
 _RETRY_ALL_EVERY = 10
-"""Failed probes after which the waiting calls are tried, in case the service is back and rejects only the probes."""
+"""Waiting calls are retried after this many failed probes, in case the service is back but rejects the probes."""
 _FEWEST_FAILING = 3
-"""Without probes, as after a restart, fewer calls that keep failing are at fault themselves."""
+"""Without probes, as after a restart, this many calls must keep failing to indicate an outage."""
 _MOST_OUTAGES = 4
-"""A call that meets more, and the last two while it is repeated alone, is what crashes the service."""
+"""A call that meets more outages than this, the last two while running alone, is taken to crash the service."""
 
 
 class Service:
@@ -60,11 +60,11 @@ class Service:
         self._num_running = self._num_successes = self._num_recoveries = 0
         together, few, alone = (asyncio.Semaphore(size) for size in (concurrency, 16, 1))
         self._places = (together, together, few, alone, alone)
-        """By the number of outages that a call has met."""
+        """Concurrency limits, indexed by the number of outages that a call has met."""
 
     @property
     def has_worked(self) -> bool:
-        """Whether it is known to have worked for this run, perhaps before a restart."""
+        """Whether the service is known to have worked for this run, perhaps before a restart."""
         return self._outage is not None and self._outage.has_worked
 
     async def call(self, call: Callable[[], Awaitable[T]], *, retries: int, failure: CallError | None = None) -> T:
@@ -140,7 +140,7 @@ class Service:
         return result
 
     async def _examine(self, failure: CallError) -> _Finding:
-        """Calls that fail together share one check."""
+        """Find out whether a failure is due to an outage. Calls that fail together share one check."""
         if self._outage is None or self._is_given_up:
             return "working"
         may_be_outage = self._outage.has_worked and (failure.is_timeout or self._is_remote)

@@ -12,8 +12,8 @@ from gvm_trainer.workers.worker import Load, LostError, Worker
 
 _RESTART_SECONDS = 1.0
 _PIPELINE_DEPTH = 64
-"""Calls that are sent to a plain handler, which takes them in turn. With one, it would wait for the parent's busy
-interpreter after each."""
+"""How many calls are sent ahead to a plain handler, which takes them in turn. With only one, it would wait for the
+parent's busy interpreter after each call."""
 
 
 class Pool:
@@ -37,7 +37,7 @@ class Pool:
         """For each call in a worker, how many calls it allows there."""
         self._waiting: deque[tuple[int, asyncio.Future[Worker]]] = deque()
         self._workers: set[Worker] = set()
-        """All that have not been closed, also those that are loading or have ended."""
+        """All workers that have not been closed, including those that are loading or have ended."""
         self._lost: WeakSet[Worker] = WeakSet()
         self._info: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
         self._supervisors = [asyncio.create_task(self._supervise()) for _ in range(size)]
@@ -90,7 +90,7 @@ class Pool:
                 return
             self._waiting.popleft()
             if not assignment.done():
-                worker = min(free, key=lambda each: len(self._limits[each]))
+                worker = min(free, key=lambda candidate: len(self._limits[candidate]))
                 self._limits[worker].append(limit)
                 assignment.set_result(worker)
 

@@ -23,7 +23,7 @@ from gvm_trainer.workers.credentials import redacted, secrets
 from gvm_trainer.workers.text import CallError, Cause, UserCodeError, raised, took_longer
 
 SIZE_BYTES = 8
-"""Each reply follows its size."""
+"""Length of the size prefix before each reply."""
 
 _PAUSE_SECONDS = 0.001
 _THREADS = ThreadPoolExecutor(max_workers=4096)
@@ -76,14 +76,14 @@ def main(descriptor: int) -> None:
     connection = _Connection(descriptor)
     load, arguments = connection.receive()
     try:
-        handler, about = load(*arguments)
+        handler, info = load(*arguments)
     except ValueError as error:
         cause = error.cause if isinstance(error, UserCodeError) else None
         field, reason, fix = (redacted(part, secrets()) for part in SpecError.wrapping(error).args)
         connection.send(Reply(0, failure=reason, transient=as_transient(error), cause=cause, field=field, fix=fix))
         return
     is_concurrent = inspect.iscoroutinefunction(handler)
-    connection.send(Reply(0, (is_concurrent, about)))
+    connection.send(Reply(0, (is_concurrent, info)))
     if is_concurrent:
         asyncio.run(_serve_concurrently(connection, handler))
     while True:  # outside any event loop, because a plain function may call asyncio.run

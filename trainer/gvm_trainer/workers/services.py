@@ -18,7 +18,7 @@ logger = logging.getLogger(__name__)
 WORKED = "services.json"
 """A file in the run directory, with the names of the judges and tools that have worked in this run."""
 _NUM_PROBES = 6
-"""For a user's code, not all of whose calls need the server behind it."""
+"""Users' code gets several probes, because not all of its calls need the server behind it."""
 
 
 class Services:
@@ -42,8 +42,8 @@ class Services:
         """A part of the reward. Earlier releases kept no names, but a run with a checkpoint had a working reward.
 
         Args:
-            checksum: of the user's files. If they have worked as they are, any exception may mean an outage, such as
-                that of parsing a proxy's error page.
+            checksum: identifies the user's files. If they have worked unchanged, any exception may mean an outage, such
+                as one from parsing a proxy's error page.
         """
         with_code = [f"{name} {checksum}"] if checksum else []
         return Service(

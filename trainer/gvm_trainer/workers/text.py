@@ -1,4 +1,4 @@
-"""What users' code says, as one line that is safe to show and to record."""
+"""Turns the messages and exceptions of users' code into one line that is safe to show and to record."""
 
 from typing import Literal, NamedTuple
 
@@ -10,18 +10,18 @@ _MAX_CHARACTERS = 300  # characters; an exception may quote a whole response
 
 
 class Cause(NamedTuple):
-    """Why the user's code gave no result, for programs. `name` is that of what is missing."""
+    """Why the user's code gave no result, for programs. `name` is the missing module or column."""
 
     kind: Literal["exception", "missing_module", "missing_column", "no_value"]
     name: str = ""
 
 
 class UserCodeError(SpecError):
-    """Loading or trying the user's code has failed, with the exception from which this one is raised."""
+    """Loading or trying the user's code has failed. `__cause__` is the original exception."""
 
     @property
     def cause(self) -> Cause | None:
-        """What kind of exception that was."""
+        """The kind of the original exception."""
         if isinstance(self.__cause__, ModuleNotFoundError):
             return Cause("missing_module", self.__cause__.name or line(str(self.__cause__)))
         return Cause("exception")

@@ -31,7 +31,7 @@ _BOOTSTRAP = (
 )
 _LOADING_SECONDS = 900.0
 _GRACE_SECONDS = 1.0
-"""For an async handler to report a timeout by itself, which costs no other call."""
+"""Extra time in which an async handler can report a timeout itself, so that its other calls survive."""
 _MAX_REPLY_BYTES = 256 * 2**20
 _OUTPUT_BYTES = 2**20
 """What a process may print per minute."""
@@ -44,7 +44,7 @@ class LostError(CallError):
 
 
 class LoadError(UserCodeError):
-    """The handler cannot be loaded. `failure` says whether that may pass."""
+    """The handler cannot be loaded. `failure` says whether the cause is transient."""
 
     def __init__(self, reply: Reply) -> None:
         super().__init__(*(redacted(str(part), secrets()) for part in (reply.field, reply.failure, reply.fix)))
@@ -52,7 +52,7 @@ class LoadError(UserCodeError):
 
     @property
     def cause(self) -> Cause | None:
-        """As the worker has reported it."""
+        """The cause that the worker reported."""
         return self.failure.cause
 
 
@@ -241,6 +241,6 @@ def resident_bytes(pid: int) -> int:
 def _kill_with_children(pid: int) -> None:
     with suppress(psutil.NoSuchProcess):
         process = psutil.Process(pid)
-        for each in [process, *process.children(recursive=True)]:
+        for member in [process, *process.children(recursive=True)]:
             with suppress(psutil.Error):
-                each.kill()
+                member.kill()
