@@ -48,11 +48,11 @@ def model_card(
     }
     origin = base.path if base.is_on_hub else Path(base.path).name
     revision = f" (revision {_code(base.revision)})" if base.revision else ""
-    what = "A LoRA adapter for" if form == "adapter" else "A fine-tuned version of"
+    kind = "A LoRA adapter for" if form == "adapter" else "A fine-tuned version of"
     parts = [
         f"---\n{yaml_format.dump(metadata)}---",
         f"# {_name(name.rpartition('/')[2])}",
-        f"{what} {_code(origin)}{revision}, trained by reinforcement learning with the GVM operator. The licences of "
+        f"{kind} {_code(origin)}{revision}, trained by reinforcement learning with the GVM operator. The licences of "
         f"that model{', of its teacher' * (spec.algorithm.teacher is not None)} and of the training data apply.",
         *(f"> **Warning.** {_plain(warning)}" for warning in health_warnings(spec, lines, chosen)),
         "## Training",
@@ -116,8 +116,10 @@ def _data(data: DataSpec) -> str:
 
 def _prompts(spec: JobSpec) -> dict[str, object]:
     fields = {"system_prompt", "prompt_template", "use_chat_template"}
-    forms = [each.model_dump(include=fields, exclude_none=True) for each in spec.dataset.sets]
-    form = {source.name: own for source, own in zip(spec.dataset.sources, forms, strict=False)} or forms[0]
+    forms = [data.model_dump(include=fields, exclude_none=True) for data in spec.dataset.sets]
+    form = {
+        source.name: source_form for source, source_form in zip(spec.dataset.sources, forms, strict=False)
+    } or forms[0]
     others: dict[str, object] = {"chatTemplateKwargs": spec.model.template_variables, "stop": list(spec.rollout.stop)}
     if spec.has_images:
         others |= {"maxImagePixels": spec.dataset.image_pixels, "processorKwargs": spec.model.processor_kwargs}
@@ -126,7 +128,7 @@ def _prompts(spec: JobSpec) -> dict[str, object]:
 
 def evaluation(run: RunDirectory, spec: JobSpec, lines: Sequence[IterationRecord], chosen: Chosen) -> Iterator[str]:
     """One line for each set and metric on which the chosen model was evaluated."""
-    for at, data in enumerate(spec.evaluation.datasets):
+    for index, data in enumerate(spec.evaluation.datasets):
         is_superseded = chosen.iteration in superseded(lines, data.name)
         records = _until(lines, chosen) if is_superseded else lines
         scores = scores_of(records, data.name)
@@ -136,14 +138,14 @@ def evaluation(run: RunDirectory, spec: JobSpec, lines: Sequence[IterationRecord
             if chosen.iteration not in values:
                 continue
             score = scores[chosen.iteration]
-            said = [f"{_name(data.name)} ({how}): {score.label(metric)} {score_text(score, metric)}"]
-            said += [f"{values[0]:.3f} before training"] if 0 in values else []
-            is_best = chosen.role == "best" and at == 0  # a choice by one metric favours the other one too
+            parts = [f"{_name(data.name)} ({how}): {score.label(metric)} {score_text(score, metric)}"]
+            parts += [f"{values[0]:.3f} before training"] if 0 in values else []
+            is_best = chosen.role == "best" and index == 0  # a choice by one metric favours the other one too
             if difference := change(run, records, data.name, chosen.iteration, metric=metric, is_best=is_best):
-                said += [f"change {difference.text}", difference.caveat * (metric == spec.evaluation.metric)]
+                parts += [f"change {difference.text}", difference.caveat * (metric == spec.evaluation.metric)]
             elif is_best and len(values.keys() - {0}) > 1:
-                said.append("the best of the run's evaluations, and so probably too high")
-            yield "; ".join(filter(None, [*said, score.overlap_remark]))
+                parts.append("the best of the run's evaluations, and so probably too high")
+            yield "; ".join(filter(None, [*parts, score.overlap_remark]))
         if chosen.iteration in scores and (changed := scoring_change(records, data.name)):
             yield f"{_name(data.name)}: {changed}"
         if is_superseded:

@@ -44,8 +44,8 @@ def exact_form(rows: Sequence[TaskRow], *, is_told: bool) -> tuple[str, str]:
     if pattern:
         return pattern, f"{_OTHERWISE} reply with the answer, and nothing else."
     if is_open and 2 * sum(bool(_ASKS_FOR_REASONS.search(row.text)) for row in rows) > len(rows):
-        what = f"exactly one of these: {labels}" if labels else "the answer."
-        return pattern_for([Form("Answer: "), BARE]), f'End with the line "Answer: X", where X is {what}'
+        expected = f"exactly one of these: {labels}" if labels else "the answer."
+        return pattern_for([Form("Answer: "), BARE]), f'End with the line "Answer: X", where X is {expected}'
     if labels:
         return "", f"Reply with exactly one of these, and nothing else: {labels}"
     return "", "Reply with the answer, and nothing else."

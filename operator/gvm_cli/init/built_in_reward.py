@@ -30,15 +30,15 @@ _NAMES: dict[Difference, str] = {"case": "letter case", "fullStop": "a final ful
 _OTHERWISE = "For another reward, give --reward math, exact or module:function, or the URL of a service."
 
 
-def built_in_reward(given: str, data: DataPlan, can_be_told: Callable[[str], bool]) -> RewardPlan:
-    """The plan for the type `given`, or if that is empty, for the type that the answers justify.
+def built_in_reward(option: str, data: DataPlan, can_be_told: Callable[[str], bool]) -> RewardPlan:
+    """The plan for the type in `option`, or if that is empty, for the type that the answers justify.
 
     Raises:
-        ValueError: they justify none, or it would misjudge most rows.
+        ValueError: the answers justify no built-in reward, or it would misjudge most rows.
     """
     rows = data.task.rows if data.task else []
-    reward_type, why = (given, "") if given else _justified_type(rows, data.answer.removesuffix(ITEMS))
-    pattern, instruction = math_form(rows) if reward_type == "math" else exact_form(rows, is_told=not given)
+    reward_type, why = (option, "") if option else _justified_type(rows, data.answer.removesuffix(ITEMS))
+    pattern, instruction = math_form(rows) if reward_type == "math" else exact_form(rows, is_told=not option)
     instruction, ignore = with_choice_texts(instruction, rows), _harmless_differences(reward_type, rows)
     notes = []
     if instruction and not can_be_told(instruction):
@@ -52,7 +52,7 @@ def built_in_reward(given: str, data: DataPlan, can_be_told: Callable[[str], boo
     elif rows:
         notes.append("No request for a form of the answer was recognised in the prompts.")
     plan = RewardPlan(type=reward_type, pattern=pattern, instruction=instruction, ignore=ignore, note=why)
-    if data.task and not given:
+    if data.task and not option:
         plan = corrected(plan, data.task)
     if instruction:
         notes.append(f'The model is told: "{instruction}"')
@@ -62,7 +62,7 @@ def built_in_reward(given: str, data: DataPlan, can_be_told: Callable[[str], boo
         notes.append(f"The reward ignores {' and '.join(_NAMES[difference] for difference in plan.ignore)}.")
     notes.insert(0, f"The reward is {plan.type}{plan.note}.")
     are_objects = bool(rows) and all(isinstance(row.problem.answer, dict) for row in rows)
-    return replace(plan, accepts=not are_objects, note=" ".join([*notes, *[_OTHERWISE] * (not given)]))
+    return replace(plan, accepts=not are_objects, note=" ".join([*notes, *[_OTHERWISE] * (not option)]))
 
 
 def _justified_type(rows: Sequence[TaskRow], column: str) -> tuple[str, str]:
@@ -87,13 +87,13 @@ def _refusal(unequal: Sequence[TaskRow], num_rows: int, column: str) -> str:
     ((kind, _),) = Counter(row.kind for row in unequal).most_common(1)
     answer = next(row.problem.answer for row in unequal if row.kind == kind)
     entry = f" (such as {column}.{next(iter(answer))})" if isinstance(answer, dict) else ""
-    other = f"give --answer-field if the final answers are elsewhere{entry}"
+    alternative = f"give --answer-field if the final answers are elsewhere{entry}"
     if kind in (AnswerKind.TESTS, AnswerKind.CODE):
-        other = "start from examples/unit_tests, which runs code in a sandbox"
+        alternative = "start from examples/unit_tests, which runs code in a sandbox"
     return (
         f"--reward: column {column!r} has {kind}, such as {str(answer)[:60]!r}, and no built-in reward can judge "
         f"{len(unequal)} of the {num_rows} rows tried; give --reward module:function or the URL of a service, or "
-        f"{other}. If responses must equal this text, give --reward exact"
+        f"{alternative}. If responses must equal this text, give --reward exact"
     )
 
 

@@ -39,7 +39,7 @@ def corrected(plan: RewardPlan, task: Task) -> RewardPlan:
     stricter = [ordered] if plan.type == "math" else []
     if stricter and all(map(_PLAIN_NUMBER.fullmatch, finals)):
         stricter.append(replace(exact, note=f", because {fault}"))
-    if better := next((other for other in stricter if not _fault(other, task)), None):
+    if better := next((candidate for candidate in stricter if not _fault(candidate, task)), None):
         return better
     raise ValueError(
         f"--reward is required here, because {fault}; give --reward module:function or the URL of a service. To write "

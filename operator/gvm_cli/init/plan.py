@@ -47,7 +47,7 @@ class DataPlan:
     lengths: Sequence[int] = ()
     """Characters of the different training prompts that were read, without the templates, in ascending order."""
     num_prompts: int = 0
-    """For training, with repeated rows counted once. Only a lower bound unless `is_counted`."""
+    """Number of training prompts, with repeated rows counted once. Only a lower bound unless `is_counted`."""
     is_counted: bool = False
     notes: Sequence[str] = ()
 
@@ -77,5 +77,8 @@ class RewardPlan:
 
     @property
     def may_be_graded(self) -> bool:
-        """Also true of a function that needs its own response format. For 0 and 1, the mean reward is the accuracy."""
+        """Whether it may give values other than 0 and 1, as a function that needs its own response format might.
+
+        Assuming so is harmless, because for 0 and 1 the mean reward is the accuracy.
+        """
         return self.is_graded or (self.type in ("python", "http") and not self.accepts)

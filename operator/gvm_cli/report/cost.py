@@ -117,10 +117,10 @@ def idle_share(lines: Sequence[IterationRecord], role: str) -> float:
 
 
 def _time_share(lines: Sequence[IterationRecord], read: Read) -> float:
-    known = [(or_nan(read(line)), or_nan(line.stage_seconds("total"))) for line in lines]
-    known = [(idle, seconds) for idle, seconds in known if not math.isnan(idle + seconds)]
-    seconds = sum(seconds for _, seconds in known)
-    return sum(idle * seconds for idle, seconds in known) / seconds if seconds else math.nan
+    recorded = [(or_nan(read(line)), or_nan(line.stage_seconds("total"))) for line in lines]
+    recorded = [(idle, seconds) for idle, seconds in recorded if not math.isnan(idle + seconds)]
+    seconds = sum(seconds for _, seconds in recorded)
+    return sum(idle * seconds for idle, seconds in recorded) / seconds if seconds else math.nan
 
 
 def stage_table(run: Run) -> Table:
@@ -136,11 +136,11 @@ def stage_table(run: Run) -> Table:
 def stage_seconds(lines: Sequence[IterationRecord]) -> dict[str, list[float]]:
     """Seconds of each stage by `stage_name`, one entry per record. `other` is the remaining time."""
     seconds = [line.seconds or {} for line in lines]
-    names = dict.fromkeys(name for each in seconds for name in each if name != "total")
-    stages = {stage_name(name): [each.get(name) or 0.0 for each in seconds] for name in names}
+    names = dict.fromkeys(name for by_stage in seconds for name in by_stage if name != "total")
+    stages = {stage_name(name): [by_stage.get(name) or 0.0 for by_stage in seconds] for name in names}
     accounted = [sum(spent) for spent in zip(*stages.values(), strict=True)]
-    totals = [each.get("total") or 0.0 for each in seconds]
-    other = [max(0.0, whole - known) for whole, known in zip(totals, accounted, strict=False)]
+    totals = [by_stage.get("total") or 0.0 for by_stage in seconds]
+    other = [max(0.0, whole - in_stages) for whole, in_stages in zip(totals, accounted, strict=False)]
     if sum(other) > 0.005 * sum(totals):
         stages["other"] = other
     return {name: spent for name, spent in stages.items() if sum(spent) > 0}
@@ -169,7 +169,7 @@ def _machines(run: Run, role: str) -> Table:
 
 
 def _signal(lines: Sequence[IterationRecord]) -> tuple[str, str, str]:
-    """Share of signal in the latest gradients, and the number of samples at which it would be half."""
+    """Share of signal in the latest gradients, and the number of samples at which signal would equal noise."""
     latest = [line for line in lines[-_LATEST:] if line.gradient_signal is not None]
     if not latest:
         return "gradient signal", "not measured", ""
@@ -181,7 +181,7 @@ def _signal(lines: Sequence[IterationRecord]) -> tuple[str, str, str]:
     return (
         "gradient signal",
         f"{signal:.0%}",
-        f"half of it at about {counted(max(enough, 1.0), 'sample')} per iteration",
+        f"signal equals noise at about {counted(max(enough, 1.0), 'sample')} per iteration",
     )
 
 

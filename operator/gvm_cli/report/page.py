@@ -115,7 +115,7 @@ def _learning(run: Run, drawn: Plots, compared: summary.Compared) -> list[str]:
 
 
 def _before_and_after(compared: summary.Compared, arguments: str) -> list[str]:
-    shown = [card for name, found in compared.items() for card in before_and_after_cards(name, found)]
+    shown = [card for name, comparison in compared.items() for card in before_and_after_cards(name, comparison)]
     about = f"Held-out prompts, chosen regardless of their results. To see all: gvm samples {arguments} --eval"
     return [paragraph(about, kind="muted"), cards(shown)] if shown else []
 

@@ -81,11 +81,11 @@ def series_plots(run: Run, section: Section, size: Size = "normal") -> list[Plot
 
 def _chart(chart: Chart, iterations: list[int], series: dict[str, list[float]], size: Size) -> Figure | None:
     if not chart.is_stacked:
-        is_named = any("*" in each.key for each in chart.series)
+        is_named = any("*" in definition.key for definition in chart.series)
         return line_chart(iterations, series, y=chart.unit, scale=chart.scale, size=size, has_legend=is_named)
     if series and chart.scale == "whole":
         sums = np.nansum(list(series.values()), axis=0)
-        series = {label: list(own / np.where(sums > 0, sums, np.nan)) for label, own in series.items()}
+        series = {label: list(ys / np.where(sums > 0, sums, np.nan)) for label, ys in series.items()}
     return stacked_chart(iterations, series, y=chart.unit, scale=chart.scale)
 
 
@@ -124,7 +124,9 @@ def _draw_evaluations(run: Run, metric: Metric, axes: Axes, *, by_tokens: bool) 
         x = [total_tokens(line) if by_tokens else line.iteration for line, _, _ in scored]
         y = np.array([value for _, _, value in scored])
         estimates = [score_estimate(score, metric) for _, score, _ in scored]
-        low, high = np.array([(each.low, each.high) if each else (np.nan, np.nan) for each in estimates]).T
+        low, high = np.array(
+            [(estimate.low, estimate.high) if estimate else (np.nan, np.nan) for estimate in estimates]
+        ).T
         axes.fill_between(x, low, high, color=colour, alpha=0.18, linewidth=0)
         axes.plot(x, y, color=colour, marker="o" if len(scored) <= MOST_DOTS else None, markersize=3, label=name)
     axes.set_xlabel("generated tokens" if by_tokens else "iteration")

@@ -112,7 +112,7 @@ def _short(value: float) -> str:
 
 
 def allocation_tiles(run: Run) -> list[tuple[str, str, str]]:
-    """The same for what was sampled, and with which effect."""
+    """Tiles (name, value, remark) for what was sampled, and with what effect."""
     return [*_spent(run.lines[-1], run.trained), *spending.tiles(run), _variance_tile(run)] if run.trained else []
 
 
@@ -176,7 +176,7 @@ def accuracy_table(run: Run, compared: Compared = NONE) -> Table:
     for name, metric in _measured(run, run.evaluation_sets):
         scored, change = run.curve(name, metric), _change(compared.get(name), metric, with_verdict=False)
         (since, first, _), (_, last, _) = scored[0], scored[-1]
-        best_line, _, best = max(reversed(scored), key=lambda each: each[2])
+        best_line, _, best = max(reversed(scored), key=lambda point: point[2])
         table.append(
             (
                 _title(run, name, metric),
@@ -190,7 +190,7 @@ def accuracy_table(run: Run, compared: Compared = NONE) -> Table:
         )
         for k, chance in (last.pass_at or {}).items() if metric == "accuracy" else ():
             before = (first.pass_at or {}).get(k)
-            shares = ("–" if each is None else f"{each:.1%}" for each in (before, chance if len(scored) > 1 else None))
+            shares = ("–" if rate is None else f"{rate:.1%}" for rate in (before, chance if len(scored) > 1 else None))
             table.append((f"{name} pass@{k}", *shares, *[""] * 5))
     return table
 
@@ -205,7 +205,7 @@ def evaluation_table(run: Run) -> Table:
     """Header and a row for each evaluation: the cost until then, and the results on each set."""
     measured = _measured(run, run.evaluation_sets)
     scores = {name: scores_of(run.lines, name) for name in run.evaluation_sets}
-    header = ("iteration", "samples", "tokens generated", "wall time", *(_title(run, *each) for each in measured))
+    header = ("iteration", "samples", "tokens generated", "wall time", *(_title(run, *column) for column in measured))
     chosen = run.evaluated
     if len(chosen) > _MOST_EVALUATIONS:
         last = len(chosen) - 1

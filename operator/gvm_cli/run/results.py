@@ -71,27 +71,27 @@ def _held_out(run: RunDirectory, spec: JobSpec, lines: Sequence[IterationRecord]
 
 def _course(run: RunDirectory, lines: Sequence[IterationRecord], name: str, metric: Metric) -> str:
     """The first and the last result, and the change between them."""
-    scores, measured, said = scores_of(lines, name), list(values_of(lines, name, metric)), []
+    scores, measured, parts = scores_of(lines, name), list(values_of(lines, name, metric)), []
     for iteration in sorted({*measured[:1], *measured[-1:]}):
         score, when = scores[iteration], f"after iteration {iteration}" if iteration else "before training"
         unjudged = f", {percent(score.unjudged_fraction)} not judged" if score.unjudged_fraction else ""
-        said.append(f"{score_text(score, metric)} {when}{unjudged}")
+        parts.append(f"{score_text(score, metric)} {when}{unjudged}")
     if difference := change(run, lines, name, metric=metric):
-        said.append(f"change {difference.text}")
-    return "\n".join(said)
+        parts.append(f"change {difference.text}")
+    return "\n".join(parts)
 
 
 def _training(lines: Sequence[IterationRecord], *, has_one_reward: bool) -> dict[str, str]:
     last = lines[-1]
     num_samples = last.samples_total or total(lines, lambda line: line.num_samples)
     num_tokens = last.tokens_total or total(lines, lambda line: line.tokens_generated)
-    said = [counted(num_samples, "response") + (f" with {counted(num_tokens, 'token')}" if num_tokens else "")]
+    parts = [counted(num_samples, "response") + (f" with {counted(num_tokens, 'token')}" if num_tokens else "")]
     if (with_gradient := gradient_share(lines)) is not None:
-        said.append(f"{percent(with_gradient)} of the sampled groups gave a gradient")
+        parts.append(f"{percent(with_gradient)} of the sampled groups gave a gradient")
     if has_one_reward and len(rewards := [line.reward_mean for line in lines if line.reward_mean is not None]) > 1:
-        said.append(f"mean reward {rewards[0]:.3f} at first, {rewards[-1]:.3f} at the end")
+        parts.append(f"mean reward {rewards[0]:.3f} at first, {rewards[-1]:.3f} at the end")
     return {
-        "training samples": "\n".join(said),
+        "training samples": "\n".join(parts),
         "optimiser steps": "" if last.step is None else f"{last.step:,} in {counted(last.iteration, 'iteration')}",
     }
 
@@ -109,13 +109,13 @@ def _best(run: RunDirectory, spec: JobSpec, lines: Sequence[IterationRecord]) ->
     iteration = best.iteration
     path = run.best_model if run.best_model.resolve() == best.model.resolve() else best.model
     values, label = values_of(lines, name, metric), scores_of(lines, name)[iteration].label(metric)
-    said = [str(path), f"iteration {iteration}, {label} {values[iteration]:.3f} on {name}"]
+    parts = [str(path), f"iteration {iteration}, {label} {values[iteration]:.3f} on {name}"]
     if 0 in values and values[iteration] <= values[0]:
-        said.append(f"no higher than before training ({values[0]:.3f})")
+        parts.append(f"no higher than before training ({values[0]:.3f})")
     elif iteration == lines[-1].iteration:
-        said.append("the same model as the final one")
+        parts.append("the same model as the final one")
     elif (difference := change(run, lines, name, iteration, metric=metric, is_best=True)) and difference.caveat:
-        said += [f"change {difference.text}", difference.caveat]
+        parts += [f"change {difference.text}", difference.caveat]
     if len(set(values.values())) == 1 < len(set(values_of(lines, name, "reward").values())):
-        said.append("only the mean reward has changed; to choose by that, set spec.evaluation.metric: reward")
-    return "\n".join(said)
+        parts.append("only the mean reward has changed; to choose by that, set spec.evaluation.metric: reward")
+    return "\n".join(parts)

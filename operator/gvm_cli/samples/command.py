@@ -110,13 +110,13 @@ def samples(
 
     Example: gvm samples arithmetic -n research
     """
-    for given in short or ():
-        if given.isdecimal():
-            limit = int(given)
-        elif re.fullmatch(r"[a-z0-9][a-z0-9-]*", given):
-            namespace = given
+    for argument in short or ():
+        if argument.isdecimal():
+            limit = int(argument)
+        elif re.fullmatch(r"[a-z0-9][a-z0-9-]*", argument):
+            namespace = argument
         else:
-            raise ValueError(f"-n {given!r} is neither a namespace nor a number of 0 or more")
+            raise ValueError(f"-n {argument!r} is neither a namespace nor a number of 0 or more")
     query = Query(
         prompt_id=prompt,
         source=source,
@@ -139,8 +139,10 @@ def samples(
             if changed and len(files) < 2:
                 raise ValueError("--changed: needs two evaluations, and there is one; use --eval, or more iterations")
             location.fetch(list(files.values()))
-            found = by_prompt(location.directory, files, query, _columns(as_json=as_json), only_changed=changed)
-            _print_prompts(*found, as_json=as_json)
+            prompts_and_count = by_prompt(
+                location.directory, files, query, _columns(as_json=as_json), only_changed=changed
+            )
+            _print_prompts(*prompts_and_count, as_json=as_json)
             return
         location.list_samples()
         files = choose(sample_files(location.directory), iteration)

@@ -25,8 +25,8 @@ def evaluation_files(run_dir: Path, asked: str | None, source: str | None) -> tu
         files = choose(files, asked, what="evaluations") if asked else files
         lines = [line for line in run.read_metrics().records if min(files) <= line.iteration <= max(files)]
         outdated, remark = _last_superseded(lines, source)
-        first = min((at for at in files if at > outdated), default=max(files))
-        return files if asked else {at: files[at] for at in (first, max(files))}, remark
+        first = min((iteration for iteration in files if iteration > outdated), default=max(files))
+        return files if asked else {iteration: files[iteration] for iteration in (first, max(files))}, remark
     spec = run.read_job().spec
     if not spec.evaluation.datasets:
         why = "its job has no spec.evaluation.datasets"
@@ -55,7 +55,7 @@ def by_prompt(
     matching = find(run_dir, {last: files[last]}, replace(query, limit=0), _keys(query))
     prompts = list(dict.fromkeys(map(_prompt, matching)))
     if only_changed:
-        before, after = (_num_accepted(run_dir, {at: files[at]}) for at in (min(files), last))
+        before, after = (_num_accepted(run_dir, {iteration: files[iteration]}) for iteration in (min(files), last))
         prompts = [prompt for prompt in prompts if before.get(prompt, 0) != after.get(prompt, 0)]
     chosen: dict[tuple[str, str], list[Row]] = {prompt: [] for prompt in prompts[: query.limit or None]}
     for row in find(run_dir, files, Query(prompt_id=query.prompt_id, source=query.source), columns):
