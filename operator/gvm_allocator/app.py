@@ -104,7 +104,7 @@ def create_app(
 
 @asynccontextmanager
 async def _many_threads(app: FastAPI) -> AsyncIterator[None]:  # noqa: ARG001 (the interface)
-    """Requests run on threads. Changes wait for each other on theirs, and leave enough for the page and the probes."""
+    """Raise the thread limit, so that changes waiting for the lock leave enough threads for the page and the probes."""
     to_thread.current_default_thread_limiter().total_tokens = _MOST_REQUESTS
     yield
 
@@ -149,18 +149,18 @@ def _job_routes(jobs: Jobs, metrics: Metrics, bearer: Bearer) -> APIRouter:
     @router.post("/plans", response_model=Plan)
     def plan(job: str, body: PlanRequest) -> Response:
         started = time.perf_counter()
-        made, is_repeat = jobs.plan(job, body)
+        new_plan, is_repeat = jobs.plan(job, body)
         if not is_repeat:
-            metrics.planned(job, made, time.perf_counter() - started)
-        return _json(made)
+            metrics.planned(job, new_plan, time.perf_counter() - started)
+        return _json(new_plan)
 
     @router.post("/rules", response_model=Rules)
     def rules(job: str, body: RulesRequest) -> Response:
         started = time.perf_counter()
-        made, is_repeat = jobs.rules(job, body)
+        new_rules, is_repeat = jobs.rules(job, body)
         if not is_repeat:
-            metrics.ruled(job, made, time.perf_counter() - started)
-        return _json(made)
+            metrics.ruled(job, new_rules, time.perf_counter() - started)
+        return _json(new_rules)
 
     @router.post("/gradients", response_model=GradientsResponse)
     def gradients(job: str, body: GradientsRequest) -> Response:

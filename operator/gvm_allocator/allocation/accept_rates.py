@@ -19,7 +19,7 @@ class SourceModels:
         self._models = {int(row[0]): RateModel.from_numbers(row[1:]) for row in numbers if row}
 
     def numbers(self) -> list[list[float]]:
-        """For each source, its number and then those of its model."""
+        """One list per source: the source's number, followed by the state of its model."""
         return [[source, *model.numbers()] for source, model in self._models.items()]
 
     def forecast(
@@ -28,25 +28,25 @@ class SourceModels:
         """The two counts of each row's Beta distribution, shape (m,) each, and the prior that they include."""
         history = _history(rows, policy_version, known)
         counts, prior = np.empty((2, 2, len(rows)))
-        for source, some in _by_source(rows):
+        for source, members in _by_source(rows):
             model = self._models.get(source, RateModel())
-            counts[:, some], prior[:, some] = model.forecast(history.of(some)), model.prior[:, None]
+            counts[:, members], prior[:, members] = model.forecast(history.of(members)), model.prior[:, None]
         origin: PriorSource = "population" if self._models else "fixed"
         strength = float(prior.sum()) / max(len(rows), 1)
         return counts[0], counts[1], Prior(source=origin, a=prior[0], b=prior[1], strength=strength)
 
-    def fit_and_forget(self, everyone: Rows, at: IntArray, request: ObserveRequest, results: FloatArray) -> None:
-        """Fit the models to new results, and let the earlier ones of the rows `at` fade as the models now say."""
-        rows, outcomes = everyone.of(at), request.outcomes
+    def fit_and_forget(self, all_rows: Rows, at: IntArray, request: ObserveRequest, results: FloatArray) -> None:
+        """Fit the models to new results, and discount the earlier results of the rows `at` as the new fit says."""
+        rows, outcomes = all_rows.of(at), request.outcomes
         known = known_counts([o.known_accepted for o in outcomes], [o.known_samples for o in outcomes], at.size)
-        history, left = _history(rows, request.policy_version, known), np.empty_like(results)
-        for source, some in _by_source(rows):
+        history, remembered = _history(rows, request.policy_version, known), np.empty_like(results)
+        for source, members in _by_source(rows):
             model = self._models.get(source, RateModel())
-            self._models[source] = model = model.after(history.of(some), results[:, some], request.policy_version)
-            left[:, some] = model.remembered(history.of(some))
-        share = (left.sum(axis=0) + 1e-9) / (history.own.sum(axis=0) + 1e-9)
-        everyone["accepted"][at], everyone["rejected"][at] = left
-        everyone["samples"][at], everyone["tokens"][at] = share * rows["samples"], share * rows["tokens"]
+            self._models[source] = model = model.after(history.of(members), results[:, members], request.policy_version)
+            remembered[:, members] = model.remembered(history.of(members))
+        share = (remembered.sum(axis=0) + 1e-9) / (history.own.sum(axis=0) + 1e-9)
+        all_rows["accepted"][at], all_rows["rejected"][at] = remembered
+        all_rows["samples"][at], all_rows["tokens"][at] = share * rows["samples"], share * rows["tokens"]
 
 
 def discount_of(allocation: AllocationSpec) -> float:
@@ -82,7 +82,8 @@ def accept_rates(rows: Rows, allocation: AllocationSpec, policy_version: int) ->
 
 
 def num_alike(rows: Rows) -> IntArray:
-    """Number of visits in a row with equal results, including the newest. Visits without judged samples are ignored."""
+    """Number of consecutive visits with equal results, including the newest. Visits without judged samples are
+    ignored."""
     accepted, rejected, earlier = rows["now_accepted"] > 0, rows["now_rejected"] > 0, rows["earlier_alike"]
     longer = np.where(accepted, np.maximum(earlier, 0) + 1, np.minimum(earlier, 0) - 1)
     num: IntArray = np.where(accepted & rejected, 0, np.where(accepted | rejected, longer, earlier))
@@ -90,9 +91,9 @@ def num_alike(rows: Rows) -> IntArray:
 
 
 def _history(rows: Rows, policy_version: int, known: FloatArray | None) -> History:
-    own = np.array([rows["accepted"], rows["rejected"]])
+    counts = np.array([rows["accepted"], rows["rejected"]])
     age = np.maximum(policy_version - rows["policy_version"], 0)
-    return History(own, age, np.zeros_like(own) if known is None else known)
+    return History(counts, age, np.zeros_like(counts) if known is None else known)
 
 
 def _by_source(rows: Rows) -> list[tuple[int, IntArray]]:

@@ -50,10 +50,10 @@ def apportion(
     sizes = floors.copy()
     spare = budget - int(floors.sum())
     positive, zero = np.flatnonzero(coefficients), np.flatnonzero(coefficients == 0)
-    given = min(spare, int((caps - floors)[positive].sum()))
+    for_positive = min(spare, int((caps - floors)[positive].sum()))
     for chosen, roots, share in (
-        (positive, np.sqrt(coefficients[positive]), given),
-        (zero, np.ones(zero.size), spare - given),
+        (positive, np.sqrt(coefficients[positive]), for_positive),
+        (zero, np.ones(zero.size), spare - for_positive),
     ):
         if share:
             sizes[chosen] = _optimum(roots, int(floors[chosen].sum()) + share, floors[chosen], caps[chosen])
@@ -72,16 +72,16 @@ def _bounds(
 
 def _optimum(roots: FloatArray, budget: int, floor: IntArray, cap: IntArray) -> IntArray:
     """As `apportion`, for √v > 0 and a budget known to be feasible."""
-    without = np.flatnonzero((floor == 0) & (cap > 0))
+    no_floor = np.flatnonzero((floor == 0) & (cap > 0))
     spare = budget - int(floor.sum())
-    if without.size and spare <= without.size:
+    if no_floor.size and spare <= no_floor.size:
         # Every first sample has infinite gain, and the budget does not cover all of them.
         sizes = floor.copy()
-        sizes[without[_largest(roots[without], spare)]] = 1
+        sizes[no_floor[_largest(roots[no_floor], spare)]] = 1
         return sizes
-    if without.size:
+    if no_floor.size:
         floor = floor.copy()
-        floor[without] = 1
+        floor[no_floor] = 1
     fewer, more = _bracket(roots, budget, floor, cap)
     undecided = np.flatnonzero(more > fewer)
     steps = (more - fewer)[undecided]

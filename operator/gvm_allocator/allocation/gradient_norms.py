@@ -12,14 +12,14 @@ _ENOUGH_ALIKE = 4
 
 
 def grad_norms(
-    rows: Rows, everyone: Rows, allocation: AllocationSpec, policy_version: int, *, before: int | None
+    rows: Rows, all_rows: Rows, allocation: AllocationSpec, policy_version: int, *, before: int | None
 ) -> FloatArray:
     """G of `rows`, from visits before the iteration `before`. If unknown, that of prompts with a similar rate."""
     smoothing = allocation.grad_norm.smoothing
     squares, is_known = smoothed_squares(rows, smoothing, before)
     if not is_known.all():
-        rates, all_rates = (accept_rates(each, allocation, policy_version) for each in (rows, everyone))
-        squares = np.where(is_known, squares, _squares_of_the_like(rates, rows, all_rates, everyone, smoothing))
+        rates, all_rates = (accept_rates(subset, allocation, policy_version) for subset in (rows, all_rows))
+        squares = np.where(is_known, squares, _squares_of_similar(rates, rows, all_rates, all_rows, smoothing))
     grad_norm: FloatArray = np.sqrt(squares)
     return grad_norm
 
@@ -42,23 +42,23 @@ def pair_worth(rows: Rows, allocation: AllocationSpec, policy_version: int) -> F
     return worth
 
 
-def _squares_of_the_like(
-    rates: FloatArray, rows: Rows, all_rates: FloatArray, everyone: Rows, smoothing: float
+def _squares_of_similar(
+    rates: FloatArray, rows: Rows, all_rates: FloatArray, all_rows: Rows, smoothing: float
 ) -> FloatArray:
     """Mean G² of the other prompts whose acceptance rate is in the same tenth, or of all others if those are few.
 
     Args:
         rates: p of the requested prompts, shape (m,). `rows` is their state.
-        all_rates: p of all prompts ever seen. `everyone` is their state.
+        all_rates: p of all prompts ever seen. `all_rows` is their state.
     """
-    squares, known = smoothed_squares(everyone, smoothing, None)
-    own_squares, own_known = smoothed_squares(rows, smoothing, None)
+    squares, all_known = smoothed_squares(all_rows, smoothing, None)
+    row_squares, is_known = smoothed_squares(rows, smoothing, None)
     tenths, all_tenths = tenth(rates), tenth(all_rates)
-    sums = np.bincount(all_tenths[known], weights=squares[known], minlength=10)
-    counts = np.bincount(all_tenths[known], minlength=10)
-    own = np.where(own_known, own_squares, 0.0)
-    like, num_like = sums[tenths] - own, counts[tenths] - own_known
-    others, num_others = sums.sum() - own, counts.sum() - own_known
+    sums = np.bincount(all_tenths[all_known], weights=squares[all_known], minlength=10)
+    counts = np.bincount(all_tenths[all_known], minlength=10)
+    excluded = np.where(is_known, row_squares, 0.0)
+    similar, num_similar = sums[tenths] - excluded, counts[tenths] - is_known
+    others, num_others = sums.sum() - excluded, counts.sum() - is_known
     usual = np.where(num_others > 0, others / np.maximum(num_others, 1), 1.0)
-    mean: FloatArray = np.where(num_like >= _ENOUGH_ALIKE, like / np.maximum(num_like, 1), usual)
+    mean: FloatArray = np.where(num_similar >= _ENOUGH_ALIKE, similar / np.maximum(num_similar, 1), usual)
     return np.where(mean > 0, mean, 0.0)  # a difference of sums can be slightly below 0

@@ -12,7 +12,7 @@ import numpy as np
 from gvm_allocator.allocation.arrays import BoolArray, FloatArray, IntArray
 
 _SHRINKAGE = 0.5
-"""Number of responses of usual length that are added to a prompt's own."""
+"""Number of responses of usual length that are added to each prompt's observed responses, as a prior."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -56,7 +56,7 @@ def usual_lengths(
     Args:
         accepted: weighted number of accepted responses to each prompt, shape (N,).
         rejected: the same for rejected ones.
-        tokens: of both together, with the same weights, shape (N,).
+        tokens: total tokens of both, with the same weights, shape (N,).
         default: length to assume before there are any responses.
     """
     num = accepted + rejected
@@ -66,11 +66,11 @@ def usual_lengths(
     # Sums and not `@`, whose threads wait for each other on a busy machine, and whose last bits depend on their number.
     k_squares, r_squares, products = ((weight * x).sum() for x in (k**2, r**2, k * r))
     # If there is nothing to tell the results apart, one assumed response of mean length for each result decides.
-    both = np.linalg.solve(
+    means = np.linalg.solve(
         [[k_squares + 1.0, products], [products, r_squares + 1.0]],
         [(weight * k * total).sum() + mean, (weight * r * total).sum() + mean],
     )
-    return max(float(both[0]), 1.0), max(float(both[1]), 1.0)
+    return max(float(means[0]), 1.0), max(float(means[1]), 1.0)
 
 
 def lengths_of(accepted: FloatArray, rejected: FloatArray, tokens: FloatArray, usual: tuple[float, float]) -> Lengths:
@@ -79,7 +79,7 @@ def lengths_of(accepted: FloatArray, rejected: FloatArray, tokens: FloatArray, u
     Args:
         accepted: weighted number of accepted responses to each of m prompts, see `usual_lengths`.
         rejected: the same for rejected ones.
-        tokens: of both together.
+        tokens: total tokens of both.
         usual: mean tokens of accepted and of rejected responses.
     """
     added = _SHRINKAGE * sum(usual) / 2.0

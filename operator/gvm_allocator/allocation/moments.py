@@ -22,8 +22,8 @@ _SCATTER = 1.0 / 7.0
 """Relative standard deviation of a product of two different gradients: they vary in about fifty directions. A mean of n
 products cannot show that ‖μ‖² is below this value over √n, so lower estimates are raised to it."""
 
-_OWN_PAIRS = 4.0
-_LIKE_PAIRS = 20.0
+_PROMPT_PAIRS = 4.0
+_SIMILAR_PAIRS = 20.0
 """Number of pairs at which a prompt's own moments, or those of prompts with a similar p, count as much as the moments
 of all prompts."""
 
@@ -68,7 +68,7 @@ class Population:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PromptMoments:
-    """Of m prompts, in units of the population's ‖δ‖²; each of shape (m,)."""
+    """Gradient moments of m prompts, in units of the population's ‖δ‖²; each of shape (m,)."""
 
     scale: FloatArray
     """‖δ_i‖²"""
@@ -85,30 +85,30 @@ def population(sums: PairSums) -> Population | None:
         return None
     share, square = shares / pairs, float(total.squares[0]) / pairs
     sq_mean = min(max(float(total.products[0]) / pairs, _SCATTER * square / math.sqrt(pairs)), square)
-    shown = share * (square - sq_mean) / sq_mean
-    noise = (pairs * shown + PRIOR_PAIRS * PRIOR_NOISE) / (pairs + PRIOR_PAIRS)
+    measured_noise = share * (square - sq_mean) / sq_mean
+    noise = (pairs * measured_noise + PRIOR_PAIRS * PRIOR_NOISE) / (pairs + PRIOR_PAIRS)
     # The expected squares: ‖μ‖² + σ² = (share + r)‖δ‖².
     return Population(noise=noise, square=square / (share + noise), num_pairs=pairs)
 
 
 def prompt_moments(
-    own: PairSums, rates: FloatArray, everyone: PairSums, all_rates: FloatArray, of_all: Population
+    sums: PairSums, rates: FloatArray, all_sums: PairSums, all_rates: FloatArray, overall: Population
 ) -> PromptMoments:
     """Moments of each prompt, shrunk towards those of prompts with a similar p, and these towards those of all.
 
     Estimates are linear in the sums, which keeps averages over prompts unbiased.
 
     Args:
-        own: sums of the m prompts. `rates` are their estimated p, shape (m,).
-        everyone: sums of all prompts ever seen. `all_rates` are their estimated p.
-        of_all: `population(everyone)`.
+        sums: sums of the m prompts. `rates` are their estimated p, shape (m,).
+        all_sums: sums of all prompts ever seen. `all_rates` are their estimated p.
+        overall: `population(all_sums)`.
     """
-    like = everyone.grouped(tenth(all_rates), 10)
-    like_scale = _regressed(like, of_all, np.ones(10), _LIKE_PAIRS)
-    like_noise = _shrunk(like, of_all.square, np.full(10, of_all.noise), _LIKE_PAIRS)
+    similar = all_sums.grouped(tenth(all_rates), 10)
+    similar_scale = _regressed(similar, overall, np.ones(10), _SIMILAR_PAIRS)
+    similar_noise = _shrunk(similar, overall.square, np.full(10, overall.noise), _SIMILAR_PAIRS)
     tenths = tenth(rates)
-    scale = _regressed(own, of_all, like_scale[tenths], _OWN_PAIRS)
-    noise = _shrunk(own, of_all.square, like_noise[tenths], _OWN_PAIRS)
+    scale = _regressed(sums, overall, similar_scale[tenths], _PROMPT_PAIRS)
+    noise = _shrunk(sums, overall.square, similar_noise[tenths], _PROMPT_PAIRS)
     # Without a gradient of its own, a prompt would have no error either.
     return PromptMoments(scale=np.maximum(scale, _LEAST), noise=np.maximum(noise, 0.0))
 
@@ -116,7 +116,7 @@ def prompt_moments(
 _LEAST = 0.01
 
 
-def _regressed(sums: PairSums, of_all: Population, prior: FloatArray, strength: float) -> FloatArray:
+def _regressed(sums: PairSums, overall: Population, prior: FloatArray, strength: float) -> FloatArray:
     """‖δ‖² by a least-squares fit of products to shares, with a prior worth a given number of pairs.
 
     A product is share·‖δ‖² on average. It varies because the share varies between prompts, and by about r/4 because
@@ -124,15 +124,15 @@ def _regressed(sums: PairSums, of_all: Population, prior: FloatArray, strength: 
     solved. Least squares take this into account; a ratio of sums would not.
     """
     share = sums.shares / np.maximum(sums.pairs, 1e-9)
-    prior_weight = strength * (share**2 + (of_all.noise / 4.0) ** 2)
-    told = share * sums.products / of_all.square
-    scale: FloatArray = (told + prior_weight * prior) / (share * sums.shares + prior_weight)
+    prior_weight = strength * (share**2 + (overall.noise / 4.0) ** 2)
+    evidence = share * sums.products / overall.square
+    scale: FloatArray = (evidence + prior_weight * prior) / (share * sums.shares + prior_weight)
     return scale
 
 
 def _shrunk(sums: PairSums, square: float, prior: FloatArray, strength: float) -> FloatArray:
-    moved: FloatArray = ((sums.squares - sums.products) / square + strength * prior) / (sums.pairs + strength)
-    return moved
+    shrunk: FloatArray = ((sums.squares - sums.products) / square + strength * prior) / (sums.pairs + strength)
+    return shrunk
 
 
 def tenth(rates: FloatArray) -> IntArray:

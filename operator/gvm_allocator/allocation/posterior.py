@@ -28,7 +28,7 @@ _DISCOUNTED = ("accepted", "rejected", "samples", "tokens")
 _PAIRS = ("pairs", "pair_products", "pair_squares", "pair_shares")
 _SHOWN = ("accepted", "rejected", "samples", "tokens", "num_visits", "policy_version")
 """What `describe` returns of each prompt, in this order."""
-_OF_THE_VISIT = (
+_VISIT_COLUMNS = (
     "visit_square_sum",
     "visit_norms",
     "pilot_samples",
@@ -79,13 +79,13 @@ class Posterior:
         return len(self._position)
 
     @property
-    def _everyone(self) -> Rows:
+    def _all_rows(self) -> Rows:
         return self._rows.of(slice(len(self._position)))
 
     @property
     def may_measure(self) -> bool:
         """Whether the job measures gradients. True until the first results."""
-        rows = self._everyone
+        rows = self._all_rows
         return not len(rows) or bool(((rows["visit_norms"] > 0) | (rows["earlier_visits"] > 0)).any())
 
     @property
@@ -98,11 +98,11 @@ class Posterior:
         return [self._position.get(prompt_id, -1) for prompt_id in ids]
 
     def rows(self, ids: Sequence[str]) -> list[tuple[Any, ...]]:
-        """Their state as plain numbers, in the order of ROW's columns."""
+        """The state of these prompts as plain numbers, in the order of ROW's columns."""
         return self._gather(ids).tolist()
 
     def models(self) -> list[list[float]]:
-        """For each source, its number and then those of its `RateModel`."""
+        """One list per source: the source's number, followed by the state of its `RateModel`."""
         return self._models.numbers()
 
     def observe(self, request: ObserveRequest, allocation: AllocationSpec) -> None:
@@ -171,7 +171,7 @@ class Posterior:
         self, ids: Sequence[str] | None, allocation: AllocationSpec, *, policy_version: int
     ) -> tuple[PairSums, FloatArray]:
         """Sums over compared pairs at a policy version, for the given prompts or all of them, and their estimated p."""
-        rows = self._everyone if ids is None else self._gather(ids)
+        rows = self._all_rows if ids is None else self._gather(ids)
         worth = pair_worth(rows, allocation, policy_version)
         pairs, products, squares, shares = (worth * rows[column] for column in _PAIRS)
         sums = PairSums(pairs=pairs, products=products, squares=squares, shares=shares)
@@ -197,7 +197,7 @@ class Posterior:
         rows = self._gather(ids)
         accept_rate = accept_rates(rows, allocation, policy_version)
         before = iteration if gradient_source == "lagged" else None
-        grad_norm = grad_norms(rows, self._everyone, allocation, policy_version, before=before)
+        grad_norm = grad_norms(rows, self._all_rows, allocation, policy_version, before=before)
         return Belief(accept_rate=accept_rate, grad_norm=grad_norm, num_observed=rows["num_judged"])
 
     def believe_beta(
@@ -227,7 +227,7 @@ class Posterior:
             a=a,
             b=b,
             lengths=self._lengths(rows, default=response_tokens),
-            grad_norm=grad_norms(rows, self._everyone, allocation, policy_version, before=None),
+            grad_norm=grad_norms(rows, self._all_rows, allocation, policy_version, before=None),
             num_observed=rows["num_judged"],
             num_visits=rows["num_visits"],
             judged_share=(rows["accepted"] + rows["rejected"] + 1.0) / (rows["samples"] + 1.0),
@@ -237,15 +237,15 @@ class Posterior:
 
     def _lengths(self, rows: Rows, *, default: float) -> Lengths:
         """Expected lengths for these rows, from their own responses and the usual ones of their source."""
-        everyone, lengths = self._everyone, Lengths(accepted=np.empty(len(rows)), rejected=np.empty(len(rows)))
-        seen = (everyone["accepted"], everyone["rejected"], _judged_tokens(everyone))
-        own = (rows["accepted"], rows["rejected"], _judged_tokens(rows))
+        all_rows, lengths = self._all_rows, Lengths(accepted=np.empty(len(rows)), rejected=np.empty(len(rows)))
+        all_counts = (all_rows["accepted"], all_rows["rejected"], _judged_tokens(all_rows))
+        counts = (rows["accepted"], rows["rejected"], _judged_tokens(rows))
         for source in np.unique(rows["source"]):
-            is_alike, at = everyone["source"] == source, rows["source"] == source
+            is_alike, at = all_rows["source"] == source, rows["source"] == source
             alike = is_alike if source and is_alike.any() else slice(None)
-            usual = usual_lengths(seen[0][alike], seen[1][alike], seen[2][alike], default=default)
-            found = lengths_of(own[0][at], own[1][at], own[2][at], usual)
-            lengths.accepted[at], lengths.rejected[at] = found.accepted, found.rejected
+            usual = usual_lengths(all_counts[0][alike], all_counts[1][alike], all_counts[2][alike], default=default)
+            estimated = lengths_of(counts[0][at], counts[1][at], counts[2][at], usual)
+            lengths.accepted[at], lengths.rejected[at] = estimated.accepted, estimated.rejected
         return lengths
 
     def _beta(
@@ -299,18 +299,18 @@ class Posterior:
                 id=prompt_id,
                 accepted=accepted,
                 rejected=rejected,
-                grad_norm=math.sqrt(square) if known else None,
+                grad_norm=math.sqrt(square) if has_norm else None,
                 mean_tokens=tokens / samples if samples > 0 else None,
                 num_visits=num_visits,
                 last_policy_version=version if num_visits else -1,
             )
-            for prompt_id, square, known, accepted, rejected, samples, tokens, num_visits, version in zip(
+            for prompt_id, square, has_norm, accepted, rejected, samples, tokens, num_visits, version in zip(
                 ids, squares.tolist(), is_known.tolist(), *(rows[column].tolist() for column in _SHOWN), strict=True
             )
         ]
 
     def _log_visits(self, at: IntArray, request: ObserveRequest, judged: IntArray, accepted: IntArray) -> None:
-        """Called before the results are added, because the visit was predicted from the counts before it."""
+        """Log the visits. Call it before adding the results, because each visit was predicted from earlier counts."""
         self.visit_log.add(
             request.policy_version,
             np.array([outcome.predicted_rate or 0.0 for outcome in request.outcomes], dtype=np.float64),
@@ -339,7 +339,7 @@ class Posterior:
         rows["earlier_square"][begun] = squares
         rows["earlier_visits"][begun] += rows["visit_norms"][begun] > 0
         rows["earlier_alike"][begun] = num_alike(rows.of(begun))
-        for column in _OF_THE_VISIT:
+        for column in _VISIT_COLUMNS:
             rows[column][begun] = 0
         rows["visit"][begun] = request.iteration
         rows["num_visits"][begun] += 1

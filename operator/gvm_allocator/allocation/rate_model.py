@@ -26,10 +26,10 @@ _START_PRECISION = np.diag(np.repeat([1.0, 3.0, 2.0], 2) ** -2)
 _LIMITS = np.repeat([(-5.0, 5.0), (-9.0, 4.0), (-7.0, 1.0)], 2, axis=0)
 
 _KEPT = 0.9
-"""Share of the evidence for the six numbers that is left after a policy version."""
+"""Share of the evidence for the six parameters that is left after a policy version."""
 
 MOST_KNOWN = 32
-"""Known results of a prompt count for at most this many, so that its own can overrule them."""
+"""Results from before the run count as at most this many samples, so that new results can overrule them."""
 
 
 class History(NamedTuple):
@@ -41,9 +41,9 @@ class History(NamedTuple):
     """Policy versions since then, shape (m,)."""
     known: FloatArray
 
-    def of(self, some: IntArray) -> "History":
-        """Some of the prompts."""
-        return History(self.own[:, some], self.age[some], self.known[:, some])
+    def of(self, indices: IntArray) -> "History":
+        """The history of the prompts at these indices."""
+        return History(self.own[:, indices], self.age[indices], self.known[:, indices])
 
 
 def known_counts(accepted: Sequence[float], samples: Sequence[float], num_prompts: int) -> FloatArray:
@@ -56,19 +56,19 @@ def known_counts(accepted: Sequence[float], samples: Sequence[float], num_prompt
 
 @dataclass(frozen=True, slots=True, eq=False)
 class RateModel:
-    """The six numbers for the prompts of one source, and how sure they are (a Laplace approximation)."""
+    """The six parameters for the prompts of one source, and their uncertainty (a Laplace approximation)."""
 
     logs: FloatArray = field(default_factory=_START.copy)
     precision: FloatArray = field(default_factory=_START_PRECISION.copy)
     policy_version: int = 0
-    """Of the newest results."""
+    """The policy version of the newest results."""
 
     @classmethod
     def from_numbers(cls, numbers: Sequence[float]) -> Self:
         """The reverse of `numbers`.
 
         Raises:
-            ValueError: they cannot have come from there.
+            ValueError: they are not a valid state.
         """
         size = _START.size
         if len(numbers) == 1 + size + size**2:
@@ -125,13 +125,13 @@ def _share_left(logs: FloatArray, history: History) -> FloatArray:
 def _forecast(logs: FloatArray, history: History) -> tuple[FloatArray, FloatArray]:
     """a and b, shape (2, m), and their derivatives by the logarithms of prior, drift and trust, shape (3, 2, m)."""
     left = _share_left(logs, history)
-    own, known = left * history.own, np.exp(logs[4:, None]) * history.known
-    prior = np.broadcast_to(np.exp(logs[:2, None]), own.shape)
-    return prior + own + known, np.array([prior, own * (left - 1.0), known])
+    remembered, trusted = left * history.own, np.exp(logs[4:, None]) * history.known
+    prior = np.broadcast_to(np.exp(logs[:2, None]), remembered.shape)
+    return prior + remembered + trusted, np.array([prior, remembered * (left - 1.0), trusted])
 
 
 def _log_likelihood(logs: FloatArray, history: History, results: FloatArray) -> tuple[float, FloatArray]:
-    """Of all results, and its gradient for each visit, shape (6, m)."""
+    """The log-likelihood of all results, and its gradient for each visit, shape (6, m)."""
     before, derivatives = _forecast(logs, history)
     after = before + results
     slopes = digamma(after) - digamma(before) + digamma(before.sum(axis=0)) - digamma(after.sum(axis=0))

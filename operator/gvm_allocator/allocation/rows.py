@@ -100,7 +100,7 @@ class Rows:
         return self._columns[column]
 
     def of(self, part: slice | IntArray) -> "Rows":
-        """Some of the prompts: a copy, except for a slice."""
+        """A subset of the prompts: a copy, or a view if `part` is a slice."""
         return Rows({column: values[part] for column, values in self._columns.items()})
 
     def tolist(self) -> list[tuple[Any, ...]]:

@@ -51,7 +51,7 @@ def make_rules(allocation: AllocationSpec, posterior: Posterior, totals: LedgerT
         sources=request.sources,
         known=known_counts(request.known_accepted, request.known_samples, len(request.prompt_ids)),
     )
-    of_all = measured(posterior, allocation, policy_version=request.policy_version)
+    overall = measured(posterior, allocation, policy_version=request.policy_version)
     spent = spent_budget(totals, allocation)
     ratio = paced(totals.pacing, spent)
     block = Block(
@@ -70,8 +70,8 @@ def make_rules(allocation: AllocationSpec, posterior: Posterior, totals: LedgerT
         judged_share=belief.judged_share,
         num_alike=posterior.num_alike(request.prompt_ids),
         seed=(request.seed, request.iteration, request.block),
-        noise=None if of_all is None else of_all.noise,
-        num_pairs=0.0 if of_all is None else of_all.num_pairs,
+        noise=None if overall is None else overall.noise,
+        num_pairs=0.0 if overall is None else overall.num_pairs,
         is_measured=allocation.measure_variance and posterior.may_measure,
         newest=posterior.visit_log.newest(),
         memory=totals.memory.values if totals.memory.policy == policy.name else (),
@@ -85,7 +85,7 @@ def make_rules(allocation: AllocationSpec, posterior: Posterior, totals: LedgerT
     errors = BatchErrors(
         estimator=request.estimator,
         belief=belief,
-        moments=_moments(request, posterior, allocation, of_all, noise),
+        moments=_moments(request, posterior, allocation, overall, noise),
     )
     return _rules(policy, block, decision, belief, errors, Pacing(ratio=ratio, spent=spent))
 
@@ -135,8 +135,8 @@ def _rules(
 ) -> Rules:
     """The answer, including the expected result of the decision."""
     m = block.num_prompts
-    promised = _promised(policy, decision, errors)
-    cost = float((block.cost * promised.sizes).sum())
+    predicted = _predicted(policy, decision, errors)
+    cost = float((block.cost * predicted.sizes).sum())
     most = max(CEILING * block.asked, float(block.cost.sum()))  # at least one sample of each prompt
     if cost > most:
         raise ValueError(
@@ -154,11 +154,11 @@ def _rules(
         first_rounds=tuple(decision.first_rounds.tolist()),
         looks=tuple(map(int, decision.looks)),
         limits=limits,
-        expected_sizes=tuple(promised.sizes.tolist()),
+        expected_sizes=tuple(predicted.sizes.tolist()),
         accept_rates=tuple((belief.a / (belief.a + belief.b)).tolist()),
         grad_norms=tuple(belief.grad_norm.tolist()),
         num_observed=tuple(belief.num_observed.tolist()),
-        predicted_error=float(promised.errors.sum()) / m**2,
+        predicted_error=float(predicted.errors.sum()) / m**2,
         predicted_error_uniform=float(errors.even(even).sum()) / m**2,
         num_explored=0 if decision.is_explored is None else int(np.sum(decision.is_explored)),
         max_samples=int(decision.max_samples),
@@ -166,7 +166,7 @@ def _rules(
         prior=belief.prior,
         prior_strength=belief.prior_strength,
         pacing=Pacing() if is_exact else pacing.model_copy(update={"expected": cost}),
-        bound=decision.bound or _difference(policy, cost, block.asked),
+        bound=decision.bound or _budget_warning(policy, cost, block.asked),
         is_settled=policy.is_settled or (block.fits_baseline and not any(limits)),
         needs_both_verdicts=policy.needs_both_verdicts,
         memory=PolicyMemory(policy=policy.name, values=tuple(map(float, decision.memory)))
@@ -175,8 +175,8 @@ def _rules(
     )
 
 
-def _difference(policy: Policy, cost: float, asked: float) -> str:
-    """A remark on a policy of your own that plans to spend something else than its budget. Usually empty."""
+def _budget_warning(policy: Policy, cost: float, asked: float) -> str:
+    """A warning about a custom policy that plans to miss its budget. Usually empty."""
     if policy.name in BUILT_IN or asked / _FAR_OFF <= cost <= asked * _FAR_OFF:
         return ""
     return f"policy {policy.name} expects to spend {cost:.0f} where the budget is {asked:.0f}"
@@ -186,10 +186,10 @@ _FAR_OFF = 1.5
 """Factor between cost and budget that is no longer due to rounding or caps."""
 
 
-def _promised(policy: Policy, decision: Decision, errors: BatchErrors) -> Expected:
+def _predicted(policy: Policy, decision: Decision, errors: BatchErrors) -> Expected:
     """Expected sizes and errors. Fixed sizes are exact, whereas a sum of probabilities would be rounded."""
-    promised = errors.ruled(decision.first_rounds, decision.limits, looks=decision.looks)
-    return promised._replace(sizes=decision.first_rounds.astype(float)) if policy.is_settled else promised
+    predicted = errors.ruled(decision.first_rounds, decision.limits, looks=decision.looks)
+    return predicted._replace(sizes=decision.first_rounds.astype(float)) if policy.is_settled else predicted
 
 
 def _trimmed(decision: Decision) -> tuple[tuple[int, ...], ...]:
@@ -204,8 +204,8 @@ def _trimmed(decision: Decision) -> tuple[tuple[int, ...], ...]:
 
 
 def _moments(
-    request: RulesRequest, posterior: Posterior, allocation: AllocationSpec, of_all: Population | None, noise: float
+    request: RulesRequest, posterior: Posterior, allocation: AllocationSpec, overall: Population | None, noise: float
 ) -> PromptMoments:
-    if of_all is None:
+    if overall is None:
         return alike(len(request.prompt_ids), noise)
-    return moments_of(request.prompt_ids, posterior, allocation, of_all, policy_version=request.policy_version)
+    return moments_of(request.prompt_ids, posterior, allocation, overall, policy_version=request.policy_version)

@@ -20,8 +20,8 @@ def accepts_gzip(request: Request) -> bool:
 
 def has_content(request: Request, etag: str) -> bool:
     """Whether the client already has the content with this `etag`, which includes its quotes."""
-    held = request.headers.get("if-none-match", "").replace(" ", "").split(",")
-    return any(tag.removeprefix("W/") in (etag, "*") for tag in held)
+    cached_tags = request.headers.get("if-none-match", "").replace(" ", "").split(",")
+    return any(tag.removeprefix("W/") in (etag, "*") for tag in cached_tags)
 
 
 def not_modified(headers: Mapping[str, str]) -> Response:

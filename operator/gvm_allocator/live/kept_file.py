@@ -21,17 +21,17 @@ class KeptFile(Generic[T]):
 
     def __init__(self, read: Callable[[bytes], T]) -> None:
         self._read = read
-        self._known: tuple[Path, str] | None = None
+        self._read_version: tuple[Path, str] | None = None
         self._value: T | None = None
 
     def of(self, path: Path) -> T | None:
         """The file's current content. None if it does not exist or cannot be read."""
         version = version_of(path)
         if version is None:
-            self._known = self._value = None
-        elif self._known != (path, version):
+            self._read_version = self._value = None
+        elif self._read_version != (path, version):
             self._value = self._read_anew(path)
-            self._known = path, version
+            self._read_version = path, version
         return self._value
 
     def _read_anew(self, path: Path) -> T | None:

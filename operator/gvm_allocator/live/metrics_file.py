@@ -99,9 +99,9 @@ class MetricsFile:
             self.num_unreadable += bool(text.strip())
             return
         if self._lines and record.iteration <= self._lines[-1].iteration:
-            self._lines = [kept for kept in self._lines if kept.iteration < record.iteration]
-            self._recent = [kept.record() for kept in self._lines[-RECENT_ITERATIONS:]]
-            self.relevant = [kept.record() for kept in self._lines]
+            self._lines = [line for line in self._lines if line.iteration < record.iteration]
+            self._recent = [line.record() for line in self._lines[-RECENT_ITERATIONS:]]
+            self.relevant = [line.record() for line in self._lines]
             self.revision = secrets.token_hex(6)
         self._recent = [*self._recent, record][-RECENT_ITERATIONS:]
         self.relevant = relevant_records([*self.relevant, record])
@@ -113,12 +113,12 @@ def _identity(stat: os.stat_result) -> tuple[int, int, int]:
 
 
 def _line(recent: Sequence[IterationRecord]) -> Line:
-    """The last of these records."""
+    """The Line for the last of these records."""
     record = recent[-1]
     estimates = {name: score_estimate(score) for name, score in record.scores.items()}
     derived = Derived(
         variance_ratios={kind: variance_ratio(recent, kind) for kind in VARIANCES},
-        accuracy_intervals={name: (each.low, each.high) for name, each in estimates.items() if each},
+        accuracy_intervals={name: (estimate.low, estimate.high) for name, estimate in estimates.items() if estimate},
         values=chart_values(record),
     )
     content = json.dumps(record.figures(), ensure_ascii=False, separators=(",", ":"))

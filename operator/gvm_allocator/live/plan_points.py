@@ -27,7 +27,7 @@ def view_plan(plan: Mapping[str, Any]) -> PlanView:
     norms = plan.get("grad_norms") or [None] * len(ids)
     pilot = plan.get("pilot_sizes") or [0] * len(ids)
     if not all(isinstance(size, int) for size in (*pilot, *plan["sample_sizes"])):
-        raise ValueError("sample_sizes: hold something else than whole numbers in the recorded plan")
+        raise ValueError("sample_sizes: must be whole numbers in the recorded plan")
     sizes = [first + second for first, second in zip(pilot, plan["sample_sizes"], strict=True)]
     rows = sorted(zip(sizes, rates, norms, ids, strict=True), key=lambda row: (row[0], row[1] or 0.0))
     shown = [rows[at] for at in spread(range(len(rows)), min(len(rows), MOST_POINTS))]
@@ -44,7 +44,7 @@ def view_plan(plan: Mapping[str, Any]) -> PlanView:
         mean_size=sum(sizes) / max(len(sizes), 1),
         histogram=histogram(sizes),
         reliability=tuple(
-            ReliabilityBin(believed=each.estimated, realised=each.accepted, num_judged=each.num_judged)
-            for each in calibration(first_rounds)
+            ReliabilityBin(believed=rate_bin.estimated, realised=rate_bin.accepted, num_judged=rate_bin.num_judged)
+            for rate_bin in calibration(first_rounds)
         ),
     )

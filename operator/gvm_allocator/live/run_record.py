@@ -112,7 +112,9 @@ class RunRecord:
                 evaluations_version=self._evaluations_version(),
                 variance_text="" if ratio is None else variance_verdict(ratio),
                 decision_texts=tuple(decision_text(name, decision) for name, decision in decisions.items()),
-                finding_texts=tuple(each.text for each in findings(job.spec, self._metrics.relevant)) if job else (),
+                finding_texts=tuple(finding.text for finding in findings(job.spec, self._metrics.relevant))
+                if job
+                else (),
             )
 
     def plan(self) -> tuple[str, bytes] | None:
@@ -138,13 +140,15 @@ class RunRecord:
         records = [line.record() for line in lines]
         names = {name for record in records for name in record.scores}
         view = EvaluationsView(
-            sets={name: _set_view(each) for name, each in before_and_after(self._directory, records).items()},
+            sets={
+                name: _set_view(comparison) for name, comparison in before_and_after(self._directory, records).items()
+            },
             superseded={name: iterations for name in names if (iterations := superseded(records, name))},
         )
         return version, view.model_dump_json().encode()
 
     def _evaluations_version(self) -> str | None:
-        """An evaluation's files are written before its line."""
+        """A value that changes with every evaluation. Its files are written before its line, so they exist by then."""
         last = next((line for line in reversed(self._metrics.lines) if line.is_evaluated), None)
         return None if last is None else f"{self._metrics.revision}-{last.iteration}"
 
@@ -173,23 +177,23 @@ def _read_plan(content: bytes) -> bytes:
 
 
 def _read_samples(content: bytes) -> bytes:
-    found = _object(content)
-    samples, iteration = found.get("samples"), found.get("iteration")
+    preview = _object(content)
+    samples, iteration = preview.get("samples"), preview.get("iteration")
     if not isinstance(samples, list) or not isinstance(iteration, int):
         raise ValueError("samples or iteration: is missing in the latest samples")
     cut = tuple(_cut(sample) for sample in samples[:_MOST_SAMPLES] if isinstance(sample, Mapping))
     return SamplesView(iteration=iteration, samples=cut).model_dump_json().encode()
 
 
-def _set_view(found: BeforeAndAfter) -> SetView:
-    change, difference = found.change, found.change.difference
+def _set_view(comparison: BeforeAndAfter) -> SetView:
+    change, difference = comparison.change, comparison.change.difference
     return SetView(
         since=change.since,
         iteration=change.iteration,
         change=(difference.value, difference.low, difference.high),
         verdict=change.verdict,
-        reward_change=found.reward_change.text if found.reward_change else None,
-        pairs=tuple((_cut(before), _cut(after)) for before, after in found.pairs[:_MOST_SAMPLES]),
+        reward_change=comparison.reward_change.text if comparison.reward_change else None,
+        pairs=tuple((_cut(before), _cut(after)) for before, after in comparison.pairs[:_MOST_SAMPLES]),
     )
 
 

@@ -34,9 +34,9 @@ def run_routes(jobs: Jobs, record: RunRecord | None, bearer: Bearer) -> APIRoute
     def names(request: Request) -> JobList:
         return JobList(jobs=tuple(bearer.opened(reader.names(), request)))
 
-    of_job = APIRouter(prefix="/v1/jobs/{job}/run", dependencies=[Depends(bearer)])
+    job_router = APIRouter(prefix="/v1/jobs/{job}/run", dependencies=[Depends(bearer)])
 
-    @of_job.get("", response_model=RunView)
+    @job_router.get("", response_model=RunView)
     def run(
         job: str,
         request: Request,
@@ -45,33 +45,33 @@ def run_routes(jobs: Jobs, record: RunRecord | None, bearer: Bearer) -> APIRoute
     ) -> Response:
         return json_answer(request, reader.view(job, after, revision).model_dump_json().encode())
 
-    @of_job.get("/plan", response_model=PlanView)
+    @job_router.get("/plan", response_model=PlanView)
     def plan(job: str, request: Request) -> Response:
-        found = reader.record_of(job).plan()
-        if found is None:
+        versioned = reader.record_of(job).plan()
+        if versioned is None:
             raise NotFoundError(f"job {job!r} has no plan in its run directory yet; wait for its first iteration")
-        return json_answer(request, found[1], version=found[0])
+        return json_answer(request, versioned[1], version=versioned[0])
 
-    @of_job.get("/samples", response_model=SamplesView)
+    @job_router.get("/samples", response_model=SamplesView)
     def samples(job: str, request: Request, iteration: Annotated[int | None, Query(ge=1, le=10**9)] = None) -> Response:
-        found = reader.record_of(job).samples(iteration)
-        if found is None and iteration is not None:
+        versioned = reader.record_of(job).samples(iteration)
+        if versioned is None and iteration is not None:
             raise NotFoundError(f"job {job!r} has no selection of samples for iteration {iteration}; try gvm samples")
-        if found is None:
+        if versioned is None:
             raise NotFoundError(
                 f"job {job!r} has no samples in its run directory; wait for its first iteration, or set "
                 "storage.saveSamples: true"
             )
-        return json_answer(request, found[1], version=found[0])
+        return json_answer(request, versioned[1], version=versioned[0])
 
-    @of_job.get("/evaluations", response_model=EvaluationsView)
+    @job_router.get("/evaluations", response_model=EvaluationsView)
     def evaluations(job: str, request: Request) -> Response:
-        found = reader.record_of(job).evaluations()
-        if found is None:
+        versioned = reader.record_of(job).evaluations()
+        if versioned is None:
             raise NotFoundError(f"job {job!r} has not been evaluated; wait, or set evaluation.datasets")
-        return json_answer(request, found[1], version=found[0])
+        return json_answer(request, versioned[1], version=versioned[0])
 
-    router.include_router(of_job)
+    router.include_router(job_router)
     return router
 
 
@@ -84,8 +84,8 @@ class _Reader:
 
     def names(self) -> list[str]:
         """Registered jobs, and the one named in the run directory."""
-        own = None if self._record is None else self._record.job
-        return sorted({*self._jobs.names(), *([own] if own else [])})
+        recorded = None if self._record is None else self._record.job
+        return sorted({*self._jobs.names(), *([recorded] if recorded else [])})
 
     def record_of(self, job: str) -> RunRecord:
         """The job's record.
@@ -131,7 +131,7 @@ class _Reader:
         )
 
     def _facts(self, job: str, *, is_here: bool) -> RunFacts:
-        """From the job file, or from the learner's registration if there is no job file."""
+        """The job's settings, from the job file, or from the learner's registration if there is no job file."""
         facts = self._record.facts() if self._record is not None and is_here else RunFacts()
         allocation = self._jobs.allocation(job)
         if facts.policy is not None or allocation is None:

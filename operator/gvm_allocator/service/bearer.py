@@ -44,9 +44,9 @@ class Bearer:
 
     def _opens(self, job: str, request: Request) -> bool:
         expected = self._tokens if isinstance(self._tokens, str) else self._tokens.get(job, "")
-        scheme, _, given = request.headers.get("authorization", "").partition(" ")
+        scheme, _, presented = request.headers.get("authorization", "").partition(" ")
         accepted = (expected, read_token(expected)) if request.method == "GET" else (expected,)
-        is_right = any(secrets.compare_digest(given.encode(), token.encode()) for token in accepted)
+        is_right = any(secrets.compare_digest(presented.encode(), token.encode()) for token in accepted)
         return scheme.lower() == "bearer" and bool(expected) and is_right
 
 

@@ -74,7 +74,7 @@ class Jobs:
         self._store.ping()
 
     def names(self) -> list[str]:
-        """Every registered job. Like all that the live page asks for, this does not wait for changes."""
+        """Every registered job. Like every read for the live page, this does not wait for the lock."""
         return self._store.names()
 
     def allocation(self, name: str) -> AllocationSpec | None:
@@ -250,7 +250,7 @@ class Jobs:
             return [p for p in state.posterior.describe(ids, state.allocation) if p.num_visits]
 
     def progress(self, name: str) -> Progress:
-        """The learner's latest report, which says so if there should have been others since.
+        """The learner's latest report, with `silent_since` set if later reports are overdue.
 
         Raises:
             NotFoundError: the job is unknown.

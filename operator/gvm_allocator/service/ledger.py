@@ -55,8 +55,8 @@ class Ledger:
     """Totals and remembered changes of one job."""
 
     def __init__(self, totals: LedgerTotals | None = None, entries: tuple[Entry, ...] = ()) -> None:
-        nothing = LedgerTotals(num_pilot=0, num_main=0, num_accepted=0, num_unjudged=0, num_tokens=0)
-        self.totals = nothing if totals is None else totals
+        zero_totals = LedgerTotals(num_pilot=0, num_main=0, num_accepted=0, num_unjudged=0, num_tokens=0)
+        self.totals = zero_totals if totals is None else totals
         self._entries = {entry.identity: entry for entry in entries}
 
     @property

@@ -26,8 +26,8 @@ class Metrics:
         """Create all counters at 0, because a rate over a counter that first appears at 512 would miss the 512."""
         for stage in get_args(ObserveRequest.model_fields["stage"].annotation):
             self._registry.add("gvm_ledger_samples_total", 0, self._namespace, job, stage)
-        for what in ("budget_samples", "floor_hits", "cap_hits"):
-            self._registry.add(f"gvm_allocation_{what}_total", 0, self._namespace, job)
+        for counter in ("budget_samples", "floor_hits", "cap_hits"):
+            self._registry.add(f"gvm_allocation_{counter}_total", 0, self._namespace, job)
         self._registry.observe("gvm_plan_seconds", [], self._namespace, job)
 
     def observed(self, job: str, request: ObserveRequest) -> None:

@@ -64,8 +64,8 @@ def restore_snapshot(snapshot: Snapshot) -> JobState:
         first = error.errors(include_url=False)[0]
         problem = describe_problem(_State, {**first, "loc": ("state", *first["loc"])})
         raise ValueError(f"{problem}; restore an unmodified snapshot") from error
-    if strange := set(content.columns) - {*COLUMNS, *RETIRED_COLUMNS}:
-        raise ValueError(f"state.columns holds {sorted(strange)}; restore a snapshot of this version or an earlier one")
+    if unknown := set(content.columns) - {*COLUMNS, *RETIRED_COLUMNS}:
+        raise ValueError(f"state.columns holds {sorted(unknown)}; restore a snapshot of this version or an earlier one")
     if any(len(row) != len(content.columns) for row in content.rows):
         raise ValueError(f"a row does not have {len(content.columns)} columns; restore an unmodified snapshot")
     at = {column: place for place, column in enumerate(content.columns)}

@@ -15,4 +15,4 @@ class JobState:
     posterior: Posterior
     ledger: Ledger
     family: Family | None = None
-    """As registered, for requests that name none."""
+    """The registered family, for requests that name none."""

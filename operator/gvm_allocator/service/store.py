@@ -2,7 +2,7 @@
 
 Every write of a job's state is one transaction, so a killed process loses at most the change that it had not answered.
 `Jobs` holds a lock and makes one call at a time, except for `ping` and what the live page reads: `names`,
-`load_allocation` and `load_progress`. They may be called at any time, because SQLite itself takes turns.
+`load_allocation` and `load_progress`. They may be called at any time, because SQLite serialises access itself.
 
 The file is locked exclusively, so no other process can count in it, and SQLite needs no shared memory, which network
 file systems lack.
@@ -105,7 +105,7 @@ class Store:
     def load(self, name: str) -> JobState | None:
         """A job's state, or None if it is not registered."""
         query = "SELECT allocation, totals, family, visits, models FROM jobs WHERE name = ?"
-        if (found := self._db.execute(query, [name]).fetchone()) is None:
+        if (job_row := self._db.execute(query, [name]).fetchone()) is None:
             return None
         prompts = self._db.execute(
             f"SELECT id, {', '.join(COLUMNS)} FROM prompts WHERE job = ? ORDER BY position", [name]
@@ -116,16 +116,18 @@ class Store:
         )
         entries = tuple(Entry(identity=Identity(*m[:4]), digest=m[4], answer=m[5]) for m in mutations)
         return JobState(
-            _allocation(found[0]),
-            Posterior.from_rows([row[0] for row in prompts], [row[1:] for row in prompts], *map(json.loads, found[3:])),
-            Ledger(LedgerTotals.model_validate_json(found[1]), entries),
-            found[2],
+            _allocation(job_row[0]),
+            Posterior.from_rows(
+                [row[0] for row in prompts], [row[1:] for row in prompts], *map(json.loads, job_row[3:])
+            ),
+            Ledger(LedgerTotals.model_validate_json(job_row[1]), entries),
+            job_row[2],
         )
 
     def load_allocation(self, name: str) -> AllocationSpec | None:
         """A job's settings, or None if it is not registered."""
-        found = self._db.execute("SELECT allocation FROM jobs WHERE name = ?", [name]).fetchone()
-        return None if found is None else _allocation(found[0])
+        row = self._db.execute("SELECT allocation FROM jobs WHERE name = ?", [name]).fetchone()
+        return None if row is None else _allocation(row[0])
 
     def save_allocation(
         self, name: str, allocation: AllocationSpec, totals: LedgerTotals, family: Family | None = None
@@ -168,8 +170,8 @@ class Store:
 
     def load_progress(self, name: str) -> Progress | None:
         """The learner's latest report, if there is one."""
-        found = self._db.execute("SELECT progress FROM jobs WHERE name = ?", [name]).fetchone()
-        return None if found is None or found[0] is None else _progress(found[0])
+        row = self._db.execute("SELECT progress FROM jobs WHERE name = ?", [name]).fetchone()
+        return None if row is None or row[0] is None else _progress(row[0])
 
     def save_progress(self, name: str, progress: Progress) -> None:
         """Store the learner's report."""
@@ -201,15 +203,15 @@ class Store:
             self._db.execute("PRAGMA locking_mode = EXCLUSIVE")
             self._db.execute("PRAGMA journal_mode = WAL")
             self._db.execute("PRAGMA synchronous = FULL")
-            found = self._db.execute("PRAGMA quick_check(1)").fetchone()[0]
+            integrity = self._db.execute("PRAGMA quick_check(1)").fetchone()[0]
         except sqlite3.DatabaseError as error:
             if error.sqlite_errorcode == sqlite3.SQLITE_BUSY:
                 raise HeldError("the allocator's database is held by another process: end that one first") from error
             if error.sqlite_errorcode not in _DAMAGED:
                 raise
             raise DamagedError(str(error)) from error
-        if found != "ok":
-            raise DamagedError(" ".join(found.split()))
+        if integrity != "ok":
+            raise DamagedError(" ".join(integrity.split()))
         version = self._db.execute("PRAGMA user_version").fetchone()[0]
         if version > FORMAT:
             raise NewerError(
@@ -257,7 +259,7 @@ def _allocation(text: str) -> AllocationSpec:
 
 
 def _progress(text: str) -> Progress:
-    """A stored report. Release 0.1.0 did not name the learner, whose final one must not pass for its successor's."""
+    """A stored report. One from release 0.1.0 names no learner, and must not be taken for the next learner's."""
     progress = Progress.model_validate_json(text)
     is_anonymous = "learner_id" not in progress.model_fields_set and progress.phase == "Running"
     return progress.model_copy(update={"learner_id": "of-release-0.1.0"}) if is_anonymous else progress

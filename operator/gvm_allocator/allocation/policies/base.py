@@ -105,8 +105,8 @@ class Block:
 
     def __post_init__(self) -> None:
         # What a policy changed here would also be missing from the record of its decision.
-        for each in fields(self):
-            if isinstance(value := getattr(self, each.name), np.ndarray):
+        for block_field in fields(self):
+            if isinstance(value := getattr(self, block_field.name), np.ndarray):
                 value.setflags(write=False)
 
     @property

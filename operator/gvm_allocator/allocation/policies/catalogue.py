@@ -56,19 +56,19 @@ def find(name: str) -> EntryPoint:
         ValueError: no installed package has one, or several do.
     """
     installed = entry_points(group=GROUP)
-    found = [point for point in installed if point.name == name]
-    if not found:
-        known = sorted({*BUILT_IN, *installed.names})
-        close = difflib.get_close_matches(name.lower(), known, n=3, cutoff=0.5)
-        nearest = f"did you mean {' or '.join(close)}?" if close else f"use one of: {', '.join(known)}."
+    matches = [point for point in installed if point.name == name]
+    if not matches:
+        valid_names = sorted({*BUILT_IN, *installed.names})
+        close = difflib.get_close_matches(name.lower(), valid_names, n=3, cutoff=0.5)
+        nearest = f"did you mean {' or '.join(close)}?" if close else f"use one of: {', '.join(valid_names)}."
         raise ValueError(
             f"policy {name!r} is neither built in nor installed here; {nearest} A policy of your own is an entry point "
             f"of the group {GROUP} in a package installed where the allocator runs"
         )
-    if len(found) > 1:
-        values = ", ".join(sorted(point.value for point in found))
+    if len(matches) > 1:
+        values = ", ".join(sorted(point.value for point in matches))
         raise ValueError(f"policy {name!r} is an entry point of several packages ({values}); uninstall all but one")
-    return found[0]
+    return matches[0]
 
 
 def is_known(name: str) -> bool:
@@ -90,10 +90,10 @@ def check_policy(allocation: AllocationSpec, family: Family | None) -> None:
     if allocation.schedule == "two_stage":
         return  # its policies are built in, and checked with the job file
     policy = get_policy(allocation.policy)
-    if policy.name in BUILT_IN and (own := entry_points(group=GROUP, name=policy.name)):
+    if policy.name in BUILT_IN and (clashing := entry_points(group=GROUP, name=policy.name)):
         raise ValueError(
-            f"policy {policy.name!r} is built in, but also installed here ({min(own.names)}: "
-            f"{next(iter(own)).value}); give yours another name"
+            f"policy {policy.name!r} is built in, but also installed here ({min(clashing.names)}: "
+            f"{next(iter(clashing)).value}); give yours another name"
         )
     if family is not None and family not in policy.families:
         raise ValueError(
@@ -110,20 +110,22 @@ def _loaded(point: EntryPoint) -> Policy:
     where = f"policy {point.name!r} ({GROUP}: {point.value})"
     try:
         with redirect_stdout(sys.stderr):  # as when it decides
-            offered = point.load()
+            policy_class = point.load()
     except (Exception, SystemExit) as error:  # a package that exits must not end the allocator
         raise ValueError(f"{where} cannot be imported: {_describe(error)}; fix the package") from error
-    if not (isinstance(offered, type) and issubclass(offered, Policy)):
-        raise ValueError(f"{where} is {offered!r:.80}; let the entry point name a subclass of {_path(Policy)}")
-    missing = [field for field in ("name", "families") if not hasattr(offered, field)]
-    if missing or getattr(offered, "__abstractmethods__", None):
-        raise ValueError(f"{where} lacks {', '.join([*missing, *offered.__abstractmethods__])}; add it to the class")
-    if offered.name != point.name:
-        raise ValueError(f"{where} calls itself {offered.name!r}; give class and entry point the same name")
-    if not offered.families or set(offered.families) - {"raft", "rloo"}:
-        raise ValueError(f"{where} has families {offered.families!r}; give ('raft',), ('rloo',) or both")
+    if not (isinstance(policy_class, type) and issubclass(policy_class, Policy)):
+        raise ValueError(f"{where} is {policy_class!r:.80}; let the entry point name a subclass of {_path(Policy)}")
+    missing = [field for field in ("name", "families") if not hasattr(policy_class, field)]
+    if missing or getattr(policy_class, "__abstractmethods__", None):
+        raise ValueError(
+            f"{where} lacks {', '.join([*missing, *policy_class.__abstractmethods__])}; add it to the class"
+        )
+    if policy_class.name != point.name:
+        raise ValueError(f"{where} calls itself {policy_class.name!r}; give class and entry point the same name")
+    if not policy_class.families or set(policy_class.families) - {"raft", "rloo"}:
+        raise ValueError(f"{where} has families {policy_class.families!r}; give ('raft',), ('rloo',) or both")
     try:
-        return offered()
+        return policy_class()
     except (Exception, SystemExit) as error:
         raise ValueError(f"{where} cannot be created: {_describe(error)}; it must not need arguments") from error
 

@@ -34,8 +34,8 @@ def decide(policy: Policy, block: Block, *, longest_seconds: float = _LONGEST_SE
     try:
         decision = policy.decide(block) if policy.name in BUILT_IN else _in_time(policy, block, longest_seconds)
     except (Exception, SystemExit) as error:  # a policy that exits must not end the allocator
-        said = f"{type(error).__name__}: {error}{_place(error)}"
-        raise ValueError(f"policy {policy.name} could not decide on {block.num_prompts} prompts: {said}") from error
+        cause = f"{type(error).__name__}: {error}{_place(error)}"
+        raise ValueError(f"policy {policy.name} could not decide on {block.num_prompts} prompts: {cause}") from error
     if not isinstance(decision, Decision):
         raise ValueError(f"{decided} {decision!r:.80}; return a Decision")
     _check_arrays(decided, block, decision)

@@ -30,6 +30,6 @@ class DapoFilter(BuiltInPolicy):
         """groupSize for randomly chosen prompts."""
         cost = block.cost * block.allocation.group_size
         is_drawn = drawn(cost, block.budget, block.generator())
-        what = f"{cost.size} groups of {block.allocation.group_size}"
-        bound = block.unspent(float(cost.sum()), what, limit="groupSize")
+        spender = f"{cost.size} groups of {block.allocation.group_size}"
+        bound = block.unspent(float(cost.sum()), spender, limit="groupSize")
         return Decision.settled(np.where(is_drawn, block.allocation.group_size, 0), bound=bound)

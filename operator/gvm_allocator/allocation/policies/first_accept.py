@@ -31,6 +31,6 @@ class FirstAccept(BuiltInPolicy):
         limits = np.full((block.num_prompts, 1), looks[-1], dtype=np.int64)
         cost = block.cost * expected(block.a, block.b, limits, looks=looks).sizes
         is_drawn = drawn(cost, block.budget, block.generator())
-        what = f"{cost.size} prompts until the first accepted sample of {looks[-1]} at most"
-        bound = block.unspent(float(cost.sum()), what)
+        spender = f"{cost.size} prompts until the first accepted sample of {looks[-1]} at most"
+        bound = block.unspent(float(cost.sum()), spender)
         return Decision(first_rounds=is_drawn.astype(np.int64), limits=limits, looks=looks[1:], bound=bound)

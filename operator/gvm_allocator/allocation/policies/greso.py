@@ -47,8 +47,8 @@ class Greso(BuiltInPolicy):
         is_kept = block.generator(_KEEPING).random(block.num_prompts) < kept
         cost, sizes = block.cost * size, np.zeros(block.num_prompts, dtype=np.int64)
         sizes[is_kept] = np.where(drawn(cost[is_kept], block.budget, block.generator()), size, 0)
-        what = f"{int(is_kept.sum())} of {cost.size} prompts, in groups of {size} and the others skipped,"
-        bound = block.unspent(float(cost[is_kept].sum()), what, limit="groupSize")
+        spender = f"{int(is_kept.sum())} of {cost.size} prompts, in groups of {size} and the others skipped,"
+        bound = block.unspent(float(cost[is_kept].sum()), spender, limit="groupSize")
         return Decision.settled(sizes, bound=bound, memory=(easy, hard))
 
 

@@ -60,8 +60,8 @@ class Gvm(BuiltInPolicy):
             return worth(a, b, lengths.of(part), np.full(a.size, noise), family=block.family, looks=looks)
 
         for_pairs = _for_pairs(block, first_round * width, has_one_round=has_one_round)
-        shown = 0.0 if block.noise is None else block.noise
-        for noise in dict.fromkeys((shown, max(shown, LEAST_NOISE))):
+        measured_noise = 0.0 if block.noise is None else block.noise
+        for noise in dict.fromkeys((measured_noise, max(measured_noise, LEAST_NOISE))):
             priced = solve(
                 partial(worth_of, noise=noise),
                 block.cost,
@@ -97,7 +97,7 @@ class Gvm(BuiltInPolicy):
             looks=() if block.fits_baseline else looks[1:],
             price=priced.price,
             is_explored=priced.is_explored,
-            bound="" if priced.is_met else _what_bounds(block, looks[-1] * width, spent),
+            bound="" if priced.is_met else _unspent_message(block, looks[-1] * width, spent),
             noise=noise,
         )
 
@@ -125,7 +125,7 @@ def _for_pairs(block: Block, first_round: int, *, has_one_round: bool) -> float:
     return block.budget * share_of_budget(block.num_pairs) * (_FOR_REPORTS if is_only_reported else 1.0)
 
 
-def _what_bounds(block: Block, cap: int, cost: float) -> str:
+def _unspent_message(block: Block, cap: int, cost: float) -> str:
     # Above MAX_LEVELS, prompts stop because they have enough accepted samples.
     is_limit = cap == block.allocation.max_samples < MAX_LEVELS
     return block.unspent(

@@ -45,12 +45,12 @@ class GvmSelect(BuiltInPolicy):
 
 
 def priorities(block: Block) -> FloatArray:
-    """Of each prompt, above 0, shape (m,)."""
+    """Each prompt's priority, above 0, shape (m,)."""
     a, b = block.a, block.b
-    of_rejected = float(block.family == "rloo")
+    rejected_weight = float(block.family == "rloo")
     if block.fits_baseline:
-        of_rejected *= (1.0 if block.costs is None else block.costs.rejected_share) / REJECTED_NOISE
-    value = a * b * (b + 1.0 + of_rejected * (a + 1.0)) / ((a + b) * (a + b + 1.0) * (a + b + 2.0))
+        rejected_weight *= (1.0 if block.costs is None else block.costs.rejected_share) / REJECTED_NOISE
+    value = a * b * (b + 1.0 + rejected_weight * (a + 1.0)) / ((a + b) * (a + b + 1.0) * (a + b + 2.0))
     judged = 1.0 if block.judged_share is None else block.judged_share
     priority: FloatArray = judged * value / (1.0 + block.num_observed / 8) ** DIMINISHING
     return priority

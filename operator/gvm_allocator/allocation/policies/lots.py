@@ -13,7 +13,7 @@ def drawn(cost: FloatArray, budget: float, generator: np.random.Generator) -> Bo
 
     Args:
         cost: expected cost of each prompt if it is sampled, above 0, shape (m,).
-        budget: for all prompts together.
+        budget: total cost for all prompts together.
         generator: source of randomness.
     """
     order, chance = generator.permutation(cost.size), generator.random()

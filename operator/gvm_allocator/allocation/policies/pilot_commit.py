@@ -35,6 +35,6 @@ class PilotCommit(BuiltInPolicy):
         sizes = expected(block.a, block.b, limits, looks=(pilot, group)).sizes
         cost = block.cost * sizes
         is_drawn = drawn(cost, block.budget, block.generator())
-        what = f"{m} pilots of {pilot}, some of them on to {group},"
-        bound = block.unspent(float(cost.sum()), what, limit="groupSize")
+        spender = f"{m} pilots of {pilot}, some of them on to {group},"
+        bound = block.unspent(float(cost.sum()), spender, limit="groupSize")
         return Decision(first_rounds=np.where(is_drawn, pilot, 0), limits=limits, looks=(group,), bound=bound)

@@ -39,6 +39,6 @@ def decided(block: Block, chosen: IntArray, sizes_of: Callable[[], IntArray], nu
         sizes[chosen] = sizes_of()
     bound = ""
     if num_samples < int(block.budget):
-        what = f"{block.num_prompts} prompts at maxSamples {block.allocation.max_samples}"
-        bound = block.unspent(num_samples, what, limit="maxSamples")
+        spender = f"{block.num_prompts} prompts at maxSamples {block.allocation.max_samples}"
+        bound = block.unspent(num_samples, spender, limit="maxSamples")
     return Decision.settled(sizes, bound=bound)

@@ -65,12 +65,12 @@ class Prior:
 
     @classmethod
     def of_all(cls, source: PriorSource, a: float, b: float) -> "Prior":
-        """The same for every prompt."""
+        """A prior that is the same for every prompt."""
         return cls(source=source, a=np.array(a), b=np.array(b), strength=a + b)
 
     @classmethod
     def predicted(cls, rates: FloatArray, strength: float) -> "Prior":
-        """Around each prompt's predicted rate, shape (m,)."""
+        """A prior centred on each prompt's predicted rate, shape (m,)."""
         a = strength * clipped(rates)
         return cls(source="predicted", a=a, b=strength - a, strength=strength)
 
@@ -82,7 +82,7 @@ def fit_prior(visits: Visits, *, default: tuple[float, float]) -> tuple[float, f
     does not matter that earlier results decide which prompts are sampled again.
 
     Args:
-        visits: the newest ones.
+        visits: the most recent visits.
         default: (a, b) if nothing is known.
 
     Example: two thirds of the prompts are always accepted and one third never, with four samples each. Then a + b is
@@ -90,20 +90,20 @@ def fit_prior(visits: Visits, *, default: tuple[float, float]) -> tuple[float, f
     """
     n, k = visits.judged, visits.accepted
     had = [np.broadcast_to(x, n.shape) for x in (visits.had_accepted, visits.had_rejected)]
-    of_a = _GammaSum.of(had[0], k, visits.weights)
-    of_b = _GammaSum.of(had[1], n - k, visits.weights)
-    of_both = _GammaSum.of(had[0] + had[1], n, visits.weights)
-    best, found = -math.inf, default
+    a_term = _GammaSum.of(had[0], k, visits.weights)
+    b_term = _GammaSum.of(had[1], n - k, visits.weights)
+    total_term = _GammaSum.of(had[0] + had[1], n, visits.weights)
+    best, best_fit = -math.inf, default
     strength = sum(default)
     for s in _STRENGTHS:
         a = _MEANS * s
-        likelihood = of_a(a) + of_b(s - a) - of_both(np.array([s]))
+        likelihood = a_term(a) + b_term(s - a) - total_term(np.array([s]))
         likelihood += default[0] * np.log(_MEANS) + default[1] * np.log1p(-_MEANS)
         likelihood -= (math.log(s / strength) / _WIDTH_OF_STRENGTH) ** 2 / 2.0
         at = int(likelihood.argmax())
         if likelihood[at] > best:
-            best, found = float(likelihood[at]), (float(a[at]), float(s - a[at]))
-    return found
+            best, best_fit = float(likelihood[at]), (float(a[at]), float(s - a[at]))
+    return best_fit
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -121,7 +121,7 @@ class _GammaSum:
 
     @classmethod
     def of(cls, had: FloatArray, new: FloatArray, weights: FloatArray) -> "_GammaSum":
-        """From visits, shape (m,) each."""
+        """The sum for these visits' counts and weights, shape (m,) each."""
         had = np.round(had, 1)
         counts, where = np.unique(np.round(np.concatenate([had + new, had]), 1), return_inverse=True)
         signed = np.concatenate([weights, -weights])
@@ -141,7 +141,7 @@ def fit_strength(visits: Visits, predicted: FloatArray) -> tuple[float, float]:
     the best weight beside them.
 
     Args:
-        visits: those for which a rate was predicted.
+        visits: the visits for which a rate was predicted.
         predicted: the predicted rates, shape (m,). A prompt's p then has the distribution Beta(s·predicted,
             s·(1 − predicted)), with the earlier counts added.
 
@@ -149,13 +149,13 @@ def fit_strength(visits: Visits, predicted: FloatArray) -> tuple[float, float]:
         all prompts is more likely.
     """
     rates = clipped(predicted)
-    best, found = -math.inf, (_USUAL_STRENGTH, -math.inf)
+    best, best_fit = -math.inf, (_USUAL_STRENGTH, -math.inf)
     for s in PREDICTED_STRENGTHS:
         likelihood = log_likelihood(visits, s * rates, s - s * rates)
         belief = likelihood - (math.log(s / _USUAL_STRENGTH) / _WIDTH_OF_STRENGTH) ** 2 / 2.0
         if belief > best:
-            best, found = belief, (s, likelihood)
-    return found
+            best, best_fit = belief, (s, likelihood)
+    return best_fit
 
 
 def log_likelihood(visits: Visits, a: FloatArray, b: FloatArray) -> float:
@@ -165,7 +165,7 @@ def log_likelihood(visits: Visits, a: FloatArray, b: FloatArray) -> float:
 
 
 def clipped(rates: FloatArray) -> FloatArray:
-    """Predicted rates without certainty."""
+    """Predicted rates, kept away from 0 and 1."""
     return np.clip(rates, _LOWEST_RATE, 1.0 - _LOWEST_RATE)
 
 

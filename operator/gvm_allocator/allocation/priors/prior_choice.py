@@ -24,9 +24,9 @@ def prior_of(log: VisitLog, spec: PriorSpec, policy_version: int, predicted: Flo
     a, b, kinds = np.empty(sources.size), np.empty(sources.size), set()
     for source in np.unique(sources).tolist():
         at = sources == source
-        own = _chosen(log.of(source) or log, spec, policy_version, predicted[at] if predicted.size else predicted)
-        a[at], b[at] = own.a, own.b
-        kinds.add(own.source)
+        prior = _chosen(log.of(source) or log, spec, policy_version, predicted[at] if predicted.size else predicted)
+        a[at], b[at] = prior.a, prior.b
+        kinds.add(prior.source)
     kind = "predicted" if "predicted" in kinds else kinds.pop()
     return Prior(source=kind, a=a, b=b, strength=float((a + b).mean()))
 

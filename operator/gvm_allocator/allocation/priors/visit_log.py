@@ -12,10 +12,10 @@ from gvm_allocator.allocation.arrays import FloatArray, IntArray
 from gvm_allocator.allocation.priors.prior import Visits, clipped
 
 MOST_VISITS = 4096
-"""One or two numbers are fitted to them, so more would not help."""
+"""Capacity of the log. Only one or two parameters are fitted to it, so more visits would not help."""
 
 _DISCOUNT = 0.9
-"""Weight that a visit loses with every later policy version, because policy and predictor have learned since."""
+"""Factor on a visit's weight for every later policy version, because policy and predictor have learned since."""
 
 NUM_COLUMNS = 6
 """Policy version, predicted rate (0: none), accepted and rejected samples before the visit, and judged and accepted
@@ -60,7 +60,7 @@ class VisitLog:
         accepted: FloatArray,
         sources: IntArray | int = 0,
     ) -> None:
-        """Record visits, shape (m,) each. Those without judged samples are ignored.
+        """Record visits, shape (m,) each. Visits without judged samples are ignored.
 
         `predicted` is 0 if there was no prediction.
         """

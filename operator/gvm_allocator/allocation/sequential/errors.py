@@ -33,16 +33,16 @@ class BatchErrors:
         for first_round in different.tolist():
             at = first_rounds == first_round
             # All prompts at once if their first rounds are equal, as with most policies.
-            some = slice(None) if different.size == 1 else at
-            part = self._part(some)
+            selection = slice(None) if different.size == 1 else at
+            part = self._part(selection)
             stopped = expected(
                 part.belief.a,
                 part.belief.b,
-                limits[some],
+                limits[selection],
                 looks=(first_round, *(size for size in looks if size > first_round)),
                 error=part._error,
             )
-            is_sampled = at[some]
+            is_sampled = at[selection]
             sizes[at], errors[at] = stopped.sizes[is_sampled], stopped.errors[is_sampled]
         return Expected(sizes, errors)
 
@@ -57,9 +57,9 @@ class BatchErrors:
         """Errors of prompts that stopped at (n, k), with estimates that do not include these samples."""
         return self._error(self.belief.a, self.belief.b, n, k)
 
-    def _part(self, some: slice | BoolArray) -> Self:
-        belief = replace(self.belief, a=self.belief.a[some], b=self.belief.b[some])
-        moments = PromptMoments(scale=self.moments.scale[some], noise=self.moments.noise[some])
+    def _part(self, selection: slice | BoolArray) -> Self:
+        belief = replace(self.belief, a=self.belief.a[selection], b=self.belief.b[selection])
+        moments = PromptMoments(scale=self.moments.scale[selection], noise=self.moments.noise[selection])
         return replace(self, belief=belief, moments=moments)
 
     def _even(self, size: int) -> FloatArray:
@@ -85,14 +85,14 @@ def moments_of(
     ids: tuple[str, ...],
     posterior: Posterior,
     allocation: AllocationSpec,
-    of_all: Population,
+    overall: Population,
     *,
     policy_version: int,
 ) -> PromptMoments:
     """The moments of the given prompts."""
-    own = posterior.pair_sums(ids, allocation, policy_version=policy_version)
-    everyone = posterior.pair_sums(None, allocation, policy_version=policy_version)
-    return prompt_moments(*own, *everyone, of_all)
+    requested = posterior.pair_sums(ids, allocation, policy_version=policy_version)
+    all_prompts = posterior.pair_sums(None, allocation, policy_version=policy_version)
+    return prompt_moments(*requested, *all_prompts, overall)
 
 
 def alike(num_prompts: int, noise: float) -> PromptMoments:

@@ -22,7 +22,7 @@ PRICE_SPREAD = 0.3
 """Standard deviation of the logarithm of a prompt's price factor, if there are several rounds."""
 
 SHARPNESS = 2.0
-"""Shape of the factors' Weibull distribution if there is one. Infinity would leave out all prompts below the price."""
+"""Shape of the factors' Weibull distribution with a single round. Infinity would skip all prompts below the price."""
 
 _MAX_STEPS = 48
 _CLOSE = 5e-4
@@ -84,9 +84,9 @@ def solve(
     factors = generator.weibull(SHARPNESS, m) if has_one_round else np.exp(PRICE_SPREAD * generator.standard_normal(m))
     lots = generator.random(m)
     # A sample of the prompts is enough for the price, because the next iteration corrects the difference.
-    some = np.arange(m) if m <= _MANY else np.sort(generator.choice(m, _MANY, replace=False))
+    subset = np.arange(m) if m <= _MANY else np.sort(generator.choice(m, _MANY, replace=False))
     price, is_met = _bisected(
-        worth_of(some), factors[some], cost[some], kinds[some], budget * some.size / m, exploration
+        worth_of(subset), factors[subset], cost[subset], kinds[subset], budget * subset.size / m, exploration
     )
     parts = [
         _at(price, worth_of(part), factors[part])
@@ -128,15 +128,15 @@ def _bisected(
         share = _explored_share(is_sampled, cost * worth.looks[0], sources, exploration * budget)
         return float((cost * sizes * np.where(is_sampled, 1.0, share)).sum())
 
-    dearest = max(float((worth.first / factors).max()), float((worth.later / factors[:, None, None]).max()))
-    low, high = _SMALLEST, max(dearest, _SMALLEST) * 2.0
+    highest_worth = max(float((worth.first / factors).max()), float((worth.later / factors[:, None, None]).max()))
+    low, high = _SMALLEST, max(highest_worth, _SMALLEST) * 2.0
     if total(low) < budget:
         return low, False
     for _ in range(_MAX_STEPS):
         middle = float(np.sqrt(low * high))
-        found = total(middle)
-        low, high = (middle, high) if found >= budget else (low, middle)
-        if 0 <= found - budget <= _CLOSE * budget:
+        spending = total(middle)
+        low, high = (middle, high) if spending >= budget else (low, middle)
+        if 0 <= spending - budget <= _CLOSE * budget:
             break
     return low, True
 

@@ -16,8 +16,8 @@ from gvm_api.wire import GradientsRequest, GradientsResponse
 def realised(allocation: AllocationSpec, posterior: Posterior, request: GradientsRequest) -> GradientsResponse:
     """The answer to an iteration's gradient measurements, after they have been recorded."""
     version, ids, m = request.policy_version, request.prompt_ids, len(request.prompt_ids)
-    of_all = measured(posterior, allocation, policy_version=version)
-    if of_all is None:
+    overall = measured(posterior, allocation, policy_version=version)
+    if overall is None:
         return GradientsResponse(
             is_repeat=False,
             gradient_noise=None,
@@ -31,7 +31,7 @@ def realised(allocation: AllocationSpec, posterior: Posterior, request: Gradient
     errors = BatchErrors(
         estimator=request.estimator,
         belief=belief,
-        moments=moments_of(ids, posterior, allocation, of_all, policy_version=version),
+        moments=moments_of(ids, posterior, allocation, overall, policy_version=version),
     )
     n, k = np.asarray(request.num_judged, float), np.asarray(request.num_accepted, float)
     # The error counts results on top of an estimate without them, but the posterior already includes them.
@@ -40,8 +40,8 @@ def realised(allocation: AllocationSpec, posterior: Posterior, request: Gradient
     even = float((n * cost).sum() / cost.sum())
     return GradientsResponse(
         is_repeat=False,
-        gradient_noise=of_all.noise,
-        num_pairs=of_all.num_pairs,
+        gradient_noise=overall.noise,
+        num_pairs=overall.num_pairs,
         realised_variance=float(replace(errors, belief=before).stopped(n, k).sum()) / m**2,
         realised_variance_uniform=float(errors.even(even).sum()) / m**2,
     )

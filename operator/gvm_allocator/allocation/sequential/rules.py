@@ -20,7 +20,7 @@ MAX_LEVELS = 16
 """Prompts stop once they have this many accepted samples."""
 
 _MOST_COLUMNS = 64
-"""Numbers of accepted samples to tell apart beyond the limits if only sizes are needed, which hardly depend on it."""
+"""Extra values of k to track beyond the limits if only sizes are needed, which hardly depend on it."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -80,9 +80,9 @@ def worth(
 
 
 def settled_worth(a: FloatArray, b: FloatArray, lengths: Lengths, *, cap: int, rejected_share: float) -> Worth:
-    """The same with a fitted baseline, where a prompt's number of samples is fixed before the first.
+    """Like `worth`, but for a fitted baseline, where a prompt's number of samples is fixed in advance.
 
-    Its rule takes no notice of results, which is that of a prompt whose samples are never accepted.
+    Its rule ignores results, so it is modelled as that of a prompt whose samples are never accepted.
     """
     n = np.arange(cap, dtype=float)[:, None]
     gain = baseline_gain(a[:, None, None], b[:, None, None], n, rejected_share)
@@ -131,7 +131,7 @@ def expected(
     Args:
         a: with b, the estimate before the first sample, shape (m,).
         b: see a.
-        limits: of the rules, shape (m, num_levels).
+        limits: the rules' limits, shape (m, num_levels).
         looks: numbers of samples after which rules are applied. The first one is the size of the first round.
         error: (a, b, n, k) → error of an estimate that stopped there, all broadcast together.
     """

@@ -13,8 +13,8 @@ def total_cost(
 ) -> Lengths:
     """The costs in place of the lengths of m prompts' responses.
 
-    RAFT trains on accepted responses, a fitted baseline on some rejected ones too, and
-    a group only if it has both results.
+    RAFT trains on accepted responses, a fitted baseline on some rejected ones too, and a group is only trained on if
+    it has both results.
 
     Args:
         a: with b, the Beta estimate of each prompt's acceptance rate, shape (m,).
@@ -36,5 +36,5 @@ def total_cost(
 def _both_results(a: FloatArray, b: FloatArray, n: int) -> FloatArray:
     """1 − E pⁿ − E qⁿ."""
     steps = np.arange(n)[:, None]
-    alike: FloatArray = sum(np.prod((each + steps) / (a + b + steps), axis=0) for each in (a, b))
+    alike: FloatArray = sum(np.prod((count + steps) / (a + b + steps), axis=0) for count in (a, b))
     return 1.0 - alike

@@ -33,7 +33,7 @@ def make_plan(allocation: AllocationSpec, posterior: Posterior, request: PlanReq
         )
     is_reference = allocation.parity == "reference"
     belief = _belief(allocation, posterior, request)
-    has = _pooled_sizes(request)
+    pooled = _pooled_sizes(request)
     if is_reference:
         sizes = reference_sizes(
             belief.accept_rate, belief.grad_norm, request.budget, alpha=allocation.alpha, beta=allocation.beta
@@ -46,8 +46,8 @@ def make_plan(allocation: AllocationSpec, posterior: Posterior, request: PlanReq
         settings = TwoStageSettings(alpha=allocation.alpha, beta=allocation.beta)
         coefficients = get_coefficients(allocation.policy)(statistics, settings)
         # Pooled pilot samples count: the variance depends on all of a prompt's samples, not only on the new ones.
-        total = request.budget + int(has.sum())
-        sizes = apportion(coefficients, total, floor=has + floor, cap=has + cap) - has
+        total = request.budget + int(pooled.sum())
+        sizes = apportion(coefficients, total, floor=pooled + floor, cap=pooled + cap) - pooled
         even = apportion(np.ones(sizes.size), total, floor=min(floor, total // sizes.size))
     return Plan(
         policy=allocation.policy,
@@ -56,7 +56,7 @@ def make_plan(allocation: AllocationSpec, posterior: Posterior, request: PlanReq
         accept_rates=tuple(belief.accept_rate.tolist()),
         grad_norms=tuple(belief.grad_norm.tolist()),
         num_observed=tuple(belief.num_observed.tolist()),
-        predicted_variance=predicted_variance(belief.accept_rate, belief.grad_norm, has + sizes),
+        predicted_variance=predicted_variance(belief.accept_rate, belief.grad_norm, pooled + sizes),
         predicted_variance_uniform=predicted_variance(belief.accept_rate, belief.grad_norm, even),
         num_at_floor=int((sizes == floor).sum()),
         num_at_cap=0 if cap is None else int((sizes == cap).sum()),
