@@ -31,7 +31,7 @@ class JobInCluster(Job):
 
     @classmethod
     def create(cls, job: GVMTrainingJob, namespace: str | None) -> Self:
-        """Create the job. One of the same name is never replaced."""
+        """Create the job. An existing job with the same name is never replaced."""
         with _as_job_error():
             if not (unknown_keys(job) and _resumes(job, namespace)):
                 refuse_unknown_keys(job)
@@ -40,11 +40,11 @@ class JobInCluster(Job):
     @classmethod
     def find(cls, name: str, namespace: str | None) -> Self:
         """A job that exists, or whose claim does."""
-        found = cls(ClusterJob.named(name, namespace))
+        job = cls(ClusterJob.named(name, namespace))
         with _as_job_error():
-            if not found._resource.has_claim():
-                found.status()
-        return found
+            if not job._resource.has_claim():
+                job.status()
+        return job
 
     def status(self) -> JobStatus:
         """See `Job.status`."""
@@ -56,13 +56,15 @@ class JobInCluster(Job):
         with _as_job_error():
             self._resource.suspend()
 
-    def _look(self) -> tuple[JobStatus, bool]:
+    def _poll(self) -> tuple[JobStatus, bool]:
         with _as_job_error():
             manifest = self._resource.poll()
         if manifest is None:
             return JobStatus(message="the API server does not answer"), False
         status = read_status(manifest)
-        if status.message != self._reported and any(each.reason in claims.REASONS for each in status.conditions):
+        if status.message != self._reported and any(
+            condition.reason in claims.REASONS for condition in status.conditions
+        ):
             self._reported = status.message
             sys.stderr.write(f"job {self.name} is waiting: {printable(status.message)}\n")
         # A job that waits in a queue is suspended too, but not by its spec.
@@ -86,7 +88,7 @@ class JobInCluster(Job):
 
 
 def _resumes(job: GVMTrainingJob, namespace: str | None) -> bool:
-    """Whether the job continues on a claim that an earlier one has left. The operator then only warns of its keys."""
+    """Whether the job resumes on a claim left by an earlier one. The operator then only warns of unknown keys."""
     in_file = job.metadata.namespace if "namespace" in job.metadata.model_fields_set else None
     storage, resource = job.spec.storage, ClusterJob.named(job.metadata.name, namespace or in_file)
     return not (storage.volume or storage.existing_claim) and resource.has_claim()

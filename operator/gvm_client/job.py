@@ -44,7 +44,7 @@ class Job(ABC):
         """
         begun = time.monotonic()
         while True:
-            status, has_ended = self._look()
+            status, has_ended = self._poll()
             state = f"{status.phase}: {status.message}".removesuffix(": ")
             if has_ended and status.phase == "Succeeded":
                 return status
@@ -85,12 +85,12 @@ class Job(ABC):
         return f"its phase is {self.status().phase}"
 
     @abstractmethod
-    def _look(self) -> tuple[JobStatus, bool]:
-        """Its status, and whether it stays like that unless somebody steps in."""
+    def _poll(self) -> tuple[JobStatus, bool]:
+        """The job's status, and whether it is final unless the user intervenes."""
 
     @abstractmethod
     def _models(self) -> AbstractContextManager[RunModels | None]:
-        """The models that it has, during a block."""
+        """A context manager for the run's models."""
 
     @abstractmethod
     def _copy(self, path: str, folder: Path, on_progress: Callable[[int, int], None] | None = None, /) -> None:

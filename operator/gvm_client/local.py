@@ -47,19 +47,19 @@ class LocalJob(Job):
         options = [*(["--run-dir", str(run_dir)] if run_dir else []), *(["--new"] if new else [])]
         with (
             tempfile.NamedTemporaryFile("w", suffix=".json", encoding="utf-8") as file,
-            tempfile.TemporaryFile() as said,
+            tempfile.TemporaryFile() as output,
             tempfile.NamedTemporaryFile() as errors_file,
         ):
             print(job.model_dump_json(exclude_unset=True), file=file, flush=True)
             command = [sys.executable, "-m", "gvm_cli.main", "run", file.name, "--quiet", *options]
             streams = [(os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0)]
-            actions = [*streams, *((os.POSIX_SPAWN_DUP2, said.fileno(), stream) for stream in (1, 2))]
+            actions = [*streams, *((os.POSIX_SPAWN_DUP2, output.fileno(), stream) for stream in (1, 2))]
             variables = {**os.environ, ERRORS_FILE: errors_file.name}
             # In its own session, so that interrupting a notebook's kernel does not reach it.
             runner = psutil.Process(os.posix_spawn(command[0], command, variables, file_actions=actions, setsid=True))
             code = _await_start(runner, RunDirectory(chosen).processes)
-            said.seek(0)
-            lines = [line.removeprefix("gvm: ") for line in said.read().decode(errors="replace").splitlines()]
+            output.seek(0)
+            lines = [line.removeprefix("gvm: ") for line in output.read().decode(errors="replace").splitlines()]
             errors = [SpecError(*parts) for parts in json.loads(errors_file.read() or "[]")]
         if code == 2:
             raise InvalidJobError(errors or lines)
@@ -72,13 +72,13 @@ class LocalJob(Job):
 
     def status(self) -> JobStatus:
         """See `Job.status`."""
-        return self._look()[0]
+        return self._poll()[0]
 
     def stop(self) -> None:
         """See `Job.stop`. Submitting the job again resumes it."""
         if (runner := self._running()) is not None:
             runner.terminate()
-            with suppress(JobError):  # that it was stopped
+            with suppress(JobError):  # `wait` raises it for a stopped job
                 self.wait(_STOP_SECONDS)
 
     def _running(self) -> psutil.Process | None:
@@ -90,7 +90,7 @@ class LocalJob(Job):
             self._runner = runner_of(RunDirectory(self.run_dir).processes)
         return self._runner
 
-    def _look(self) -> tuple[JobStatus, bool]:
+    def _poll(self) -> tuple[JobStatus, bool]:
         has_ended, status = self._running() is None, run_directory.read_status(self.run_dir)
         models = RunModels.read(RunDirectory(self.run_dir)) if has_ended and status.phase == "Pending" else None
         if models is not None and models.has_finished:

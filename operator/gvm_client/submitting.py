@@ -104,7 +104,7 @@ def _valid(job: str | os.PathLike[str] | Mapping[str, Any]) -> GVMTrainingJob:
 
 
 def _plain(value: Any) -> Any:
-    """Paths and NumPy's numbers, of which notebooks are full."""
+    """The JSON form of paths and NumPy numbers, which are common in notebooks."""
     if isinstance(value, os.PathLike):
         return os.fspath(value)
     if hasattr(value, "tolist"):

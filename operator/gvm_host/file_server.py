@@ -1,4 +1,4 @@
-"""A small HTTP server from which rollout servers download weights: on rank 0, and on those that pass them on.
+"""A small HTTP server from which rollout servers download weights: on rank 0, and on servers that relay them.
 
 It serves one directory, read-only, to clients with the token.
 """

@@ -23,11 +23,11 @@ logger = logging.getLogger(__name__)
 T = TypeVar("T")
 
 HUB = "the Hugging Face hub"
-"""Its name in messages."""
+"""The hub's name in messages."""
 
 _SETTINGS = ("*.json", "*.jinja", "*.txt", "*.model", "*.model.v*", "*.tiktoken", "*.py")
 _WEIGHTS = ("model*.safetensors", "*.safetensors", "pytorch_model*.bin", "adapter_model.bin")
-"""The first of these that a repository has. Many contain the same weights in several formats."""
+"""Patterns of weight files. Only the first that matches is used, because many repositories have several formats."""
 _REFUSED = (400, 401, 403, 404)
 
 
@@ -93,7 +93,7 @@ def _download(repository: str, revision: str | None, *, with_weights: bool) -> P
             raise
         logger.warning("the hub did not describe %s (%s), so the cached copy is used", repository, type(error).__name__)
         return cached
-    settings, weights = _needed([each.rfilename for each in info.siblings or ()])
+    settings, weights = _needed([sibling.rfilename for sibling in info.siblings or ()])
     # Weights come last, so that a folder that has them is complete.
     for names in (settings, settings + weights) if with_weights else (settings,):
         try:
@@ -109,9 +109,11 @@ def _download(repository: str, revision: str | None, *, with_weights: bool) -> P
 
 def _needed(files: Sequence[str]) -> tuple[list[str], list[str]]:
     """The small files of a repository, and its weights in one format."""
-    own = [name for name in files if "/" not in name or name.startswith("additional_chat_templates/")]
-    formats = ([name for name in own if fnmatch(name, pattern)] for pattern in _WEIGHTS)
-    return [name for name in own if any(fnmatch(name, each) for each in _SETTINGS)], next(filter(None, formats), [])
+    candidates = [name for name in files if "/" not in name or name.startswith("additional_chat_templates/")]
+    formats = ([name for name in candidates if fnmatch(name, pattern)] for pattern in _WEIGHTS)
+    return [name for name in candidates if any(fnmatch(name, pattern) for pattern in _SETTINGS)], next(
+        filter(None, formats), []
+    )
 
 
 def _cached(repository: str, revision: str | None) -> Path | None:
@@ -119,12 +121,12 @@ def _cached(repository: str, revision: str | None) -> Path | None:
     from huggingface_hub import try_to_load_from_cache
 
     for name in ("config.json", ADAPTER_CONFIG):
-        if isinstance(found := try_to_load_from_cache(repository, name, revision=revision), str):
+        if isinstance(config_file := try_to_load_from_cache(repository, name, revision=revision), str):
             try:
-                check_model_files(str(Path(found).parent))
+                check_model_files(str(Path(config_file).parent))
             except ValueError:
                 return None
-            return Path(found).parent
+            return Path(config_file).parent
     return None
 
 

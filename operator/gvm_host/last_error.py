@@ -39,17 +39,17 @@ def _behind_frames(lines: list[str], prefix: str) -> list[str]:
 
     `prefix` is the text before "Traceback": loggers repeat it on every line, torchrun's report does not.
     """
-    own = [line.removeprefix(prefix) if prefix.strip() else line for line in lines]
+    unprefixed = [line.removeprefix(prefix) if prefix.strip() else line for line in lines]
     depth = len(prefix) - len(prefix.lstrip())
-    for number, (line, whole) in enumerate(zip(own, lines, strict=True)):
+    for number, (line, whole) in enumerate(zip(unprefixed, lines, strict=True)):
         allowed = 0 if line != whole else depth
         if line.strip() and len(line) - len(line.lstrip()) <= allowed:
-            return [line for line in own[number:] if not _RULE.fullmatch(line.strip())]
+            return [line for line in unprefixed[number:] if not _RULE.fullmatch(line.strip())]
     return []
 
 
 def _without_leading_frames(lines: list[str]) -> list[str]:
-    """The end of a log can begin in the middle of a traceback."""
+    """The lines after the last frame, for a log tail that begins in the middle of a traceback."""
     if not any(line.lstrip().startswith('File "') for line in lines):
         return lines
     last = max(i for i, line in enumerate(lines) if line.lstrip().startswith('File "'))

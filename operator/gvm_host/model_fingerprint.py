@@ -78,7 +78,7 @@ def changed_files(before: Mapping[str, str], now: Mapping[str, str]) -> str:
 
 
 def _tensors(file: Path) -> list[_Tensor]:
-    """A file without the header of safetensors counts as one tensor."""
+    """The tensors in a file. A file without a safetensors header counts as one tensor."""
     with file.open("rb") as content:
         length = int.from_bytes(content.read(8), "little")
         text = content.read(length) if length <= _MAX_HEADER_BYTES else b""

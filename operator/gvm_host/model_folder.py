@@ -47,10 +47,10 @@ def check_folder(path: str) -> None:
             f"{path!r} is below code.path, but the job's code has no such directory",
             "copy it to code.volume with gvm upload",
         )
-    what = "is not a directory" if Path(path).exists() else "does not exist"
+    problem = "is not a directory" if Path(path).exists() else "does not exist"
     raise SpecError(
         "spec.model.path",
-        f"{path!r} {what} (looked for {Path(path).absolute()})",
+        f"{path!r} {problem} (looked for {Path(path).absolute()})",
         "give a model's directory, as seen from where the job runs, or a hub ID such as org/name",
     )
 
@@ -173,8 +173,8 @@ def check_teacher_config(spec: JobSpec, configuration: Mapping[str, Any]) -> Non
             "serve it with vLLM, and give its url instead",
         )
     rollout = spec.rollout.model_copy(update={"engine_args": {}})
-    own = {"model": spec.teacher_model, "rollout": rollout, "evaluation": EvaluationSpec()}
-    check_positions(spec.model_copy(update=own), configuration)
+    as_teacher = {"model": spec.teacher_model, "rollout": rollout, "evaluation": EvaluationSpec()}
+    check_positions(spec.model_copy(update=as_teacher), configuration)
 
 
 def check_positions(spec: JobSpec, configuration: Mapping[str, Any]) -> None:
@@ -192,17 +192,19 @@ def check_positions(spec: JobSpec, configuration: Mapping[str, Any]) -> None:
     if name is None or is_extended or "hf-overrides" in spec.rollout.engine_args or text[name] <= 0:
         return
     supported = f"{spec.model.path!r} supports only {text[name]} ({name} in its config.json)"
-    if (own := spec.rollout.engine_args.get("max-model-len")) is not None:
+    if (max_len := spec.rollout.engine_args.get("max-model-len")) is not None:
         is_forced = spec.rollout.env_from or _FORCES_LENGTH in (*os.environ, *(e["name"] for e in spec.rollout.env))
-        if str(own).isdecimal() and int(own) > text[name] and not is_forced:
-            raise SpecError("spec.rollout.engineArgs.max-model-len", f"is {own}, but {supported}", "lower or remove it")
+        if str(max_len).isdecimal() and int(max_len) > text[name] and not is_forced:
+            raise SpecError(
+                "spec.rollout.engineArgs.max-model-len", f"is {max_len}, but {supported}", "lower or remove it"
+            )
         return
     if spec.longest_sequence <= text[name]:
         return
     longest_response = spec.longest_sequence - spec.dataset.max_prompt_tokens
     sets = [data.max_response_tokens for data in spec.evaluation.datasets]
-    is_own = longest_response == spec.rollout.max_response_tokens
-    section = "rollout" if is_own else f"evaluation.datasets[{sets.index(longest_response)}]"
+    is_rollout_limit = longest_response == spec.rollout.max_response_tokens
+    section = "rollout" if is_rollout_limit else f"evaluation.datasets[{sets.index(longest_response)}]"
     raise SpecError(
         f"spec.{section}.maxResponseTokens",
         f"with dataset.maxPromptTokens {spec.dataset.max_prompt_tokens}, sequences can have {spec.longest_sequence} "

@@ -34,7 +34,7 @@ class ModelSource:
     adapter: str | None
     """Folder with the adapter to start from."""
     commits: Mapping[str, str]
-    """By hub ID."""
+    """The commit that was used, by hub ID."""
 
 
 def locate(
@@ -68,9 +68,9 @@ def locate(
         used[path] = folder.name
         return str(folder)
 
-    own = folder_of(model.path, model.revision)
-    base = base_of(own)
-    weights = own if base is None else folder_of(*base)
+    model_dir = folder_of(model.path, model.revision)
+    base = base_of(model_dir)
+    weights = model_dir if base is None else folder_of(*base)
     name, revision = base or (model.path, model.revision)
     return ModelSource(
         path=model.path,
@@ -78,14 +78,17 @@ def locate(
         base=name,
         base_revision=revision,
         weights=weights,
-        tokenizer=own if has_tokenizer(own) else weights,
-        adapter=None if base is None else own,
+        tokenizer=model_dir if has_tokenizer(model_dir) else weights,
+        adapter=None if base is None else model_dir,
         commits=used,
     )
 
 
 def _revision(path: str, revision: str | None, commits: Mapping[str, str]) -> str | None:
-    """Whoever can write to the volume or the mirror must not choose the code that a pinned model brings along."""
+    """The revision to download: the recorded commit, unless it contradicts a pinned one.
+
+    Whoever can write to the volume or the mirror must not choose the code that a pinned model brings along.
+    """
     recorded, named = str(commits.get(path, "")), (revision or "").lower()
     if not re.fullmatch(_COMMIT, recorded):
         return revision
@@ -107,8 +110,8 @@ def base_name(model: ModelSpec) -> tuple[str, str | None]:
 
 
 def _handed_on(model: ModelSpec) -> ModelSource | None:
-    located = [ModelSource(**each) for each in json.loads(os.environ.get(_LOCATED, "[]"))]
-    return next((each for each in located if (each.path, each.revision) == (model.path, model.revision)), None)
+    located = [ModelSource(**fields) for fields in json.loads(os.environ.get(_LOCATED, "[]"))]
+    return next((source for source in located if (source.path, source.revision) == (model.path, model.revision)), None)
 
 
 def hand_on(*sources: ModelSource) -> None:

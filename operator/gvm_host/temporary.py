@@ -8,7 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 
 IMAGES_PREFIX = "gvm-images-"
-"""Of the folders into which the checks of a job download its images."""
+"""Prefix of the folders into which the checks of a job download its images."""
 
 _OWNER = "owner"
 
@@ -34,6 +34,6 @@ def delete_abandoned(prefix: str, base: Path) -> None:
         # Fails for folders that are in use or belong to another user.
         with suppress(OSError), (path / _OWNER).open("a") as owner:
             fcntl.flock(owner, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            # One that has nothing but an empty file may be new, and not locked yet.
+            # A folder that has nothing but an empty file may be new, and not locked yet.
             if owner.tell() or len(list(path.iterdir())) > 1:
                 shutil.rmtree(path, ignore_errors=True)

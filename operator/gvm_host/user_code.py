@@ -23,10 +23,10 @@ def declare_code(spec: JobSpec) -> None:
 
 def relative_to(path: str, folder: str) -> Path | None:
     """A path relative to a folder that contains it, judged by their text alone. None if it lies outside."""
-    given, parent = Path(os.path.normpath(path)), Path(os.path.normpath(folder))
-    if not folder or given.is_absolute() != parent.is_absolute() or not given.is_relative_to(parent):
+    child, parent = Path(os.path.normpath(path)), Path(os.path.normpath(folder))
+    if not folder or child.is_absolute() != parent.is_absolute() or not child.is_relative_to(parent):
         return None
-    inside = given.relative_to(parent)
+    inside = child.relative_to(parent)
     return None if ".." in inside.parts else inside
 
 
@@ -89,7 +89,7 @@ def with_code(job: GVMTrainingJob) -> GVMTrainingJob:
 def _moved(part: T) -> T:
     """A part of the spec in which every `path` is a `mounted_path`."""
     if isinstance(part, tuple):
-        return tuple(_moved(each) for each in part)  # type: ignore[return-value]  # the same tuple
+        return tuple(_moved(element) for element in part)  # type: ignore[return-value]  # the same tuple
     if not isinstance(part, BaseModel):
         return part
     changes: dict[str, Any] = {}

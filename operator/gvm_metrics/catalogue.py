@@ -45,14 +45,14 @@ _SIZES = (0, 1, 2, 4, 8, 16, 32, 64, 128, 256)
 _LENGTHS = (16, 32, 64, 128, 256, 512, 1024, 2048, 4096, 8192, 16384, 32768)
 _SHORT_SECONDS = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0)
 _LONG_SECONDS = (0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 120.0, 300.0)
-_LOOK_SECONDS = (0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1, 3, 10, 30)
+_RECONCILE_SECONDS = (0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1, 3, 10, 30)
 
 
 def _job(name: str, kind: Kind, unit: str, meaning: str, *more: str, buckets: tuple[float, ...] = ()) -> Family:
     return Family(name=name, kind=kind, unit=unit, meaning=meaning, labels=(*JOB, *more), buckets=buckets)
 
 
-def _own(name: str, kind: Kind, unit: str, meaning: str, *labels: str, buckets: tuple[float, ...] = ()) -> Family:
+def _family(name: str, kind: Kind, unit: str, meaning: str, *labels: str, buckets: tuple[float, ...] = ()) -> Family:
     return Family(name=name, kind=kind, unit=unit, meaning=meaning, labels=labels, buckets=buckets)
 
 
@@ -431,7 +431,7 @@ ALLOCATOR = (
         "Time needed to compute an iteration's allocation.",
         buckets=_SHORT_SECONDS,
     ),
-    _own(
+    _family(
         "gvm_allocator_request_seconds",
         "histogram",
         "seconds",
@@ -446,16 +446,16 @@ ALLOCATOR = (
 """Exported by a job's allocator."""
 
 OPERATOR = (
-    _own("gvm_operator_reconcile_total", "counter", "1", "Reconciliations, by result.", "result"),
-    _own("gvm_operator_reconcile_errors_total", "counter", "1", "Failed reconciliations, by cause.", "reason"),
-    _own(
+    _family("gvm_operator_reconcile_total", "counter", "1", "Reconciliations, by result.", "result"),
+    _family("gvm_operator_reconcile_errors_total", "counter", "1", "Failed reconciliations, by cause.", "reason"),
+    _family(
         "gvm_operator_reconcile_duration_seconds",
         "histogram",
         "seconds",
         "Duration of a reconciliation.",
-        buckets=_LOOK_SECONDS,
+        buckets=_RECONCILE_SECONDS,
     ),
-    _own(
+    _family(
         "gvm_operator_api_requests_total",
         "counter",
         "1",
@@ -464,8 +464,10 @@ OPERATOR = (
         "resource",
         "code",
     ),
-    _own("gvm_operator_last_resync_timestamp_seconds", "gauge", "seconds", "Unix time of the last complete listing."),
-    _own("gvm_operator_queue_length", "gauge", "jobs", "Jobs waiting to be reconciled."),
+    _family(
+        "gvm_operator_last_resync_timestamp_seconds", "gauge", "seconds", "Unix time of the last complete listing."
+    ),
+    _family("gvm_operator_queue_length", "gauge", "jobs", "Jobs waiting to be reconciled."),
     _job("gvm_job_info", "gauge", "1", "Always 1; the labels describe the job.", "policy", "algorithm", "model"),
     _job("gvm_job_phase", "gauge", "1", "1 for the job's phase, 0 for the others.", "phase"),
     _job("gvm_job_iteration", "gauge", "iterations", "Completed iterations according to the job's status."),

@@ -42,9 +42,9 @@ class Registry:
     def observe(self, name: str, values: Sequence[float], *labels: str) -> None:
         """Add values to a histogram."""
         histogram = self._histograms[name]
-        own = histogram.labels(*labels) if labels else histogram
+        series = histogram.labels(*labels) if labels else histogram
         for value in values:
-            own.observe(value)
+            series.observe(value)
 
     def remove(self, name: str, *labels: str) -> None:
         """Remove a gauge's series, if it exists."""

@@ -82,7 +82,9 @@ def _runs_unqueued(observed: Observed) -> bool:
     deployments = [
         deployment for deployment in observed.of_kind("Deployment") if "deletionTimestamp" not in deployment["metadata"]
     ]
-    return bool(deployments) and not any(ADMITTED.items() <= each["metadata"]["labels"].items() for each in deployments)
+    return bool(deployments) and not any(
+        ADMITTED.items() <= child["metadata"]["labels"].items() for child in deployments
+    )
 
 
 def lost_flavor(observed: Observed) -> str:
