@@ -16,7 +16,7 @@ from gvm_trainer.dry_run.weights import try_weights
 
 
 async def dry_run(request: Request, say: Callable[[Finding], None]) -> None:
-    """Take each step that the earlier ones allow."""
+    """Run each check whose prerequisites the earlier checks provide."""
     tokenizer = find_tokenizer(request, say)
     examples = try_prompts(request, tokenizer, say)
     attempts = await try_episodes(request, tokenizer, examples, say)
@@ -28,7 +28,7 @@ async def dry_run(request: Request, say: Callable[[Finding], None]) -> None:
 
 
 def main() -> None:
-    """Findings get standard output to themselves, because libraries and the user's code may print."""
+    """Run the request. Standard output carries only findings, so what libraries and user code print goes to stderr."""
     with os.fdopen(os.dup(1), "w") as output:
         os.dup2(2, 1)
 

@@ -45,18 +45,18 @@ async def try_episodes(
     examples: Sequence[Example],
     say: Callable[[Finding], None],
 ) -> list[Attempt]:
-    """The attempts for the rewards. Tools are loaded but not called, and an agent, which may call anything, not run."""
-    own = request.spec.environment
-    if own is None:
+    """The attempts for the rewards. Tools are loaded but not called. An agent may call anything, so it is not run."""
+    environment_spec = request.spec.environment
+    if environment_spec is None:
         return made_up_attempts(examples, tokenizer)
     played = await _played(request, tokenizer, examples, say) if request.has_code else None
     if played is not None:
         return played
-    if own.class_ is not None:
-        say(Finding("untried", f"episodes of {own.class_}, and the rewards that depend on their state"))
+    if environment_spec.class_ is not None:
+        say(Finding("untried", f"episodes of {environment_spec.class_}, and the rewards that depend on their state"))
         return []
-    if own.agent is not None:
-        say(Finding("untried", f"episodes of the agent {own.agent}, which gvm doctor runs"))
+    if environment_spec.agent is not None:
+        say(Finding("untried", f"episodes of the agent {environment_spec.agent}, which gvm doctor runs"))
     return made_up_attempts(examples, tokenizer, is_episode=True)
 
 
@@ -120,10 +120,10 @@ async def _played(
     say: Callable[[Finding], None],
 ) -> list[Attempt] | None:
     """Load the environment, and play its episodes. None if that is not possible."""
-    spec, own = request.spec, request.spec.environment
-    assert own is not None
-    name = own.agent or own.class_ or ", ".join(own.tools)
-    if own.agent is None and find_spec("transformers") is None:
+    spec, environment_spec = request.spec, request.spec.environment
+    assert environment_spec is not None
+    name = environment_spec.agent or environment_spec.class_ or ", ".join(environment_spec.tools)
+    if environment_spec.agent is None and find_spec("transformers") is None:
         say(Finding("warning", not_installed("spec.environment was", "transformers")))
         return None
     say(Finding("step", f"loading {name}", STEP_SECONDS))
@@ -132,19 +132,19 @@ async def _played(
             if tokenizer is None or find_spec("trl") is None:
                 await start_workers(stack, spec)
                 return None
-            from gvm_trainer.environments.choice import open_environment  # they need transformers
+            from gvm_trainer.environments.choice import open_environment  # both need transformers
             from gvm_trainer.rewards.response_text import ResponseText
 
             endings, text = _Endings(), ResponseText(tokenizer, spec.reward, spec.rollout.stop)
             environment = (await open_environment(stack, spec, tokenizer, text, endings)).environment
         except ValueError as error:
-            say(_of_failure(error, request, name))
+            say(_failure_finding(error, request, name))
             return None
-        if own.agent is not None or not examples:
+        if environment_spec.agent is not None or not examples:
             return None
         say(Finding("step", f"playing episodes of {name}", STEP_SECONDS))
         attempts: list[Attempt] = []
-        for example, response, kind in ((each, *pair) for each in examples for pair in _responses(each).items()):
+        for example, response, kind in ((row, *pair) for row in examples for pair in _responses(row).items()):
             policy = _Script(tokenizer, response, spec.rollout.max_response_tokens)
             rollout = await environment.rollout(example.prompt, policy, seed=0)
             if policy.read and not attempts:
@@ -156,8 +156,8 @@ async def _played(
         return attempts or None
 
 
-def _of_failure(error: ValueError, request: Request, name: str) -> Finding:
-    """Making an object of the user's class may need what only the cluster has, so a failure there proves nothing."""
+def _failure_finding(error: ValueError, request: Request, name: str) -> Finding:
+    """The finding for a failed load. A constructor may need the cluster, so its failure here is only a warning."""
     cause = error.__cause__
     if isinstance(cause, CallError):
         if cause.is_timeout or isinstance(cause, LostError) or cause.cause == Cause("exception"):

@@ -1,4 +1,4 @@
-"""What the command line asks of a dry run, and what it is told. Both are JSON, because a dry run is a process."""
+"""A dry run's request and its findings. Both are JSON, because a dry run is a separate process."""
 
 from typing import Literal, NamedTuple
 
@@ -14,7 +14,7 @@ class Request(BaseModel, frozen=True):
 
     spec: JobSpec
     runs_here: bool
-    """Otherwise what is missing on this machine may exist where the job will run."""
+    """Whether the job will run on this machine. If not, what is missing here may exist where it runs."""
     has_code: bool
     """Whether the folder of `spec.code` is here, if the job has one."""
     calls_services: bool
@@ -46,7 +46,7 @@ class Finding(NamedTuple):
 
 
 STEP_SECONDS = 60.0
-"""For importing a library or the user's code, and for the calls of a reward."""
+"""Time limit for importing a library or the user's code, and for the calls of a reward."""
 
 
 def not_here(field: str, value: str | None) -> str:
@@ -60,16 +60,16 @@ def not_installed(what: str, package: str | None) -> str:
 
 
 def of_loading(error: ValueError, request: Request, *, field: str, name: str | None, prefix: str = "") -> Finding:
-    """What it means that the user's code could not be loaded here. `prefix` completes the error's field."""
+    """The finding for user code that could not be loaded here. `prefix` completes the error's field."""
     learner, finding = request.spec.learner, Finding.of(error)
     finding = finding._replace(field=prefix + finding.field if finding.field else field)
     cause = error.cause if isinstance(error, UserCodeError) else None
     if cause and cause.kind == "missing_module" and not request.runs_here:
-        packages = [each.partition(":")[0].partition(".")[0] for each in (name or "").split(", ")]
+        packages = [path.partition(":")[0].partition(".")[0] for path in (name or "").split(", ")]
         unchecked = f"{field} {name!r} was not checked: No module named {cause.name!r}"
         return Finding("warning", not_here(field, name) if cause.name in packages else unchecked)
-    has_own_setting = learner.env or (not request.runs_here and (learner.image or learner.pod_template))
-    if has_own_setting and cause:
+    has_learner_settings = learner.env or (not request.runs_here and (learner.image or learner.pod_template))
+    if has_learner_settings and cause:
         fix = f"{finding.fix}, unless it needs a variable or a folder that only the learner has"
         return finding._replace(kind="warning", fix=fix)
     return finding

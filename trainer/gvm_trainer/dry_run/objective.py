@@ -49,13 +49,17 @@ def _compare_files(request: Request, tokenizer: "PreTrainedTokenizerBase", say: 
     if not is_hub_id(model.path) and not Path(model.path).is_dir():  # there is a warning about that already
         return
     try:
-        own, folder = (tokenizer_folder(each.path, each.revision) for each in (spec.model, model))
-        theirs = load_tokenizer(model.model_copy(update={"path": folder}))
-        own, folder = (tokenizer_folder(*base) if (base := base_of(each)) else each for each in (own, folder))
-    except Exception as error:  # noqa: BLE001 - `tokenizers` raises this very class, and the hub's client many others
+        policy_folder, teacher_folder = (
+            tokenizer_folder(source.path, source.revision) for source in (spec.model, model)
+        )
+        teacher_tokenizer = load_tokenizer(model.model_copy(update={"path": teacher_folder}))
+        policy_folder, teacher_folder = (
+            tokenizer_folder(*base) if (base := base_of(path)) else path for path in (policy_folder, teacher_folder)
+        )
+    except Exception as error:  # noqa: BLE001 - `tokenizers` raises a bare Exception, the hub's client many kinds
         say(Finding("untried", f"{TEACHER}, because {model.path!r} gave no tokenizer ({one_line(error)[:200]})"))
         return
-    for warning in check_tokens(spec, tokenizer, theirs, folders=(own, folder)):
+    for warning in check_tokens(spec, tokenizer, teacher_tokenizer, folders=(policy_folder, teacher_folder)):
         say(Finding("warning", warning))
 
 

@@ -73,9 +73,13 @@ def _examples(
     chosen: list[list[tuple[Problem, Prompt]]] = []
     if tokenizer is None:
         warnings = check_problems(problems)
-        for each, source in zip(sets, [*(own.source for own in problems.training), *problems.evaluation], strict=True):
-            found = filter(None, map(each.at, _spread(each.chosen or each.rows.numbers)))
-            chosen.append([(problem, each.prompt(problem, source=source)) for problem in found])
+        for problem_set, source in zip(
+            sets,
+            [*(source_problems.source for source_problems in problems.training), *problems.evaluation],
+            strict=True,
+        ):
+            sampled = filter(None, map(problem_set.at, _spread(problem_set.chosen or problem_set.rows.numbers)))
+            chosen.append([(problem, problem_set.prompt(problem, source=source)) for problem in sampled])
     else:
         from gvm_trainer.prompts.prompt_set import by_source, other_prompts, prompts_of, remarks  # need transformers
 
@@ -85,10 +89,12 @@ def _examples(
         if is_complete and not training.continues(request.recorded_prompts):
             raise other_prompts(spec)
         warnings = remarks(training, held_out)
-        parts = [part for each in (training, *held_out.values()) for part in by_source(each)]
+        parts = [part for prompt_set in (training, *held_out.values()) for part in by_source(prompt_set)]
         chosen = [[(part.problem_at(at), part[at]) for at in _spread(range(len(part)))] for part in parts]
     examples: list[Example] = []
-    tasks = [Task(each, prompt) for each, prompt in zip(sets, _system_prompts(spec, problems), strict=True)]
+    tasks = [
+        Task(problem_set, prompt) for problem_set, prompt in zip(sets, _system_prompts(spec, problems), strict=True)
+    ]
     for at, (task, pairs) in enumerate(zip(tasks, chosen, strict=True)):
         by_name = {part.name: part for part in spec.reward.resolved_parts}
         reward_parts = [by_name[name] for name in task.problems.rewards or spec.reward.deciding_first]
@@ -98,7 +104,9 @@ def _examples(
             )
             for problem, prompt in pairs
         ]
-        if task.problems.chosen is None or all(task.problems.rows is not each.rows for each in problems.training):
+        if task.problems.chosen is None or all(
+            task.problems.rows is not problem_set.rows for problem_set in problems.training
+        ):
             warnings += task_warnings(task, reward_parts, has_environment=spec.environment is not None)
         if tokenizer is not None:
             warnings += itertools.islice(lost_text(task.problems, pairs, tokenizer), 1)
@@ -116,9 +124,15 @@ def _examples(
         for remark in task_remarks(task, spec.reward.resolved_parts):
             say(Finding("shown", remark))
     shows_tools = spec.environment is None and spec.dataset.show_tools is not False
-    for each, pairs in zip(problems.training, chosen, strict=False):
-        if unseen := _unseen_columns(each, has_tools=shows_tools and any(one.tools for one, _ in pairs)):
-            say(Finding("shown", f"columns of {each.rows.source} that the model does not see: {', '.join(unseen)}"))
+    for problem_set, pairs in zip(problems.training, chosen, strict=False):
+        if unseen := _unseen_columns(
+            problem_set, has_tools=shows_tools and any(row_problem.tools for row_problem, _ in pairs)
+        ):
+            say(
+                Finding(
+                    "shown", f"columns of {problem_set.rows.source} that the model does not see: {', '.join(unseen)}"
+                )
+            )
     return examples
 
 
@@ -135,7 +149,7 @@ def _spread(numbers: Sequence[int]) -> list[int]:
 
 def _unseen_columns(problems: Problems, *, has_tools: bool) -> list[str]:
     data = problems.data
-    used = {"", VARIABLES_COLUMN, data.id_field, *(each.column for each in problems.placeholders)}
+    used = {"", VARIABLES_COLUMN, data.id_field, *(placeholder.column for placeholder in problems.placeholders)}
     used |= {problems.images.image_field} if problems.images else set()
     used |= {TOOLS_COLUMN} if has_tools else set()
     named = [data.answer_field, *([data.prompt_field] if "{prompt}" in problems.template else [])]

@@ -48,7 +48,7 @@ def lost_text(
     """Columns that the chat template cuts or changes, and characters that the tokenizer does not know."""
     for problem, prompt in pairs:
         where, text = problems.rows.where(problem.number), "".join(prompt.text.split())
-        cells = dict(zip((each.column for each in problems.placeholders), problem.values, strict=True))
+        cells = dict(zip((placeholder.column for placeholder in problems.placeholders), problem.values, strict=True))
         if isinstance(problem.question, str) and "{prompt}" in problems.template:
             cells[problems.data.prompt_field] = problem.question
         for column, value in cells.items():

@@ -25,20 +25,22 @@ async def try_rewards(request: Request, attempts: Sequence[Attempt], say: Callab
     judged_by_part: dict[str, Judged] = {}
     for at, part in enumerate(reward.resolved_parts):
         field = f"spec.reward.parts[{at}]" if reward.parts else "spec.reward"
-        own = [each for each in attempts if part.name in (each.example.prompt.rewards or [part.name])]
-        if why_not := _why_not(request, part, field):
+        part_attempts = [
+            attempt for attempt in attempts if part.name in (attempt.example.prompt.rewards or [part.name])
+        ]
+        if why_not := _reason_to_skip(request, part, field):
             say(why_not)
             continue
-        if not _is_worth_loading(request, part, own):
+        if not _is_worth_loading(request, part, part_attempts):
             continue
         say(Finding("step", f"trying {field} ({_name(part)})", STEP_SECONDS))
         try:
-            verifier = Verifier(_alone(reward, at), request.spec)
+            verifier = Verifier(_with_only_part(reward, at), request.spec)
         except ValueError as error:
             say(of_loading(error, request, prefix="spec.", field=f"{field}.function", name=part.function))
             continue
         with verifier:
-            judged = await _judged(verifier, part, own)
+            judged = await _judged(verifier, part, part_attempts)
         for warning in verifier.warnings:
             say(Finding.of(warning))
         for finding in _failures(field, judged):
@@ -80,7 +82,7 @@ def _name(part: RewardPart) -> str:
     return part.function or part.type
 
 
-def _why_not(request: Request, part: RewardPart, field: str) -> Finding | None:
+def _reason_to_skip(request: Request, part: RewardPart, field: str) -> Finding | None:
     if part.type == "http" and not request.calls_services:
         return Finding("untried", f"the service of {field}; add --call-services to send it a few rows")
     if unset := [name for name in part.header_variables if name not in os.environ]:
@@ -99,7 +101,7 @@ def _is_worth_loading(request: Request, part: RewardPart, attempts: Sequence[Att
     return part.type == "python" or bool(attempts)
 
 
-def _alone(reward: RewardSpec, at: int) -> RewardSpec:
+def _with_only_part(reward: RewardSpec, at: int) -> RewardSpec:
     """The reward with one worker for this part. The others keep their places, as a type that has no workers."""
     parts = tuple(
         part if index == at else RewardPart(name=part.name, type="environment")
@@ -110,12 +112,12 @@ def _alone(reward: RewardSpec, at: int) -> RewardSpec:
 
 async def _judged(reward: Verifier, part: RewardPart, attempts: Sequence[Attempt]) -> list[tuple[Attempt, Verdict]]:
     judged: list[tuple[Attempt, Verdict]] = []
-    for each in attempts:
-        prompt = replace(each.example.prompt, rewards=(part.name,))
-        verdict = await reward.score(prompt, each.rollout, each.ending)
-        decides = (each.example.prompt.rewards or reward.spec.deciding_first)[0] == part.name
+    for attempt in attempts:
+        prompt = replace(attempt.example.prompt, rewards=(part.name,))
+        verdict = await reward.score(prompt, attempt.rollout, attempt.ending)
+        decides = (attempt.example.prompt.rewards or reward.spec.deciding_first)[0] == part.name
         if decides or verdict.cause != Cause("no_value"):  # TRL's "does not apply"
-            judged.append((each, verdict))
+            judged.append((attempt, verdict))
         if sum(verdict.outcome == "timeout" for _, verdict in judged) >= _MOST_TIMEOUTS:
             break
         if part.type == "http" and verdict.reward is None:  # each failure takes all its retries
@@ -124,21 +126,21 @@ async def _judged(reward: Verifier, part: RewardPart, attempts: Sequence[Attempt
 
 
 def _failures(field: str, judged: Judged) -> Iterator[Finding]:
-    """Only a missing column is proof, because it does not depend on the response."""
-    failed = [(each, verdict) for each, verdict in judged if verdict.outcome in ("timeout", "error")]
-    for each, verdict in failed:
-        if each.example.is_for_training and verdict.cause and verdict.cause.kind == "missing_column":
+    """Findings for responses that could not be judged. Only a missing column is a problem: it fails any response."""
+    failed = [(attempt, verdict) for attempt, verdict in judged if verdict.outcome in ("timeout", "error")]
+    for attempt, verdict in failed:
+        if attempt.example.is_for_training and verdict.cause and verdict.cause.kind == "missing_column":
             fix = "rename the parameter or the column, or give the parameter a default"
-            yield Finding("problem", f"{verdict.message} ({each.example.where})", field=field, fix=fix)
+            yield Finding("problem", f"{verdict.message} ({attempt.example.where})", field=field, fix=fix)
             return
     if failed:
-        each, verdict = failed[0]
+        attempt, verdict = failed[0]
         yield Finding(
             "warning",
             verdict.message,
             field=field,
             fix=f"{len(failed)} of {len(judged)} made-up responses could not be judged, first "
-            f"{_short(each.rollout.text)} to {each.example.where}, and a run cannot train on such responses",
+            f"{_short(attempt.rollout.text)} to {attempt.example.where}, and a run cannot train on such responses",
         )
 
 
@@ -157,10 +159,11 @@ def _short(text: str) -> str:
 
 
 def _table(where: str, values: dict[str, dict[str, str]]) -> Finding:
-    texts = list(dict.fromkeys(text for own in values.values() for text in own))
+    texts = list(dict.fromkeys(text for by_text in values.values() for text in by_text))
     width = max(len(_short(text)) for text in texts)
     lines = [
-        f"  {_short(text):{width}}  " + ", ".join(f"{name} {own[text]}" for name, own in values.items() if text in own)
+        f"  {_short(text):{width}}  "
+        + ", ".join(f"{name} {by_text[text]}" for name, by_text in values.items() if text in by_text)
         for text in texts
     ]
     return Finding("shown", "\n".join([f"made-up responses to {where}:", *lines]))

@@ -34,14 +34,14 @@ def find_tokenizer(request: Request, say: Callable[[Finding], None]) -> "PreTrai
         say(Finding("untried", "the chat template, because the model is not on this machine"))
         return None
     if not (spec.has_images or spec.environment or spec.algorithm.own_functions or models_to_load(request)):
-        # Otherwise transformers imports it, which takes longer than all the rest. Workers are processes of their own.
+        # Stops transformers from importing torch, which takes longer than all the rest. Workers are unaffected.
         sys.modules.setdefault("torch", None)  # type: ignore[arg-type]  # None makes an import fail
     try:
         folder = tokenizer_folder(model.path, model.revision)
         from gvm_trainer.prompts.tokenizer import load_tokenizer
 
         return load_tokenizer(model.model_copy(update={"path": folder}))
-    except Exception as error:  # noqa: BLE001 - `tokenizers` raises this very class, and the hub's client many others
+    except Exception as error:  # noqa: BLE001 - `tokenizers` raises a bare Exception, the hub's client many kinds
         cause = one_line(error)[:200]
         may_need_torch = isinstance(error, ImportError | NameError | AttributeError)
         if isinstance(error, ModuleNotFoundError) and error.name != "torch":

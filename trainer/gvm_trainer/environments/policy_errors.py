@@ -4,7 +4,7 @@ import json
 
 from pydantic import ValidationError
 
-_OF_LIBRARIES = {
+_POLICY_ERROR_CLASSES = {
     *("MaxTurnsExceeded", "ModelBehaviorError", "ModelRefusalError"),  # openai-agents
     *("GraphRecursionError", "OutputParserException"),  # LangGraph, LangChain
 }
@@ -13,7 +13,7 @@ _OF_LIBRARIES = {
 
 def is_policy_error(error: Exception) -> bool:
     """Whether the exception is of a class with which an agent library reports a model's mistake."""
-    return any(error_class.__name__ in _OF_LIBRARIES for error_class in type(error).__mro__)
+    return any(error_class.__name__ in _POLICY_ERROR_CLASSES for error_class in type(error).__mro__)
 
 
 def unparsed_text(error: Exception) -> str | None:

@@ -61,7 +61,7 @@ class ImageProcessor:
                 "spec.model.processorKwargs", "size is not supported for Qwen", "use min_pixels, max_pixels"
             )
         if self.kind == "idefics3":
-            self._check_tiles(tokens_per_tile or _own_settings(folder).get(_TOKENS_PER_TILE))
+            self._check_tiles(tokens_per_tile or _processor_config(folder).get(_TOKENS_PER_TILE))
 
     def tensors(self, images: Sequence[Image]) -> dict[str, Any]:
         """The arguments of the model's `get_image_features`."""
@@ -153,7 +153,7 @@ class ImageProcessor:
             )
 
 
-def _own_settings(folder: str) -> dict[str, Any]:
+def _processor_config(folder: str) -> dict[str, Any]:
     file = Path(folder, "processor_config.json")
     return dict(json.loads(file.read_text(encoding="utf-8"))) if file.is_file() else {}
 

@@ -115,10 +115,10 @@ def as_text(value: Any) -> str:
     if is_empty(value):
         raise SpecError("", "is empty", "fill it in, or remove the row")
     if isinstance(value, str):
-        return str(value) if value.isascii() else _whole(value)
+        return str(value) if value.isascii() else _encodable(value)
     if isinstance(value, bool | list | dict):
         try:
-            return _whole(json.dumps(plain(value), ensure_ascii=False))
+            return _encodable(json.dumps(plain(value), ensure_ascii=False))
         except TypeError as error:
             raise SpecError("", f"contains {reprlib.repr(value)}, which is not JSON", "write it as text") from error
     if isinstance(value, float):
@@ -249,7 +249,7 @@ def _message(value: Any, image_parts: list[Any] | None) -> Message:
         message["content"] = re.sub(f"\n?{IMAGE_MARK}\n?", IMAGE_MARK, joined)
     if not isinstance(message.get("role"), str) or not isinstance(message.get("content"), str):
         raise SpecError("", f"contains {reprlib.repr(value)}", "write messages as {'role': ..., 'content': ...}")
-    _whole(message["content"])
+    _encodable(message["content"])
     return message
 
 
@@ -272,7 +272,7 @@ def _text_of_part(part: Any, image_parts: list[Any] | None) -> str:
     return text
 
 
-def _whole(text: str) -> str:
+def _encodable(text: str) -> str:
     """The text itself. Raises if it was cut within a character, because it could not be written to a file again."""
     try:
         text.encode()

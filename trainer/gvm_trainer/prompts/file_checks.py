@@ -23,7 +23,7 @@ def check_files(spec: JobSpec, *, renders: bool = False) -> list[str]:
     """
     if not all(map(is_here, spec.dataset.sets)):
         local_sets = {field: data for field, data in by_field(spec).items() if is_here(data)}
-        return [remark for field, data in local_sets.items() for remark in _alone(spec, data, field)]
+        return [remark for field, data in local_sets.items() for remark in _check_alone(spec, data, field)]
     problems = read_problems(spec, is_wanted=is_here)
     if renders and _has_tokenizer(spec.model):
         return _rendered(problems)
@@ -69,7 +69,7 @@ def is_here(data: DataSpec) -> bool:
     return Path(data.path).expanduser().exists()
 
 
-def _alone(spec: JobSpec, data: DataSpec, field: str) -> list[str]:
+def _check_alone(spec: JobSpec, data: DataSpec, field: str) -> list[str]:
     """Check a data set without the template, whose placeholders depend on the training set's columns."""
     rows = open_rows(data, field=field)
     rows.require_columns(data, field=field)

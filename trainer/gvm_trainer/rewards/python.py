@@ -42,7 +42,7 @@ class PythonReward:
         self._parameters = Parameters(self._function, self._arguments)
         convention = self._parameters.convention(signature)
         if callable(
-            product := self._made(may_be_reward=convention is not None and not inspect.isclass(self._function))
+            product := self._call_factory(may_be_reward=convention is not None and not inspect.isclass(self._function))
         ):
             self._function, self._arguments, self._parameters = product, {}, Parameters(product)
             convention = self._parameters.convention(signature)
@@ -52,7 +52,7 @@ class PythonReward:
         self._is_inferred, self._reads_chat, self._is_probed = signature is None, signature == "trl_chat", False
         self.warnings = self._parameters.warnings(convention, field) if self._is_inferred else {}
 
-    def _made(self, *, may_be_reward: bool) -> Any:
+    def _call_factory(self, *, may_be_reward: bool) -> Any:
         """What the function returns when called with only `arguments`. None if it is not a factory."""
         is_reward = may_be_reward and (is_async(self._function) or not self._parameters.are_settings)
         if is_reward or not self._parameters.binds():

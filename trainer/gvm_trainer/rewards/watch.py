@@ -74,7 +74,7 @@ class RewardWatch:
                 batch, [rollout for rollout in unjudged if rollout.message.startswith(EPISODE_FAULT)]
             )
         fault = self._unjudged_fault(batch, unjudged)
-        if fault is None and self._needs_positive_rewards and not _is_ruled(batch):
+        if fault is None and self._needs_positive_rewards and not _has_stopping_rule(batch):
             return negative_fault(batch.rollouts)
         return fault
 
@@ -92,7 +92,7 @@ class RewardWatch:
         if batch.iteration != 1:
             return remarks
         algorithm = self._spec.algorithm
-        is_discarded = algorithm.family == "rloo" and _is_ruled(batch) and not self._spec.counts_rewards
+        is_discarded = algorithm.family == "rloo" and _has_stopping_rule(batch) and not self._spec.counts_rewards
         if is_discarded and has_partial_credit(batch.rollouts):
             fix = "policy: uniform" if algorithm.name == "maxrl" else "algorithm.partialCredit: true"
             remarks.append(
@@ -189,6 +189,6 @@ def _example(group: Group, rollout: Rollout) -> str:
     return " ".join([repr(excerpt(rollout.text)), *expected])
 
 
-def _is_ruled(batch: SampledBatch) -> bool:
+def _has_stopping_rule(batch: SampledBatch) -> bool:
     """Whether results decided how often prompts were sampled. Then outcomes are trained on, and not rewards."""
     return any(group.rule for group in batch.groups)

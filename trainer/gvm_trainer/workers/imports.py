@@ -55,7 +55,7 @@ def resolve_in_learner(path: str, *, field: str) -> Callable[..., Any]:
 
 def checksum(path: str) -> str:
     """Checksum of the user's files, which may be edited while a run is stopped. Call it after `resolve`."""
-    return "-".join(sha256(file) for file in _own_files(path.partition(":")[0]))
+    return "-".join(sha256(file) for file in _user_files(path.partition(":")[0]))
 
 
 def _add_code_folder() -> None:
@@ -65,7 +65,7 @@ def _add_code_folder() -> None:
         os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [folder, os.environ.get("PYTHONPATH")]))
 
 
-def _own_files(module_name: str) -> list[Path]:
+def _user_files(module_name: str) -> list[Path]:
     """The module's file and those of the modules beside it that are loaded. Empty for a module in an archive."""
     file = Path(getattr(sys.modules[module_name], "__file__", None) or "")
     if not file.is_file():

@@ -54,7 +54,7 @@ class Service:
         self._failing: set[Call] = set()
         self._fewest_failing = min(_FEWEST_FAILING, concurrency)
         self._probes: list[Call] = []
-        self._lot = random.Random(0)
+        self._random = random.Random(0)
         self._check: asyncio.Task[_Finding] | None = None
         self._is_paused = self._has_advanced = self._is_given_up = False
         self._num_running = self._num_successes = self._num_recoveries = 0
@@ -116,7 +116,7 @@ class Service:
         self._failing.clear()
         if len(self._probes) < self._num_probes:
             self._probes.append(call)
-        elif (place := self._lot.randrange(self._num_successes)) < self._num_probes:
+        elif (place := self._random.randrange(self._num_successes)) < self._num_probes:
             self._probes[place] = call
         if self._num_successes == 1:
             self._on_first_success()

@@ -107,9 +107,11 @@ def wrong_response(row: TaskRow, part: RewardPart, task: Task) -> str:
     """Another row's answer in the form of `right_response`, for a built-in reward. Empty if there is none."""
     if not (part.is_built_in and part.needs_answer and row.final):
         return ""
-    right = {expected_answer(answer).strip().casefold() for answer in references(row.problem.answer)}
-    other = next((other for other in task.rows if other.final and other.final.casefold() not in right), None)
-    return right_response(other._replace(form=row.form), part) if other else ""
+    correct = {expected_answer(answer).strip().casefold() for answer in references(row.problem.answer)}
+    other_row = next(
+        (other_row for other_row in task.rows if other_row.final and other_row.final.casefold() not in correct), None
+    )
+    return right_response(other_row._replace(form=row.form), part) if other_row else ""
 
 
 def _accepted_forms(part: RewardPart) -> list[Form]:

@@ -7,7 +7,7 @@ from typing import NamedTuple
 _BOX_OPENING = r"\\boxed\{(?:\\text\{)?"
 _BALANCED = r"(?:[^{}]|\{(?:[^{}]|\{[^{}]*\})*\})"
 _LONGEST_ANSWER = 1000
-"""Characters. The limit keeps a pattern fast on a response that repeats an opening thousands of times."""
+"""A limit in characters, which keeps a pattern fast on a response that repeats an opening thousands of times."""
 
 
 class Form(NamedTuple):

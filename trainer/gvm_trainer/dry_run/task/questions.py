@@ -36,10 +36,10 @@ def conflict_warnings(task: Task) -> Iterator[str]:
 def instruction_warnings(task: Task) -> Iterator[str]:
     """A warning if the job's system prompt does not reach the model."""
     system = (task.system_prompt or "").strip()
-    if untold := [row for row in task.rows if system and system not in row.messages[0]["content"]]:
+    if without_system := [row for row in task.rows if system and system not in row.messages[0]["content"]]:
         yield SpecWarning(
             "spec.dataset.systemPrompt",
-            f"does not reach the model {task.where(untold)}, because the row has a system message of its own",
+            f"does not reach the model {task.where(without_system)}, because the row has a system message of its own",
             "move the text to promptTemplate, after {prompt}",
         )
 

@@ -68,7 +68,7 @@ class Task:
 
     @cached_property
     def repeats(self) -> Repeats:
-        """Counted in the first rows. With images, which would have to be decoded, these are only a few."""
+        """Repeated prompts among the first rows. With images, which would have to be decoded, only a few are read."""
         numbers = self.problems.rows.numbers[: _NUM_SAMPLED if self.problems.images else _MOST_COUNTED]
         first_rows: dict[int, tuple[int, int]] = {}
         num_rows, conflicts = 0, []
@@ -114,8 +114,13 @@ class Task:
         question = problem.question
         messages = [{"role": "user", "content": question}] if isinstance(question, str) else question
         # As for the many chat templates that do not know the role.
-        messages = [{**each, "role": "system"} if each["role"] == "developer" else each for each in messages]
-        values = {each.name: value for each, value in zip(self.problems.placeholders, problem.values, strict=True)}
+        messages = [
+            {**message, "role": "system"} if message["role"] == "developer" else message for message in messages
+        ]
+        values = {
+            placeholder.name: value
+            for placeholder, value in zip(self.problems.placeholders, problem.values, strict=True)
+        }
         return with_system_prompt(filled_in(messages, self.problems.template, values), self.system_prompt)
 
 

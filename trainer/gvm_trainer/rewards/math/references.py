@@ -1,4 +1,4 @@
-"""What can be said of a data set's answers before any response is judged. It needs no package of the learner."""
+"""Checks a data set's answers before any response is judged. It needs none of the learner's packages."""
 
 import re
 from collections.abc import Iterable
@@ -15,7 +15,7 @@ _DECIMAL_COMMA = re.compile(r"-?\d[\d.]*,\d+(?:\s*[^\d\s,]+)?")
 
 
 def is_mathematics(answer: Any) -> bool:
-    """Whether a row's answer parses in the grammar, and is more than words. The letter of a choice does."""
+    """Whether a row's answer parses in the grammar, and is more than words. A choice's letter counts."""
     return any(node and any(part.kind != "words" for part in node.parts or [node]) for node in _parsed(answer))
 
 
@@ -29,21 +29,21 @@ def decimal_comma_example(answers: Iterable[Any]) -> str:
 def reference_remarks(answers: Iterable[Any], reward: Judge) -> list[str]:
     """Warnings about answers that are lists, which `math` may not read as they are meant. It reads the first 2,000."""
     answers = list(islice(answers, 2000)) if reward.type == "math" and reward.require_order is None else []
-    written = [each for each in answers if _is_written_list(each)]
+    written = [answer for answer in answers if _is_written_list(answer)]
     listed = "lists, and math accepts their items in any order", "if the order matters"
     if decimal_comma_example(written):
         listed = (
             "two numbers to math, which accepts them in any order and knows no decimal comma",
             "or write decimals with a point",
         )
-    arrays = [each for each in answers if isinstance(each, list | tuple) and len(each) > 1]
+    arrays = [answer for answer in answers if isinstance(answer, list | tuple) and len(answer) > 1]
     return [
-        f"answers such as {found[0]!r:.60} are {what}; set reward.requireOrder: true {fix}, or false if that is right"
-        for found, what, fix in (
+        f"answers such as {matches[0]!r:.60} are {kind}; set reward.requireOrder: true {fix}, or false if that is right"
+        for matches, kind, fix in (
             (written, *listed),
             (arrays, "arrays, and math accepts any one of their items", "to ask for all items in their order"),
         )
-        if found
+        if matches
     ]
 
 
