@@ -54,7 +54,7 @@ class Document:
     """Compressed with gzip."""
 
     etag: str
-    """Of the HTML, including its quotes."""
+    """ETag of the HTML, including its quotes."""
 
     policy: str
     """Content-Security-Policy."""
@@ -116,7 +116,7 @@ def _zipped(request: Request, content: bytes, media_type: str, headers: dict[str
 
 def assemble() -> Document:
     """Assemble the document: 0.1 MB of HTML and 4.8 MB of plotly.js, or a third of that compressed."""
-    own = resources.files(__name__)
+    folder = resources.files(__name__)
     plotly = _text(_plotly())
     plotly_name = f"plotly-{hashlib.sha256(plotly.encode()).hexdigest()[:16]}.js"
     charts = json.dumps(
@@ -130,17 +130,17 @@ def assemble() -> Document:
         f"const SERIES_CHARTS = {charts};",
         f"const COST_PARTS = {json.dumps(PARTS)};",
         f"const RECENT = {RECENT_ITERATIONS};",
-        *(_text(own / name) for name in SCRIPTS),
+        *(_text(folder / name) for name in SCRIPTS),
     ]
     parts = {
-        "style": "\n".join(_text(own / name) for name in STYLES),
+        "style": "\n".join(_text(folder / name) for name in STYLES),
         "script": '(() => {\n"use strict";\n' + "\n".join(scripts) + "})();\n",
     }
     for name, text in parts.items():  # JavaScript and CSS have other ways to write these
         assert not re.search(r"</(script|style)|<!--", text, re.IGNORECASE), f"{name} would end its own element"
     parts["plotly"] = plotly_name
     parts["reserved"] = "".join(f'<template id="{name}"></template>' for name in _own_styles(plotly))
-    html = re.sub(r"\{\{(\w+)\}\}", lambda match: parts[match[1]], _text(own / "index.html")).encode()
+    html = re.sub(r"\{\{(\w+)\}\}", lambda match: parts[match[1]], _text(folder / "index.html")).encode()
     return Document(
         html=gzip.compress(html, 9, mtime=0),
         etag=f'"{hashlib.sha256(html).hexdigest()[:32]}"',
