@@ -15,7 +15,7 @@ _CHECKED_BATCHES = 5
 
 
 class Acceptance:
-    """`accept_by` and `accept_threshold`, for the reward functions `names`."""
+    """Applies `accept_by` and `accept_threshold` to the reward functions `names`."""
 
     def __init__(self, names: list[str], accept_by: str | Sequence[str], threshold: float) -> None:
         deciding = [accept_by] if isinstance(accept_by, str) else accept_by or names
@@ -31,7 +31,7 @@ class Acceptance:
         self._has_warned_of_none = False
 
     def deciding_rewards(self, rewards: FloatArray, rows: list[int]) -> FloatArray:
-        """From the shape (samples, functions) to (rows, group size). NaN stands for a reward of None."""
+        """The rewards that decide acceptance, from shape (samples, functions) to (rows, group size). None is NaN."""
         deciding: FloatArray = np.fmax.reduce(rewards[:, list(self._columns.values())], axis=1).reshape(len(rows), -1)
         is_unjudged = np.isnan(deciding).all(axis=1)
         if is_unjudged.any() and not self._has_warned_of_none:

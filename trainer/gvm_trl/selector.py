@@ -28,7 +28,7 @@ class Selector:
         )
 
     def choose(self, num_rows: int, *, num_candidates: int) -> list[int]:
-        """Different rows, among the next `num_candidates` of a shuffled order."""
+        """Choose distinct rows among the next `num_candidates` of a shuffled order."""
         self._iteration += 1
         candidates = self._order.draw(min(num_candidates, len(self._known)))
         ids, budget = tuple(map(str, candidates)), num_rows * self._allocation.max_samples

@@ -31,7 +31,7 @@ _SAMPLES_OF_A_RATE = 8
 
 
 class GVMTrainer(GRPOTrainer):  # type: ignore[misc]  # TRL has no type hints
-    """Takes the arguments of GRPOTrainer, and these.
+    """A GRPOTrainer whose prompts gvm_select chooses. Takes the arguments of GRPOTrainer, and the following.
 
     Args:
         accept_by: the name of the reward function that says whether an answer is right. It is required if there are

@@ -22,7 +22,7 @@ class ImageInputs:
     def __init__(self, engine: "EngineClient", call: Call) -> None:
         self._engine, self._call = engine, call
         self.tasks: dict[int, asyncio.Task[Any]] = {}
-        """By image. The caller cancels them when the call ends."""
+        """The processing task of each image. The caller cancels them when the call ends."""
 
     async def of(self, prompt: int) -> dict[str, Any]:
         """The engine's input for a prompt. Raises ValueError if an image has another number of placeholders here."""
@@ -37,15 +37,15 @@ class ImageInputs:
         for image, start, end in places:
             if image not in self.tasks:
                 self.tasks[image] = asyncio.create_task(self._processed(self._call.images[image]))
-            alone = await self.tasks[image]
+            processed = await self.tasks[image]
             is_embed = torch.tensor(token_ids[start:end]) == token_ids[start]
-            if (own := alone["mm_placeholders"]["image"][0].get_num_embeds()) != int(is_embed.sum()):
+            if (num_embeds := processed["mm_placeholders"]["image"][0].get_num_embeds()) != int(is_embed.sum()):
                 raise ValueError(
-                    f"the server makes {own} tokens of an image, but the learner {int(is_embed.sum())}; use "
+                    f"the server makes {num_embeds} tokens of an image, but the learner {int(is_embed.sum())}; use "
                     "model.processorKwargs instead of rollout.engineArgs.mm-processor-kwargs"
                 )
-            items.append(alone["mm_kwargs"]["image"][0])
-            hashes.append(alone["mm_hashes"]["image"][0])
+            items.append(processed["mm_kwargs"]["image"][0])
+            hashes.append(processed["mm_hashes"]["image"][0])
             ranges.append(PlaceholderRange(start, end - start, None if is_embed.all() else is_embed))
         return {
             "type": "multimodal",

@@ -117,11 +117,11 @@ class _Answer:
     async def _next_lines(self) -> list[bytes] | None:
         """All finished lines, at least one. None if the client has disconnected."""
         line = await self._lines.get()
-        found = []
+        lines = []
         while line is not None:
-            found.append(line)
+            lines.append(line)
             if self._lines.empty():
-                return found
+                return lines
             line = self._lines.get_nowait()
         return None
 
@@ -144,8 +144,8 @@ class _Answer:
         try:
             inputs = await self._inputs.of(prompt)
             name = f"{self._name}-{row}"
-            how = {"lora_request": self._adapter, "priority": -1 if row < self._options.urgent else 0}
-            async for output in self._engine.generate(inputs, self._params[row], name, **how):
+            options = {"lora_request": self._adapter, "priority": -1 if row < self._options.urgent else 0}
+            async for output in self._engine.generate(inputs, self._params[row], name, **options):
                 line = _line(row, output.outputs[0])
         except Exception as error:  # noqa: BLE001  # the client must learn of every failure
             line = ErrorLine(row, f"{type(error).__name__}: {error}")

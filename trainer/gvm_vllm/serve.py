@@ -55,7 +55,7 @@ def check_gpus() -> None:
 def serve_arguments(arguments: Sequence[str]) -> list[str]:
     """The arguments of `vllm serve`, with local folders in place of `--model` and `--revision`.
 
-    Of an adapter's folder, the server loads the model that it names. The first weight sync brings the adapter.
+    Given an adapter's folder, the server loads the adapter's base model. The first weight sync brings the adapter.
 
     Raises:
         ValueError: there is no such model.
@@ -65,16 +65,16 @@ def serve_arguments(arguments: Sequence[str]) -> list[str]:
     for name in ("model", "revision", "tokenizer"):
         parser.add_argument(f"--{name}")
     parser.add_argument("--max-lora-rank", type=int)
-    given, others = parser.parse_known_args(arguments)
+    parsed, passed_on = parser.parse_known_args(arguments)
     outage = Outage(HUB, deadline_seconds=DEADLINE_SECONDS)
-    source = locate(ModelSpec(path=given.model, revision=given.revision), outage=outage)
-    found = ["--model", source.weights, "--tokenizer", given.tokenizer or source.tokenizer]
-    if given.max_lora_rank is not None:
-        rank = max(given.max_lora_rank, read_adapter_config(source.adapter)["r"] if source.adapter else 0)
-        found += ["--max-lora-rank", str(next((each for each in SERVED_RANKS if each >= rank), rank))]
-    if "--no-enable-chunked-prefill" in others and _has_linear_attention(source.weights):
-        found.append("--no-enable-prefix-caching")  # vLLM can only cache such states between chunks
-    return [*found, *others]
+    source = locate(ModelSpec(path=parsed.model, revision=parsed.revision), outage=outage)
+    resolved = ["--model", source.weights, "--tokenizer", parsed.tokenizer or source.tokenizer]
+    if parsed.max_lora_rank is not None:
+        rank = max(parsed.max_lora_rank, read_adapter_config(source.adapter)["r"] if source.adapter else 0)
+        resolved += ["--max-lora-rank", str(next((served for served in SERVED_RANKS if served >= rank), rank))]
+    if "--no-enable-chunked-prefill" in passed_on and _has_linear_attention(source.weights):
+        resolved.append("--no-enable-prefix-caching")  # vLLM can only cache such states between chunks
+    return [*resolved, *passed_on]
 
 
 def _has_linear_attention(folder: str) -> bool:

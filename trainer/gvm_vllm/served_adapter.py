@@ -29,7 +29,7 @@ _ID = 1_000_000
 
 
 def _folder() -> Path:
-    """The same in all processes of a server."""
+    """The adapter's folder, which is the same in all processes of a server."""
     return env.weights_dir() / f"gvm-adapter-{os.environ.get(env.PORT, '')}"
 
 
@@ -82,9 +82,11 @@ class ServedAdapter:
         except ValueError as error:
             raise WeightsRejectedError(f"a server with --enable-lora needs an adapter that fits it: {error}") from error
         manager = self._model.lora_manager
-        known = (manager.modules.keys() - manager.packed_modules.keys()).union(*manager.packed_modules.values())
+        supported = (manager.modules.keys() - manager.packed_modules.keys()).union(*manager.packed_modules.values())
         # vLLM would ignore them, and sample from another policy than the one being trained.
-        if unknown := [n for n in loaded.loras if n not in known and not is_pp_missing_parameter(f"{n}.", self._model)]:
+        if unknown := [
+            n for n in loaded.loras if n not in supported and not is_pp_missing_parameter(f"{n}.", self._model)
+        ]:
             raise WeightsRejectedError(
                 f"vLLM has no LoRA layer for {unknown[0]}; set model.lora.serving: merged, or leave this layer out of "
                 "model.lora.targetModules"
@@ -134,6 +136,6 @@ def _write(matrices: dict[str, Tensor]) -> None:
         "adapter_model.safetensors": save(matrices),
     }
     for name, content in files.items():
-        own = _folder() / f".{os.getpid()}"
-        own.write_bytes(content)
-        own.replace(_folder() / name)
+        temporary = _folder() / f".{os.getpid()}"
+        temporary.write_bytes(content)
+        temporary.replace(_folder() / name)

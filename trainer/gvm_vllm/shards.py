@@ -147,11 +147,11 @@ def verify(shard: Shard, path: Path, *, with_hash: bool = True) -> None:
         raise WeightsRejectedError(f"{shard.location}: {num_bytes} bytes, announced were {shard.num_bytes}")
     if with_hash and (digest := blake3(max_threads=blake3.AUTO).update_mmap(path).hexdigest()) != shard.blake3:
         raise WeightsRejectedError(f"{shard.location}: BLAKE3 hash is {digest}, announced was {shard.blake3}")
-    found = _read_header(path)
-    for name in sorted(found.keys() | shard.tensors.keys()):
-        if found.get(name) != shard.tensors.get(name):
+    header = _read_header(path)
+    for name in sorted(header.keys() | shard.tensors.keys()):
+        if header.get(name) != shard.tensors.get(name):
             raise WeightsRejectedError(
-                f"{shard.location}: tensor {name} is {found.get(name)}, announced was {shard.tensors.get(name)}"
+                f"{shard.location}: tensor {name} is {header.get(name)}, announced was {shard.tensors.get(name)}"
             )
 
 
@@ -216,8 +216,8 @@ def _folder(spool: Path) -> Path:
 
 def _is_private(folder: Path) -> bool:
     """Whether only this user can write to the folder. Another one may have created it first."""
-    found = folder.lstat()
-    return found.st_uid == os.getuid() and not found.st_mode & (stat.S_IWGRP | stat.S_IWOTH)
+    status = folder.lstat()
+    return status.st_uid == os.getuid() and not status.st_mode & (stat.S_IWGRP | stat.S_IWOTH)
 
 
 def _linked(source: Path, path: Path) -> bool:

@@ -1,1 +1,1 @@
-"""Takes the place of those of vLLM's models that do not accept what transformers gives them."""
+"""Replacements for the vLLM models that do not accept what transformers gives them."""
