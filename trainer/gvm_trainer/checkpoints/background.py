@@ -11,14 +11,14 @@ from gvm_trainer.disk.checksums import Sums
 from gvm_trainer.disk.storage import folder_bytes
 
 Begin = Callable[[Path], Coroutine[Any, Any, Future[Sums]]]
-"""Writes or copies all that training would change. Its result ends when the remaining files are in the directory."""
+"""Writes or copies everything that training would change. Returns a future that is done once all files are written."""
 
 SMALL_BYTES = 2**27
-"""The checkpoint of a model of up to this size is soon complete, so the loop waits for it."""
+"""A model of up to this size is saved quickly, so the loop waits for its checkpoint."""
 
 
 class BackgroundSave:
-    """One checkpoint at a time. If the loop fails meanwhile, the process finishes it before it ends."""
+    """Saves one checkpoint at a time. If the loop fails meanwhile, the process finishes it before it ends."""
 
     def __init__(self) -> None:
         self._saving: asyncio.Task[None] | None = None

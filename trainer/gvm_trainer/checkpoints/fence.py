@@ -19,12 +19,12 @@ _EVERY_SECONDS = 0.5
 
 def take_over(node_rank: int) -> None:
     """Fence off the earlier pod of this rank. Outside a cluster `gvm run` ends earlier learners itself."""
-    folder, own = os.environ.get(env.LOG_DIR), os.environ.get(env.LEARNER_ID)
-    if not folder or not own:
+    folder, learner_id = os.environ.get(env.LOG_DIR), os.environ.get(env.LEARNER_ID)
+    if not folder or not learner_id:
         return
     path = Path(folder) / f".writer-{node_rank}"
     try:
-        path.write_text(own)  # in place, because NFS clients would keep reading a replaced file for a minute
+        path.write_text(learner_id)  # in place, because NFS clients would keep reading a replaced file for a minute
     except OSError as error:  # the run fails with a remedy when it writes its first record
         print(f"an earlier learner cannot be told to stop: {error}", file=sys.stderr)
     else:
@@ -37,10 +37,10 @@ def exit_when_replaced() -> None:
         threading.Thread(target=_watch, args=(Path(path), os.environ[env.LEARNER_ID]), daemon=True).start()
 
 
-def _watch(path: Path, own: str) -> None:
+def _watch(path: Path, learner_id: str) -> None:
     while True:
         with suppress(OSError):  # says nothing about a successor
-            if (writer := path.read_text(errors="replace")) not in ("", own):
+            if (writer := path.read_text(errors="replace")) not in ("", learner_id):
                 try:
                     print(f"pod {writer} has taken over the run directory, so this learner ends", file=sys.stderr)
                 finally:

@@ -1,4 +1,4 @@
-"""Whose a checkpoint is. It has copies of its run's job.yaml, inputs.json and run-id, which every resume checks.
+"""Identifies the run that wrote a checkpoint. Every resume checks its copies of job.yaml, inputs.json and run-id.
 
 A job may change most settings and continue its own run, e.g. when it is created again on its claim. It only takes a
 checkpoint of another run if nothing differs that changes what is learned.
@@ -45,9 +45,9 @@ class Identity:
     job_text: str
     """Empty if the job is unknown."""
     is_same_run: bool
-    """Whether it belongs to the run directory that is about to resume."""
+    """Whether the checkpoint belongs to the run directory that is about to resume."""
     inputs_text: str = ""
-    """Its record of the inputs. Empty before release 0.6.0."""
+    """The checkpoint's record of the inputs. Empty before release 0.6.0."""
     inputs: RunInputs | None = None
     """The inputs as they are now, if they are to be compared."""
 
@@ -91,10 +91,10 @@ class Identity:
 
     def _other_models(self, paths: list[changes.Change]) -> dict[str, str]:
         if self.inputs is None or (recorded := self._recorded()) is None:
-            return {each.field: each.values for each in paths if not _may_have_moved(each.before, each.now)}
-        others = {each.field: each.values for each in paths if each.field not in same_models(recorded, self.inputs)}
+            return {change.field: change.values for change in paths if not _may_have_moved(change.before, change.now)}
+        changed = {path.field: path.values for path in paths if path.field not in same_models(recorded, self.inputs)}
         replaced = {} if self.is_same_run else replaced_models(recorded, self.inputs)
-        return others | {field: f"a model with other weights than {path!r} has" for field, path in replaced.items()}
+        return changed | {field: f"a model with other weights than {path!r} has" for field, path in replaced.items()}
 
     def _recorded(self) -> RunInputs | None:
         try:
@@ -116,22 +116,23 @@ def record_identity(run_dir: Path, checkpoint: Path) -> None:
 
 def check_identity(job: GVMTrainingJob, inputs: RunInputs, run_dir: Path, checkpoint: Path) -> str:
     """See `Identity.check`. From now on the run directory has the checkpoint's ID."""
-    theirs = run_id(checkpoint)
-    folder = checkpoint if theirs else run_dir  # releases before 0.5.0 only recorded the job in the run directory
+    checkpoint_run_id = run_id(checkpoint)
+    # Releases before 0.5.0 only recorded the job in the run directory.
+    folder = checkpoint if checkpoint_run_id else run_dir
     identity = Identity(
         place=str(folder),
         job_text=_text(folder / JOB),
-        is_same_run=theirs in ("", run_id(run_dir)),
+        is_same_run=checkpoint_run_id in ("", run_id(run_dir)),
         inputs_text=_text(checkpoint / RunInputs.FILE),
         inputs=inputs,
     )
-    if not theirs and not _is_readable(identity.job_text):
+    if not checkpoint_run_id and not _is_readable(identity.job_text):
         return ""  # such a run continues with the job as it is now
     warning = identity.check(
         job, field="spec.storage", fix="start anew with gvm run --new, or as a job with another name"
     )
     if not identity.is_same_run:
-        replace_file(run_dir / RUN_ID, theirs)
+        replace_file(run_dir / RUN_ID, checkpoint_run_id)
     return warning
 
 
@@ -161,6 +162,6 @@ def _may_have_moved(before: str | None, now: str | None) -> bool:
 
 
 def _model_name(path: str) -> str:
-    found = _MODEL_NAME.search(str(PurePosixPath(path)))
-    assert found is not None
-    return found[0]
+    match = _MODEL_NAME.search(str(PurePosixPath(path)))
+    assert match is not None
+    return match[0]

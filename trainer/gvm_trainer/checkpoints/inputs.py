@@ -45,16 +45,18 @@ def check_inputs(spec: JobSpec, before: RunInputs, now: RunInputs) -> list[str]:
     for field, (old, new) in _models(before, now).items():
         if changed := changed_files(old.files, new.files):
             warnings.append(f"{field}: these files of {new.base!r} have changed since the run started: {changed}")
-    first_before, first_now = (next(iter(each.evaluation), None) for each in (before, now))
-    anew = "the best checkpoint is chosen anew, and the earlier one is kept until the next such change"
+    first_before, first_now = (next(iter(inputs.evaluation), None) for inputs in (before, now))
+    consequence = "the best checkpoint is chosen anew, and the earlier one is kept until the next such change"
     if first_before and first_now and first_before != first_now:
-        warnings.append(f"spec.evaluation.datasets: the first set is now {first_now}, not {first_before}, so {anew}")
+        warnings.append(
+            f"spec.evaluation.datasets: the first set is now {first_now}, not {first_before}, so {consequence}"
+        )
     for name, data in now.evaluation.items():
         if changed := data.changes_from(before.evaluation.get(name, data)):
             fault = (
                 f"spec.evaluation.datasets: the {changed} of {name} have changed, so its earlier scores do not count"
             )
-            warnings.append(f"{fault}; {anew}" if name == first_before == first_now else fault)
+            warnings.append(f"{fault}; {consequence}" if name == first_before == first_now else fault)
     return warnings
 
 

@@ -33,17 +33,19 @@ def complete(directory: Path, *, turn_end: int | None) -> None:
         _change(directory / "generation_config.json", lambda settings: _ending(settings, turn_end))
 
 
-def set_processor(directory: Path, given: Settings) -> None:
+def set_processor(directory: Path, kwargs: Settings) -> None:
     """Write `model.processorKwargs` into the processor's files, so that images are read as they were in training."""
-    of_images = {name: value for name, value in given.items() if name != "image_seq_len"}
+    image_kwargs = {name: value for name, value in kwargs.items() if name != "image_seq_len"}
 
-    def whole(settings: Settings) -> Settings:
-        nested = {"image_processor": settings["image_processor"] | of_images} if "image_processor" in settings else {}
-        return settings | nested | {name: given[name] for name in given.keys() - of_images.keys()}
+    def with_kwargs(settings: Settings) -> Settings:
+        nested = (
+            {"image_processor": settings["image_processor"] | image_kwargs} if "image_processor" in settings else {}
+        )
+        return settings | nested | {name: kwargs[name] for name in kwargs.keys() - image_kwargs.keys()}
 
-    if given:
-        _change(directory / "preprocessor_config.json", lambda settings: settings | of_images)
-        _change(directory / "processor_config.json", whole)
+    if kwargs:
+        _change(directory / "preprocessor_config.json", lambda settings: settings | image_kwargs)
+        _change(directory / "processor_config.json", with_kwargs)
 
 
 def _change(file: Path, change: Callable[[Settings], Settings]) -> None:
@@ -54,14 +56,14 @@ def _change(file: Path, change: Callable[[Settings], Settings]) -> None:
 
 def _with_old_names(settings: Settings) -> Settings:
     """transformers 5 prefers `rope_scaling` to its own name, so old names are only added if they change nothing."""
-    if (meant := _positions(settings)) is None:  # a model with code of its own
+    if (expected := _positions(settings)) is None:  # a model with code of its own
         return settings
     text = settings.get("text_config", settings)
     old = _old_names(text)
     candidates = [names | text for names in (old, old | {"rope_scaling": text.get("rope_parameters")})]
     if text is not settings:
-        candidates = [_old_names(settings) | settings | {"text_config": each} for each in candidates]
-    return next((each for each in candidates if _positions(each) == meant), settings)
+        candidates = [_old_names(settings) | settings | {"text_config": candidate} for candidate in candidates]
+    return next((candidate for candidate in candidates if _positions(candidate) == expected), settings)
 
 
 def _positions(settings: Settings) -> Settings | None:

@@ -1,4 +1,4 @@
-"""The parts of a run that keep their state in files of their own in a checkpoint."""
+"""The parts of a run that save their state to separate files in a checkpoint."""
 
 import tempfile
 from collections.abc import Callable, Sequence
@@ -9,13 +9,13 @@ from gvm_trainer.disk.storage import writing
 
 
 class Part(Protocol):
-    """Something with state of its own, which it keeps in a file of its own in every checkpoint."""
+    """A stateful component that saves its state to a separate file in every checkpoint."""
 
     def save(self, directory: Path) -> None:
         """Write the file into a checkpoint, unless there is nothing to keep. Called in a thread between iterations."""
 
     def load(self, directory: Path) -> None:
-        """Read it when the run resumes. A checkpoint of an earlier release, or of other settings, has none."""
+        """Read the file when the run resumes. A checkpoint of an earlier release, or of other settings, has none."""
 
 
 def save_parts(parts: Sequence[Part], directory: Path) -> None:

@@ -16,7 +16,7 @@ from gvm_trainer.prompt import Prompt
 from gvm_trainer.samples import EpisodeRecord, Group, PlanFigures, Rollout, SampledBatch
 
 _ARRAYS = {"token_ids": "<i4", "logprobs": "<f4", "loss_mask": "?"}
-_OF_PROMPTS = ("id", "text", "answer", "source")
+_PROMPT_FIELDS = ("id", "text", "answer", "source")
 _PLAN = TypeAdapter(PlanFigures)
 
 
@@ -28,7 +28,7 @@ def _write(batch: SampledBatch) -> dict[str, Any]:
 
 def _write_group(group: Group) -> dict[str, Any]:
     return _entries(group) | {
-        "prompt": {name: getattr(group.prompt, name) for name in _OF_PROMPTS}
+        "prompt": {name: getattr(group.prompt, name) for name in _PROMPT_FIELDS}
         | {"token_ids": tuple(group.prompt.token_ids)},
         "rule": group.rule and group.rule.model_dump(),
         "rollouts": [_write_rollout(rollout) for rollout in group.rollouts],
@@ -43,7 +43,7 @@ def _write_rollout(rollout: Rollout) -> dict[str, Any]:
     else:
         entries["episode"] = _entries(rollout.episode)
     packed = {name: np.asarray(entries[name], kind).tobytes() for name, kind in _ARRAYS.items()}
-    return entries | {name: base64.b64encode(each).decode() for name, each in packed.items()}
+    return entries | {name: base64.b64encode(raw).decode() for name, raw in packed.items()}
 
 
 def _entries(value: Any) -> dict[str, Any]:
@@ -85,10 +85,10 @@ def _read_rollout(saved: dict[str, Any]) -> Rollout:
 def _from_format_1(saved: Any) -> Any:
     """Format 1 has keys in camel case, and samples whose response is a separate object with lists and no mask."""
     if isinstance(saved, list):
-        return [_from_format_1(each) for each in saved]
+        return [_from_format_1(element) for element in saved]
     if not isinstance(saved, dict):
         return saved
-    entries = {"rollouts" if key == "samples" else to_snake(key): _from_format_1(each) for key, each in saved.items()}
+    entries = {"rollouts" if key == "samples" else to_snake(key): _from_format_1(part) for key, part in saved.items()}
     if (completion := entries.pop("completion", None)) is None:
         return entries
     return _write_rollout(Rollout(**entries, **completion, loss_mask=np.ones(len(completion["token_ids"]), np.bool_)))

@@ -20,7 +20,7 @@ _CACHE_SECONDS = 15
 
 
 def missing_files(paths: Iterable[Path]) -> list[Path]:
-    """Those that do not appear."""
+    """The files that are still missing after waiting for a network file system's cache."""
     missing = [path for path in paths if not path.is_file()]
     for _ in range(_CACHE_SECONDS):
         if not missing:
@@ -44,12 +44,12 @@ def check_shared(run_dir: Path, rank: int, all_gather: AllGather) -> None:
         folder.mkdir(parents=True, exist_ok=True)
     replace_text(folder / name, "")
     hosts = {folder / file: host for file, host in all_gather([name, socket.gethostname()])}
-    apart = all_gather([] if rank else sorted({hosts[path] for path in missing_files(hosts)}))[0]
+    unseen = all_gather([] if rank else sorted({hosts[path] for path in missing_files(hosts)}))[0]
     shutil.rmtree(folder, ignore_errors=True)  # other ranks remove it at the same time
-    if apart:
+    if unseen:
         raise InvalidInputError(
             "spec.storage",
-            f"the volume is not shared, because {next(iter(hosts.values()))} does not see what {', '.join(apart)} "
+            f"the volume is not shared, because {next(iter(hosts.values()))} does not see what {', '.join(unseen)} "
             f"wrote into {run_dir}, so no checkpoint would be complete",
             SHARE_IT,
         )

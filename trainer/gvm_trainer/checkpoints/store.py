@@ -93,14 +93,14 @@ class Checkpoints:
 
     def latest(self) -> Path | None:
         """The newest checkpoint. Call `set_damaged_aside` first to make sure that it is complete."""
-        found = self._iterations()
-        return self._run.checkpoint(found[-1]) if found else None
+        iterations = self._iterations()
+        return self._run.checkpoint(iterations[-1]) if iterations else None
 
     @property
     def next_iteration(self) -> int:
         """The next iteration to run; 0 is the evaluation before training."""
-        found = self._iterations()
-        return found[-1] + 1 if found else 0
+        iterations = self._iterations()
+        return iterations[-1] + 1 if iterations else 0
 
     def check(self) -> None:
         """Check that there is a checkpoint to resume from, unless there are none at all. Changes nothing.
@@ -143,10 +143,10 @@ class Checkpoints:
             faults.append(f"checkpoint {path.name} is damaged ({fault}) and kept as {aside.name}")
         left = sorted(path.name for path in self.root.glob(f"*{_DAMAGED}"))
         if left:
-            told = "; ".join(faults) or f"damaged checkpoints are kept ({', '.join(left)})"
+            reasons = "; ".join(faults) or f"damaged checkpoints are kept ({', '.join(left)})"
             raise InvalidInputError(
                 "",
-                f"{self.root.absolute()}: {told}, and there is no intact one to resume from",
+                f"{self.root.absolute()}: {reasons}, and there is no intact one to resume from",
                 f"repair one and restore its name, or remove the {_DAMAGED} directories to start from the beginning",
             )
         return ""
@@ -181,13 +181,13 @@ class Checkpoints:
         """
 
         def write_all(directory: Path) -> None:
-            known = write(directory) or {}
-            if missing := missing_files(known):
+            sums = write(directory) or {}
+            if missing := missing_files(sums):
                 lost = f"another node has written {missing[0].relative_to(directory)}, which is not in {directory}"
                 raise StorageError(errno.ENOENT, f"spec.storage: the checkpoint is incomplete: {lost}; {SHARE_IT}")
             record_identity(self._run.path, directory)
             (directory / _LOOP).write_text(state.model_copy(update={"format": FORMAT}).model_dump_json())
-            write_sums(directory, known)
+            write_sums(directory, sums)
 
         latest = self.latest()
         needed_bytes = None if latest is None else folder_bytes(latest)
@@ -200,12 +200,12 @@ class Checkpoints:
         return list(self._run.find_checkpoints())
 
     def prune(self, best: int | None) -> None:
-        """Delete all but the newest checkpoints, that of the best iteration as the job says, and held ones."""
+        """Delete all checkpoints except the newest ones, held ones, and the best one if the job keeps it."""
         self.best = best
         with self._pruning:
-            found = self._iterations()
-            self._link(best if self.keep_best and best in found else None)
-            for iteration in set(found) - self.kept(found) - self._held:
+            iterations = self._iterations()
+            self._link(best if self.keep_best and best in iterations else None)
+            for iteration in set(iterations) - self.kept(iterations) - self._held:
                 _delete(self._run.checkpoint(iteration))
 
     def delete(self, iteration: int) -> None:
@@ -230,13 +230,13 @@ class Checkpoints:
             logger.warning("%s cannot be written (%s); the best checkpoint is that of iteration %s", link, error, best)
 
     def kept(self, iterations: Sequence[int]) -> set[int]:
-        """Those of ascending iterations whose checkpoints the job wants to keep."""
+        """The iterations whose checkpoints the job wants to keep. `iterations` must be ascending."""
         best = {self.best, self.former_best} if self.keep_best else set()
         return {*iterations[-self.keep_last :], *(iteration for iteration in iterations if iteration in best)}
 
     @asynccontextmanager
     async def held(self, iteration: int) -> AsyncIterator[bool]:
-        """Keep a checkpoint from being deleted during the block. Gives whether it still exists."""
+        """Keep a checkpoint from being deleted during the block. Yields whether it still exists."""
 
         def hold() -> bool:
             with self._pruning:
@@ -296,9 +296,9 @@ def publish(temporary: Path, final: Path) -> None:
 
 def _delete(directory: Path) -> None:
     # Renamed first: a half-deleted directory must not look like a checkpoint.
-    doomed = directory.with_name(f".deleting-{directory.name}")
-    directory.rename(doomed)
-    shutil.rmtree(doomed)
+    renamed = directory.with_name(f".deleting-{directory.name}")
+    directory.rename(renamed)
+    shutil.rmtree(renamed)
 
 
 def _sweep(root: Path) -> None:

@@ -14,7 +14,7 @@ from typing import Any
 from gvm_api.run_directory import FIRST_RELEASE_RANKS
 
 SUMS = "SHA256SUMS"
-_AT_ONCE = 8  # files; a thread hashes about 1 GB a second
+_NUM_THREADS = 8  # a thread hashes about 1 GB a second
 
 Sums = dict[Path, str]
 """Checksums by file."""
@@ -52,8 +52,8 @@ def damage(directory: Path, on_progress: Callable[[float], None] = lambda _: Non
     missing = next((path for path in expected if not path.is_file()), None)
     if missing is not None:
         return f"{missing.relative_to(directory)} is missing"
-    found = _sums(list(expected), on_progress)
-    changed = [str(path.relative_to(directory)) for path in expected if found[path] != expected[path]]
+    actual = _sums(list(expected), on_progress)
+    changed = [str(path.relative_to(directory)) for path in expected if actual[path] != expected[path]]
     return f"{', '.join(changed)} has changed since it was written" if changed else None
 
 
@@ -62,7 +62,7 @@ def _damage_of_first_release(directory: Path) -> str | None:
     if not ranks.exists():
         return f"{ranks.name} is missing" if state else None
     files = [ranks, *state]
-    with ThreadPoolExecutor(_AT_ONCE) as threads:
+    with ThreadPoolExecutor(_NUM_THREADS) as threads:
         verdicts = zip(files, threads.map(_is_intact, files), strict=True)
         changed = [str(path.relative_to(directory)) for path, is_intact in verdicts if not is_intact]
     if changed:
@@ -111,7 +111,7 @@ class _Outliner(pickle.Unpickler):
 
 def _sums(paths: list[Path], on_progress: Callable[[float], None] = lambda _: None) -> Sums:
     sums: Sums = {}
-    with ThreadPoolExecutor(_AT_ONCE) as threads:
+    with ThreadPoolExecutor(_NUM_THREADS) as threads:
         for path, sum_ in zip(paths, threads.map(sha256, paths), strict=True):
             sums[path] = sum_
             on_progress(len(sums) / len(paths))

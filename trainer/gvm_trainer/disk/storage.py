@@ -76,8 +76,8 @@ def _fix(fault: OSError, folder: Path, needed_bytes: int | None, free_bytes: int
 
 def _os_error_in(error: Exception) -> OSError | None:
     """The system's error number in a library's message, which safetensors writes as "(os error 28)"."""
-    found = _OS_ERROR.search(str(error))
-    return OSError(int(found[1]), os.strerror(int(found[1]))) if found else None
+    match = _OS_ERROR.search(str(error))
+    return OSError(int(match[1]), os.strerror(int(match[1]))) if match else None
 
 
 def _fault_of_the_disk(folder: Path) -> OSError | None:

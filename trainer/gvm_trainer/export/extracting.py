@@ -29,16 +29,16 @@ def extract_adapter(state: Path, directory: Path, *, alpha: float, starting_adap
     tensors, layers, rank = {}, set(), 0
     for file in sorted(state.glob("*.safetensors")):
         with safe_open(file, framework="pt") as saved:
-            for found in filter(None, map(_MATRIX.fullmatch, saved.keys())):
-                matrix = saved.get_tensor(found[0])
-                tensors[f"base_model.model.{found['layer']}.{found['matrix']}.weight"] = matrix
-                layers.add(found["layer"])
-                rank = len(matrix) if found["matrix"] == "lora_A" else rank
+            for match in filter(None, map(_MATRIX.fullmatch, saved.keys())):
+                matrix = saved.get_tensor(match[0])
+                tensors[f"base_model.model.{match['layer']}.{match['matrix']}.weight"] = matrix
+                layers.add(match["layer"])
+                rank = len(matrix) if match["matrix"] == "lora_A" else rank
     if not tensors or len(tensors) != 2 * len(layers):
         raise ValueError(f"{state}: does not contain the whole adapter; restore that folder, or use --format merged")
     if starting_adapter is not None:
-        own = read_adapter_config(starting_adapter)
-        alpha = own["lora_alpha"] * (math.sqrt(own["r"]) if own.get("use_rslora") else 1)
+        starting = read_adapter_config(starting_adapter)
+        alpha = starting["lora_alpha"] * (math.sqrt(starting["r"]) if starting.get("use_rslora") else 1)
     config = LoraConfig(r=rank, target_modules=sorted(layers), task_type="CAUSAL_LM", inference_mode=True)
     config.lora_alpha = alpha  # type: ignore[assignment]  # PEFT only divides it
     config.save_pretrained(str(directory))

@@ -20,12 +20,14 @@ def merge_adapter(adapter: Path, directory: Path, spec: JobSpec) -> None:
         ValueError: the model that the adapter names does not exist, or does not fit it.
         OutageError: the hub does not deliver that model.
     """
-    own = spec.model.model_copy(update={"path": str(adapter), "revision": None})
-    is_bfloat16 = resolved.dtype(own, on_gpu=spec.learner.resources.num_gpus > 0) == "bfloat16"
-    model = load_pretrained(own, locate(own).weights, dtype=torch.bfloat16 if is_bfloat16 else torch.float32)
+    adapter_spec = spec.model.model_copy(update={"path": str(adapter), "revision": None})
+    is_bfloat16 = resolved.dtype(adapter_spec, on_gpu=spec.learner.resources.num_gpus > 0) == "bfloat16"
+    model = load_pretrained(
+        adapter_spec, locate(adapter_spec).weights, dtype=torch.bfloat16 if is_bfloat16 else torch.float32
+    )
     StartingAdapter.read(str(adapter), model).merge_into(model)
     save_pretrained(model, directory, model.state_dict())
-    tokenizer = load_tokenizer(own)
+    tokenizer = load_tokenizer(adapter_spec)
     tokenizer.save_pretrained(directory)
     model_files.complete(directory, turn_end=end_of_turn(tokenizer, spec.dataset))
     model_files.set_processor(directory, spec.model.processor_kwargs or {})

@@ -18,19 +18,19 @@ _REDUCED_NUMBERS = {"cuda": 2**26, "cpu": 2**22}
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RankFacts:
-    """What one rank has found."""
+    """One rank's hardware, package versions and measurements."""
 
     host: str
     gpu: str
     """Name and memory; empty on a CPU."""
     driver: str
     versions: dict[str, str]
-    """By package."""
+    """Installed versions, by package name."""
     bytes_per_second: float
     """Bus bandwidth of an all-reduce, as nccl-tests define it. 0 with a single rank."""
     is_sum_right: bool
     peak_memory_share: float
-    """The most that it has used so far of its GPU's memory. 0 on a CPU."""
+    """Peak share of the GPU's memory that the rank has used so far. 0 on a CPU."""
 
 
 def survey(device: torch.device, control: dist.ProcessGroup) -> list[RankFacts]:
@@ -39,18 +39,18 @@ def survey(device: torch.device, control: dist.ProcessGroup) -> list[RankFacts]:
     driver = re.search(r"\d+\.\d+(\.\d+)?", _DRIVER.read_text()) if _DRIVER.exists() else None
     peak_memory_share = torch.cuda.max_memory_reserved(device) / gpu.total_memory if gpu else 0.0
     bytes_per_second, is_sum_right = _all_reduce(device)
-    own = RankFacts(
+    facts = RankFacts(
         host=socket.gethostname(),
         gpu=f"{gpu.name} ({gpu.total_memory / 2**30:.0f} GiB)" if gpu else "",
         driver=driver[0] if driver else "",
-        versions={name: each.version for each in distributions() if _PACKAGES.fullmatch(name := each.name or "")},
+        versions={name: dep.version for dep in distributions() if _PACKAGES.fullmatch(name := dep.name or "")},
         bytes_per_second=bytes_per_second,
         is_sum_right=is_sum_right,
         peak_memory_share=peak_memory_share,
     )
-    found: list[object] = [None] * dist.get_world_size()
-    dist.all_gather_object(found, own, group=control)
-    return cast(list[RankFacts], found)
+    gathered: list[object] = [None] * dist.get_world_size()
+    dist.all_gather_object(gathered, facts, group=control)
+    return cast(list[RankFacts], gathered)
 
 
 def _all_reduce(device: torch.device) -> tuple[float, bool]:

@@ -20,9 +20,9 @@ async def wait_for(trouble: Callable[[], Awaitable[str]], timeout_seconds: float
     cause = "nobody has been contacted yet"
     try:
         async with asyncio.timeout(timeout_seconds):
-            while found := await trouble():
-                if found != cause:
-                    cause = found
+            while latest := await trouble():
+                if latest != cause:
+                    cause = latest
                     logger.info("%s%s", NOT_READY, cause)
                 await asyncio.sleep(_POLL_SECONDS)
     except TimeoutError as error:

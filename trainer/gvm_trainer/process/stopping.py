@@ -19,7 +19,7 @@ T = TypeVar("T")
 _POLL_SECONDS = 0.1
 _requested = threading.Event()
 _announcements: list[Callable[[], None]] = []
-"""One for each open `deferred` block."""
+"""The `announce` callback of each open `deferred` block."""
 
 
 class StoppedError(Exception):

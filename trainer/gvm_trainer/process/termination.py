@@ -17,7 +17,7 @@ from gvm_api.trial import TRIAL, Check, Refusal, as_line
 
 logger = logging.getLogger(__name__)
 
-_OF_SHARED_VOLUMES = (errno.EIO, errno.ESTALE)
+_SHARED_VOLUME_ERRORS = (errno.EIO, errno.ESTALE)
 
 _LONGEST = 2000  # characters: the kubelet only keeps the last 4096 bytes, and the beginning matters most
 
@@ -46,27 +46,27 @@ class StorageError(OSError):
 def as_invalid_input() -> Iterator[None]:
     """Report a ValueError or OSError in the block as invalid input, because it reads model, data and reward.
 
-    Failures of a network or a shared volume may pass. They stay what they are, so that the learner is restarted.
+    Failures of a network or a shared volume may be transient. They are raised unchanged, so that the learner restarts.
     """
     try:
         yield
     except (InvalidInputError, StorageError):
         raise
     except (ValueError, OSError) as error:
-        if _may_pass(error):
+        if _is_transient(error):
             raise
         raise InvalidInputError.wrapping(error) from error
 
 
-def _may_pass(error: BaseException) -> bool:
+def _is_transient(error: BaseException) -> bool:
     """Whether the error, or one that caused it, comes from a network, a server or a shared volume."""
     from huggingface_hub.errors import OfflineModeIsEnabled  # only errors need it
 
     causes = list(with_causes(error))
-    if any(isinstance(each, OfflineModeIsEnabled) for each in causes):
+    if any(isinstance(cause, OfflineModeIsEnabled) for cause in causes):
         return False
-    is_of_volume = any(isinstance(each, OSError) and each.errno in _OF_SHARED_VOLUMES for each in causes)
-    return is_of_volume or as_transient(error) is not None
+    is_volume_error = any(isinstance(cause, OSError) and cause.errno in _SHARED_VOLUME_ERRORS for cause in causes)
+    return is_volume_error or as_transient(error) is not None
 
 
 @contextmanager

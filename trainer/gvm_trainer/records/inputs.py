@@ -1,4 +1,4 @@
-"""Makes and writes the record of a run's inputs: inputs.json and training_prompts.bin."""
+"""Builds and writes the record of a run's inputs: inputs.json and training_prompts.bin."""
 
 import os
 from collections.abc import Collection, Iterator, Mapping

@@ -70,22 +70,24 @@ def sample_metrics(groups: Sequence[Group], sampling_seconds: float) -> Sampled:
 
 
 def _reward_metrics(samples: Sequence[Rollout]) -> dict[str, Any]:
-    """Like the next two it sets no field for a job without the feature, which keeps its lines short."""
+    """Means of the reward's parts and metrics. A job without them gets no field, which keeps its records short."""
     parts = _by_name(s.reward_parts for s in samples)
-    found = {
-        "reward_parts": {name: RewardPart(mean=_mean(own), num_scored=len(own)) for name, own in parts.items()},
-        "reward_metrics": {name: _mean(own) for name, own in _by_name(s.reward_metrics for s in samples).items()},
+    fields = {
+        "reward_parts": {
+            name: RewardPart(mean=_mean(values), num_scored=len(values)) for name, values in parts.items()
+        },
+        "reward_metrics": {name: _mean(values) for name, values in _by_name(s.reward_metrics for s in samples).items()},
     }
-    return {key: value for key, value in found.items() if value}
+    return {key: value for key, value in fields.items() if value}
 
 
 def _by_name(values: Iterable[Mapping[str, float]]) -> dict[str, list[float]]:
-    """The most frequent names in alphabetical order. A function could return another name for every sample."""
-    found = defaultdict(list)
-    for name, value in (item for each in values for item in each.items()):
-        found[name].append(value)
-    kept = sorted(found, key=lambda name: (-len(found[name]), name))[:_MOST_NAMES]
-    return {name: found[name] for name in sorted(kept)}
+    """Values by name, in alphabetical order. Only the most frequent names are kept, as every sample may add one."""
+    by_name = defaultdict(list)
+    for name, value in (pair for figures in values for pair in figures.items()):
+        by_name[name].append(value)
+    kept = sorted(by_name, key=lambda name: (-len(by_name[name]), name))[:_MOST_NAMES]
+    return {name: by_name[name] for name in sorted(kept)}
 
 
 def _source_metrics(groups: Sequence[Group]) -> dict[str, Any]:
@@ -163,8 +165,8 @@ def _belief_log_loss(groups: Sequence[Group]) -> float | None:
     if not judged:
         return None
     p, is_accepted = np.array(judged, dtype=float).T
-    foretold = np.where(is_accepted > 0, p, 1.0 - p)
-    return float(-np.log(np.maximum(foretold, 1e-9)).mean())
+    likelihood = np.where(is_accepted > 0, p, 1.0 - p)
+    return float(-np.log(np.maximum(likelihood, 1e-9)).mean())
 
 
 def replay_metrics(replayed: Sequence[StoredResponse], *, iteration: int, replay_size: int) -> Replayed:

@@ -1,6 +1,6 @@
 """A run in MLflow, which a resumed learner continues. MLflow's own variables choose the server and the experiment.
 
-Values are sent by a thread, so a slow server never delays training. While the server is away they are kept, and sent
+Values are sent by a thread, so a slow server never delays training. While the server is down they are kept, and sent
 with those of a later iteration.
 """
 
@@ -30,16 +30,16 @@ _DEFAULTS = {
     "MLFLOW_HTTP_REQUEST_TIMEOUT": "15",
 }
 _EXPERIMENT = "gvm"
-_MOST_KEPT = 10_000
-"""Iterations that wait for the server. Beyond that the oldest are dropped."""
+_MAX_QUEUED = 10_000
+"""Most iterations that are queued for the server. Beyond that the oldest are dropped."""
 _LONGEST_NAME, _LONGEST_VALUE = 250, 6000
 
 
 class MlflowRun:
-    """A `Tracker`.
+    """A `Tracker` that logs to MLflow.
 
     Args:
-        name: of the run.
+        name: the run's name.
         settings: its parameters by name. MLflow keeps the first value of each.
         id_file: where the run's ID is kept.
 
@@ -64,40 +64,40 @@ class MlflowRun:
             raise _refused(error) from None  # the error may contain a password
         self._name, self._settings, self._id_file = name, settings, id_file
         self._run_id = ""
-        self._is_away = self._is_closing = False
-        self._waiting: deque[tuple[Mapping[str, float], int, float]] = deque(maxlen=_MOST_KEPT)
+        self._is_down = self._is_closing = False
+        self._waiting: deque[tuple[Mapping[str, float], int, float]] = deque(maxlen=_MAX_QUEUED)
         try:
             self._open()
         except MlflowException as error:
             if _status(error) in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN, HTTPStatus.BAD_REQUEST):
                 raise _refused(error) from None
             self._note_failure(error)
-        self._has_news = threading.Event()
+        self._wakeup = threading.Event()
         self._thread = threading.Thread(target=self._keep_sending, name="mlflow", daemon=True)
         self._thread.start()
 
     def log(self, figures: Mapping[str, float], iteration: int) -> None:
         """Queue one iteration's values."""
         self._waiting.append((figures, iteration, time.time()))
-        self._has_news.set()
+        self._wakeup.set()
 
     def close(self, *, has_succeeded: bool) -> None:
         """Send what is left, and end the run."""
         self._is_closing = True
-        self._has_news.set()
+        self._wakeup.set()
         self._thread.join()  # `Trackers.close` has the deadline
         if not self._send(status="FINISHED" if has_succeeded else "FAILED") and self._waiting:
             logger.warning("MLflow lacks the last %d iterations; metrics.jsonl has them", len(self._waiting))
 
     def _keep_sending(self) -> None:
-        while self._has_news.wait():
-            self._has_news.clear()
+        while self._wakeup.wait():
+            self._wakeup.clear()
             if self._is_closing:
                 return
             self._send()
 
     def _send(self, *, status: str = "") -> bool:
-        """Whether everything arrived."""
+        """Send the queued values and the final status, if any. Returns whether everything arrived."""
         try:
             if not self._run_id:
                 self._open()
@@ -109,7 +109,7 @@ class MlflowRun:
         except Exception as error:  # noqa: BLE001  # third-party clients raise all kinds of exceptions
             self._note_failure(error)
             return False
-        self._is_away = False
+        self._is_down = False
         return True
 
     def _send_one(self, figures: Mapping[str, float], step: int, moment: float) -> None:
@@ -124,7 +124,7 @@ class MlflowRun:
             if _status(error) not in (HTTPStatus.BAD_REQUEST, HTTPStatus.NOT_FOUND):
                 raise
             if self._earlier_run() is not None:
-                logger.warning("MLflow rejects the values of iteration %d (%s)", step, _words(error))
+                logger.warning("MLflow rejects the values of iteration %d (%s)", step, _error_text(error))
                 return
             self._open()  # somebody has deleted the run
             self._client.log_batch(self._run_id, metrics=metrics, synchronous=True)
@@ -143,7 +143,7 @@ class MlflowRun:
         self._run_id = run.info.run_id
 
     def _earlier_run(self) -> Any:
-        """None if there is none, or if it was deleted or belongs to another server."""
+        """The run that the ID file names. None if there is none, or it was deleted or belongs to another server."""
         from mlflow.exceptions import MlflowException
 
         if not self._id_file.exists() or not (run_id := self._id_file.read_text().strip()):
@@ -159,22 +159,22 @@ class MlflowRun:
     def _experiment(self) -> str:
         from mlflow.exceptions import MlflowException
 
-        if given := os.environ.get("MLFLOW_EXPERIMENT_ID"):
-            return given
+        if experiment_id := os.environ.get("MLFLOW_EXPERIMENT_ID"):
+            return experiment_id
         name = os.environ.get("MLFLOW_EXPERIMENT_NAME") or _EXPERIMENT
-        if (found := self._client.get_experiment_by_name(name)) is not None:
-            return str(found.experiment_id)
+        if (experiment := self._client.get_experiment_by_name(name)) is not None:
+            return str(experiment.experiment_id)
         try:
             return str(self._client.create_experiment(name))
         except MlflowException:
-            if (found := self._client.get_experiment_by_name(name)) is None:
+            if (experiment := self._client.get_experiment_by_name(name)) is None:
                 raise
-            return str(found.experiment_id)  # another job of a sweep was faster
+            return str(experiment.experiment_id)  # another job of a sweep was faster
 
     def _note_failure(self, error: Exception) -> None:
-        if not self._is_away:
-            logger.warning("MLflow failed (%s); training continues, and its values are sent later", _words(error))
-        self._is_away = True
+        if not self._is_down:
+            logger.warning("MLflow failed (%s); training continues, and its values are sent later", _error_text(error))
+        self._is_down = True
 
 
 def _status(error: Any) -> int:
@@ -185,12 +185,12 @@ def _status(error: Any) -> int:
 def _refused(error: Exception) -> ValueError:
     return SpecError(
         "spec.learner.reportTo",
-        f"mlflow cannot start ({_words(error)})",
+        f"mlflow cannot start ({_error_text(error)})",
         "check the MLFLOW_ variables in spec.learner.env",
     )
 
 
-def _words(error: Exception) -> str:
+def _error_text(error: Exception) -> str:
     return one_line(without_passwords(str(error)))
 
 

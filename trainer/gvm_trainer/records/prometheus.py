@@ -128,8 +128,8 @@ class LearnerMetrics:
     def stage(self, name: str) -> None:
         """Set the current stage of the loop."""
         self._stages.add(name)
-        for each in self._stages:
-            self._set("gvm_stage", float(each == name), each)
+        for stage in self._stages:
+            self._set("gvm_stage", float(stage == name), stage)
 
     def show(self, line: IterationRecord) -> None:
         """Set the gauges from an iteration's record.
@@ -205,9 +205,9 @@ class LearnerMetrics:
         np.add.at(samples, classes := np.digitize(accept_rates, DIFFICULTY_BOUNDS), sizes)
         np.add.at(prompts, classes, 1)
         # Every class gets a value, so that graphs have no gaps.
-        for name, of_samples, of_prompts in zip(DIFFICULTIES, samples, prompts, strict=True):
-            self._set("gvm_allocation_sample_share", of_samples / max(sum(sizes), 1), name)
-            self._set("gvm_allocation_prompt_share", of_prompts / len(sizes), name)
+        for name, num_samples, num_prompts in zip(DIFFICULTIES, samples, prompts, strict=True):
+            self._set("gvm_allocation_sample_share", num_samples / max(sum(sizes), 1), name)
+            self._set("gvm_allocation_prompt_share", num_prompts / len(sizes), name)
 
     def synced(self, *, seconds: float, num_bytes: int) -> None:
         """Count a weight sync."""
@@ -239,7 +239,7 @@ class LearnerMetrics:
 
 
 def _labelled_gauges(line: IterationRecord) -> dict[tuple[str, ...], float | None]:
-    """Values by name and labels, of the gauges whose labels come from the record."""
+    """Values of the gauges whose labels come from the record, by name and labels."""
     spent = spending(line)
     values: dict[tuple[str, ...], float | None] = {
         ("gvm_no_gradient_token_fraction", "iteration"): line.no_gradient_token_fraction,

@@ -84,7 +84,7 @@ class Reporter:
         self._prices = prices
         self._conclusion = ""
         self._work_total: Work | None = Work()
-        """Up to the newest record, which a checkpoint contains. None if an earlier release began the run."""
+        """Total work up to the newest record, which a checkpoint contains. None if an earlier release began the run."""
         self.stopwatch = Stopwatch()
         """Measures the current iteration."""
         self._mirror, self._best_iteration, self._troubles = mirror, best_iteration, troubles
@@ -108,7 +108,7 @@ class Reporter:
     def running(self, notes: Sequence[str] = ()) -> None:
         """Report that training has started, and what the user should know about the run.
 
-        Before, messages say what the learner is waiting for.
+        Until then, messages say what the learner is waiting for.
         """
         self._progress = self._progress.model_copy(update={"phase": "Running"})
         if notes:
@@ -143,7 +143,7 @@ class Reporter:
         self._progress = self._progress.model_copy(update={"message": message})
 
     def trouble(self, condition: LearnerCondition, message: str) -> None:
-        """Report what is wrong with a part of the run in a condition, and warn if it is new. Empty: it works."""
+        """Report a problem with a part of the run as a condition, and warn if it is new. An empty message clears it."""
         before = self._progress.troubles.get(condition, "")
         changes: dict[str, object] = {"troubles": {**self._progress.troubles, condition: message}}
         is_new = without_numbers(message) != without_numbers(before)
@@ -241,7 +241,7 @@ class Reporter:
         evaluated = {"accuracy": scores[0].accuracy, "eval_reward": _mean_reward(scores[0])} if scores else {}
         self._recent.append(line)
         earlier = self._relevant or self._records.newest(sys.maxsize)  # a resumed run needs older ones than it shows
-        self._relevant = relevant_records([*(each for each in earlier if each.iteration < line.iteration), line])
+        self._relevant = relevant_records([*(past for past in earlier if past.iteration < line.iteration), line])
         self._work_total = line.work_total if line.iteration else Work()
         saved = {kind: variance_saved(self._recent, kind) for kind in VARIANCES}
         self._progress = self._progress.model_copy(
@@ -269,7 +269,7 @@ class Reporter:
             response_lengths: length of each training sample, in tokens.
         """
         self._records.write_metrics(line)
-        known = {finding.reason for finding in self._progress.findings}
+        earlier_reasons = {finding.reason for finding in self._progress.findings}
         self.show(line)
         self._metrics.count(line, response_lengths)
         self._trackers.log(line)
@@ -277,7 +277,7 @@ class Reporter:
         for text in (summary, *remarks(line, self._recent)):
             logger.info("%s", text)
         for finding in self._progress.findings:
-            if finding.reason not in known:
+            if finding.reason not in earlier_reasons:
                 logger.warning("%s", finding.public_text)
         if (trouble := tool_trouble(line)) or line.num_tool_calls is not None:
             self.trouble("EnvironmentWorking", trouble)

@@ -36,7 +36,7 @@ def _load(job_file: Path) -> GVMTrainingJob:
 
 
 def _resumed_job(job_file: Path, run: RunDirectory) -> GVMTrainingJob | None:
-    """None if the run directory adds nothing to the job file."""
+    """The job with the settings that its run recorded. None if the run directory adds nothing to the job file."""
     if not run.find_checkpoints():
         return None
     try:
@@ -61,11 +61,11 @@ class Records:
 
     def keep_job(self, job_file: Path) -> None:
         """Record the job as it runs, see `job_to_run`. A resumed run does so once its checkpoint has been loaded."""
-        own, resumed = self._run.job, _resumed_job(job_file, self._run)
+        recorded, resumed = self._run.job, _resumed_job(job_file, self._run)
         if resumed is not None:
-            replace_text(own, yaml_format.dump(resumed.model_dump(mode="json", exclude_none=True)))
-        elif not own.exists() or not own.samefile(job_file):
-            replace_text(own, job_file.read_text(encoding="utf-8"))
+            replace_text(recorded, yaml_format.dump(resumed.model_dump(mode="json", exclude_none=True)))
+        elif not recorded.exists() or not recorded.samefile(job_file):
+            replace_text(recorded, job_file.read_text(encoding="utf-8"))
 
     def elapsed_seconds(self) -> float:
         """Duration of the run at its newest record, which may be removed when the run resumes."""
@@ -81,7 +81,7 @@ class Records:
     def rewind_to(self, saved: IterationRecord) -> None:
         """End the records with that of a checkpoint. The run's own copy stays, since it has the checkpoint's time."""
         work = attrgetter("iteration", "tokens_total", "loss")
-        is_recorded = any(work(each) == work(saved) for each in self._run.read_metrics(needs_newline=True).records)
+        is_recorded = any(work(line) == work(saved) for line in self._run.read_metrics(needs_newline=True).records)
         self.resume(after_iteration=saved.iteration if is_recorded else saved.iteration - 1)
         if not is_recorded:
             self.write_metrics(saved)
@@ -98,8 +98,8 @@ class Records:
     def remove_samples(self, *, after_iteration: int) -> None:
         """Remove the samples of iterations that will be repeated, so that nobody takes them for the run's own."""
         run = self._run
-        found = (run.find_samples(), run.find_previews(), run.find_evaluations(), run.find_evaluation_results())
-        for iteration, path in (each for files in found for each in files.items()):
+        listings = (run.find_samples(), run.find_previews(), run.find_evaluations(), run.find_evaluation_results())
+        for iteration, path in (pair for files in listings for pair in files.items()):
             if iteration > after_iteration:
                 with writing(path):
                     path.unlink(missing_ok=True)
@@ -119,7 +119,7 @@ class Records:
 
     def write_plan(self, iteration: int, plan: PlanFigures, groups: Sequence[Group]) -> None:
         """Write how many samples each prompt gets, and why."""
-        opened = [group.first_round for group in groups] if plan.price is not None else None
+        rounds = [group.first_round for group in groups] if plan.price is not None else None
         content = {
             "iteration": iteration,
             "policy": plan.policy,
@@ -133,8 +133,8 @@ class Records:
             "predicted_error": plan.predicted_error and plan.predicted_error.plan,
             "predicted_error_uniform": plan.predicted_error and plan.predicted_error.uniform,
             "price": plan.price,
-            "first_judged": None if opened is None else [sum(s.is_judged for s in own) for own in opened],
-            "first_accepted": None if opened is None else [sum(s.is_accepted for s in own) for own in opened],
+            "first_judged": None if rounds is None else [sum(s.is_judged for s in first) for first in rounds],
+            "first_accepted": None if rounds is None else [sum(s.is_accepted for s in first) for first in rounds],
         }
         replace_text(self._run.plan_file(iteration), _strict_json(content))
 

@@ -19,9 +19,9 @@ Row = dict[str, Any]
 
 _PREVIEW_PROMPTS, _PREVIEW_ROWS, _PREVIEW_CHARACTERS = 16, 48, 4000
 _PREVIEW_PARTS = 16
-"""Of an episode's transcript: its beginning and its end."""
+"""Most parts of an episode's transcript that are shown, taken from its beginning and its end."""
 _GROUP_TOKENS = 2**20
-"""Of a row group, which exists several times while it is written."""
+"""Tokens per Parquet row group, which is held in memory several times while it is written."""
 _OPTIONAL = ("source", "reward_parts", "reward_metrics", "images")
 
 
@@ -58,7 +58,7 @@ def sample_rows(iteration: int, groups: Sequence[Group]) -> list[Row]:
             "reward_parts": dict(rollout.reward_parts) or None,
             "reward_metrics": dict(rollout.reward_metrics) or None,
             "messages": rollout.episode and _as_text(list(rollout.episode.messages)),
-            "images": [{"name": each.name, "thumbnail": _thumbnail(each)} for each in group.prompt.images] or None,
+            "images": [{"name": img.name, "thumbnail": _thumbnail(img)} for img in group.prompt.images] or None,
         }
         for group in groups
         for rollout in group.rollouts
@@ -77,7 +77,7 @@ def _as_text(answer: Any) -> str:
 
 
 def _encodable(text: str) -> str:
-    """A tool may return half of a surrogate pair, which UTF-8 only has room for as an escape."""
+    """A tool may return half of a surrogate pair, which UTF-8 can only represent as an escape."""
     return text.encode(errors="backslashreplace").decode()
 
 
@@ -101,10 +101,10 @@ def _spread(groups: Sequence[Group]) -> list[Group]:
     return [groups[place * (len(groups) - 1) // max(len(places) - 1, 1)] for place in places]
 
 
-def _varied(own: Sequence[Row]) -> list[Row]:
+def _varied(rows: Sequence[Row]) -> list[Row]:
     """Moves the first sample of each outcome to the front."""
-    first = {row["outcome"]: row for row in reversed(own)}
-    return [*first.values(), *(row for row in own if row is not first[row["outcome"]])]
+    first = {row["outcome"]: row for row in reversed(rows)}
+    return [*first.values(), *(row for row in rows if row is not first[row["outcome"]])]
 
 
 def _preview(row: Row) -> Row:

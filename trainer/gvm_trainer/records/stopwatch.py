@@ -46,7 +46,7 @@ class Stopwatch:
     def idle(self) -> dict[str, float]:
         """See `idle_fractions`."""
         spent = self.read()
-        return idle_fractions({stage: own + self._hidden[stage] for stage, own in spent.items()})
+        return idle_fractions({stage: seconds + self._hidden[stage] for stage, seconds in spent.items()})
 
 
 def idle_fractions(seconds: Mapping[str, float]) -> dict[str, float]:

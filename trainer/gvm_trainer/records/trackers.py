@@ -41,12 +41,12 @@ class Tracker(Protocol):
 
 
 class Trackers:
-    """All trackers of a run. Call it with every record."""
+    """All trackers of a run. Call `log` with every record."""
 
     def __init__(self, sinks: Sequence[Tracker]) -> None:
         self._sinks = list(sinks)
         self.has_succeeded = False
-        """How the trackers are told that the run ended."""
+        """The outcome that `close` reports to the trackers."""
 
     def log(self, line: IterationRecord) -> None:
         """Pass a record on. A tracker that fails is not used again."""

@@ -32,13 +32,13 @@ def training_work(
             have then been through that pass twice.
         teacher_size: the teacher's active parameters divided by the policy's; 0 without a teacher.
     """
-    samples = [sample for own, _ in updates for sample in own]
+    samples = [sample for batch, _ in updates for sample in batch]
     useful = {s.key for batch, stats in updates for s in _with_gradient(batch, stats, has_teacher=teacher_size > 0)}
-    again = _tokens(groups, lambda r: measures_grad_norms and r.stage == "pilot" and r.is_accepted)
+    remeasured = _tokens(groups, lambda r: measures_grad_norms and r.stage == "pilot" and r.is_accepted)
     trained = sum(sum(sample.part_lengths) for sample in samples if not sample.is_replayed)
     return Work(
         scored=_tokens(groups, lambda r: r.score is not None and r.score.grad_norm is None),
-        measured=_tokens(groups, lambda r: r.score is not None and r.score.grad_norm is not None) + again,
+        measured=_tokens(groups, lambda r: r.score is not None and r.score.grad_norm is not None) + remeasured,
         trained=trained,
         teacher=trained if teacher_size else 0,
         teacher_scaled=round(teacher_size * trained),

@@ -28,7 +28,7 @@ class GroupChecks:
             self._groups[key, step][is_accepted].append(trained)
 
     def disagreement(self) -> str:
-        """Says so if the run often did not prefer the accepted responses of a group. Otherwise empty."""
+        """A message if the run often did not prefer the accepted responses of a group. Otherwise empty."""
         mixed = [(wrong, right) for wrong, right in self._groups.values() if wrong and right]
         num_against = sum(sum(right) / len(right) <= sum(wrong) / len(wrong) for wrong, right in mixed)
         if num_against <= _TOLERATED * len(mixed) or len(set(self._trained_values())) < 2:
@@ -36,7 +36,7 @@ class GroupChecks:
         return f"{self._verdict} disagrees with {self._trained} in {num_against:,} of {len(mixed):,} mixed groups"
 
     def is_reordered(self) -> bool:
-        """Whether they disagree, although exactly as many responses have the highest score as are accepted."""
+        """Whether verdicts and scores disagree, although as many responses have the highest score as are accepted."""
         values, num_accepted = self._trained_values(), sum(len(right) for _, right in self._groups.values())
         return bool(self.disagreement()) and values.count(max(values)) == num_accepted
 
@@ -77,7 +77,7 @@ class GroupChecks:
         return [value for wrong, right in self._groups.values() for value in (*wrong, *right) if not math.isnan(value)]
 
     def _correlation(self) -> float:
-        """Between two verdicts of one group. NaN if there are too few groups or verdicts to tell."""
+        """Correlation between two verdicts of one group. NaN if there are too few groups or verdicts to tell."""
         wrong, right = np.array([list(map(len, group)) for group in self._groups.values()], dtype=float).T
         sizes = wrong + right
         if min((sizes > 1).sum(), wrong.sum(), right.sum()) < _ENOUGH_GROUPS:

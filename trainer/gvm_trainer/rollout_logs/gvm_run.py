@@ -12,7 +12,7 @@ from gvm_trainer.rollout_logs.responses import CHARACTERS_PER_TOKEN
 
 COLUMNS = frozenset({"iteration", "prompt_id", "outcome"})
 UNUSED_COLUMNS = ("token_ids", "messages", "reward_parts", "reward_metrics", "completion")
-"""They are most of a file."""
+"""Columns that are not read. They make up most of a file."""
 
 
 def read_samples(tally: Tally, rows: Iterable[Row]) -> None:

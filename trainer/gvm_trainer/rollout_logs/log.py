@@ -24,7 +24,7 @@ _MAX_OPEN = 2**16
 
 
 def key_of(name: str) -> int:
-    """What stands for a prompt's text or ID, so that neither has to be kept. Spellings that look alike are the same."""
+    """A hash of a prompt's text or ID, so that neither has to be kept. Spellings that look alike get the same key."""
     name = name if name.isascii() else unicodedata.normalize("NFC", name).replace("\xa0", " ")
     return int.from_bytes(hashlib.blake2b(name.encode(errors="surrogatepass"), digest_size=8).digest())
 
@@ -35,7 +35,7 @@ class RolloutLog:
 
     kind: Kind
     visits: NDArray[Any]
-    """Of the type VISIT, ordered by prompt and then by step."""
+    """An array of the type VISIT, ordered by prompt and then by step."""
 
     num_samples: int
     """Judged samples in the whole log, also of visits that were not kept."""
@@ -120,7 +120,7 @@ class Tally:
         return (key, step) in self._open
 
     def log(self, kind: Kind) -> RolloutLog:
-        """What has been added."""
+        """The log of everything that has been added."""
         self._close()
         return RolloutLog(
             kind=kind,
@@ -164,7 +164,7 @@ class Tally:
 
 
 def latest_visits(visits: NDArray[Any], num_samples: int) -> NDArray[Any]:
-    """Of ordered visits, the fewest last ones of each prompt that have `num_samples` samples, or all of them."""
+    """Each prompt's latest visits, just enough to reach `num_samples` samples, or all. `visits` must be ordered."""
     starts, so_far = _starts(visits["key"]), np.cumsum(visits["samples"], dtype=np.int64)
     counts = np.diff(starts, append=visits.size)
     later = np.repeat(so_far[starts + counts - 1], counts) - so_far
@@ -173,5 +173,5 @@ def latest_visits(visits: NDArray[Any], num_samples: int) -> NDArray[Any]:
 
 
 def _starts(*columns: NDArray[Any]) -> NDArray[np.int64]:
-    """Where a new run of equal rows begins."""
-    return np.flatnonzero(np.r_[True, np.any([each[1:] != each[:-1] for each in columns], axis=0)])
+    """The indices at which a new run of equal rows begins."""
+    return np.flatnonzero(np.r_[True, np.any([column[1:] != column[:-1] for column in columns], axis=0)])

@@ -38,7 +38,7 @@ class LogMatcher:
                 problems, row = self._rows[key]
                 problem = problems.at(row)
                 self._is_same_question[key] = problem is not None and contains(text, problem.written)
-        elif number.isdecimal() and len(number) < 19 and any(each.source == source for each in self.sets):
+        elif number.isdecimal() and len(number) < 19 and any(data.source == source for data in self.sets):
             if key not in self._rows:
                 self._foreign_numbers.add((source, int(number)))
         else:
@@ -53,7 +53,7 @@ class LogMatcher:
             OtherPromptsError: the log belongs to other prompts, or numbers them differently.
         """
         if log.kind in ("verl", "TRL"):
-            if any(each.images for each in self.sets):
+            if any(problems.images for problems in self.sets):
                 raise OtherPromptsError(
                     f"a log of {log.kind} does not tell prompts apart by their images; use a column"
                 )
@@ -66,14 +66,14 @@ class LogMatcher:
         self.matched_by = "ID: dataset.idField, or else the row's number from 1"
         for problems in self.sets:
             self._check_numbering(problems, log, logged)
-        others = [key for key, is_same in self._is_same_question.items() if not is_same]
-        if others:
-            problems, row = self._rows[others[0]]
+        differing = [key for key, is_same in self._is_same_question.items() if not is_same]
+        if differing:
+            problems, row = self._rows[differing[0]]
             message = (
-                f"{len(others):,} of {len(self._is_same_question):,} prompts had another question in that run, first "
-                f"{problems.rows.where(row)}"
+                f"{len(differing):,} of {len(self._is_same_question):,} prompts had another question in that run, "
+                f"first {problems.rows.where(row)}"
             )
-            if 10 * len(others) > len(self._is_same_question):
+            if 10 * len(differing) > len(self._is_same_question):
                 raise OtherPromptsError(f"{message}; use the same rows in the same order, or the same dataset.idField")
             self.warnings.append(f"{message}; their results are not used")
         keys = (key_of(problem.id) for problem in self._problems())
@@ -84,11 +84,11 @@ class LogMatcher:
 
     @cached_property
     def _rows(self) -> dict[int, tuple[Problems, int]]:
-        return {key_of(problem.id): (each, problem.number) for each in self.sets for problem in each}
+        return {key_of(problem.id): (problems, problem.number) for problems in self.sets for problem in problems}
 
     @cached_property
     def _by_text(self) -> list[TextMatcher]:
-        """One for whole problems, and one that ignores their system messages, which trainers often replace."""
+        """A matcher for whole problems, and one that ignores their system messages, which trainers often replace."""
         matchers = [TextMatcher(problem.written for problem in self._problems())]
         if any(_without_system(problem) != problem.written for problem in self._problems()):
             matchers.append(TextMatcher(map(_without_system, self._problems())))
@@ -126,11 +126,12 @@ class LogMatcher:
             for problem, key in zip(self._problems(), keys, strict=True)
             if key is not None and key in log.answers and isinstance(problem.answer, str) and problem.answer
         ]
-        others = [(own, logged) for own, logged in pairs if not _may_be_same_answer(own, logged)]
-        if 2 * len(others) > len(pairs):
+        differing = [(answer, logged) for answer, logged in pairs if not _may_be_same_answer(answer, logged)]
+        if 2 * len(differing) > len(pairs):
             self.warnings.append(
-                f"{len(others):,} of {len(pairs):,} prompts compared had another answer (gts) in that run, first "
-                f"{others[0][1]!r:.40} for {others[0][0]!r:.40}; if its template changed the task, do not use this log"
+                f"{len(differing):,} of {len(pairs):,} prompts compared had another answer (gts) in that run, first "
+                f"{differing[0][1]!r:.40} for {differing[0][0]!r:.40}; if its template changed the task, "
+                "do not use this log"
             )
 
     def _check_numbering(self, problems: Problems, log: RolloutLog, logged: set[int]) -> None:
@@ -173,7 +174,7 @@ class LogMatcher:
 
 
 def _may_be_same_answer(first: str, second: str) -> bool:
-    """Either may be a whole solution, or have commas in its thousands."""
+    """Whether one answer contains the other. Either may be a whole solution, or have thousands separators."""
     first, second = (text.casefold().replace(",", "") for text in (first, second))
     return contains(first, [second]) or contains(second, [first])
 

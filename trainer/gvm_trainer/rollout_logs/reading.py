@@ -20,7 +20,7 @@ _KINDS: dict[Kind, frozenset[str]] = {
     "TRL": TRL_COLUMNS,
 }
 _DATA = re.compile(r"[^.].*\.(jsonl|json|parquet|csv|tsv)(\.gz)?", re.IGNORECASE)
-_OF_A_STEP = re.compile(r"(completions_)?[0-9]+\..*")
+_STEP_FILE = re.compile(r"(completions_)?[0-9]+\..*")
 
 
 def read_log(
@@ -74,26 +74,26 @@ def _files(path: Path, warnings: list[str]) -> Sequence[Path]:
         return [path]
     folder = path / "completions" if (path / "completions").is_dir() else path
     try:
-        found = sorted((each for each in folder.iterdir() if _DATA.fullmatch(each.name)), key=_numerically)
+        data_files = sorted((file for file in folder.iterdir() if _DATA.fullmatch(file.name)), key=_numerically)
     except OSError as error:
         raise ValueError(f"{folder}: cannot be read ({error.strerror})") from error
-    files = [each for each in found if _OF_A_STEP.fullmatch(each.name)] or found
+    files = [file for file in data_files if _STEP_FILE.fullmatch(file.name)] or data_files
     # gzip -k leaves a file next to its compressed copy.
-    names = {each.name for each in files}
-    files = [each for each in files if not (each.suffix == ".gz" and each.stem in names)]
-    if left_out := sorted(set(found) - set(files)):
+    names = {file.name for file in files}
+    files = [file for file in files if not (file.suffix == ".gz" and file.stem in names)]
+    if left_out := sorted(set(data_files) - set(files)):
         more = f" and {len(left_out) - 3} more" if len(left_out) > 3 else ""
-        warnings.append(f"files that are left out: {', '.join(each.name for each in left_out[:3])}{more}")
+        warnings.append(f"files that are left out: {', '.join(file.name for file in left_out[:3])}{more}")
     return files
 
 
 def _numerically(path: Path) -> list[str]:
-    """2.jsonl comes before 10.jsonl."""
+    """A sort key by which 2.jsonl comes before 10.jsonl."""
     return [part.zfill(20) if part.isdecimal() else part for part in re.split(r"([0-9]+)", path.name)]
 
 
 class _Reader:
-    """Reads files of the kind that the first one has."""
+    """Reads files that must all be of the same kind as the first."""
 
     def __init__(self, tally: Tally, acceptance: Acceptance) -> None:
         self._tally, self._acceptance = tally, acceptance

@@ -21,7 +21,7 @@ from gvm_trainer.prompts.files.tables import read_table
 from gvm_trainer.prompts.files.text import open_text
 
 Skipped = Callable[[Collection[str]], Collection[str]]
-"""From the columns of a Parquet file to those that need not be read."""
+"""Given the columns of a Parquet file, returns those that need not be read."""
 
 FORMS = (
     "give verl's rollout_data_dir, TRL's completions folder, a gvm run directory, or a table with the columns prompt, "
@@ -52,7 +52,7 @@ class Records:
 
     @property
     def place(self) -> str:
-        """Of the current row, such as "line 7". Empty before the first one."""
+        """The position of the current row, such as "line 7". Empty before the first one."""
         return f"line {self._line}" if self._line else f"row {self._row}" if self._row else ""
 
     def __enter__(self) -> "Records":
@@ -71,7 +71,7 @@ class Records:
             raise ValueError(f"{self.path}: {'' if has_place else f'{self.place}: '}{error}") from error
 
     def rows(self, skipped: Skipped = lambda _: ()) -> Iterator[Row]:
-        """Each row by its columns' names."""
+        """Yield each row as a mapping from column name to value."""
         for row in self._read(skipped):
             self._row += 1
             if self._row % 1024 == 1:
@@ -134,8 +134,8 @@ def whole_number(row: Row, column: str, *, most: int = 2**62) -> int:
     text = str(value).strip()
     if re.fullmatch(r"[0-9](\.[0-9]+)?[eE]\+?0?[0-9]", text):
         text = str(float(text))
-    found = re.fullmatch(r"\+?([0-9]{1,18})(?:[.,]0{1,2})?", text)
-    if found is None or int(found[1]) > most:
+    match = re.fullmatch(r"\+?([0-9]{1,18})(?:[.,]0{1,2})?", text)
+    if match is None or int(match[1]) > most:
         bound = f" from 0 to {most}" if most < 2**62 else ", 0 or more"
         raise ValueError(f"{column}: {reprlib.repr(value)} is not valid; write a whole number{bound}")
-    return int(found[1])
+    return int(match[1])

@@ -34,9 +34,9 @@ _PLAIN_CORRECTNESS = re.compile(
 )
 """Names without a word that could change their meaning, as in correct_spelling."""
 _MAX_ANSWERS = 2**19
-"""Texts whose answer is remembered, about 50 MB."""
+"""Most prompt texts whose answer is remembered, which takes about 50 MB."""
 _NUM_COMPARED = 1000
-"""Answers that are kept as text, to be compared with the job's."""
+"""Number of answers that are kept as text, to be compared with the job's."""
 _MAX_VALUES = 6
 _ROUNDING = 1e-6
 """Rewards are logged as float32, in which 0.1 + 0.9 may be less than 1."""
@@ -61,7 +61,7 @@ class Acceptance:
 
     threshold: float = 1.0
     is_threshold_given: bool = False
-    """Whether it was given for this log, and so also applies to a reward with two values."""
+    """Whether the threshold was given for this log, and so also applies to a reward with two values."""
 
     names: tuple[str, ...] = ()
     """Names of the job's own reward. A column with one of them is preferred."""
@@ -71,7 +71,7 @@ class Acceptance:
 
     @classmethod
     def of(cls, reward: RewardSpec) -> Self:
-        """As the job judges its own responses."""
+        """The rule by which the job judges its own responses."""
         part = reward.deciding
         names = (reward.accept_by, part.function and part.function.partition(":")[2])
         return cls(threshold=part.threshold, names=tuple(filter(None, names)))
@@ -172,7 +172,7 @@ class ResponseReader:
             yield _Response(self._prompt_key(prompt, row.get("gts")), prompt, step, reward, text, trained)
 
     def _prompt_key(self, prompt: str, answer: Any) -> int:
-        """The key of its text, unless that text first came with another answer."""
+        """The key of the prompt's text, or of text and answer if that text first came with another answer."""
         key = self._key(prompt)
         if answer is None or (len(self._answers) >= _MAX_ANSWERS and key not in self._answers):
             return key
@@ -214,8 +214,8 @@ class ResponseReader:
 
 
 def _reward_column(kind: str, first: Row, acceptance: Acceptance, warnings: list[str]) -> str:
-    others = {"step", "advantage", "input", "output", "gts", *TRL_COLUMNS}
-    columns = [name for name in first if name not in others]
+    non_rewards = {"step", "advantage", "input", "output", "gts", *TRL_COLUMNS}
+    columns = [name for name in first if name not in non_rewards]
     if acceptance.column is not None:
         if acceptance.column not in columns:
             raise ValueError(f"has no reward {acceptance.column!r}; choose one of {', '.join(columns)}")
@@ -257,7 +257,7 @@ def _text(value: Any, *, has_roles: bool = True) -> str:
     if isinstance(value, str):
         return value
     if isinstance(value, list):
-        return "\n".join(_text(each, has_roles=has_roles) for each in value)
+        return "\n".join(_text(message, has_roles=has_roles) for message in value)
     if not isinstance(value, dict):
         return "" if value is None else str(value)
     calls = json.dumps(value["tool_calls"], default=str) if value.get("tool_calls") else None

@@ -1,4 +1,4 @@
-"""How many samples fit a server's KV cache. More would wait in the server, where no other one can take them over."""
+"""How many samples fit a server's KV cache. More would wait in the server, where no other server could take them."""
 
 import math
 

@@ -63,8 +63,8 @@ class _Call:
         end: CallEnd | None = None
         try:
             async with server.address.while_listed(), aclosing(self._drawn(rows)) as drawn:
-                async for each in drawn:
-                    yield each
+                async for sample in drawn:
+                    yield sample
         except ServerGoneError as error:
             end = CallEnd(str(error), counts=False)
         except (httpx.HTTPError, TimeoutError, UnusableAnswerError, ServerError) as error:
@@ -147,5 +147,5 @@ def _describe(error: Exception) -> str:
 
 def _system_error(error: BaseException) -> str:
     """The operating system's message, such as "Connection refused", which HTTP clients hide under several layers."""
-    found = [each for each in with_causes(error) if isinstance(each, OSError) and each.errno is not None]
-    return os.strerror(found[-1].errno or 0) if found else ""
+    os_errors = [cause for cause in with_causes(error) if isinstance(cause, OSError) and cause.errno is not None]
+    return os.strerror(os_errors[-1].errno or 0) if os_errors else ""

@@ -1,4 +1,4 @@
-"""Gives calls their servers: waits for free places, records failures, and reports what it is waiting for."""
+"""Assigns calls to servers: waits for free places, records failures, and reports what it is waiting for."""
 
 import asyncio
 import logging
@@ -146,10 +146,10 @@ class Dispatcher:
         """Wait until a server (or the one at `url`) has room for the samples waiting by then, and reserve places."""
         while True:
             self._changed.clear()
-            if (found := self._fleet.pick_room(*wanted(), url=url)) is not None:
-                if found[0].num_failures == 0:
+            if (reservation := self._fleet.pick_room(*wanted(), url=url)) is not None:
+                if reservation[0].num_failures == 0:
                     self._wait_is_over()
-                return found
+                return reservation
             await self._wait_for_change(_who(url), url)
 
     def check_wait(self, url: str, seconds: float) -> None:

@@ -65,14 +65,14 @@ async def _resolve(url: str) -> list[str]:
         raise ValueError(f"rollout server {url!r}: give it as dns+http://host:port")
     try:
         loop = asyncio.get_running_loop()
-        found = await loop.getaddrinfo(parsed.host, parsed.port, type=socket.SOCK_STREAM)
+        records = await loop.getaddrinfo(parsed.host, parsed.port, type=socket.SOCK_STREAM)
     except socket.gaierror as error:
         if error.errno in _NO_ADDRESS:
             return []
         raise RolloutError(f"rollout server {url}: {error}") from error
     except OSError as error:
         raise RolloutError(f"rollout server {url}: {error}") from error
-    return [str(parsed.copy_with(host=host)).rstrip("/") for host in sorted({str(a[4][0]) for a in found})]
+    return [str(parsed.copy_with(host=host)).rstrip("/") for host in sorted({str(a[4][0]) for a in records})]
 
 
 class Names:
@@ -230,8 +230,10 @@ class Fleet:
         fewest = min(fewest, self.concurrency)
         rooms = [(self._num_places(server, fewest), server) for server in self._of(url) if server.retry_at <= now]
         if url is None and self.is_healthy(preferred):
-            own = [(places, server) for places, server in rooms if server.url == preferred and places >= fewest]
-            rooms = own or [(places, server) for places, server in rooms if not server.num_samples]
+            at_preferred = [
+                (places, server) for places, server in rooms if server.url == preferred and places >= fewest
+            ]
+            rooms = at_preferred or [(places, server) for places, server in rooms if not server.num_samples]
         num_places, server = max(rooms, key=lambda room: room[0], default=(0, None))
         if server is None or num_places < fewest:
             return None

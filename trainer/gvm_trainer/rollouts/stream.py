@@ -38,7 +38,7 @@ class Row:
     request: SampleRequest
     answer: asyncio.Future[Completion]
     turn: tuple[float, int]
-    """The smallest is sent first. It stays the same if the sample is requested again."""
+    """Sort key: the smallest is sent first. It stays the same if the sample is requested again."""
     num_failures: int = field(default=0)
     """Number of calls that accepted the sample but did not draw it."""
 
@@ -87,7 +87,7 @@ class _Queue:
 
     server: str
     rows: list[Row] = field(default_factory=list)
-    """A heap."""
+    """A heap, ordered by `Row.turn`."""
     is_wanted: asyncio.Event = field(default_factory=asyncio.Event)
 
     def wanted(self) -> Wanted:
@@ -104,7 +104,7 @@ class _Queue:
         while self.rows and len(rows) < num and num_pixels < MOST_PIXELS:
             rows.append(heapq.heappop(self.rows))
             if placed := placed_in(rows[-1].request.token_ids):
-                new = {each.image for each in placed} - images
+                new = {placement.image for placement in placed} - images
                 num_pixels += sum(math.prod(image.size) for image in new)
                 images |= new
         if not self.rows:

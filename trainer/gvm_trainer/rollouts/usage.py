@@ -11,12 +11,12 @@ from dataclasses import dataclass
 import numpy as np
 
 _WEIGHT_IF_FULL = 0.03
-"""Of a full server's steps in the regression. It is small, because samples wait there, and so steps are missed."""
+"""Weight of a full server's steps in the regression. It is small, because samples wait there and steps are missed."""
 
 
 @dataclass(slots=True)
 class _Load:
-    """One server at its last event."""
+    """The load of one server at its last event."""
 
     time: float = 0.0
     step: float = 0.0
@@ -28,7 +28,7 @@ class _Load:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Sent:
-    """Samples of one call."""
+    """The server that a call was sent to, and its decoding step at that time."""
 
     load: _Load
     step: float
@@ -45,7 +45,7 @@ class Usage:
         self.restart()
 
     def restart(self) -> None:
-        """Begin to count anew."""
+        """Reset the counters."""
         self._busy_seconds = self._free_steps = 0.0
         self._seconds, self._steps = np.zeros(2), np.zeros(3)
         """Sums of time and of steps, weighted by the free share, times the powers 0, 1, … of the tokens held."""

@@ -78,19 +78,19 @@ def _blaming(name: str, remedy: str) -> Iterator[None]:
 def _model(engine: Engine) -> Check:
     total, trained = _num_parameters(engine)
     dtype = "bfloat16" if engine.is_bfloat16 else "float32"
-    found = f"{type(engine.policy.model).__name__} in {dtype}, {trained:,} of {total:,} parameters are trained"
-    return Check(name="model", found=found)
+    finding = f"{type(engine.policy.model).__name__} in {dtype}, {trained:,} of {total:,} parameters are trained"
+    return Check(name="model", found=finding)
 
 
 def _num_parameters(engine: Engine) -> tuple[int, int]:
-    """All, and those that are trained."""
+    """The total number of parameters, and the number that are trained."""
     sizes = [(math.prod(whole_shape(p)), p.requires_grad) for p in engine.policy.parameters()]
     return sum(size for size, _ in sizes), sum(size for size, is_trained in sizes if is_trained)
 
 
 def _data(loop: TrainingLoop) -> Check:
     sets = {"training": loop.training, **loop.evaluator.held_out}
-    check = Check(name="data", found=", ".join(f"{name}: {len(each.prompts):,} prompts" for name, each in sets.items()))
+    check = Check(name="data", found=", ".join(f"{name}: {len(data.prompts):,} prompts" for name, data in sets.items()))
     notes = remarks(loop.training, loop.evaluator.held_out)
     return check.warned("; ".join(notes)) if notes else check
 
@@ -117,8 +117,10 @@ def volume(run_dir: Path, needed: int) -> Check:
         speed, is_kept = len(content) / (time.perf_counter() - begun), file.read_bytes() == content
         file.unlink()
     free = shutil.disk_usage(run_dir).free
-    found = f"writes {speed / 1e6:,.0f} MB/s; {free / 1e9:,.1f} GB free, checkpoints take up to {needed / 1e9:,.1f} GB"
-    check = Check(name="volume", found=found)
+    finding = (
+        f"writes {speed / 1e6:,.0f} MB/s; {free / 1e9:,.1f} GB free, checkpoints take up to {needed / 1e9:,.1f} GB"
+    )
+    check = Check(name="volume", found=finding)
     if not is_kept:
         return check.failed("a file came back changed; use another volume")
     return check if free >= needed else check.failed(f"free some space, raise storage.size, or {FEWER_CHECKPOINTS}")
@@ -127,8 +129,8 @@ def volume(run_dir: Path, needed: int) -> Check:
 def _sample(batch: SampledBatch) -> Check:
     rollouts = batch.rollouts
     num_tokens, num_cut = sum(r.num_generated for r in rollouts), sum(r.finish_reason == "length" for r in rollouts)
-    found = f"{len(rollouts)} responses, {num_tokens:,} tokens in {batch.sampling_seconds:.1f} s, {num_cut} cut off"
-    check = Check(name="sample", found=f"{found}\n{rollouts[0].text[-80:]!r}")
+    finding = f"{len(rollouts)} responses, {num_tokens:,} tokens in {batch.sampling_seconds:.1f} s, {num_cut} cut off"
+    check = Check(name="sample", found=f"{finding}\n{rollouts[0].text[-80:]!r}")
     if 2 * num_cut > len(rollouts):
         return check.warned("raise rollout.maxResponseTokens; if the model never ends, check its chat template")
     return check
@@ -138,8 +140,8 @@ def _reward(loop: TrainingLoop, batch: SampledBatch) -> Check:
     if all(r.outcome is None for r in batch.rollouts):
         return Check(name="reward", found="not asked, because the rows have no answers and only the teacher counts")
     unjudged = [r for r in batch.rollouts if r.outcome in ("timeout", "error")]
-    found = f"{sum(r.is_accepted for r in batch.rollouts)} of {len(batch.rollouts)} accepted"
-    check = Check(name="reward", found=f"{found}, {len(unjudged)} not judged" if unjudged else found)
+    finding = f"{sum(r.is_accepted for r in batch.rollouts)} of {len(batch.rollouts)} accepted"
+    check = Check(name="reward", found=f"{finding}, {len(unjudged)} not judged" if unjudged else finding)
     if fault := loop.reward_watch.fault(batch):
         return check.failed(fault)
     notes = [f"{unjudged[0].message}; correct the reward"] if unjudged else reward_remarks(loop, batch)
@@ -156,18 +158,20 @@ async def _update(loop: TrainingLoop, batch: SampledBatch) -> Check:
     samples = [TrainingSample.of(g.prompt, r, advantage=1.0, weight=weight) for g in batch.groups for r in g.rollouts]
     longest = _stretched(samples[0], spec.dataset.max_prompt_tokens, spec.rollout.max_response_tokens)
     length = spec.dataset.max_prompt_tokens + spec.rollout.max_response_tokens
-    num_each = spec.learner.micro_batch_tokens // length if collective.gang.device.type == "cuda" else 1
-    samples += [longest] * num_each * collective.gang.size
+    num_per_rank = spec.learner.micro_batch_tokens // length if collective.gang.device.type == "cuda" else 1
+    samples += [longest] * num_per_rank * collective.gang.size
     stats = await loop.updater.update(samples, 0)
     begun = time.perf_counter()
     second = await loop.updater.update(samples, 1)  # clipping may zero its gradient
-    found = f"2 updates on {counted(len(samples), 'sequence')} of up to {length:,} tokens"
-    found += f", the second in {time.perf_counter() - begun:.1f} s"
+    finding = f"2 updates on {counted(len(samples), 'sequence')} of up to {length:,} tokens"
+    finding += f", the second in {time.perf_counter() - begun:.1f} s"
     memory = max(rank.peak_memory_share for rank in await collective.call(collective.engine.survey))
-    found += f", gradient norm {stats.grad_norm:.2g}" + (f", {100 * memory:.0f} % of a GPU's memory" if memory else "")
+    finding += f", gradient norm {stats.grad_norm:.2g}" + (
+        f", {100 * memory:.0f} % of a GPU's memory" if memory else ""
+    )
     if spec.algorithm.teacher is not None:
-        found += ", scored by the teacher"
-    check = Check(name="update", found=found)
+        finding += ", scored by the teacher"
+    check = Check(name="update", found=finding)
     if stats.is_skipped or second.is_skipped or not stats.grad_norm:
         return check.failed("the gradient is 0 or not finite; check the model's weights, and try model.dtype: float32")
     return check.warned(f"little memory is left; {_SMALLER}") if memory > _MOST_MEMORY else check
@@ -194,10 +198,10 @@ def _stretched(sample: TrainingSample, prompt_tokens: int, response_tokens: int)
 async def _sync(loop: TrainingLoop, state: RunState, batch: SampledBatch) -> Check:
     synced = await loop.sync(state, batch.groups)
     megabytes, seconds = (synced.sync_bytes or 0) / 1e6, synced.sync_seconds or math.inf
-    found = (
+    finding = (
         f"{megabytes:,.1f} MB in {seconds:.2f} s by {loop.spec.weight_sync.backend} ({megabytes / seconds:,.0f} MB/s); "
         f"servers and learner differ by {synced.parity_mean_abs:.1g} nats per token"
     )
-    check = Check(name="weight sync", found=found)
+    check = Check(name="weight sync", found=finding)
     is_slow = seconds > loop.spec.weight_sync.timeout_seconds / 2
     return check.warned("that is more than half of weightSync.timeoutSeconds; raise it") if is_slow else check

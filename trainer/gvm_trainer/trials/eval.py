@@ -31,7 +31,7 @@ async def eval(loop: TrainingLoop) -> None:
         rows = _rows(loop)
         iteration = _iteration(Path(loop.spec.model.path), rows.run)
         evaluator = replace(loop.evaluator, held_out=await asyncio.to_thread(rows.choose, loop.evaluator.held_out))
-        of_inputs = list(_remarks_on_inputs(loop.checkpointer.inputs, rows, evaluator.held_out))
+        input_remarks = list(_remarks_on_inputs(loop.checkpointer.inputs, rows, evaluator.held_out))
     with loop.reporter.timed("sync", shown_as="first sync"):
         await loop.sync(state)
     scores = await evaluator.run(0)
@@ -45,9 +45,9 @@ async def eval(loop: TrainingLoop) -> None:
         name: EvaluatedSet(score=score, accuracies=results[name].accuracies, rewards=results[name].rewards)
         for name, score in scores.items()
     }
-    of_training = remarks(loop.training, {})
-    of_sets = [remark for remark in remarks(loop.training, evaluator.held_out) if remark not in of_training]
-    say(Evaluated(sets=sets, iteration=iteration, remarks=(*of_inputs, *rows.remarks, *of_sets)))
+    training_remarks = remarks(loop.training, {})
+    set_remarks = [remark for remark in remarks(loop.training, evaluator.held_out) if remark not in training_remarks]
+    say(Evaluated(sets=sets, iteration=iteration, remarks=(*input_remarks, *rows.remarks, *set_remarks)))
 
 
 def _rows(loop: TrainingLoop) -> EvalRows:

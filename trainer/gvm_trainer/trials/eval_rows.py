@@ -22,7 +22,7 @@ class EvalRows:
 
     spec: JobSpec
     training: PromptSet
-    """As the data set is now."""
+    """The training prompts, from the data set as it is now."""
     run: RunDirectory | None
     """The run whose held-out rows are meant."""
     trained_by: RunDirectory | None
@@ -62,8 +62,8 @@ class EvalRows:
             return numbers[: data.hold_out]
         candidates = list(problems)
         if self.run is None or (trained := training_fingerprints(self.run)) is None:
-            return [each.number for each in candidates]
-        is_trained = np.isin([each.fingerprint for each in candidates], trained)
+            return [problem.number for problem in candidates]
+        is_trained = np.isin([problem.fingerprint for problem in candidates], trained)
         fault = f"{problems.field_name}.holdOut: {data.path} has no row that the run held out for {data.name}"
         if is_trained.any():
             raise ValueError(
@@ -71,7 +71,7 @@ class EvalRows:
                 "the data and the set's name, or give other data with --dataset"
             )
         self.remarks.append(f"{fault}, so rows are chosen anew")
-        return [each.number for each in candidates]
+        return [problem.number for problem in candidates]
 
     def _training_of(self, run: RunDirectory | None) -> PromptSet:
         """The prompts with which the evaluation sets should have nothing in common."""

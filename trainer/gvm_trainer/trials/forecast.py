@@ -109,14 +109,16 @@ def _breadth(single: _Single, width: int) -> Interval:
     pool, prices = single.pool, single.prices
     pairs = np.array(list(combinations(range(pool.accepted.shape[1]), 2)))
     r, s = pool.accepted[:, pairs, None].astype(np.float64), pool.sketches[:, pairs]
-    of_pairs = np.diff(r, axis=2)[:, :, 0] * np.diff(s, axis=2)[:, :, 0] / 2 if single.has_baseline else (r * s).mean(2)
-    products = of_pairs @ of_pairs.transpose(0, 2, 1)
+    pair_grads = (
+        np.diff(r, axis=2)[:, :, 0] * np.diff(s, axis=2)[:, :, 0] / 2 if single.has_baseline else (r * s).mean(2)
+    )
+    products = pair_grads @ pair_grads.transpose(0, 2, 1)
     in_common = (pairs[:, None, :, None] == pairs[None, :, None, :]).sum(axis=(2, 3))
     ways = {2: 1, 1: 2 * (width - 2), 0: comb(width - 2, 2)}
     group_noise = np.sum([num * products[:, in_common == k].mean(1) for k, num in ways.items()], 0) / comb(width, 2)
     # What different prompts' gradients have in common is the signal.
-    own, m = of_pairs.mean(axis=1), len(of_pairs)
-    signal = max(0.0, (np.square(own.sum(axis=0)).sum() - np.square(own).sum()) / (m * (m - 1)))
+    prompt_grads, m = pair_grads.mean(axis=1), len(pair_grads)
+    signal = max(0.0, (np.square(prompt_grads.sum(axis=0)).sum() - np.square(prompt_grads).sum()) / (m * (m - 1)))
 
     prompt, response = pool.prompt_tokens, pool.response_tokens
     is_trained = _mixed_share(pool.accepted, width)[:, None] if single.has_baseline else pool.accepted
@@ -125,8 +127,8 @@ def _breadth(single: _Single, width: int) -> Interval:
     noise, cost = single.measured()
 
     def saving(rows: Rows) -> float:
-        of_groups = max(0.0, group_noise[rows].mean() - signal) * group_cost[rows].mean()
-        return float(of_groups / (max(_TINY, noise[rows].mean() - signal) * cost[rows].mean()))
+        group_expense = max(0.0, group_noise[rows].mean() - signal) * group_cost[rows].mean()
+        return float(group_expense / (max(_TINY, noise[rows].mean() - signal) * cost[rows].mean()))
 
     return _interval(saving, m)
 
@@ -148,8 +150,8 @@ def _ceiling(single: _Single) -> Interval:
         noise, cost = single.expected(rows, rates, rates.values)
         return float(noise.mean() * cost.mean() / np.sqrt(noise * cost).mean() ** 2)
 
-    found, most = (_interval(each, len(single.predicted)) for each in (saving, partial(saving, with_hopeless=True)))
-    return Interval(value=max(1, found.value), low=max(1, found.low), high=max(1, found.high, most.high))
+    plain, upper = (_interval(fit, len(single.predicted)) for fit in (saving, partial(saving, with_hopeless=True)))
+    return Interval(value=max(1, plain.value), low=max(1, plain.low), high=max(1, plain.high, upper.high))
 
 
 def _realised(single: _Single) -> tuple[float, Interval]:

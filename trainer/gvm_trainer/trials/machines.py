@@ -28,7 +28,7 @@ class ServerFacts:
 
     @classmethod
     def of(cls, environment: Mapping[str, Any], *, vllm_version: str) -> Self:
-        """From `system_env` in the answer of vLLM's /server_info."""
+        """Read the facts from `system_env` in the answer of vLLM's /server_info."""
         packages = dict(re.findall(r"^([\w.-]+)(?:==|\s+)(\d\S*)", environment.get("pip_packages") or "", re.MULTILINE))
         gpus = re.findall(r"GPU \d+: (.+)", environment.get("nvidia_gpu_models") or "")
         kept = {name: version for name, version in packages.items() if name == "transformers" or _NCCL.fullmatch(name)}
@@ -42,8 +42,8 @@ class ServerFacts:
 def learner_gpus(spec: JobSpec, ranks: Sequence[RankFacts]) -> Check:
     """Whether every rank has a GPU if the job requests them."""
     where = f"{counted(len(ranks), 'rank')} on {counted(len({rank.host for rank in ranks}), 'machine')}"
-    found = _devices((rank.gpu, rank.driver) for rank in ranks)
-    check = Check(name="learner's GPUs", found=f"{where}: {found}")
+    devices = _devices((rank.gpu, rank.driver) for rank in ranks)
+    check = Check(name="learner's GPUs", found=f"{where}: {devices}")
     if spec.learner.resources.num_gpus and not all(rank.gpu for rank in ranks):
         return check.failed(f"the job requests GPUs, but torch cannot use them; {_USE_CUDA}")
     if len({rank.gpu for rank in ranks}) > 1:
@@ -53,8 +53,8 @@ def learner_gpus(spec: JobSpec, ranks: Sequence[RankFacts]) -> Check:
 
 def server_gpus(spec: JobSpec, servers: Sequence[ServerFacts]) -> Check:
     """Whether every server has GPUs if the job requests them."""
-    found = _devices((server.gpus[0] if server.gpus else "", server.driver) for server in servers)
-    check = Check(name="servers' GPUs", found=f"{counted(len(servers), 'server')}: {found}")
+    devices = _devices((server.gpus[0] if server.gpus else "", server.driver) for server in servers)
+    check = Check(name="servers' GPUs", found=f"{counted(len(servers), 'server')}: {devices}")
     if spec.rollout.resources.num_gpus and not all(server.gpus for server in servers):
         return check.failed(f"the job requests GPUs, but vLLM cannot use them; {_USE_CUDA}")
     if len(servers) < spec.rollout.replicas:
@@ -65,14 +65,16 @@ def server_gpus(spec: JobSpec, servers: Sequence[ServerFacts]) -> Check:
 def versions(spec: JobSpec, ranks: Sequence[RankFacts], servers: Sequence[ServerFacts]) -> Check:
     """Whether the libraries of all processes fit together."""
     sides = {"learner": [rank.versions for rank in ranks], "servers": [server.versions for server in servers]}
-    listed = {side: dict.fromkeys(map(_listed, each)) for side, each in sides.items()}
+    listed = {side: dict.fromkeys(map(_listed, processes)) for side, processes in sides.items()}
     check = Check(name="versions", found="\n".join(f"{side}: {text}" for side in sides for text in listed[side]))
-    nccl = {own[name] for each in sides.values() for own in each for name in own if _NCCL.fullmatch(name)}
+    nccl = {
+        packages[name] for side in sides.values() for packages in side for name in packages if _NCCL.fullmatch(name)
+    }
     if spec.weight_sync.backend == "nccl" and len(nccl) > 1:
         return check.failed(
             "NCCL connects equal versions only; install one in both images, or weightSync.backend: http"
         )
-    if any(len(each) > 1 for each in listed.values()):
+    if any(len(variants) > 1 for variants in listed.values()):
         return check.warned("nodes have different images under one tag; name the image by its digest")
     return check
 

@@ -25,15 +25,15 @@ class Pool:
     """The same number of judged samples for each of some prompts that were drawn at random."""
 
     accepted: NDArray[np.bool_]
-    """[m, n]"""
+    """[m, n] verdicts."""
     response_tokens: NDArray[np.number]
     """[m, n] generated tokens."""
     prompt_tokens: NDArray[np.number]
-    """[m]"""
+    """[m] prompt lengths."""
     sketches: NDArray[np.floating]
-    """[m, n, K] of each response's score gradient, see `engine.sketches`."""
+    """[m, n, K] sketch of each response's score gradient, see `engine.sketches`."""
     features: NDArray[np.floating]
-    """[m, D] of each prompt, see `engine.prompt_features`."""
+    """[m, D] features of each prompt, see `engine.prompt_features`."""
 
     @cached_property
     def sq_norms(self) -> FloatArray:
@@ -78,9 +78,9 @@ class Rates:
         first, second, third = (max(comb(k, j).mean() / comb(n, j), _EDGE**j) for j in (1, 2, 3))
         (a, b), solvable = _beta(first, second), 1.0
         if with_hopeless:  # no accepted sample comes from a hopeless prompt; their prompts' rates are Beta(a + 1, b)
-            own_a, own_b = _beta(second / first, third / first)
-            if own_a > 1 and (mean := (own_a - 1) / (own_a + own_b - 1)) > first:
-                a, b, solvable = own_a - 1, own_b, first / mean
+            shifted_a, shifted_b = _beta(second / first, third / first)
+            if shifted_a > 1 and (mean := (shifted_a - 1) / (shifted_a + shifted_b - 1)) > first:
+                a, b, solvable = shifted_a - 1, shifted_b, first / mean
         levels = 1 - (np.arange(_NUM_RATES) + 0.5) / _NUM_RATES / solvable
         return cls(values=betaincinv(a, b, levels.clip(0)).clip(_EDGE, 1 - _EDGE), num_accepted=k, num_samples=n)
 
@@ -114,5 +114,5 @@ def _beta(mean: float, mean_square: float) -> tuple[float, float]:
 
 
 def _polynomials(p: FloatArray) -> FloatArray:
-    """Bernstein's of degree 2, whose positive sums can be constant, or fall like the (1 − p)² of a single solution."""
+    """Bernstein polynomials of degree 2. Positive sums can be constant, or fall like a single solution's (1 − p)²."""
     return np.stack([(1 - p) ** 2, 2 * p * (1 - p), p**2], axis=-1)

@@ -43,12 +43,12 @@ async def probe(loop: TrainingLoop) -> None:
         )
     with loop.reporter.timed("score"):
         pool = await _pool(groups, collective)
-    if num_odd := np.count_nonzero(~np.isfinite(pool.sq_norms)):
+    if num_non_finite := np.count_nonzero(~np.isfinite(pool.sq_norms)):
         raise InvalidInputError(
-            "spec.model", f"{num_odd} gradients are not finite", "check its weights, or try dtype: float32"
+            "spec.model", f"{num_non_finite} gradients are not finite", "check its weights, or try dtype: float32"
         )
     prices = prices_of(spec, collective.engine.policy.model.config.to_dict())
-    found = await asyncio.to_thread(forecast, pool, prices, family=spec.algorithm.family, width=_width(spec))
+    savings = await asyncio.to_thread(forecast, pool, prices, family=spec.algorithm.family, width=_width(spec))
     say(
         Probe(
             num_training_prompts=largest_draw(spec, loop.training.sizes),
@@ -60,7 +60,7 @@ async def probe(loop: TrainingLoop) -> None:
             cut_off_share=np.mean([r.finish_reason == "length" for group in groups for r in group.rollouts]),
             accepted_token_share=pool.response_tokens[pool.accepted].sum() / max(1, pool.response_tokens.sum()),
             prices=asdict(prices),
-            forecast=found,
+            forecast=savings,
             remarks=reward_remarks(loop, batch),
         )
     )
@@ -85,14 +85,14 @@ async def _pool(groups: Sequence[Group], collective: Collective) -> Pool:
 
 def _width(spec: JobSpec) -> int:
     """The job's own samples per prompt if it samples in groups."""
-    own = round(spec.allocation.samples_per_prompt)
-    return own if own > 1 else _USUAL_WIDTH
+    width = round(spec.allocation.samples_per_prompt)
+    return width if width > 1 else _USUAL_WIDTH
 
 
 def _responses(pool: Pool, among: NDArray[np.bool_]) -> Responses | None:
     if not among.any():
         return None
-    tokens, norms = (_quantiles(each[among]) for each in (pool.response_tokens, np.sqrt(pool.sq_norms)))
+    tokens, norms = (_quantiles(figure[among]) for figure in (pool.response_tokens, np.sqrt(pool.sq_norms)))
     return Responses(count=int(among.sum()), tokens=tokens, grad_norm=norms)
 
 

@@ -1,4 +1,4 @@
-"""The steps that both trials take: loading the servers, sampling evenly, and saying what was found."""
+"""The steps that the trials share: starting the run, sampling evenly, and reporting findings."""
 
 import shlex
 

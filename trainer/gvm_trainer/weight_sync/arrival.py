@@ -37,7 +37,7 @@ _IN_LAYER = re.compile(r"(?<=\.)\d+\..*")
 
 @dataclass(frozen=True, slots=True)
 class Fingerprinted:
-    """`Weights` that note a number for each one as it is read. It is 0 for zeros, and changes with the weight."""
+    """`Weights` that record a fingerprint of each weight as it is read. A weight of zeros has the fingerprint 0."""
 
     weights: Weights
     fingerprints: dict[str, int]
@@ -48,7 +48,7 @@ class Fingerprinted:
 
     async def read(self, use: Callable[[Iterator[tuple[str, Tensor]]], T], *, trained_only: bool = False) -> T:
         """See `Weights.read`."""
-        return await self.weights.read(lambda each: use(self._noted(each)), trained_only=trained_only)
+        return await self.weights.read(lambda tensors: use(self._noted(tensors)), trained_only=trained_only)
 
     def _noted(self, weights: Iterator[tuple[str, Tensor]]) -> Iterator[tuple[str, Tensor]]:
         for name, tensor in weights:
@@ -66,26 +66,26 @@ class _State(NamedTuple):
 
 @dataclass(slots=True)
 class Arrival:
-    """The check, with what each server had last time."""
+    """Checks that synced weights have arrived, and remembers each server's checksums from the last check."""
 
     client: RolloutClient
     timeout_seconds: float
     fingerprints: dict[str, int] = field(default_factory=dict)
-    """Those of the weights that were read last."""
+    """Fingerprints of the weights that were read last."""
     _before: dict[str, _State] = field(default_factory=dict)
     _decoded_zeros: dict[str, list[float]] = field(default_factory=dict)
 
     async def zero(self, prompt: Sequence[int]) -> None:
         """Set the weights of all servers to zero. They draw no valid sample until the next sync."""
 
-        async def one(control: ServerControl) -> None:
+        async def zero_server(control: ServerControl) -> None:
             await control.set_version(str(ZEROED_VERSION))
             await control.zero_weights()
             self._before[control.url] = _State(await control.checksums(), {})
             self._decoded_zeros[control.url] = await self._decoded(control.url, prompt)
 
         await self.client.prepare()
-        await self._each(one)
+        await self._on_every_server(zero_server)
 
     async def check(self, prompt: Sequence[int], *, version: int) -> None:
         """Compare the servers that have `version` with their state at the last check, or with zeros.
@@ -94,7 +94,7 @@ class Arrival:
             WeightSyncError: a weight has not arrived, or decoding does not read the weights.
         """
 
-        async def one(control: ServerControl) -> None:
+        async def check_server(control: ServerControl) -> None:
             url, before = control.url, self._before.pop(control.url, None)
             decoded_zeros = self._decoded_zeros.pop(url, None)
             now = _State(await control.checksums(), dict(self.fingerprints))
@@ -113,13 +113,13 @@ class Arrival:
                     "reads a copy that syncs do not reach; try rollout.engineArgs: {enforce-eager: true}"
                 )
 
-        await self._each(one)
+        await self._on_every_server(check_server)
 
     async def why_impossible(self) -> str:
         """Why the servers' weights cannot be checked. Empty if all have vLLM's /weight_checker."""
         reasons: list[str] = []
 
-        async def one(control: ServerControl) -> None:
+        async def ask_server(control: ServerControl) -> None:
             if await control.can_check_weights():
                 reasons.append("")
             else:
@@ -128,16 +128,16 @@ class Arrival:
                     "release's rollout image"
                 )
 
-        await self._each(one)
+        await self._on_every_server(ask_server)
         return max(reasons, default="no rollout server answered at the start")
 
-    async def _each(self, step: Callable[[ServerControl], Awaitable[None]]) -> None:
-        async def one(url: str) -> None:
+    async def _on_every_server(self, step: Callable[[ServerControl], Awaitable[None]]) -> None:
+        async def call_server(url: str) -> None:
             with suppress(UnreachableError, ServerGoneError):  # the sync and the parity check deal with these
                 async with self.client.while_listed(url):
                     await step(ServerControl(self.client.http, url, timeout_seconds=self.timeout_seconds))
 
-        for error in await asyncio.gather(*map(one, await self.client.find_servers()), return_exceptions=True):
+        for error in await asyncio.gather(*map(call_server, await self.client.find_servers()), return_exceptions=True):
             if error is not None:
                 raise error
 
@@ -146,7 +146,7 @@ class Arrival:
         request, greedy = SampleRequest(token_ids=tuple(prompt), seed=0), SamplingParams(max_tokens=4, temperature=0)
         answers = samples_api.stream(self.client.http, url, [request], greedy, silence_seconds=self.timeout_seconds)
         try:
-            (answer,) = [each async for each in answers]
+            (answer,) = [reply async for reply in answers]
         except (httpx.HTTPError, UnusableAnswerError) as error:
             raise UnreachableError(f"rollout server {url}: {error!r}") from error
         return answer.logprobs[1:].tolist() if isinstance(answer, Completion) else []
@@ -187,8 +187,8 @@ def _module(key: str) -> tuple[str, ...]:
 
 
 def _by_module(keys: Iterable[str]) -> defaultdict[tuple[str, ...], list[str]]:
-    found = defaultdict(list)
+    by_module = defaultdict(list)
     for key in keys:
         if key[0].isdigit():
-            found[_module(key)].append(key)
-    return found
+            by_module[_module(key)].append(key)
+    return by_module

@@ -26,7 +26,7 @@ class Turns:
 
     def __init__(self, collective: Collective, urls: Sequence[str], *, timeout_seconds: float) -> None:
         self._collective, self._urls, self._timeout_seconds = collective, urls, timeout_seconds
-        self._are_learners = True
+        self._learner_has_gpus = True
         self._changing = asyncio.Lock()
 
     async def learner(self) -> None:
@@ -39,17 +39,17 @@ class Turns:
 
     async def _to_learner(self) -> None:
         async with self._changing:
-            if not self._are_learners:
-                await _tell(self._urls, ServerControl.sleep, self._timeout_seconds)
+            if not self._learner_has_gpus:
+                await _call_servers(self._urls, ServerControl.sleep, self._timeout_seconds)
                 await self._collective.call(self._collective.engine.take_gpu)
-                self._are_learners = True
+                self._learner_has_gpus = True
 
     async def _to_servers(self) -> None:
         async with self._changing:
-            if self._are_learners:
+            if self._learner_has_gpus:
                 await self._collective.call(self._collective.engine.leave_gpu)
-                await _tell(self._urls, ServerControl.wake, self._timeout_seconds)
-                self._are_learners = False
+                await _call_servers(self._urls, ServerControl.wake, self._timeout_seconds)
+                self._learner_has_gpus = False
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -80,10 +80,12 @@ async def put_to_sleep(urls: Sequence[str], *, startup_seconds: float, timeout_s
                         await asyncio.sleep(_POLL_SECONDS)
         except TimeoutError as error:
             raise RolloutError(f"rollout server {url}: not up after {startup_seconds:g} s") from error
-    await _tell(urls, ServerControl.sleep, timeout_seconds)
+    await _call_servers(urls, ServerControl.sleep, timeout_seconds)
 
 
-async def _tell(urls: Sequence[str], step: Callable[[ServerControl], Awaitable[None]], timeout_seconds: float) -> None:
+async def _call_servers(
+    urls: Sequence[str], step: Callable[[ServerControl], Awaitable[None]], timeout_seconds: float
+) -> None:
     """Call all servers. One that cannot be reached is ignored, because it does not hold a GPU."""
     async with open_http(timeout_seconds) as http:
         controls = {Address(url): ServerControl(http, url, timeout_seconds=timeout_seconds) for url in urls}

@@ -28,8 +28,10 @@ class LiveWeights:
 
     def declared(self) -> list[WeightShape]:
         """See `Weights.declared`."""
-        found = weights(self.collective.engine.policy.model)
-        return [WeightShape(each.name, each.parameters[0].dtype, whole_shape(each.parameters[0])) for each in found]
+        named = weights(self.collective.engine.policy.model)
+        return [
+            WeightShape(weight.name, weight.parameters[0].dtype, whole_shape(weight.parameters[0])) for weight in named
+        ]
 
     async def read(self, use: Callable[[Iterator[tuple[str, Tensor]]], T], *, trained_only: bool = False) -> T:
         """See `Weights.read`. Runs on the engine's thread."""
@@ -40,9 +42,9 @@ class LiveWeights:
     def _read(self, use: Callable[[Iterator[tuple[str, Tensor]]], T], trained_only: bool) -> T:
         engine = self.collective.engine
         self.collective.gang.broadcast_call(engine.follow_weights.__name__, trained_only)
-        each = engine.each_weight(trained_only)
+        tensors = engine.each_weight(trained_only)
         try:
-            return use(each)
+            return use(tensors)
         finally:
-            for _ in each:
+            for _ in tensors:
                 pass  # the other ranks wait at the next one

@@ -123,23 +123,23 @@ class NcclWeightSync:
         offsets = [1 + sum(sizes[:i]) for i in range(len(sizes))]
         # In parallel, because each one answers only when the whole group has joined.
         joining = asyncio.create_task(run_in_daemon(join, "building the NCCL group", self._timeout_seconds))
-        telling = [
+        servers_joining = [
             asyncio.create_task(control.init(init_info(unique_id, rank_offset=offset, num_ranks=num_ranks)))
             for control, offset in zip(controls, offsets, strict=True)
         ]
-        await _until_failure([*telling, joining])
+        await _until_failure([*servers_joining, joining])
         self._members = [control.url for control in controls]
         return joining.result()
 
     async def _check_versions(self, controls: Sequence[ServerControl]) -> None:
         """NCCL refuses a group of different versions, with an error that names neither."""
-        own = self._endpoint.version()
-        for control, theirs in zip(controls, await _all(each.nccl_version() for each in controls), strict=True):
-            if theirs is not None and theirs != own:
+        learner_version = self._endpoint.version()
+        for control, version in zip(controls, await _all(server.nccl_version() for server in controls), strict=True):
+            if version is not None and version != learner_version:
                 raise InvalidInputError(
                     "spec.weightSync.backend",
-                    f"nccl needs the same NCCL on both sides, but the learner has {_dotted(own)} and rollout server "
-                    f"{control.url} has {_dotted(theirs)}",
+                    f"nccl needs the same NCCL on both sides, but the learner has {_dotted(learner_version)} and "
+                    f"rollout server {control.url} has {_dotted(version)}",
                     "use images with the same nvidia-nccl package, or set backend: http",
                 )
 
@@ -268,7 +268,7 @@ async def _until_failure(tasks: Sequence["asyncio.Task[Any]"]) -> None:
         await asyncio.gather(*tasks, return_exceptions=True)
 
 
-async def run_in_daemon(work: Callable[[], T], what: str, timeout_seconds: float) -> T:
+async def run_in_daemon(work: Callable[[], T], description: str, timeout_seconds: float) -> T:
     """Return the result of `work()`, run in a thread that cannot keep the process from ending if it hangs.
 
     Raises:
@@ -294,11 +294,11 @@ async def run_in_daemon(work: Callable[[], T], what: str, timeout_seconds: float
         if not loop.is_closed():
             loop.call_soon_threadsafe(settle, result, error)
 
-    threading.Thread(target=run, name=what, daemon=True).start()
+    threading.Thread(target=run, name=description, daemon=True).start()
     try:
         async with asyncio.timeout(timeout_seconds):
             return await outcome
     except TimeoutError as error:
-        raise WeightSyncError(f"{what} did not end within {timeout_seconds:g} s") from error
+        raise WeightSyncError(f"{description} did not end within {timeout_seconds:g} s") from error
     except RuntimeError as error:
-        raise WeightSyncError(f"{what} failed: {error}") from error
+        raise WeightSyncError(f"{description} failed: {error}") from error

@@ -63,15 +63,15 @@ class NcclLibrary:
 
     def version(self) -> int:
         """The library's version: 22907 for 2.29.7."""
-        found = ctypes.c_int()
-        self.call("ncclGetVersion", ctypes.byref(found))
-        return found.value
+        version = ctypes.c_int()
+        self.call("ncclGetVersion", ctypes.byref(version))
+        return version.value
 
     def unique_id(self) -> bytes:
         """An ID for a new group. Its creator must be a member."""
-        made = _UniqueId()
-        self.call("ncclGetUniqueId", ctypes.byref(made))
-        return bytes(memoryview(made))
+        unique_id = _UniqueId()
+        self.call("ncclGetUniqueId", ctypes.byref(unique_id))
+        return bytes(memoryview(unique_id))
 
 
 class Communicator:

@@ -32,7 +32,7 @@ class ParityResult:
     """Differences |log π_server − log π_learner| over tokens, in nats."""
 
     max_abs: float
-    """The largest one on any server."""
+    """The largest difference on any server."""
     mean_abs: float
     """The mean on the server at `worst_url`, where it is largest. A mean over all would hide one wrong server."""
     num_tokens: int
@@ -52,7 +52,7 @@ def probes(spec: JobSpec, groups: Sequence[Group], prompts: Sequence[Prompt]) ->
 
 
 def _text(prompt: Prompt) -> tuple[int, ...]:
-    """Without the placeholders of its images, which no model has learned to predict."""
+    """A prompt's tokens without the placeholders of its images, which no model has learned to predict."""
     tokens = tuple(prompt.token_ids)
     for _, start, end in reversed(placed_in(prompt.token_ids)):
         tokens = tokens[:start] + tokens[end:]
@@ -69,7 +69,7 @@ def image_probes(spec: JobSpec, groups: Sequence[Group], training: PromptSet) ->
 async def score_probes(sequences: Sequence[Sequence[int]], score: Score) -> list[Logprobs]:
     """The learner's log-probabilities of all tokens but the first. It scores a common beginning only once."""
     tokens = [np.array(sequence, np.int32) for sequence in sequences]
-    starts = [1, *(min(max(common_length(tokens[0], other), 1), len(other) - 1) for other in tokens[1:])]
+    starts = [1, *(min(max(common_length(tokens[0], ids), 1), len(ids) - 1) for ids in tokens[1:])]
     scores = await score(
         [
             TokenSequence(prompt_token_ids=tuple(ids[:start].tolist()), response_token_ids=ids[start:])
@@ -119,7 +119,7 @@ async def decoding_parity(
             return await asyncio.gather(*map(stream.draw, requests))
 
     drawn = await _on_every_server(client, draw)
-    samples = [(url, each) for url, own in drawn.items() for each in own]
+    samples = [(url, completion) for url, completions in drawn.items() for completion in completions]
     expected = await score(
         [TokenSequence(prompt_token_ids=c.request.token_ids, response_token_ids=c.token_ids) for _, c in samples]
     )
@@ -132,16 +132,16 @@ async def decoding_parity(
 async def _on_every_server(client: RolloutClient, ask: Callable[[str], Awaitable[T]]) -> dict[str, T]:
     answers: dict[str, T] = {}
     while left := [url for url in await client.find_servers() if url not in answers]:
-        for url, found in zip(left, await asyncio.gather(*map(ask, left), return_exceptions=True), strict=True):
-            if not isinstance(found, BaseException):
-                answers[url] = found
-            elif not isinstance(found, ServerGoneError):
-                raise found
+        for url, outcome in zip(left, await asyncio.gather(*map(ask, left), return_exceptions=True), strict=True):
+            if not isinstance(outcome, BaseException):
+                answers[url] = outcome
+            elif not isinstance(outcome, ServerGoneError):
+                raise outcome
     return answers
 
 
 def _result(differences: dict[str, list[float]]) -> ParityResult:
-    means = {url: sum(own) / len(own) for url, own in differences.items()}
+    means = {url: sum(per_token) / len(per_token) for url, per_token in differences.items()}
     worst_url = max(means, key=lambda url: means[url])
     return ParityResult(
         max_abs=max(map(max, differences.values())),

@@ -34,7 +34,7 @@ class PolicySync:
     collective: Collective
     metrics: LearnerMetrics
     warnings: list[str] = field(default_factory=list, init=False)
-    """The checks that these servers do not allow. Known after the first push."""
+    """Warnings about the checks that these servers do not support. Known after the first push."""
     _arrival: Arrival = field(init=False)
     _can_check: bool = field(default=False, init=False)
     _num_pushes: int = field(default=0, init=False)
@@ -51,7 +51,7 @@ class PolicySync:
 
     @property
     def _sampled_tolerance(self) -> float:
-        """The same for tokens that the servers have sampled."""
+        """The tolerance for tokens that the servers have sampled."""
         if self.spec.weight_sync.parity_tolerance is not None:
             return self.spec.weight_sync.parity_tolerance
         on_gpu = self.collective.gang.device.type == "cuda" or self.spec.rollout.resources.num_gpus > 0
@@ -96,23 +96,25 @@ class PolicySync:
         is_due = self._num_pushes.bit_count() == 1
         if self._can_check and self._shows_changes and (is_due or pushed.num_bytes <= _SMALL_BYTES):
             await self._arrival.check(prompts[0], version=version)
-        found = await parity(self.client, probes, scores)
-        self.metrics.compared(mean_abs=found.mean_abs, max_abs=found.max_abs)
-        self._require_parity(found, "log-probabilities", version, self.tolerance)
+        difference = await parity(self.client, probes, scores)
+        self.metrics.compared(mean_abs=difference.mean_abs, max_abs=difference.max_abs)
+        self._require_parity(difference, "log-probabilities", version, self.tolerance)
         if self._can_check and is_due:
             decoded = await self._decoded(prompts)
             self._require_parity(decoded, "log-probabilities for sampled tokens", version, self._sampled_tolerance)
         if with_images and (is_due or not self.spec.rollout.colocate):  # shared GPUs would change hands twice more
-            seen = await self._decoded(with_images)
-            self._require_parity(seen, "log-probabilities after images", version, self._sampled_tolerance)
-            found = replace(
-                found, mean_abs=max(found.mean_abs, seen.mean_abs), max_abs=max(found.max_abs, seen.max_abs)
+            after_images = await self._decoded(with_images)
+            self._require_parity(after_images, "log-probabilities after images", version, self._sampled_tolerance)
+            difference = replace(
+                difference,
+                mean_abs=max(difference.mean_abs, after_images.mean_abs),
+                max_abs=max(difference.max_abs, after_images.max_abs),
             )
         return Synced(
             sync_seconds=pushed.seconds,
             sync_bytes=pushed.num_bytes,
-            parity_mean_abs=found.mean_abs,
-            parity_max_abs=found.max_abs,
+            parity_mean_abs=difference.mean_abs,
+            parity_max_abs=difference.max_abs,
         )
 
     @property
@@ -136,22 +138,23 @@ class PolicySync:
 
     async def _score(self, sequences: Sequence[TokenSequence], temperature: float) -> list[Logprobs]:
         scores, _ = await self.collective.call(self.collective.engine.score, sequences, None, False, temperature)
-        return [each.logprobs for each in scores]
+        return [score.logprobs for score in scores]
 
     async def _decoded(self, prompts: Sequence[ModelInput]) -> ParityResult:
         score = partial(self._score, temperature=self.spec.rollout.temperature)
-        found = await decoding_parity(self.client, prompts, score, num_tokens=8)
-        if found.mean_abs <= self._sampled_tolerance:
-            return found
+        difference = await decoding_parity(self.client, prompts, score, num_tokens=8)
+        if difference.mean_abs <= self._sampled_tolerance:
+            return difference
         return await decoding_parity(self.client, [*prompts] * 8, score, num_tokens=16)  # one token may be an outlier
 
-    def _require_parity(self, found: ParityResult, what: str, version: int, tolerance: float) -> None:
-        if found.mean_abs > tolerance:
+    def _require_parity(self, difference: ParityResult, compared: str, version: int, tolerance: float) -> None:
+        if difference.mean_abs > tolerance:
             has_own_base = self.spec.syncs_adapter and is_hub_id(self.spec.model.path)
             hint = "; if the model has changed on the hub, set model.revision to the learner's commit" * has_own_base
             hint += "; some models lose too much in an FP8 cache, so try without kv-cache-dtype" * self._has_fp8_cache
             raise WeightSyncError(
-                f"after the sync to version {version}, the {what} of servers and learner differ by "
-                f"{found.mean_abs:.2g} nats per token (worst: {found.worst_url}), more than weightSync.parityTolerance "
-                f"{tolerance:g}: the servers do not sample from the model that is being trained{hint}"
+                f"after the sync to version {version}, the {compared} of servers and learner differ by "
+                f"{difference.mean_abs:.2g} nats per token (worst: {difference.worst_url}), more than "
+                f"weightSync.parityTolerance {tolerance:g}: the servers do not sample from the model that is being "
+                f"trained{hint}"
             )

@@ -22,7 +22,7 @@ class Reachable:
 
     @property
     def addresses(self) -> list[Address]:
-        """Of all servers."""
+        """The addresses of all servers, including unreachable ones."""
         return list(self._controls)
 
     async def one(self, address: Address, step: Callable[[ServerControl], Awaitable[T]]) -> T | None:
@@ -45,7 +45,7 @@ class Reachable:
                 raise outcome
 
     async def try_each(self, step: Step) -> None:
-        """The same, ignoring errors."""
+        """Call every server, including those that were unreachable, and ignore errors."""
         await self._outcomes(step, with_lost=True)
 
     async def _outcomes(self, step: Step, *, with_lost: bool = False) -> list[tuple[Address, BaseException | None]]:

@@ -18,7 +18,7 @@ from gvm_trainer.weight_sync.reachable import Reachable
 logger = logging.getLogger(__name__)
 
 _FROM_PEER = {"timeout_seconds": 10.0, "attempts": 1}
-"""The learner has the shard too, so nobody waits long for another server."""
+"""The learner has the shard too, so a download from another server gives up quickly."""
 _AVOIDED_SECONDS = 1800.0
 
 
@@ -69,9 +69,9 @@ class Relay:
             info = {"is_first": control.url not in self._begun, "relay_port": self._port if is_relay else None}
             self._begun.add(control.url)
             if peer is not None and self._avoided.get(peer, 0.0) <= time.monotonic():
-                there = shard | {"location": f"{peer}/{shard['blake3']}"}
+                at_peer = shard | {"location": f"{peer}/{shard['blake3']}"}
                 try:
-                    return await control.prefetch(info | {"source": self._source | _FROM_PEER, "shard": there})
+                    return await control.prefetch(info | {"source": self._source | _FROM_PEER, "shard": at_peer})
                 except UnreachableError:
                     raise
                 except WeightSyncError as error:

@@ -183,9 +183,9 @@ class StagedWeightSync(ABC):
             return write_shards(folder, weights, staging=self._staging, is_shared=self._is_shared, on_written=announce)
 
     def _keep_only(self, folder: Path) -> None:
-        for other in self._directory.iterdir():
-            if other != folder:
-                shutil.rmtree(other, ignore_errors=True)
+        for path in self._directory.iterdir():
+            if path != folder:
+                shutil.rmtree(path, ignore_errors=True)
 
 
 async def _commit(control: ServerControl, version: int) -> None:

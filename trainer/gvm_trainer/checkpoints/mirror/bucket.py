@@ -22,14 +22,14 @@ from gvm_api.outages import Transient
 from gvm_api.spec.mirror import SECRETS, MirrorSpec, is_credential
 
 _PART_BYTES = 8 * 2**20
-_MOST_PARTS = 9000  # S3 allows 10,000
-_AT_ONCE = 8  # parts, which are in memory meanwhile
+_MAX_PARTS = 9000  # S3 allows 10,000
+_AT_ONCE = 8  # parts in flight, which are held in memory
 _RETRY_WINDOW = 2.5
-"""Timeouts within which the client repeats a request by itself, so also one that has timed out."""
+"""How long the client retries a request, in timeouts. Above 1, so that a request that timed out is retried too."""
 _VARIABLES = {"s3": "AWS_ACCESS_KEY_ID", "gs": "GOOGLE_SERVICE_ACCOUNT_KEY", "az": "AZURE_STORAGE_ACCOUNT_KEY"}
 _REFUSED = re.compile(r"status code: 40[0134]\b|Permission denied|Read-only file system")
-_PASSES = re.compile(r"<Code>(RequestTimeout|ExpiredToken|TokenRefreshRequired|IncompleteBody)</Code>")
-"""Failures that S3 reports with the status 400."""
+_TRANSIENT = re.compile(r"<Code>(RequestTimeout|ExpiredToken|TokenRefreshRequired|IncompleteBody)</Code>")
+"""Transient failures that S3 reports with the status 400."""
 _WRONG_REGION = "incorrectly configured region"
 _NOISE = re.compile(
     r"\s+Debug source:.*| in [0-9.]+[nµm]?s\b|, after [0-9]+ retries.*?(?= - )|<\?xml.*?\?>|\?\S*sig=\S+"
@@ -46,12 +46,12 @@ class MirrorError(RuntimeError):
         super().__init__(f"spec.storage.mirror: {message}")
         self.cause, self.transient = message, Transient(status)
         self.is_lasting = is_lasting
-        """Whether the same would happen in a minute, because the store refuses and does not fail."""
+        """Whether a retry would fail too, because the store rejected the request and is not merely down."""
 
 
 def part_bytes(file_bytes: int) -> int:
     """Size of the parts in which a file is sent."""
-    return max(_PART_BYTES, math.ceil(file_bytes / _MOST_PARTS))
+    return max(_PART_BYTES, math.ceil(file_bytes / _MAX_PARTS))
 
 
 class Bucket:
@@ -64,7 +64,7 @@ class Bucket:
     async def sizes(self) -> dict[str, int]:
         """Bytes of all files, by key."""
         with _explained(f"{self.url} cannot be listed", self._secrets):
-            return {each["path"]: each["size"] async for some in self._store.list_async() for each in some}
+            return {file["path"]: file["size"] async for page in self._store.list_async() for file in page}
 
     async def read(self, key: str) -> bytes:
         """The content of a small file."""
@@ -145,7 +145,7 @@ def connect(spec: MirrorSpec) -> Bucket:
 
 
 def check_credentials(spec: MirrorSpec, credentials: Mapping[str, str]) -> None:
-    """Refuse an endpoint without credentials, for which the client would go and ask a cloud for the machine's.
+    """Refuse an endpoint without credentials, because the client would then ask the cloud for the machine's own.
 
     Raises:
         ValueError: there are none.
@@ -176,21 +176,21 @@ def _options(spec: MirrorSpec) -> dict[str, Any]:
 
 
 @contextmanager
-def _explained(what: str, secrets: Sequence[str]) -> Iterator[None]:
+def _explained(failure: str, secrets: Sequence[str]) -> Iterator[None]:
     try:
         yield
     except (BaseError, OSError, ValueError) as error:
-        whole = str(error)
+        full_text = str(error)
         for secret in secrets:
-            whole = whole.replace(secret, "***").replace(quote(secret, safe=""), "***")
+            full_text = full_text.replace(secret, "***").replace(quote(secret, safe=""), "***")
         # Only the details say why a request could not be sent, e.g. Connection refused.
-        cause = re.findall(r'(?:message|error): "([^"]+)"|\b(TimedOut)\b', whole.partition("Debug source:")[2])
-        words = _NOISE.sub("", whole[:100_000])
-        if "error sending request" in words and cause:
-            words += f": {''.join(cause[-1])}"
-        message, status = f"{what}: {one_line(words, 600)}", re.search(r"status code: ([0-9]{3})", whole)
-        is_lasting = bool(_REFUSED.search(whole)) and not _PASSES.search(whole)
-        if _WRONG_REGION in whole:
+        cause = re.findall(r'(?:message|error): "([^"]+)"|\b(TimedOut)\b', full_text.partition("Debug source:")[2])
+        summary = _NOISE.sub("", full_text[:100_000])
+        if "error sending request" in summary and cause:
+            summary += f": {''.join(cause[-1])}"
+        message, status = f"{failure}: {one_line(summary, 600)}", re.search(r"status code: ([0-9]{3})", full_text)
+        is_lasting = bool(_REFUSED.search(full_text)) and not _TRANSIENT.search(full_text)
+        if _WRONG_REGION in full_text:
             message, is_lasting = f"{message}; set AWS_REGION to the bucket's region", True
         # Without the original error, whose traceback would show the text as it was.
         raise MirrorError(message, is_lasting=is_lasting, status=int(status[1]) if status else 0) from None

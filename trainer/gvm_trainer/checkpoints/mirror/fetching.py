@@ -20,7 +20,7 @@ _STAGING = ".restoring-"
 
 
 class Fetch:
-    """One checkpoint on its way into the run directory.
+    """The download of one checkpoint into the run directory.
 
     Args:
         sizes: the mirror's listing.
@@ -42,16 +42,16 @@ class Fetch:
             MirrorError: the store fails.
             StorageError: the run directory cannot be written.
         """
-        sums, arrived = await self._bucket.read(f"{self._prefix}/{SUMS}"), self._staging / self._prefix
-        is_continued = (arrived / SUMS).is_file() and (arrived / SUMS).read_bytes() == sums
+        sums, downloaded = await self._bucket.read(f"{self._prefix}/{SUMS}"), self._staging / self._prefix
+        is_continued = (downloaded / SUMS).is_file() and (downloaded / SUMS).read_bytes() == sums
         with writing(self._final, needed_bytes=sum(self._sizes.values())):
             discard_downloads(self._run, kept=self._staging if is_continued else None)
-            arrived.mkdir(parents=True, exist_ok=True)
-            (arrived / SUMS).write_bytes(sums)
+            downloaded.mkdir(parents=True, exist_ok=True)
+            (downloaded / SUMS).write_bytes(sums)
             await self._download(partial(on_progress, "restoring"))
-            fault = await asyncio.to_thread(damage, arrived, partial(on_progress, "verifying"))
+            fault = await asyncio.to_thread(damage, downloaded, partial(on_progress, "verifying"))
             if fault is None:
-                await asyncio.to_thread(self._publish, arrived)
+                await asyncio.to_thread(self._publish, downloaded)
             discard_downloads(self._run)
         if fault is not None and is_continued:  # a node that crashed may not have written what it had received
             return await self.run(on_progress)
@@ -66,11 +66,11 @@ class Fetch:
             await self._bucket.download(key, size, file, partial(_report, on_progress, done, total))
             done += size
 
-    def _publish(self, arrived: Path) -> None:
+    def _publish(self, downloaded: Path) -> None:
         for key in self._records:  # first, because a checkpoint that is in its place is not restored again
             (self._run.path / key).parent.mkdir(parents=True, exist_ok=True)
             (self._staging / key).replace(self._run.path / key)
-        publish(arrived, self._final)
+        publish(downloaded, self._final)
 
 
 def discard_downloads(run: RunDirectory, *, kept: Path | None = None) -> None:
@@ -80,5 +80,5 @@ def discard_downloads(run: RunDirectory, *, kept: Path | None = None) -> None:
             shutil.rmtree(folder)
 
 
-def _report(on_progress: Callable[[float], None], done: int, total: int, of_file: int) -> None:
-    on_progress((done + of_file) / total)
+def _report(on_progress: Callable[[float], None], done: int, total: int, file_bytes: int) -> None:
+    on_progress((done + file_bytes) / total)

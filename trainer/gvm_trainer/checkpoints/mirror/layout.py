@@ -16,7 +16,7 @@ _RECORD = re.compile(
     r"|(plans|samples|evaluations|tensorboard)(/[^./][^/]*)+"
 )
 _COMPLETE = re.compile(rf"checkpoints/iteration-([0-9]{{6}})/{SUMS}")
-_OF_CHECKPOINT = re.compile(r"checkpoints/iteration-([0-9]{6})/.+")
+_CHECKPOINT_FILE = re.compile(r"checkpoints/iteration-([0-9]{6})/.+")
 
 
 def is_owner(run_dir: Path, owner: str) -> bool:
@@ -40,9 +40,9 @@ def records(run_dir: Path) -> dict[str, Path]:
 
 def complete_checkpoints(keys: Iterable[str]) -> list[int]:
     """Iterations, ascending, whose checkpoint has its checksums, which are uploaded last and deleted first."""
-    return sorted(int(found[1]) for key in keys if (found := _COMPLETE.fullmatch(key)))
+    return sorted(int(match[1]) for key in keys if (match := _COMPLETE.fullmatch(key)))
 
 
 def iteration_of(key: str) -> int | None:
     """The iteration of the checkpoint that a file belongs to. None for other files."""
-    return int(found[1]) if (found := _OF_CHECKPOINT.fullmatch(key)) else None
+    return int(match[1]) if (match := _CHECKPOINT_FILE.fullmatch(key)) else None

@@ -24,8 +24,8 @@ logger = logging.getLogger(__name__)
 
 _REFUSAL = {"field": "spec.storage.mirror.url", "fix": "give each run its own url"}
 _PROBE = ".probe"
-_NUM_LOOKS, _LOOK_SECONDS = 15, 5.0
-"""Together more than two heartbeats of a run that uploads."""
+_NUM_POLLS, _POLL_SECONDS = 15, 5.0
+"""Polling lasts longer than two heartbeats of a run that is uploading."""
 
 
 async def restore(
@@ -89,12 +89,12 @@ class _Restore:
     async def run(self) -> str:
         sizes = await self.bucket.sizes()
         if not self.has_access:
-            await self.bucket.write(_PROBE, b"")  # keys that only read should not cost a whole run
+            await self.bucket.write(_PROBE, b"")  # detects read-only credentials before the run starts
             await self.bucket.delete([_PROBE])
             self.has_access = self.outage.has_worked = True
         owner = await self._text(layout.OWNER, sizes)
         is_ours, complete = layout.is_owner(self.files.path, owner), layout.complete_checkpoints(sizes)
-        newer = [each for each in complete if each >= self.checkpoints.next_iteration]
+        newer = [iteration for iteration in complete if iteration >= self.checkpoints.next_iteration]
         self.has_seen_newer |= bool(newer)
         if newer:
             warning = await self._fetch(newer, sizes, is_ours=is_ours)
@@ -121,13 +121,13 @@ class _Restore:
                 continue
             restored = self.files.checkpoint(iteration)
             logger.info("restored %s from %s", restored.name, self.bucket.url)
-            if theirs := run_id(restored):
-                replace_text(self.files.path / RUN_ID, theirs)
+            if restored_id := run_id(restored):
+                replace_text(self.files.path / RUN_ID, restored_id)
             await self._delete_superseded(sizes)
             if before is not None:
                 notes.append(f"the mirror has a newer checkpoint than the volume's {before.name}")
-            best, here = self.checkpoints.load(restored).best_iteration, self.files.find_checkpoints()
-            if self.checkpoints.keep_best and best not in (None, *here, *layout.complete_checkpoints(sizes)):
+            best, on_volume = self.checkpoints.load(restored).best_iteration, self.files.find_checkpoints()
+            if self.checkpoints.keep_best and best not in (None, *on_volume, *layout.complete_checkpoints(sizes)):
                 notes.append(f"the best checkpoint, iteration-{best:06}, had not been uploaded")
             if notes:
                 notes.append(f"the run continues from {restored.name}")
@@ -147,14 +147,14 @@ class _Restore:
     async def _delete_superseded(self, sizes: Mapping[str, int]) -> None:
         """Older checkpoints that the run has written anew elsewhere must not replace those in the mirror."""
         for iteration, path in list(self.files.find_checkpoints().items())[:-1]:
-            theirs = await self._text(f"checkpoints/{path.name}/{SUMS}", sizes)
-            if theirs and theirs != await asyncio.to_thread(sums_text, path):
+            mirrored_sums = await self._text(f"checkpoints/{path.name}/{SUMS}", sizes)
+            if mirrored_sums and mirrored_sums != await asyncio.to_thread(sums_text, path):
                 await asyncio.to_thread(self.checkpoints.delete, iteration)
 
     async def _identity(self, iteration: int, sizes: Mapping[str, int], *, is_ours: bool) -> Identity:
         folder = f"checkpoints/{self.files.checkpoint(iteration).name}"
-        if theirs := await self._text(f"{folder}/{RUN_ID}", sizes):
-            key, is_same_run = f"{folder}/{JOB}", theirs == run_id(self.files.path)
+        if mirrored_id := await self._text(f"{folder}/{RUN_ID}", sizes):
+            key, is_same_run = f"{folder}/{JOB}", mirrored_id == run_id(self.files.path)
             if not is_same_run:
                 await self._check_prompts(folder, sizes)
         else:  # releases before 0.5.0 only recorded the job beside the checkpoints
@@ -172,35 +172,35 @@ class _Restore:
         if (latest := self.checkpoints.latest()) is None:
             return
         try:
-            theirs = LoopState.model_validate_json(await self._text(f"{folder}/loop.json", sizes))
+            mirrored = LoopState.model_validate_json(await self._text(f"{folder}/loop.json", sizes))
         except ValueError:  # reported when the checkpoint is fetched or loaded
             return
-        own = self.checkpoints.load(latest)
+        local = self.checkpoints.load(latest)
         # The checksum has been the same since format 4.
-        is_comparable = (min(theirs.format, 4), theirs.adapts_rows) == (min(own.format, 4), own.adapts_rows)
-        if is_comparable and theirs.data_checksum != own.data_checksum:
+        is_comparable = (min(mirrored.format, 4), mirrored.adapts_rows) == (min(local.format, 4), local.adapts_rows)
+        if is_comparable and mirrored.data_checksum != local.data_checksum:
             raise InvalidInputError(
                 _REFUSAL["field"], f"{self.bucket.url} holds a run with other prompts", _REFUSAL["fix"]
             )
 
     async def _replace_other_job(self, sizes: Mapping[str, int]) -> str:
         """Another job that has no checkpoint yet keeps the mirror if it is still running."""
-        other = Identity(
+        other_job = Identity(
             place=self.bucket.url,
             job_text=await self._text(JOB, sizes),
             inputs=self.inputs,
             inputs_text=await self._text(RunInputs.FILE, sizes),
             is_same_run=False,
         )
-        if not other.differences(self.job, **_REFUSAL):
+        if not other_job.differences(self.job, **_REFUSAL):
             return ""
         before = (sizes, await self._text(layout.HEARTBEAT, sizes))
-        for look in range(_NUM_LOOKS):
-            self.on_progress("waiting for another job in the mirror", look / _NUM_LOOKS)
-            await asyncio.sleep(_LOOK_SECONDS)
+        for poll in range(_NUM_POLLS):
+            self.on_progress("waiting for another job in the mirror", poll / _NUM_POLLS)
+            await asyncio.sleep(_POLL_SECONDS)
             now = await self.bucket.sizes()
             if (now, await self._text(layout.HEARTBEAT, now)) != before:
-                other.check(self.job, **_REFUSAL)
+                other_job.check(self.job, **_REFUSAL)
         return f"{self.bucket.url} has the records of another job, which ended without a checkpoint; they are replaced"
 
     async def _text(self, key: str, sizes: Mapping[str, int]) -> str:

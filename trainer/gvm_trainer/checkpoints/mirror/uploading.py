@@ -41,7 +41,7 @@ class Uploader:
 
     Args:
         on_trouble: called after every pass with what went wrong, or with an empty string.
-        deadline_seconds: how long `finish` waits for a store that fails. Training never does.
+        deadline_seconds: how long `finish` waits for a failing store. Training never waits for it.
     """
 
     def __init__(
@@ -62,7 +62,7 @@ class Uploader:
         self._sizes: dict[str, int] = {}
         """The files in the mirror."""
         self._sent: dict[str, _Version] = {}
-        """The versions of those that are known to be as they are here."""
+        """Versions of the local files that are known to match the mirror's copies."""
         self._num_bytes, self._trouble = 0, ""
 
     def state(self) -> Mirror:
@@ -96,7 +96,7 @@ class Uploader:
         self._due.set()
 
     def check(self) -> None:
-        """Raise TakenError if another run has come first since the start. A restart compares the two."""
+        """Raise TakenError if another run claimed the mirror before the first upload. A restart compares the runs."""
         if self._taken is not None and not self._has_begun:
             raise self._taken
 
@@ -130,36 +130,36 @@ class Uploader:
                 await self._send_all(is_last=is_last)
             except OSError as error:
                 failure = MirrorError(f"{self._run.path} cannot be used: {error}")
-                self._tell(str(failure))
+                self._report_trouble(str(failure))
                 raise failure from error
             except MirrorError as error:
-                self._tell(str(error))
+                self._report_trouble(str(error))
                 raise
-            self._tell("")
+            self._report_trouble("")
 
-    def _tell(self, trouble: str) -> None:
+    def _report_trouble(self, trouble: str) -> None:
         self._trouble = trouble
         self._on_trouble(trouble)
 
     async def _send_all(self, *, is_last: bool) -> None:
-        await self._look()
-        found = await asyncio.to_thread(self._run.find_checkpoints)
-        if not found:
+        await self._check_owner()
+        on_volume = await asyncio.to_thread(self._run.find_checkpoints)
+        if not on_volume:
             await self._send_records()
-        for iteration in reversed(found):
-            is_needed = is_last or iteration in (max(found), self._checkpoints.best)
+        for iteration in reversed(on_volume):
+            is_needed = is_last or iteration in (max(on_volume), self._checkpoints.best)
             if self._due.is_set() and not is_needed:
                 continue  # a newer one goes first
             async with self._checkpoints.held(iteration) as is_there:
                 if is_there:
                     await self._send_records()  # first, so that each checkpoint in the mirror has its records
-                    await self._send_folder(found[iteration])
-                    await self._prune(max(found))
+                    await self._send_folder(on_volume[iteration])
+                    await self._prune(max(on_volume))
         await self._fetch_best()
         if is_last:
             await self._send_folder(self._run.final_model)
             await asyncio.to_thread(self._checkpoints.prune, self._checkpoints.best)
-            await self._prune(max(found, default=0))
+            await self._prune(max(on_volume, default=0))
 
     async def _fetch_best(self) -> None:
         best = self._checkpoints.best if self._checkpoints.keep_best else None
@@ -171,13 +171,13 @@ class Uploader:
             self._damaged_best = best
         await asyncio.to_thread(lambda: self._checkpoints.prune(self._checkpoints.best))
 
-    async def _look(self) -> None:
+    async def _check_owner(self) -> None:
         """List the mirror, and make sure that it is this run's."""
         file, sizes = self._run.path / layout.OWNER, await self._bucket.sizes()
-        theirs = (await self._bucket.read(layout.OWNER)).decode(errors="replace") if layout.OWNER in sizes else ""
-        is_ours, complete = layout.is_owner(self._run.path, theirs), layout.complete_checkpoints(sizes)
+        owner = (await self._bucket.read(layout.OWNER)).decode(errors="replace") if layout.OWNER in sizes else ""
+        is_ours, complete = layout.is_owner(self._run.path, owner), layout.complete_checkpoints(sizes)
         is_behind = bool(complete) and complete[-1] >= self._checkpoints.next_iteration
-        if not is_ours and (theirs or is_behind):
+        if not is_ours and (owner or is_behind):
             fix = f"delete {layout.OWNER} there to let this one replace the other's records and checkpoints"
             if is_behind:
                 fix = f"restart this one to continue from the newer checkpoint of iteration {complete[-1]}"
@@ -190,11 +190,11 @@ class Uploader:
             self._sent = {}  # another run may have replaced those files
         if is_ours and not self._has_begun:  # an iteration's files are written once, and most have been sent
             files = await asyncio.to_thread(_versions, layout.records, self._run.path)
-            self._sent = {key: seen for key, seen in files.items() if "/" in key and sizes.get(key) == seen[0]}
+            self._sent = {key: stamp for key, stamp in files.items() if "/" in key and sizes.get(key) == stamp[0]}
         if not (is_ours and self._has_begun):  # a new ID ends the uploads of the run that this one was restored from
-            new = secrets.token_hex(16)
-            replace_text(file, f"{new}\n{theirs}")  # both, because the next line may fail
-            await self._bucket.write(layout.OWNER, new.encode())
+            new_owner = secrets.token_hex(16)
+            replace_text(file, f"{new_owner}\n{owner}")  # both, because the next line may fail
+            await self._bucket.write(layout.OWNER, new_owner.encode())
         self._has_begun, self._sizes = True, sizes
         if not complete:
             await self._bucket.write(layout.HEARTBEAT, secrets.token_hex(16).encode())
@@ -229,17 +229,17 @@ class Uploader:
 
     async def _prune(self, newest: int) -> None:
         """Keep as many complete checkpoints as the run directory does, and all that are newer."""
-        complete = [each for each in layout.complete_checkpoints(self._sizes) if each <= newest]
+        complete = [iteration for iteration in layout.complete_checkpoints(self._sizes) if iteration <= newest]
         if newest in complete:
             old = set(range(newest)) - {*self._checkpoints.kept(complete), *self._run.find_checkpoints()}
             await self._delete(k for k in self._sizes if layout.iteration_of(k) in old or k == layout.HEARTBEAT)
 
     async def _delete(self, keys: Iterable[str]) -> None:
-        doomed = sorted(keys, key=lambda key: not key.endswith(SUMS))
-        for key in doomed:
+        ordered = sorted(keys, key=lambda key: not key.endswith(SUMS))
+        for key in ordered:
             del self._sizes[key]
             self._sent.pop(key, None)
-        await self._bucket.delete(doomed)
+        await self._bucket.delete(ordered)
 
     def _is_sent(self, key: str, version: _Version) -> bool:
         return key in self._sizes and self._sent.get(key) == version
@@ -255,4 +255,4 @@ def _files(folder: Path) -> dict[str, Path]:
 
 def _versions(find: Callable[[Path], dict[str, Path]], folder: Path) -> dict[str, _Version]:
     stats = {name: path.stat() for name, path in find(folder).items()}
-    return {name: (each.st_size, each.st_mtime_ns) for name, each in stats.items()}
+    return {name: (stat.st_size, stat.st_mtime_ns) for name, stat in stats.items()}
