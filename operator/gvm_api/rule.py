@@ -115,13 +115,9 @@ class Rule:
 
         def shown(placeholder: re.Match[str]) -> str:
             path, values = placeholder["path"], {"match": self.when.evaluate, **(self.values or {})}
-            field_value = values.get(path, value(path).evaluate)(part)
+            filler = values.get(path, value(path).evaluate)(part)
             text = (
-                repr(field_value)
-                if placeholder["quoted"]
-                else f"{field_value:g}"
-                if isinstance(field_value, float)
-                else str(field_value)
+                repr(filler) if placeholder["quoted"] else f"{filler:g}" if isinstance(filler, float) else str(filler)
             )
             return placeholder["space"] + text
 

@@ -39,7 +39,7 @@ class SetResults(BaseModel):
 
     def minus(self, before: "SetResults", metric: Metric, *, best_of: int = 1) -> Estimate | None:
         """The difference from other results on the same prompts. See `paired_difference`."""
-        if metric == "accuracy" or all(each.rewards == each.accuracies for each in (before, self)):
+        if metric == "accuracy" or all(results.rewards == results.accuracies for results in (before, self)):
             return paired_difference(before.accuracies, self.accuracies, best_of=best_of)
         return reward_difference(before.rewards, self.rewards, best_of=best_of)
 
@@ -89,8 +89,8 @@ def scoring_change(lines: Sequence[IterationRecord], name: str) -> str:
     scores, since = {line.iteration: line.scores.get(name) for line in lines}, min(scores_of(lines, name))
     before, after = scores[earlier[-1]], scores[since]
     is_code = before and after and before.code and before.code != after.code
-    what = "the code of the reward or the environment" if is_code else "the set"
-    return f"{what} has changed, so only scores from iteration {since:,} on count"
+    changed = "the code of the reward or the environment" if is_code else "the set"
+    return f"{changed} has changed, so only scores from iteration {since:,} on count"
 
 
 def since_code_change(lines: Sequence[IterationRecord]) -> list[IterationRecord]:
@@ -130,12 +130,14 @@ class Change:
     @property
     def text(self) -> str:
         """For example: -0.056 (95 % interval -0.261 to +0.161), no measurable change on 18 prompts."""
-        found, since = self.difference, f" since iteration {self.since}" if self.since else ""
-        return f"{found.value:+.3f}{since} (95 % interval {found.low:+.3f} to {found.high:+.3f}), {self.verdict}"
+        estimate, since = self.difference, f" since iteration {self.since}" if self.since else ""
+        return (
+            f"{estimate.value:+.3f}{since} (95 % interval {estimate.low:+.3f} to {estimate.high:+.3f}), {self.verdict}"
+        )
 
     @property
     def caveat(self) -> str:
-        """What to know about the best of several evaluations. Otherwise empty."""
+        """A warning that the best of several evaluations is biased upwards. Empty for any other evaluation."""
         if self.best_of == 1:
             return ""
         return f"the highest of {self.best_of} evaluations is probably too high; confirm it on other data with gvm eval"
@@ -160,7 +162,7 @@ def change(
     if iteration not in values or iteration == since:
         return None
     best_of = len(values.keys() - {0}) if is_best else 1
-    before, after = (read_results(run, each).get(name) for each in (since, iteration))
+    before, after = (read_results(run, at).get(name) for at in (since, iteration))
     score = scores_of(lines, name)[iteration]
     difference = paired = after.minus(before, metric, best_of=best_of) if before and after else None
     if difference is None:

@@ -72,11 +72,11 @@ class Chart:
 
 def values(series: Series, records: Sequence[Mapping[str, Any]]) -> dict[str, list[float | None]]:
     """The lines of a series by their labels, with one value for each of the records, which are given as JSON."""
-    found: dict[str, list[float | None]] = {}
+    by_label: dict[str, list[float | None]] = {}
     for at, record in enumerate(records):
         for names, value in _matches(record, series.key.split(".")):
-            found.setdefault(series.label.format(*names), [None] * len(records))[at] = value
-    return {label: own for label, own in found.items() if any(own) or not series.needs_nonzero}
+            by_label.setdefault(series.label.format(*names), [None] * len(records))[at] = value
+    return {label: points for label, points in by_label.items() if any(points) or not series.needs_nonzero}
 
 
 def _matches(value: Any, path: Sequence[str]) -> Iterator[tuple[tuple[str, ...], float]]:

@@ -206,15 +206,12 @@ def _sources(lines: Sequence[IterationRecord]) -> str:
 
 
 def _episodes(lines: Sequence[IterationRecord]) -> str:
-    with_turns = [line for line in lines if line.turns_mean is not None]
-    if not (num := sum(line.num_samples for line in with_turns)):
+    episodic = [line for line in lines if line.turns_mean is not None]
+    if not (num := sum(line.num_samples for line in episodic)):
         return ""
-    turns = sum((line.turns_mean or 0) * line.num_samples for line in with_turns)
-    calls, tokens = (
-        sum(line.num_tool_calls or 0 for line in with_turns),
-        sum(line.tokens_tool or 0 for line in with_turns),
-    )
-    seconds = sum(line.tool_seconds or 0 for line in with_turns)
+    turns = sum((line.turns_mean or 0) * line.num_samples for line in episodic)
+    calls, tokens = sum(line.num_tool_calls or 0 for line in episodic), sum(line.tokens_tool or 0 for line in episodic)
+    seconds = sum(line.tool_seconds or 0 for line in episodic)
     tools = f"{calls / num:.1f} calls, {tokens / num:.0f} tool tokens, {seconds / num:.2f} s in tools"
     return f"{turns / num:.1f} turns, {tools}"
 

@@ -86,12 +86,8 @@ def resuming(job: GVMTrainingJob, started: GVMTrainingJob, *, is_written_out: bo
         ]
         if (job.spec.allocation.policy, started.spec.allocation.policy) == ("gvm", "gvm_paper"):
             kept.append("allocation.policy")
-        started_allocation = started.spec.allocation
-        if (
-            started.spec.algorithm.family == "rloo"
-            and started_allocation.pilot_reuse == "fixed"
-            and started_allocation.min_samples < 2
-        ):
+        earlier = started.spec.allocation
+        if started.spec.algorithm.family == "rloo" and earlier.pilot_reuse == "fixed" and earlier.min_samples < 2:
             kept += ["allocation.min_samples", "allocation.pilot_reuse"]  # a job file gets other values for them now
     return _changed(job, {path: getattr(*_locate(started.spec, path)) for path in kept})
 

@@ -46,9 +46,7 @@ def as_transient(error: BaseException) -> Transient | None:
     """The transient failure behind an exception or its causes: a network error, or a busy or failing server."""
     causes = list(with_causes(error))
     for failure in causes:
-        if isinstance(
-            failure, BaseExceptionGroup
-        ):  # from a task group, as in MCP's client; the loop goes on with these
+        if isinstance(failure, BaseExceptionGroup):  # from a task group, as in MCP's client; check its members too
             causes += [cause for member in failure.exceptions for cause in with_causes(member) if cause not in causes]
         response: Any = getattr(failure, "response", None)
         holder = failure if response is None else response  # urllib and aiohttp have no separate response

@@ -68,19 +68,13 @@ def gains(policy: Policy, uniform: Policy) -> dict[str, Spread]:
     Raises:
         ValueError: the groups gave no gradient.
     """
-    pairs = [
-        (scores(policy_scores), scores(uniform_scores))
-        for policy_scores, uniform_scores in zip(policy.runs, uniform.runs, strict=False)
-    ]
-    if not all(uniform_scores["per_token"] for _, uniform_scores in pairs):
+    pairs = [(scores(run), scores(uniform_run)) for run, uniform_run in zip(policy.runs, uniform.runs, strict=False)]
+    if not all(baseline["per_token"] for _, baseline in pairs):
         raise ValueError(
             "uniform groups gave no gradient, so there is nothing to compare with; give a log with both "
             "accepted and rejected responses, or raise --max-iterations"
         )
-    return {
-        name: Spread.of([policy_scores[name] / uniform_scores[name] for policy_scores, uniform_scores in pairs])
-        for name in SCORINGS
-    }
+    return {name: Spread.of([achieved[name] / baseline[name] for achieved, baseline in pairs]) for name in SCORINGS}
 
 
 def no_gradient_share(run: Run) -> float:

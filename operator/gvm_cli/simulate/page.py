@@ -119,10 +119,8 @@ def _learning(policies: Sequence[Policy]) -> Figure | None:
         return None
     figure, (axes,) = new_figure(x="generated tokens", y="mean p")
     for at, policy in learnt:
-        tokens: FloatArray = np.cumsum([[outcome.num_tokens for outcome in run] for run in policy.runs], axis=1).mean(
-            axis=0
-        )
-        rates = np.array([[outcome.mean_rate for outcome in run] for run in policy.runs], dtype=float)
+        tokens: FloatArray = np.cumsum([[step.num_tokens for step in run] for run in policy.runs], axis=1).mean(axis=0)
+        rates = np.array([[step.mean_rate for step in run] for run in policy.runs], dtype=float)
         mean, spread = rates.mean(axis=0), rates.std(axis=0)
         axes.fill_between(tokens, mean - spread, mean + spread, color=_colour(at), alpha=0.16, linewidth=0)
         axes.plot(tokens, mean, color=_colour(at), label=policy.label)

@@ -32,7 +32,7 @@ def findings(spec: JobSpec, lines: Sequence[IterationRecord]) -> list[Finding]:
     evaluated = next((line for line in reversed(trained) if line.scores), None)
     candidates = [_constant_answer(spec, evaluated) if evaluated else None]
     if spec.algorithm.trains_on_reward:
-        candidates += _of_rewards(spec, recent, first=trained[0])
+        candidates += _reward_findings(spec, recent, first=trained[0])
     return [finding for finding in candidates if finding][:_MOST_FINDINGS]
 
 
@@ -46,7 +46,9 @@ def relevant_records(lines: Sequence[IterationRecord]) -> list[IterationRecord]:
     return [by_iteration[iteration] for iteration in sorted(kept)]
 
 
-def _of_rewards(spec: JobSpec, lines: Sequence[IterationRecord], *, first: IterationRecord) -> Iterator[Finding | None]:
+def _reward_findings(
+    spec: JobSpec, lines: Sequence[IterationRecord], *, first: IterationRecord
+) -> Iterator[Finding | None]:
     causes = [_unjudged(lines), cut_off(lines), wrong_form(lines)]
     yield from causes
     yield accepts_everything(spec, lines, first) or no_gradient(spec, lines, is_explained=any(causes))
@@ -70,11 +72,13 @@ def _constant_answer(spec: JobSpec, line: IterationRecord) -> Finding | None:
     for name, score in line.scores.items():
         where = f"{counted(score.num_prompts or 0, 'prompt')} of {name} after iteration {line.iteration:,}"
         if score.top_answer and repeats_one_answer(score):
-            given = f"{percent(score.top_answer.fraction)} of the responses to {where} say {score.top_answer.text!r}"
+            repetition = (
+                f"{percent(score.top_answer.fraction)} of the responses to {where} say {score.top_answer.text!r}"
+            )
             return Finding(
                 reason="SameAnswer",
                 summary="the model gives nearly the same answer to every prompt",
-                evidence="; ".join(filter(None, [given, _baseline(score)])),
+                evidence="; ".join(filter(None, [repetition, _baseline(score)])),
                 advice=_CHECK_THE_PROMPT,
             )
         if spec.evaluation.metric == "accuracy" and is_at_baseline(score):

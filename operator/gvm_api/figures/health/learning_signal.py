@@ -1,4 +1,4 @@
-"""Findings about rewards that give training nothing to follow."""
+"""Findings about rewards that give no learning signal."""
 
 from collections.abc import Sequence
 from functools import partial
@@ -15,7 +15,7 @@ _HARDER = "Use harder prompts, or stop the run"
 _TOO_RARE = 0.01
 """Without groups, every accepted response has a gradient, and a few percent are enough to get started."""
 _MOSTLY = 0.8
-"""Share of the responses with one outcome from which that outcome is named as the cause."""
+"""An outcome is named as the cause if at least this share of the responses have it."""
 
 
 def accepts_everything(spec: JobSpec, lines: Sequence[IterationRecord], first: IterationRecord) -> Finding | None:
@@ -102,10 +102,10 @@ def _accepted(line: IterationRecord) -> Count:
 
 
 def _without_gradient(spec: JobSpec, line: IterationRecord) -> Count:
-    """A fitted baseline gives failing prompts a gradient too, but that alone leads nowhere."""
+    """Count prompts without a gradient. Failing ones count even with a fitted baseline, which is not enough."""
     num = sampled_prompts(line)
     without = (line.zero_gradient_fraction or 0.0) * num
     is_binary = line.reward_mean == line.accept_rate or line.reward_std == 0
     if is_binary and line.accept_rate is not None and spec.algorithm.advantage is None:
-        without = max(without, num - _accepted(line).cases)  # at least so many have no accepted response
+        without = max(without, num - _accepted(line).cases)  # at least this many have no accepted response
     return Count(without, num)

@@ -90,9 +90,7 @@ def _right_answers_rejected(lines: Sequence[IterationRecord]) -> Finding | None:
         if cause == "within_text":
             if share.cases < _CHANCE * sum(line.num_judged for line in share.lines):
                 continue
-            counts = {
-                candidate: sum(_num_rejected(candidate, line) for line in share.lines) for candidate in _UNREADABLE
-            }
+            counts = {candidate: sum(_num_with(candidate, line) for line in share.lines) for candidate in _UNREADABLE}
             remedy = next((candidate for candidate, num in counts.items() if num >= share.cases / 2), cause)
         return Finding(
             reason="RightAnswersRejected",
@@ -121,28 +119,24 @@ def _no_answer_found(lines: Sequence[IterationRecord]) -> Finding | None:
 
 def leading_cause(line: IterationRecord) -> str:
     """The most frequent cause in one record and its remedy, without any test of significance. Empty without one."""
-    cause = max(CAUSES, key=lambda cause: _num_rejected(cause, line))
-    if not (num := _num_rejected(cause, line)):
+    cause = max(CAUSES, key=lambda cause: _num_with(cause, line))
+    if not (num := _num_with(cause, line)):
         return ""
     return f"{percent(num / line.num_judged)} {CAUSES[cause][0]}. {CAUSES[cause][1]}"
 
 
-def _num_rejected(cause: RejectionCause, line: IterationRecord) -> float:
+def _num_with(cause: RejectionCause, line: IterationRecord) -> float:
     rejection = (line.rejections or {}).get(cause)
     return rejection.fraction * line.num_judged if rejection else 0.0
 
 
 def _count_among_judged(cause: RejectionCause, line: IterationRecord) -> Count | None:
-    return None if line.rejections is None else Count(_num_rejected(cause, line), line.num_judged)
+    return None if line.rejections is None else Count(_num_with(cause, line), line.num_judged)
 
 
 def _count_among_right(cause: RejectionCause, line: IterationRecord) -> Count | None:
     num_accepted = (line.accept_rate or 0.0) * line.num_judged
-    return (
-        None
-        if line.rejections is None
-        else Count(_num_rejected(cause, line), _num_rejected(cause, line) + num_accepted)
-    )
+    return None if line.rejections is None else Count(_num_with(cause, line), _num_with(cause, line) + num_accepted)
 
 
 def _cut_off_and_rejected(line: IterationRecord) -> Count | None:
