@@ -550,7 +550,7 @@ class Updated(Figures):
     algorithm.maskMismatchAbove is set."""
 
 
-class Resent(Figures):
+class RetryCounts(Figures):
     """Repeated requests."""
 
     num_retries_rollout: int | None = None
@@ -577,7 +577,7 @@ class Synced(Figures):
     """Largest absolute difference of log-probabilities between servers and learner after the sync, in nats."""
 
 
-class IterationRecord(Synced, Resent, Updated, Replayed, Planned, Sampled, RunPosition):
+class IterationRecord(Synced, RetryCounts, Updated, Replayed, Planned, Sampled, RunPosition):
     """One line of metrics.jsonl. Unless their description says otherwise, values are counts or means of the iteration.
 
     Iteration 0 is the evaluation before training. It has only iteration, step, eval, the times and the idle shares.

@@ -27,7 +27,7 @@ from gvm_api.figures.summary import (
     variance_saved,
     without_numbers,
 )
-from gvm_api.iteration import EvaluationScore, IterationRecord, Mirror, Resent, Synced, TokenPrices, Work
+from gvm_api.iteration import EvaluationScore, IterationRecord, Mirror, RetryCounts, Synced, TokenPrices, Work
 from gvm_api.status import LearnerCondition, MeanReward
 from gvm_trainer.allocation.client import AllocatorClient, AllocatorError
 from gvm_trainer.process.pod_files import leave_result
@@ -289,13 +289,13 @@ class Reporter:
         self._records.write_metrics(line)
         self.show(line)
 
-    def retries(self) -> Resent:
+    def retries(self) -> RetryCounts:
         """Number of requests that were repeated since the last call."""
         self._count_retries()
         totals = {names.ROLLOUT: self._client.num_retries, names.ALLOCATOR: self._allocator.num_retries}
         new = {target: total - self._retries[target] for target, total in totals.items()}
         self._retries = totals
-        return Resent(num_retries_rollout=new[names.ROLLOUT], num_retries_allocator=new[names.ALLOCATOR])
+        return RetryCounts(num_retries_rollout=new[names.ROLLOUT], num_retries_allocator=new[names.ALLOCATOR])
 
     def _collect_troubles(self) -> None:
         while self._troubles:

@@ -16,7 +16,7 @@ from health_records import PYTHON, iterations, job_spec
 
 from gvm_api.cost import Prices
 from gvm_api.figures.health.judgement import findings
-from gvm_api.iteration import Decision, IterationRecord, Replayed, Resent, Synced, Updated, Work
+from gvm_api.iteration import Decision, IterationRecord, Replayed, RetryCounts, Synced, Updated, Work
 from gvm_api.spec import GVMTrainingJob
 from gvm_api.wire import Progress, Waiting
 from gvm_trainer.allocation.client import AllocatorClient, AllocatorError
@@ -250,9 +250,9 @@ def test_an_allocator_that_is_away_does_not_stop_the_run(tmp_path: Path) -> None
 def test_retries_are_told_by_iteration_and_in_total(tmp_path: Path) -> None:
     told = Told(tmp_path)
     told.servers.num_retries, told.listener.num_retries = 3, 1
-    assert told.reporter.retries() == Resent(num_retries_rollout=3, num_retries_allocator=1)
+    assert told.reporter.retries() == RetryCounts(num_retries_rollout=3, num_retries_allocator=1)
     told.servers.num_retries = 5
-    assert told.reporter.retries() == Resent(num_retries_rollout=2, num_retries_allocator=0)
+    assert told.reporter.retries() == RetryCounts(num_retries_rollout=2, num_retries_allocator=0)
     assert told.value("gvm_retries_total", target="rollout") == 5
 
 
