@@ -19,8 +19,11 @@ ARG PIP_EXTRA_INDEX_URL
 COPY requirements/build.txt /source/requirements/
 RUN python3 -m pip install --no-deps -r /source/requirements/build.txt
 COPY pyproject.toml README.md LICENSE /source/
+COPY cli /source/cli
 COPY operator /source/operator
 COPY trainer /source/trainer
+COPY allocator /source/allocator
+COPY common /source/common
 RUN python3 -m pip wheel --no-deps --no-build-isolation --wheel-dir /wheel /source
 
 
@@ -85,7 +88,7 @@ ARG PIP_EXTRA_INDEX_URL
 WORKDIR /opt/gvm
 ARG TORCH_REQUIREMENTS
 ARG TORCH_INDEX
-COPY operator/gvm_cli/setup installer/gvm_cli/setup
+COPY cli/gvm_cli/setup installer/gvm_cli/setup
 COPY requirements/torch-cpu.txt requirements/torch-cuda.txt requirements/
 COPY ${TORCH_REQUIREMENTS:-requirements/none.txt} requirements/torch.txt
 RUN PYTHONPATH=installer python3 -m gvm_cli.setup --torch-index="${TORCH_INDEX}" requirements torch
@@ -119,7 +122,7 @@ ARG PIP_EXTRA_INDEX_URL
 WORKDIR /opt/gvm
 ARG TORCH_REQUIREMENTS
 ARG TORCH_INDEX
-COPY operator/gvm_cli/setup installer/gvm_cli/setup
+COPY cli/gvm_cli/setup installer/gvm_cli/setup
 COPY requirements/torch-cpu.txt requirements/torch-cuda.txt requirements/
 COPY ${TORCH_REQUIREMENTS:-requirements/none.txt} requirements/torch.txt
 RUN PYTHONPATH=installer python3 -m gvm_cli.setup --torch-index="${TORCH_INDEX}" requirements torch

@@ -10,7 +10,7 @@ BIN := $(VENV)/bin
 READY := $(VENV)/.ready
 # PyTorch's own index of CPU wheels, asked when pip's indexes have none.
 TORCH_INDEX ?= https://download.pytorch.org/whl/cpu
-PACKAGES := operator/gvm_api operator/gvm_host operator/gvm_metrics operator/gvm_operator operator/gvm_allocator operator/gvm_cli operator/gvm_client trainer/gvm_trainer trainer/gvm_vllm trainer/gvm_trl
+PACKAGES := $(dir $(wildcard */gvm_*/__init__.py))
 # tests/conftest.py says how many workers run, and which tests stay together. Not reordered: the long ones come first.
 PARALLEL := --numprocesses auto --maxprocesses 8 --no-loadscope-reorder
 
@@ -37,7 +37,7 @@ define environment
 @test -x $(1)/bin/python || $(or $(PYTHON),false) -c '$(IS_SUPPORTED)' || { echo "make: found no Python 3.11, 3.12 or" \
 	"3.13; install one, or name it with make PYTHON=... $(USE_THE_IMAGE)" >&2; exit 1; }
 test -x $(1)/bin/python || $(PYTHON) -m venv --without-pip $(1)
-PYTHONPATH=operator $(1)/bin/python -m gvm_cli.setup --torch-index='$(TORCH_INDEX)' requirements $(2)
+PYTHONPATH=cli $(1)/bin/python -m gvm_cli.setup --torch-index='$(TORCH_INDEX)' requirements $(2)
 $(1)/bin/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation --editable .
 endef
 USE_THE_IMAGE := Or use the container image: docker build --target quickstart --tag gvm-quickstart . && docker run --rm --network host gvm-quickstart

@@ -21,7 +21,7 @@ from tools.crd.structural import Schema
 _HEAD = f"""\
 # Job reference
 
-Every field of a job and of its status. `make generate` writes this page from the models in `operator/gvm_api/`.
+Every field of a job and of its status. `make generate` writes this page from the models in `common/gvm_api/`.
 
 `gvm validate FILE` checks a job file, and `kubectl explain gvmjob.spec` shows these descriptions in a terminal. Only
 `model.path` and `dataset.path` are required. With the [recommended allocation](convergence.md#advice):

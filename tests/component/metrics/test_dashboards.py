@@ -89,11 +89,7 @@ def test_processes_do_not_load_what_only_the_dashboards_need() -> None:
     code = "import sys, gvm_metrics.registry;print([m for m in sys.modules if m.startswith(('grafana', 'tools'))])"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert done.stdout == "[]\n"
-    importers = {
-        path
-        for path in [*(ROOT / "operator").rglob("*.py"), *(ROOT / "trainer").rglob("*.py")]
-        if "grafana_foundation_sdk" in path.read_text()
-    }
+    importers = {path for path in ROOT.glob("*/gvm_*/**/*.py") if "grafana_foundation_sdk" in path.read_text()}
     assert importers == set()
 
 

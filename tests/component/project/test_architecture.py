@@ -30,9 +30,9 @@ def test_importing_a_module_loads_only_what_its_process_needs(module: str, unwan
 
 def test_every_module_of_the_contract_and_of_the_operator_s_side_can_be_imported_without_torch() -> None:
     modules = [
-        ".".join(path.relative_to(ROOT / "operator").with_suffix("").parts)
+        ".".join(path.relative_to(ROOT).with_suffix("").parts[1:])
         for package in ("gvm_api", "gvm_host", "gvm_operator", "gvm_allocator", "gvm_cli")
-        for path in sorted((ROOT / "operator" / package).rglob("*.py"))
+        for path in sorted(ROOT.glob(f"*/{package}/**/*.py"))
         if path.name != "__main__.py"
     ]
     assert len(modules) > 30
@@ -46,8 +46,7 @@ def test_every_module_of_the_contract_and_of_the_operator_s_side_can_be_imported
 
 def test_the_code_folders_are_no_packages_and_the_standard_library_stays_whole() -> None:
     for folder in (
-        "operator",
-        "trainer",
+        *(package.parts[-3] for package in ROOT.glob("*/gvm_*/__init__.py")),
         "tests",
         *(f"tests/{p.name}" for p in (ROOT / "tests").iterdir() if p.is_dir()),
     ):

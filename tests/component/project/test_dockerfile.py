@@ -205,7 +205,7 @@ def test_a_release_builds_every_image_that_the_chart_names() -> None:
     [
         ("trainer/gvm_trainer", ("torch", "trainer", "tracking")),
         ("trainer/gvm_vllm", ("torch", "rollout")),
-        ("operator/gvm_allocator", ("allocator",)),
+        ("allocator/gvm_allocator", ("allocator",)),
         ("operator/gvm_operator", ("operator",)),
     ],
 )

@@ -67,7 +67,7 @@ class Machine:
             "PIP_CONFIG_FILE": os.devnull,
             "PIP_INDEX_URL": (self.folder / "nothing").as_uri(),
             "PIP_FIND_LINKS": self.pypi.as_uri(),
-            "PYTHONPATH": str(ROOT / "operator"),
+            "PYTHONPATH": str(ROOT / "cli"),
         }
         clean = {name: value for name, value in os.environ.items() if not name.startswith("PIP_")}
         command = [self.folder / "venv/bin/python", "-m", "gvm_cli.setup", f"--torch-index={index}", self.folder, name]
@@ -163,7 +163,7 @@ def test_a_wheel_with_another_hash_ends_the_set_up_with_pips_reason(machine: Mac
 def test_without_pip_ensurepip_and_uv_the_message_says_how_to_get_it(machine: Machine) -> None:
     (machine.site / "pip").unlink()
     (machine.folder / "ensurepip.py").write_text("raise SystemExit('ensurepip is disabled in Debian/Ubuntu')")
-    said = machine.install("cpu", code=1, PATH="", PYTHONPATH=f"{ROOT / 'operator'}:{machine.folder}")
+    said = machine.install("cpu", code=1, PATH="", PYTHONPATH=f"{ROOT / 'cli'}:{machine.folder}")
     (line,) = said.splitlines()
     assert "has no pip" in line
     assert "uv pip install pip" in line

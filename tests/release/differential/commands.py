@@ -14,7 +14,7 @@ from pathlib import Path
 
 import typer
 import yaml
-from compare import RELEASES, ROOT, unpacked
+from compare import RELEASES, ROOT, python_path, unpacked
 from typer.testing import CliRunner
 
 from gvm_cli.main import app
@@ -43,7 +43,7 @@ def main():
 
 
 def names_of(source, archive):
-    paths = {"PYTHONPATH": f"{source / 'operator'}{os.pathsep}{source / 'trainer'}"}
+    paths = {"PYTHONPATH": python_path(source)}
     with tempfile.TemporaryDirectory() as folder:
         shutil.unpack_archive(archive, folder)
         job = yaml.safe_load(Path(folder, "job.yaml").read_text())

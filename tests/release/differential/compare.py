@@ -107,7 +107,7 @@ def unpacked(commit):
     if not (BUILD / commit).exists():
         BUILD.mkdir(parents=True, exist_ok=True)
         folder = Path(tempfile.mkdtemp(dir=BUILD))
-        archive = ["git", "archive", "--output", folder / "source.zip", commit, "operator", "trainer"]
+        archive = ["git", "archive", "--output", folder / "source.zip", commit, ":(glob)*/gvm_*/**"]
         if subprocess.run(archive, cwd=ROOT).returncode:
             raise SystemExit(f"this clone lacks the release {commit}; run git fetch --unshallow")
         shutil.unpack_archive(folder / "source.zip", folder)
@@ -117,8 +117,13 @@ def unpacked(commit):
     return BUILD / commit
 
 
+def python_path(source):
+    """The code folders of a release or a clone. Up to 0.6.0, there were two."""
+    return os.pathsep.join(sorted({str(package.parents[1]) for package in source.glob("*/gvm_*/__init__.py")}))
+
+
 def results(source, kind, cases):
-    environment = os.environ | {"PYTHONPATH": f"{source / 'operator'}{os.pathsep}{source / 'trainer'}"}
+    environment = os.environ | {"PYTHONPATH": python_path(source)}
     with tempfile.TemporaryDirectory() as folder:
         Path(folder, "inputs.json").write_text(json.dumps(cases))
         command = [sys.executable, PROBE, kind, "inputs.json", "results.json"]

@@ -11,7 +11,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from compare import RELEASES, ROOT, unpacked
+from compare import RELEASES, ROOT, python_path, unpacked
 from typer.testing import CliRunner
 
 from gvm_cli.job_argument import read_here
@@ -85,7 +85,7 @@ def is_intended(name, now):
 
 
 def jobs_of(source, cases):
-    variables = {"PYTHONPATH": f"{source / 'operator'}{os.pathsep}{source / 'trainer'}", "HF_HUB_OFFLINE": "1"}
+    variables = {"PYTHONPATH": python_path(source), "HF_HUB_OFFLINE": "1"}
     with tempfile.TemporaryDirectory() as folder:
         for name, num_rows in (("sums.csv", 200), ("many.csv", 6000)):
             Path(folder, name).write_text("question,answer\n" + "".join(f"{n}+7=,{n + 7}\n" for n in range(num_rows)))

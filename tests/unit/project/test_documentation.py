@@ -69,7 +69,8 @@ def test_the_laptop_tutorial_compares_jobs_with_the_same_samples_and_replay() ->
 
 def test_the_page_about_architecture_names_every_package_and_its_folders() -> None:
     page = (ROOT / "docs/architecture.md").read_text()
-    packages = [path for side in ("operator", "trainer") for path in (ROOT / side).glob("gvm_*")]
+    packages = [path.parent for path in ROOT.glob("*/gvm_*/__init__.py")]
+    assert len(packages) >= 10
     folders = [path for package in packages for path in package.iterdir() if any(path.glob("*.py"))]
     assert [path.name for path in packages if f"/{path.name}`" not in page] == []
     assert {path.name for path in folders if f"`{path.name}/`" not in page} == set()
