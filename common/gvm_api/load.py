@@ -222,7 +222,7 @@ def spec_error(model: type[BaseModel], error: Mapping[str, Any]) -> SpecError:
 
 def _shown(value: Any) -> str:
     if isinstance(value, list | dict) and len(value) > _MAX_VALUE:  # the text would be shortened anyway
-        return f"what has {len(value)} entries"
+        return f"a value with {len(value)} entries"
     return one_line(repr(value), _MAX_VALUE)
 
 

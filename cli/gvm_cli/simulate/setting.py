@@ -50,7 +50,8 @@ def synthetic(
     spread = Spread(**_given({"noise": options["noise"], "between_prompts": options["noise-spread"]}))
     size = options["pool"] or _BATCHES_OF_A_POOL * prompts_per_iteration
     if job is not None and not options["pool"] and options["rates"] is None:
-        size = max(_num_rows(job.dataset, most=size), prompts_per_iteration)
+        num_rows = sum(_num_rows(source, most=size) for source in job.dataset.sets)
+        size = max(min(num_rows, size), prompts_per_iteration)
     pools = tuple(_pool(options, spread, size, seed) for seed in seeds)
     if prompts_per_iteration > pools[0].rates.size:
         raise ValueError(

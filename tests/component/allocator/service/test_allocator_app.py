@@ -314,7 +314,7 @@ def test_more_prompts_than_an_iteration_has_are_refused_before_anything_is_done_
     for path, body in (("plans", plan(promptIds=ids)), ("posterior", {"promptIds": ids})):
         refused = call("POST", f"/v1/jobs/sums/{path}", json=body)
         assert refused.status_code == 422
-        expected = "promptIds: what has 131073 entries is not valid; tuple should have at most 131072 items"
+        expected = "promptIds: a value with 131073 entries is not valid; tuple should have at most 131072 items"
         assert refused.json()["detail"].startswith(expected)
 
 

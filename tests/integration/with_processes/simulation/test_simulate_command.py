@@ -166,6 +166,18 @@ def test_rates_of_a_file_are_the_population(tmp_path: Path) -> None:
     }
 
 
+def test_the_pool_has_as_many_prompts_as_a_job_s_sources_have_rows(tmp_path: Path) -> None:
+    sources = [{"name": name, "path": str(tmp_path / f"{name}.jsonl")} for name in "ab"]
+    for source, num_rows in zip(sources, (70, 41), strict=True):
+        Path(source["path"]).write_text("".join(f'{{"prompt": "{n}", "answer": "1"}}\n' for n in range(num_rows)))
+    job = new_job()
+    job["spec"]["dataset"] = {"sources": sources}
+    (tmp_path / "job.yaml").write_text(json.dumps(job))
+    code, out, _ = gvm(str(tmp_path / "job.yaml"), *SMALL)
+    assert code == 0
+    assert " 111 " in out, out
+
+
 def test_prompt_batches_may_be_narrower_than_a_job_s_updates(tmp_path: Path) -> None:
     (tmp_path / "rates.jsonl").write_text('{"accept_rate": 0.5}')
     code, out, err = gvm(
