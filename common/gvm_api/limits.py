@@ -118,7 +118,7 @@ def too_many(limit: int) -> str:
 def _lines_before_too_deep(text: str) -> int:
     """Number of lines before the nesting gets too deep. Counted line by line, as JSON strings have no line breaks."""
     depth = 0
-    *lines, _ = text.rstrip().split("\n")
+    *lines, _ = text.rstrip().split("\n")  # if no earlier line is too deep, the last one is
     for index, line in enumerate(lines):
         outside_strings = "".join(line.replace("\\\\", "").replace('\\"', "").split('"')[::2])
         for character in outside_strings:

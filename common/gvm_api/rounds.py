@@ -104,12 +104,12 @@ def largest_size(first_round: int, mean_size: float, allocation: AllocationSpec)
 
 
 def most_rounds(spec: JobSpec, mean_size: float) -> int:
-    """How many rounds of one prompt can follow each other. A policy of your own is taken to have those of gvm."""
+    """The most rounds in which a prompt is sampled in an iteration. A custom policy is counted like `policy: gvm`."""
     allocation, algorithm = spec.allocation, spec.algorithm
     if BUILT_IN.get(allocation.policy, PolicyFacts()).is_settled:
         return 1
     if allocation.schedule == "two_stage":
-        return 1 + (allocation.pilot_samples + allocation.revisit_pilot_samples > 0)
+        return 2 if allocation.pilot_samples + allocation.revisit_pilot_samples > 0 else 1
     if allocation.policy == "pilot_commit":
         return 2
     if allocation.policy == "first_accept":

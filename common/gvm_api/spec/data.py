@@ -192,12 +192,12 @@ class EvaluationDataset(DataSpec):
     """Longest response, in tokens. Unset: rollout.maxResponseTokens."""
 
     def source_in(self, dataset: DatasetSpec) -> int | None:
-        """The index of this set's source, if it has one."""
+        """The index of this set's entry in `dataset.sources`, by name or else by path and config. None without one."""
+        if not dataset.sources:
+            return None
         by_name = [at for at, source in enumerate(dataset.sources) if source.name == (self.source or self.name)]
         by_path = [
-            at
-            for at, source in enumerate(dataset.sets)
-            if dataset.sources and (source.path, source.config) == (self.path, self.config)
+            at for at, source in enumerate(dataset.sets) if (source.path, source.config) == (self.path, self.config)
         ]
         return next(iter(by_name + by_path), None)
 

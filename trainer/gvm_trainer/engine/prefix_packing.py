@@ -73,8 +73,8 @@ class _Sizes:
         for sequence, parts in zip(sequences, self.parts, strict=True):
             length, scored = sum(map(len, parts)), np.flatnonzero(sequence.is_scored)
             self._num_unscored.append(length - len(scored))
-            first = length - len(sequence.response_token_ids) + int(scored[0]) if len(scored) else length
-            self.first_scored.append(min(first, len(parts[0])))
+            start = length - len(sequence.response_token_ids) + int(scored[0]) if len(scored) else length
+            self.first_scored.append(min(start, len(parts[0])))
         # The first and the last in sorted order have the least in common. Each part keeps a token to predict from.
         flat = [part for parts in self.parts for part in parts]
         first, last = (extreme(flat, key=lambda part: part.tobytes()) for extreme in (min, max))

@@ -127,7 +127,7 @@ class Problems:
             elif problem.texts in self.held_out:
                 self.num_held_out += 1
             else:
-                self._note(problem)
+                self._note_first_oddities(problem)
                 yield problem
         if 2 * self.num_unanswered > len(numbers):
             raise SpecError(
@@ -137,7 +137,8 @@ class Problems:
                 "choose another column, or remove these rows",
             )
 
-    def _note(self, problem: Problem) -> None:
+    def _note_first_oddities(self, problem: Problem) -> None:
+        """Record the first row with damaged TeX, a final assistant message, an object as answer, or a header."""
         if self.first_damage is None:
             answers = problem.answer if isinstance(problem.answer, list) else [problem.answer]
             if command := damaged_command(" ".join([*problem.texts, *map(str, answers)])):

@@ -92,8 +92,8 @@ class RewardWatch:
         if batch.iteration != 1:
             return remarks
         algorithm = self._spec.algorithm
-        is_discarded = algorithm.family == "rloo" and _has_stopping_rule(batch) and not self._spec.counts_rewards
-        if is_discarded and has_partial_credit(batch.rollouts):
+        ignores_values = algorithm.family == "rloo" and _has_stopping_rule(batch) and not self._spec.counts_rewards
+        if ignores_values and has_partial_credit(batch.rollouts):
             fix = "policy: uniform" if algorithm.name == "maxrl" else "algorithm.partialCredit: true"
             remarks.append(
                 "rewards differ among accepted or among rejected samples, but with allocation.policy "

@@ -79,34 +79,34 @@ class _Call:
             yield end
 
     async def _drawn(self, rows: Sequence[Row]) -> AsyncGenerator[tuple[Row, Completion], None]:
-        """Samples from the expected weights. A server with other weights is updated once."""
+        """Yield samples from the expected weights. If the server has other weights, restore them once and ask again."""
         dispatcher, server = self._dispatcher, self._server
         left = {id(row.request): row for row in rows}
-        cause, is_restored = "", False
+        why_not_drawn, is_restored = "", False
         while left:
-            fault = ""
+            version_fault = ""
             requests = [row.request for row in left.values()]
             num_urgent = sum(row.is_urgent for row in left.values())
             async with aclosing(self._answers(requests, num_urgent)) as answers:
                 async for answer in answers:
-                    if fault := dispatcher.version_fault(answer):
+                    if version_fault := dispatcher.version_fault(answer):
                         break  # the other samples come from the same weights
                     row = left.pop(id(answer.request))
                     self._release(1)
                     if isinstance(answer, NotDrawn):
-                        cause = answer.cause
+                        why_not_drawn = answer.cause
                         continue
                     dispatcher.answered(server)
                     if not self._is_pinned:  # otherwise it is a probe
                         dispatcher.sampled(answer)
                     yield row, replace(answer, server=server.url)
-            if fault and is_restored:
-                raise UnusableAnswerError(f"{fault}, although it has just been updated")
-            if fault:
-                await dispatcher.restore(server, fault)
+            if version_fault and is_restored:
+                raise UnusableAnswerError(f"{version_fault}, although it has just been updated")
+            if version_fault:
+                await dispatcher.restore(server, version_fault)
                 is_restored = True
-        if cause:
-            raise UnusableAnswerError(cause)
+        if why_not_drawn:
+            raise UnusableAnswerError(why_not_drawn)
 
     async def _answers(
         self, requests: Sequence[SampleRequest], num_urgent: int

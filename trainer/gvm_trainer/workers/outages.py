@@ -17,7 +17,8 @@ from gvm_trainer.workers.text import CallError
 T = TypeVar("T")
 Call = Callable[[], Awaitable[object]]
 """Raises CallError if it fails, and can be repeated."""
-_Finding = Literal["working", "recovered", "unknown"]
+_Finding = Literal["no_outage", "recovered", "unknown"]
+"""A failure counts against its call only with no_outage, and not if an outage has ended or the check cannot tell."""
 
 _RETRY_ALL_EVERY = 10
 """Waiting calls are retried after this many failed probes, in case the service is back but rejects the probes."""
@@ -56,7 +57,7 @@ class Service:
         self._probes: list[Call] = []
         self._random = random.Random(0)
         self._check: asyncio.Task[_Finding] | None = None
-        self._is_paused = self._has_advanced = self._is_given_up = False
+        self._is_paused = self._has_advanced = self._skips_checks = False
         self._num_running = self._num_successes = self._num_recoveries = 0
         together, few, alone = (asyncio.Semaphore(size) for size in (concurrency, 16, 1))
         self._places = (together, together, few, alone, alone)
@@ -93,12 +94,12 @@ class Service:
                     self._failing.add(call)
                 finding = "recovered" if self._num_recoveries > before else await self._examine(failure)
             num_outages += finding == "recovered"
-            num_failures += finding == "working"
+            num_failures += finding == "no_outage"
             may_pass = failure.is_timeout or failure.transient is not None
             if num_failures > (retries if may_pass else 0) or num_outages > _MOST_OUTAGES:
                 self._failing.discard(call)
                 raise failure
-            if finding == "working":
+            if finding == "no_outage":
                 await asyncio.sleep(backoff_seconds(num_failures))
             failure = None
 
@@ -111,7 +112,7 @@ class Service:
         """Note a success. The call may be kept as a probe."""
         if self._outage is None:
             return
-        self._has_advanced, self._is_given_up = True, False
+        self._has_advanced, self._skips_checks = True, False
         self._num_successes += 1
         self._failing.clear()
         if len(self._probes) < self._num_probes:
@@ -141,23 +142,23 @@ class Service:
 
     async def _examine(self, failure: CallError) -> _Finding:
         """Find out whether a failure is due to an outage. Calls that fail together share one check."""
-        if self._outage is None or self._is_given_up:
-            return "working"
+        if self._outage is None or self._skips_checks:
+            return "no_outage"
         may_be_outage = self._outage.has_worked and (failure.is_timeout or self._is_remote)
         if not (self._probes or may_be_outage or failure.transient is not None):
-            return "working"
+            return "no_outage"
         for is_fresh in (False, True):  # a probe that was sent before the failure does not show that the service works
             if self._check is None or self._check.done():
                 self._check, is_fresh = asyncio.create_task(self._run_check(self._outage, failure)), True
-            if (finding := await asyncio.shield(self._check)) != "working" or is_fresh:
+            if (finding := await asyncio.shield(self._check)) != "no_outage" or is_fresh:
                 break
         return finding
 
     async def _run_check(self, outage: Outage, failure: CallError) -> _Finding:
         if not self._probes and outage.seconds >= FIRST_CONTACT_SECONDS and len(self._failing) < self._fewest_failing:
             outage.end()
-            self._is_given_up = not outage.has_worked
-            return "working"
+            self._skips_checks = not outage.has_worked
+            return "no_outage"
         try:
             if not self._probes or (failure.transient is not None and failure.transient.is_throttled):
                 await self._pause(outage, failure)
@@ -172,7 +173,7 @@ class Service:
             if outage.has_worked:
                 raise
             outage.end()
-            self._is_given_up, finding = True, "working"
+            self._skips_checks, finding = True, "no_outage"
         finally:
             self._is_paused = False
         self._num_recoveries += finding == "recovered"
@@ -191,7 +192,7 @@ class Service:
             if error is not None and outage.num_failures % _RETRY_ALL_EVERY == 0:
                 return "unknown"
         outage.worked()
-        return "recovered" if is_down else "working"
+        return "recovered" if is_down else "no_outage"
 
     async def _pause(self, outage: Outage, failure: CallError) -> None:
         self._is_paused = True

@@ -126,7 +126,7 @@ def _shown_forms(prompt: str) -> Iterator[tuple[Form, str]]:
     """Each form that the prompt may be showing, with the text that shows it."""
     if any(not box["denial"] for box in _BOX.finditer(prompt)):
         yield BOX, ""
-    for form, wording in (*_enclosing(prompt), *_introducing(prompt)):
+    for form, wording in (*_enclosing_forms(prompt), *_introducing_forms(prompt)):
         is_other_part = _OTHER_WORD.search(form.before) and not _ANSWER_WORD.search(form.before)
         if not is_other_part and "boxed" not in form.before:
             yield form, wording
@@ -134,10 +134,12 @@ def _shown_forms(prompt: str) -> Iterator[tuple[Form, str]]:
         yield HASHES, ""
 
 
-def _enclosing(prompt: str) -> Iterator[tuple[Form, str]]:
+def _enclosing_forms(prompt: str) -> Iterator[tuple[Form, str]]:
+    """Forms with marks on both sides of the answer, such as tags, each with the text between the marks."""
     pairs = [[part for part in tags.groups() if part is not None] for tags in _TAGS.finditer(prompt)]
     for opening, name, content, closing in pairs:
-        if _ANSWER_WORD.search(name) or prompt.count(opening) == prompt.count(opening + content):  # else it holds input
+        # A tag whose content varies within the prompt holds input, unless its name means "answer".
+        if _ANSWER_WORD.search(name) or prompt.count(opening) == prompt.count(opening + content):
             yield Form(opening, closing), content
     for tag in _LONE_TAG.finditer(prompt):
         if (name := tag[1] or tag[2]).lower() == "answer" or f"</{name}>" not in prompt:
@@ -149,7 +151,7 @@ def _enclosing(prompt: str) -> Iterator[tuple[Form, str]]:
             yield Form(f'{{"{entry[1]}": "', '"}'), entry[0]
 
 
-def _introducing(prompt: str) -> Iterator[tuple[Form, str]]:
+def _introducing_forms(prompt: str) -> Iterator[tuple[Form, str]]:
     for quotation in _QUOTED.finditer(prompt):
         text = next(filter(None, quotation.groups())).strip()
         if label := re.match(r"(\w[\w ]{0,30}[:：]) ?(?!\()", text.replace("*", "")):
