@@ -29,6 +29,10 @@ spec:
     samplesPerPrompt: 1
   rollout:
     maxResponseTokens: 64
+    engineArgs: {block-size: 32}            # with the CPU default of 128, no two samples would share a prefill
+    env:
+    - {name: OMP_NUM_THREADS, value: "1"}
+    - {name: VLLM_CPU_KVCACHE_SPACE, value: "2"}
   learner:
     learningRate: 6.0e-4
     microBatchTokens: 1024
