@@ -10,8 +10,8 @@ spec:
     useChatTemplate: false
     promptTemplate: "Reverse the words.\npen hill cup => cup hill pen\nsea fox => fox sea\nant bell car day => day car bell ant\n{prompt} =>"
   reward: {type: exact}
-  algorithm: {name: grpo, maxIterations: 32, promptsPerIteration: 128, updatesPerIteration: 1, replay: {responsesPerIteration: 0}}
+  algorithm: {name: grpo, maxIterations: 48, promptsPerIteration: 128, updatesPerIteration: 1, replay: {responsesPerIteration: 0}}
   allocation: {policy: gvm_select, samplesPerPrompt: 0.5, measureVariance: false}   # 16 of the 128 prompts get four samples
   rollout: {maxResponseTokens: 8, stop: ["\n"]}
   learner: {learningRate: 2.0e-4, adamEpsilon: 1.0e-15}
-  evaluation: {everyIterations: 16, datasets: [{name: heldout, path: examples/reverse/eval.jsonl, temperature: 1.0, samples: 2}]}
+  evaluation: {everyIterations: 24, datasets: [{name: heldout, path: examples/reverse/eval.jsonl, temperature: 1.0, samples: 2}]}

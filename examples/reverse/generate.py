@@ -17,7 +17,7 @@ WORDS = (
     *("bus", "bag", "net", "oil", "sky", "tea", "blue", "town"),
 )
 LENGTHS = range(2, 7)
-NUM_EVAL, NUM_TRAIN = 130, 2050
+NUM_EVAL, NUM_TRAIN = 130, 260
 
 
 def draw_rows(num_rows: int, seed: int, split: str = "train") -> list[Row]:
