@@ -162,7 +162,7 @@ def test_the_launcher_says_that_it_waits_for_the_hub_and_then_goes_on(hub: Flaky
 
     heard = []
     monkeypatch.setattr("gvm_host.hub.time", SimpleNamespace(sleep=sleep))  # not the pauses of the hub's own client
-    with pytest.raises(SystemExit, match=r"torch\.distributed\.run"):
+    with pytest.raises(SystemExit, match=r"gvm_trainer\.process\.torchrun"):
         launch.main()
     assert heard[0]["stage"] == "waiting for the Hugging Face hub, attempt 2"
     assert "the run waits up to" in heard[0]["message"]
