@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 def read_tokenizer(model: Model) -> "PreTrainedTokenizerBase | None":
-    """The model's tokenizer. None if it cannot be had here, in which case `gvm validate` says why."""
+    """The model's tokenizer. None if it cannot be loaded here, in which case `gvm validate` says why."""
     if model.problem:
         return None
     try:
