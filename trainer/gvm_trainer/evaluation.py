@@ -7,8 +7,9 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from fractions import Fraction
 
+from gvm_api.figures.early_stop import recorded_stop_message
 from gvm_api.figures.evaluations import SetResults
-from gvm_api.iteration import EvaluationScore
+from gvm_api.iteration import EvaluationScore, IterationRecord
 from gvm_api.spec import EvaluationDataset, JobSpec
 from gvm_api.stopping import StoppingRule
 from gvm_trainer.environments.base import Environment
@@ -19,6 +20,7 @@ from gvm_trainer.rewards.given_answers import common_answers
 from gvm_trainer.rewards.watch import unjudged_message
 from gvm_trainer.rollouts.client import RolloutClient
 from gvm_trainer.rollouts.messages import SamplingParams
+from gvm_trainer.run_state import RunState
 from gvm_trainer.samples import Group
 from gvm_trainer.schedules.sampling import sample_by_rules
 
@@ -53,6 +55,22 @@ class Evaluator:
             if sets:
                 await asyncio.to_thread(self.records.write_evaluation, iteration, sets, results)
         return scores
+
+    def is_overdue(self, state: RunState) -> bool:
+        """Whether the run was stopped between an iteration's updates and the end of its evaluation."""
+        is_due = bool(self.spec.evaluation.datasets) and self.spec.evaluates_after(state.iteration)
+        return is_due and all(line.iteration != state.iteration for line in state.evaluations)
+
+    def early_stop_message(self, state: RunState) -> str:
+        """Why `evaluation.stop` ends the run after this iteration. Empty if the run goes on."""
+        if self.spec.evaluation.stop is None or not state.evaluations:
+            return ""
+        name = self.spec.evaluation.datasets[0].name
+        latest, record = state.evaluations[-1].scores.get(name), self.held_out[name].record
+        has_other_set = latest and record and latest.fingerprint not in (None, record.fingerprint)
+        if has_other_set or (latest and latest.code not in (None, self.code)):
+            return ""  # there is no score yet that still counts
+        return recorded_stop_message(self.spec, [*state.evaluations, IterationRecord(iteration=state.iteration)])
 
     def _summarise(self, dataset: EvaluationDataset, rows: Sequence[Group]) -> tuple[EvaluationScore, SetResults]:
         environment, parts = self.spec.environment, rows[0].prompt.rewards

@@ -14,7 +14,6 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
-from gvm_api.figures.early_stop import recorded_stop_message
 from gvm_api.iteration import EvaluationScore, IterationRecord, Synced
 from gvm_api.spec import JobSpec
 from gvm_trainer.checkpointing import Checkpointer
@@ -60,25 +59,10 @@ class TrainingLoop:
             StoppedError: the process was asked to stop, and has saved what it could.
         """
         state = await self.checkpointer.restore()
-        self.reporter.restart_stopwatch()
-        with self.reporter.timed("sync", shown_as="sync" if state.iteration else "first sync"):
-            await self.sync(state)
-        warnings = [*self.warnings, *self.policy_sync.warnings]
-        self.reporter.running([*warnings, *remarks(self.training, self.evaluator.held_out)])
-        if state.iteration == 0:
-            scores = await self.evaluator.run(0) if self.spec.evaluation.before_training else {}
-            state.first_score = next(iter(scores.values()), None)
-            self.reporter.write(self.reporter.with_times(IterationRecord(iteration=0, step=0, eval=scores), state), [])
-        elif self._lacks_evaluation(state):
-            scores = await self.evaluator.run(state.iteration)
-            state.note_scores(scores, self.spec.evaluation)
-            self.reporter.add_scores(scores)
-            await self.checkpointer.prune(state)
+        await self._start(state)
         with stopping.deferred(self.checkpointer.announce_stop):
             with suppress(StoppedError):
-                while state.iteration < self.spec.algorithm.max_iterations and not self._stop_message(state):
-                    if stopping.is_requested() and self._is_resumable(state):
-                        break
+                while self._continues(state):
                     await self._iterate(state)
                     self.checkpointer.check()
             self.reporter.stage("saving")
@@ -87,69 +71,22 @@ class TrainingLoop:
                 await self.checkpointer.save_on_stop()
                 raise StoppedError
         await self.checkpointer.save_final(state.iteration)
-        if message := self._stop_message(state):
+        if message := self.evaluator.early_stop_message(state):
             self.reporter.conclude(message)
 
-    def _lacks_evaluation(self, state: RunState) -> bool:
-        """Whether the run was stopped between an iteration's updates and the end of its evaluation."""
-        is_due = bool(self.spec.evaluation.datasets) and self.spec.evaluates_after(state.iteration)
-        return is_due and all(line.iteration != state.iteration for line in state.evaluations)
-
-    def _may_change_samples(self) -> bool:
-        """Whether a stop may save an iteration although the resumed run will sample from newer weights than this one.
-
-        Only with GPUs, whose samples are not repeatable anyway, and whose time is expensive.
-        """
-        return self.spec.rollout.resources.num_gpus > 0
-
-    def _is_resumable(self, state: RunState) -> bool:
-        """Whether this iteration may be saved. A resumed run gives the servers its weights, not any older ones."""
-        return self.spec.syncs_after(state.iteration) or state.iteration == 0 or self._may_change_samples()
-
-    def _cannot_wait_for_samples(self) -> bool:
-        return self._may_change_samples() or self.schedule.client.waiting is not None
-
-    def _stop_message(self, state: RunState) -> str:
-        if self.spec.evaluation.stop is None or not state.evaluations:
-            return ""
-        name = self.spec.evaluation.datasets[0].name
-        latest, record = state.evaluations[-1].scores.get(name), self.evaluator.held_out[name].record
-        has_other_set = latest and record and latest.fingerprint not in (None, record.fingerprint)
-        if has_other_set or (latest and latest.code not in (None, self.evaluator.code)):
-            return ""  # there is no score yet that still counts
-        return recorded_stop_message(self.spec, [*state.evaluations, IterationRecord(iteration=state.iteration)])
-
     async def _iterate(self, state: RunState) -> None:
-        spec, reporter = self.spec, self.reporter
-        reporter.restart_stopwatch()
+        """Sample, train, sync, evaluate and record."""
+        algorithm = self.spec.algorithm
+        self.reporter.restart_stopwatch()
         batch = await interruptible(self._sample(state)) if state.ahead is None else state.ahead
-        if spec.algorithm.max_staleness and batch.iteration < spec.algorithm.max_iterations:
+        if algorithm.max_staleness and batch.iteration < algorithm.max_iterations:
             trained, state.ahead = await self._train_while_sampling(state, batch)
         else:
             trained, state.ahead = await self._train(batch), None
         state.count(batch)
-        synced: Synced = Synced()
-        scores: dict[str, EvaluationScore] | None = None
-        with suppress(StoppedError):  # a resumed run does both
-            if spec.syncs_after(state.iteration):
-                with reporter.timed("sync"):
-                    synced = await interruptible(self.sync(state, batch.groups))
-            if spec.evaluates_after(state.iteration):
-                scores = await interruptible(self.evaluator.run(state.iteration))
-        if scores:
-            state.note_scores(scores, spec.evaluation)
-        line = reporter.record(state, batch, trained, synced, scores, num_dropped=self.training.num_dropped)
-        line = line.model_copy(update={"rejections": await asyncio.to_thread(self.reward_watch.rejections, batch)})
-        if (
-            state.best_iteration == state.iteration
-            or spec.checkpoints_after(state.iteration)
-            or self._stop_message(state)
-        ):
-            with reporter.timed("checkpoint"):
-                await self.checkpointer.save(state, reporter.with_times(line, state))
-        elif self._is_resumable(state):
-            await self.checkpointer.remember(state, reporter.with_times(line, state))
-        reporter.write(reporter.with_times(line, state), [rollout.num_generated for rollout in batch.rollouts])
+        synced = await self._sync_if_due(state, batch)
+        scores = await self._evaluate_if_due(state)
+        await self._record(state, batch, trained, synced, scores)
 
     async def _sample(self, state: RunState) -> SampledBatch:
         prompts = await self._next_prompts(state)
@@ -165,35 +102,11 @@ class TrainingLoop:
                 await recording
         return trained
 
-    async def _train_while_sampling(self, state: RunState, batch: SampledBatch) -> tuple[Trained, SampledBatch | None]:
-        """Train and send the new weights, while the servers draw the next rollouts from the policy that they have.
-
-        Everything that sampling needs from the learner and the allocator is read before training begins, and results
-        are reported after it has ended. So nothing depends on which of the two finishes first. The next rollouts
-        are None if a stop has abandoned them.
-        """
-        order_before, prompts = dict(state.order.state()), await self._next_prompts(state)
-        planning = self.schedule.plan(
-            prompts, iteration=batch.iteration + 1, policy_version=state.served_version, first_score=state.first_score
-        )
-        plan = await interruptible(planning, when=lambda: self._is_resumable(state) or self._cannot_wait_for_samples())
-        started = time.perf_counter()
-        async with beside(self.schedule.sample(plan)) as sampling:
-            trained = await self._train(batch)
-            training_seconds = time.perf_counter() - started
-            if self.spec.syncs_after(batch.iteration):
-                with self.reporter.timed("sync"), suppress(StoppedError):
-                    await interruptible(self.policy_sync.send_ahead(version=batch.iteration))
-            try:
-                with self.reporter.timed("main"):
-                    next_batch = await interruptible(sampling, when=self._cannot_wait_for_samples)
-            except StoppedError:
-                if not self._may_change_samples():
-                    raise
-                state.order = prompt_order(self.spec, self.training.sizes, order_before)
-                return trained, None
-        self.reporter.stopwatch.hide("main", min(training_seconds, next_batch.sampling_seconds))
-        return trained, await self._check_reward(await self.schedule.finish(next_batch))
+    async def _sync_if_due(self, state: RunState, batch: SampledBatch) -> Synced:
+        if self.spec.syncs_after(state.iteration):
+            with suppress(StoppedError), self.reporter.timed("sync"):  # a resumed run begins with a sync
+                return await interruptible(self.sync(state, batch.groups))
+        return Synced()
 
     async def sync(self, state: RunState, groups: Sequence[Group] = ()) -> Synced:
         """Load the policy of `state` into the servers, and compare them with the learner on the groups' tokens."""
@@ -204,6 +117,37 @@ class TrainingLoop:
         )
         state.served_version = state.iteration
         return synced
+
+    async def _evaluate_if_due(self, state: RunState) -> dict[str, EvaluationScore] | None:
+        if not self.spec.evaluates_after(state.iteration):
+            return None
+        try:
+            scores = await interruptible(self.evaluator.run(state.iteration))
+        except StoppedError:  # at once if the sync was abandoned; a resumed run makes up for it
+            return None
+        if scores:
+            state.note_scores(scores, self.spec.evaluation)
+        return scores
+
+    async def _record(
+        self,
+        state: RunState,
+        batch: SampledBatch,
+        trained: Trained,
+        synced: Synced,
+        scores: dict[str, EvaluationScore] | None,
+    ) -> None:
+        """Write the iteration's metrics, and a checkpoint if one is due."""
+        reporter = self.reporter
+        line = reporter.record(state, batch, trained, synced, scores, num_dropped=self.training.num_dropped)
+        line = line.model_copy(update={"rejections": await asyncio.to_thread(self.reward_watch.rejections, batch)})
+        is_best = state.best_iteration == state.iteration
+        if is_best or self.spec.checkpoints_after(state.iteration) or self.evaluator.early_stop_message(state):
+            with reporter.timed("checkpoint"):
+                await self.checkpointer.save(state, reporter.with_times(line, state))
+        elif self._is_resumable(state):
+            await self.checkpointer.remember(state, reporter.with_times(line, state))
+        reporter.write(reporter.with_times(line, state), [rollout.num_generated for rollout in batch.rollouts])
 
     async def _next_prompts(self, state: RunState) -> list[Prompt]:
         indices = state.order.draw(self.spec.algorithm.prompts_per_iteration)
@@ -218,3 +162,70 @@ class TrainingLoop:
         if notes := self.reward_watch.remarks(batch):
             self.reporter.warn("; ".join(notes))
         return batch
+
+    async def _start(self, state: RunState) -> None:
+        """Give the servers the policy, and evaluate it if the run is new or was stopped during an evaluation."""
+        self.reporter.restart_stopwatch()
+        with self.reporter.timed("sync", shown_as="sync" if state.iteration else "first sync"):
+            await self.sync(state)
+        warnings = [*self.warnings, *self.policy_sync.warnings]
+        self.reporter.running([*warnings, *remarks(self.training, self.evaluator.held_out)])
+        if state.iteration == 0:
+            scores = await self.evaluator.run(0) if self.spec.evaluation.before_training else {}
+            state.first_score = next(iter(scores.values()), None)
+            self.reporter.write(self.reporter.with_times(IterationRecord(iteration=0, step=0, eval=scores), state), [])
+        elif self.evaluator.is_overdue(state):
+            scores = await self.evaluator.run(state.iteration)
+            state.note_scores(scores, self.spec.evaluation)
+            self.reporter.add_scores(scores)
+            await self.checkpointer.prune(state)
+
+    def _continues(self, state: RunState) -> bool:
+        if state.iteration >= self.spec.algorithm.max_iterations or self.evaluator.early_stop_message(state):
+            return False
+        return not (stopping.is_requested() and self._is_resumable(state))
+
+    async def _train_while_sampling(self, state: RunState, batch: SampledBatch) -> tuple[Trained, SampledBatch | None]:
+        """Train and send the new weights, while the servers draw the next rollouts from the policy that they have.
+
+        Everything that sampling needs from the learner and the allocator is read before training begins, and results
+        are reported after it has ended. So nothing depends on which of the two finishes first. The next rollouts
+        are None if a stop has abandoned them.
+        """
+        order_before, prompts = dict(state.order.state()), await self._next_prompts(state)
+        planning = self.schedule.plan(
+            prompts, iteration=batch.iteration + 1, policy_version=state.served_version, first_score=state.first_score
+        )
+        plan = await interruptible(planning, when=lambda: self._is_resumable(state) or self._stop_abandons_samples())
+        started = time.perf_counter()
+        async with beside(self.schedule.sample(plan)) as sampling:
+            trained = await self._train(batch)
+            training_seconds = time.perf_counter() - started
+            if self.spec.syncs_after(batch.iteration):
+                with self.reporter.timed("sync"), suppress(StoppedError):
+                    await interruptible(self.policy_sync.send_ahead(version=batch.iteration))
+            try:
+                with self.reporter.timed("main"):
+                    next_batch = await interruptible(sampling, when=self._stop_abandons_samples)
+            except StoppedError:
+                if not self._may_resample():
+                    raise
+                state.order = prompt_order(self.spec, self.training.sizes, order_before)
+                return trained, None
+        self.reporter.stopwatch.hide("main", min(training_seconds, next_batch.sampling_seconds))
+        return trained, await self._check_reward(await self.schedule.finish(next_batch))
+
+    def _may_resample(self) -> bool:
+        """Whether a stop may save an iteration although the resumed run will sample from newer weights than this one.
+
+        Only with GPUs, whose samples are not repeatable anyway, and whose time is expensive.
+        """
+        return self.spec.rollout.resources.num_gpus > 0
+
+    def _is_resumable(self, state: RunState) -> bool:
+        """Whether this iteration may be saved. A resumed run gives the servers its weights, not any older ones."""
+        return self.spec.syncs_after(state.iteration) or state.iteration == 0 or self._may_resample()
+
+    def _stop_abandons_samples(self) -> bool:
+        """Whether a stop gives up the samples drawn ahead: they can be drawn again, or the servers are gone."""
+        return self._may_resample() or self.schedule.client.waiting is not None

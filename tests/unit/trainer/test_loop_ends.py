@@ -154,7 +154,9 @@ def test_a_run_is_running_during_its_first_evaluation_whose_score_reaches_the_sc
         "reward_watch": None,
         "updater": None,
         "policy_sync": SimpleNamespace(push=noting("sync", Synced()), warnings=[]),
-        "evaluator": SimpleNamespace(held_out={}, run=noting("evaluation", {"test": score})),
+        "evaluator": SimpleNamespace(
+            held_out={}, early_stop_message=lambda _: "", run=noting("evaluation", {"test": score})
+        ),
         "checkpointer": MagicMock(restore=noting("restore", RunState(order=PromptOrder(num_prompts=1, seed=0)))),
         "reporter": MagicMock(running=lambda _: events.append("Running"), timed=lambda *_, **__: nullcontext()),
     }
