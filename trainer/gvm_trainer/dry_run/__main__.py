@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 from gvm_trainer.dry_run.episodes import try_episodes
 from gvm_trainer.dry_run.findings import Finding, Request
-from gvm_trainer.dry_run.objective import try_functions, try_teacher
+from gvm_trainer.dry_run.objective import try_objective
 from gvm_trainer.dry_run.prompts import try_prompts
 from gvm_trainer.dry_run.rewards import try_rewards
 from gvm_trainer.dry_run.tokenizer import find_tokenizer
@@ -23,8 +23,7 @@ async def dry_run(request: Request, say: Callable[[Finding], None]) -> None:
     await try_rewards(request, attempts, say)
     try_weights(request, say)
     if request.trains:
-        await try_teacher(request, tokenizer, say)
-        try_functions(request, say)
+        await try_objective(request, tokenizer, say)
 
 
 def main() -> None:

@@ -14,7 +14,15 @@ if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
 
 
-async def try_teacher(
+async def try_objective(
+    request: Request, tokenizer: "PreTrainedTokenizerBase | None", say: Callable[[Finding], None]
+) -> None:
+    """Try the parts of `algorithm` that the user provides."""
+    await _try_teacher(request, tokenizer, say)
+    _try_functions(request, say)
+
+
+async def _try_teacher(
     request: Request, tokenizer: "PreTrainedTokenizerBase | None", say: Callable[[Finding], None]
 ) -> None:
     """Compare vocabularies and end tokens. Never downloads weights."""
@@ -63,7 +71,7 @@ def _compare_files(request: Request, tokenizer: "PreTrainedTokenizerBase", say: 
         say(Finding("warning", warning))
 
 
-def try_functions(request: Request, say: Callable[[Finding], None]) -> None:
+def _try_functions(request: Request, say: Callable[[Finding], None]) -> None:
     """Import each function and call it on made-up responses, as the learner does when it starts."""
     for field, name in request.spec.algorithm.own_functions.items():
         if not request.has_code:

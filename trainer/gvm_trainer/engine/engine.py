@@ -21,7 +21,7 @@ from torch import Tensor, nn
 from transformers.integrations.deepspeed import HfDeepSpeedConfig
 
 from gvm_api import resolved
-from gvm_api.spec import JobSpec, ModelSpec
+from gvm_api.spec import AlgorithmSpec, JobSpec, ModelSpec
 from gvm_host.model_source import locate
 from gvm_trainer.disk.checksums import Sums
 from gvm_trainer.engine.deepspeed_config import deepspeed_config
@@ -56,9 +56,9 @@ from gvm_trainer.engine.sketches import HeadSketch, SketchSum
 from gvm_trainer.engine.state.random_states import seed_everything
 from gvm_trainer.engine.state.saved_state import load_state, save_state
 from gvm_trainer.engine.update_stats import UpdateStats
-from gvm_trainer.estimator.choice import loss_of
 from gvm_trainer.images.placement import ModelInput
 from gvm_trainer.losses.batching import TokenBatch, TrainingBatch, collate, collate_sequences
+from gvm_trainer.losses.policy_loss import PolicyLoss
 from gvm_trainer.losses.stats import LossStats
 from gvm_trainer.losses.terms import TokenScores
 from gvm_trainer.process.hardware import RankFacts, survey
@@ -71,7 +71,13 @@ class Engine:
     Create it with `factory.engine.build_engine`. `hooks_of` is called once the policy is loaded, and may `load_frozen`.
     """
 
-    def __init__(self, spec: JobSpec, gang: Gang, hooks_of: Callable[["Engine"], Iterable[ForwardHook]]) -> None:
+    def __init__(
+        self,
+        spec: JobSpec,
+        gang: Gang,
+        loss_of: Callable[[AlgorithmSpec], PolicyLoss],
+        hooks_of: Callable[["Engine"], Iterable[ForwardHook]],
+    ) -> None:
         self.spec, self.gang = spec, gang
         seed_everything(spec.algorithm.seed)
         patch_deepspeed(gang.device)

@@ -41,12 +41,12 @@ def estimator_of(spec: JobSpec) -> Estimator:
 
 
 def loss_of(algorithm: AlgorithmSpec) -> PolicyLoss:
-    """The loss of a job. With `loss: clip`, the formula is the algorithm's own, or GRPO's with a teacher.
+    """The loss of a job, to which `factory.engine.build_loss` adds the optional methods.
 
     Raises:
         ValueError: the user's own loss cannot be used.
     """
-    formula = _LOSSES.get(algorithm.loss, ALGORITHMS["grpo" if algorithm.teacher else algorithm.name].loss)
+    formula = _LOSSES.get(algorithm.loss, ALGORITHMS[algorithm.name].loss)
     return PolicyLoss(
         formula=custom_loss(algorithm.loss) if "loss" in algorithm.own_functions else formula,
         clip=Clip(low=algorithm.clip_low, high=algorithm.clip_high, dual=algorithm.dual_clip, cap=algorithm.cispo_cap),
@@ -54,5 +54,4 @@ def loss_of(algorithm: AlgorithmSpec) -> PolicyLoss:
         importance_cap=algorithm.importance_cap,
         old_logprobs=algorithm.old_logprobs,
         mask_mismatch_above=algorithm.mask_mismatch_above,
-        teacher=algorithm.teacher,
     )

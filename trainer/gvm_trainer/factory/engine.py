@@ -1,27 +1,34 @@
-"""The engine of a job, with the hooks that its optional methods need."""
+"""The engine of a job, with the loss and the hooks that its optional methods need."""
 
 from collections.abc import Iterator
 
 from transformers import PreTrainedTokenizerBase
 
-from gvm_api.spec import JobSpec
+from gvm_api.spec import AlgorithmSpec, JobSpec
 from gvm_trainer.engine.engine import Engine
 from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.hooks import ForwardHook
+from gvm_trainer.estimator.choice import loss_of
 from gvm_trainer.extensions.baselines.extension import LikelyTokens
 from gvm_trainer.extensions.sketches.hook import Sketching
-from gvm_trainer.extensions.teacher.loaded import check_own_teacher
-from gvm_trainer.extensions.teacher.model import TeacherHook
+from gvm_trainer.extensions.teacher.loaded import TeacherHook, check_loaded_teacher
+from gvm_trainer.extensions.teacher.objective import distillation_loss
+from gvm_trainer.losses.policy_loss import PolicyLoss
 
 
 def check_auxiliary_models(spec: JobSpec, tokenizer: PreTrainedTokenizerBase) -> list[str]:
     """Check the models that the hooks will load, and return the warnings. Raises ValueError if one is unsuitable."""
-    return check_own_teacher(spec, tokenizer)
+    return check_loaded_teacher(spec, tokenizer)
 
 
 def build_engine(spec: JobSpec, gang: Gang) -> Engine:
     """Load the job's models. All ranks call this together."""
-    return Engine(spec, gang, _hooks)
+    return Engine(spec, gang, build_loss, _hooks)
+
+
+def build_loss(algorithm: AlgorithmSpec) -> PolicyLoss:
+    """`loss_of`, with the term of the job's teacher."""
+    return loss_of(algorithm) if algorithm.teacher is None else distillation_loss(algorithm, algorithm.teacher)
 
 
 def _hooks(engine: Engine) -> Iterator[ForwardHook]:

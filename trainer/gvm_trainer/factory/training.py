@@ -24,8 +24,8 @@ from gvm_trainer.extensions.baselines.weighted import Weighted
 from gvm_trainer.extensions.predictor.schedules import BudgetedPredictorSchedule, FullPredictorSchedule
 from gvm_trainer.extensions.replay.extension import Replay
 from gvm_trainer.extensions.sketches.reports import GradientReporter
-from gvm_trainer.extensions.teacher.advantage import with_teacher
 from gvm_trainer.extensions.teacher.extension import Distillation
+from gvm_trainer.extensions.teacher.objective import with_teacher
 from gvm_trainer.extensions.teacher.server import TeacherServer
 from gvm_trainer.extensions.tuning.schedule import TunedSchedule
 from gvm_trainer.extensions.tuning.tuner import Tuner

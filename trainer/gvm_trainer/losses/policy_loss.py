@@ -4,19 +4,32 @@ It is a sum, −Σ_a weight_a Σ_t term(a, t), so the total over micro-batches a
 is split.
 """
 
+from abc import ABC, abstractmethod
 from dataclasses import dataclass, field, replace
 from typing import Literal
 
 from torch import Tensor
 
-from gvm_api.spec.teacher import TeacherSpec
 from gvm_trainer.losses.batching import TrainingBatch
 from gvm_trainer.losses.control_variate import control_variate
-from gvm_trainer.losses.distillation import teacher_advantages
 from gvm_trainer.losses.importance import ImportanceWeights, importance_weights
 from gvm_trainer.losses.reference_kl import reference_kl_loss
 from gvm_trainer.losses.stats import LossStats, token_stats
 from gvm_trainer.losses.terms import Clip, TokenLoss, TokenScores, bounded_log_ratio, sequence_means, weighted_sum
+
+
+class AuxiliaryTerm(ABC):
+    """What an optional method adds to the objective."""
+
+    @abstractmethod
+    def with_advantages(self, scores: TokenScores, batch: TrainingBatch) -> TrainingBatch:
+        """The batch with the advantages that the formula should use."""
+
+    @abstractmethod
+    def add_to(
+        self, loss: Tensor, stats: LossStats, scores: TokenScores, batch: TrainingBatch
+    ) -> tuple[Tensor, LossStats]:
+        """The formula's loss and statistics with this term added."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -33,8 +46,7 @@ class PolicyLoss:
     """Whether the old log-probabilities in batches are the server's or the learner's."""
     mask_mismatch_above: float | None = None
     """See `masked`."""
-    teacher: TeacherSpec | None = None
-    """If set, either the scores hold the divergence from the teacher, or the batches hold its log-probabilities."""
+    auxiliary: AuxiliaryTerm | None = None
 
     def __call__(
         self, scores: TokenScores, batch: TrainingBatch, reference_logprobs: Tensor | None = None
@@ -53,20 +65,16 @@ class PolicyLoss:
         control = None if scores.likely is None else control_variate(scores, batch)
         if control is not None:
             batch = replace(batch, advantages=batch.advantages - control.values)
-        if self.teacher is not None and scores.teacher_kl is None:
-            from_teacher = teacher_advantages(scores.logprobs, batch.teacher_logprobs, self.teacher)
-            batch = replace(batch, advantages=batch.advantages + from_teacher)
+        if self.auxiliary is not None:
+            batch = self.auxiliary.with_advantages(scores, batch)
         terms = self.formula.terms(scores, batch, self.clip)
         importance = self._importance(scores, batch)
         values = terms.values if control is None else terms.values - control.sampled
         values = values if importance is None else values * importance.values
         values = values if control is None else values + control.exact  # it is not sampled, so it needs no correction
         loss, stats = -weighted_sum(values, batch), token_stats(scores, terms, importance)
-        if self.teacher is not None and scores.teacher_kl is not None:  # it is not sampled either
-            loss = loss + self.teacher.weight * weighted_sum(scores.teacher_kl, batch)
-            stats = replace(stats, teacher_kl=scores.teacher_kl.detach().sum())
-        elif self.teacher is not None:
-            stats = replace(stats, teacher_kl=(scores.logprobs.detach() - batch.teacher_logprobs).sum())
+        if self.auxiliary is not None:
+            loss, stats = self.auxiliary.add_to(loss, stats, scores, batch)
         if reference_logprobs is None:
             return loss, stats
         penalty, stats = reference_kl_loss(scores, batch, reference_logprobs, stats)

@@ -34,14 +34,14 @@ class TokenScores(NamedTuple):
     entropy: [R] entropy of the same distribution, nats, without gradient.
     likely: [R, K] log-probabilities of its K most likely tokens, differentiable; None unless requested.
     is_likely: [R] whether the token is one of them.
-    teacher_kl: [R] KL(π, π_teacher) at the token's position, differentiable; None unless the learner loads a teacher.
+    divergence: [R] KL divergence from another model at the token's position, differentiable; None unless requested.
     """
 
     logprobs: Tensor
     entropy: Tensor
     likely: Tensor | None = None
     is_likely: Tensor | None = None
-    teacher_kl: Tensor | None = None
+    divergence: Tensor | None = None
 
 
 class TokenTerms(NamedTuple):

@@ -129,6 +129,13 @@ _HAS_IMAGES = Expression(
     f"|| {filled('dataset.imageHosts').cel})",
 )
 
+
+def text_only(section: str) -> Rule:
+    """The rule that a job with this section has no images."""
+    fix = "remove it, or imageField and the fields for it"
+    return Rule(has(section) & _HAS_IMAGES, section, "does not work with images", fix)
+
+
 ACROSS_SECTIONS = (
     _names_exist("dataset.sources", "rewards", "reward.parts", is_list=True),
     _names_exist("evaluation.datasets", "rewards", "reward.parts", is_list=True),
@@ -139,10 +146,5 @@ ACROSS_SECTIONS = (
         "names the best checkpoint, which is not kept",
         "set storage.keepBest: true",
     ),
-    *(
-        Rule(
-            has(part) & _HAS_IMAGES, part, "does not work with images", "remove it, or imageField and the fields for it"
-        )
-        for part in ("environment", "algorithm.teacher")
-    ),
+    text_only("environment"),
 )

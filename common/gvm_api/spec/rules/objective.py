@@ -1,6 +1,7 @@
 """Rules for `algorithm`: its loss, baseline, advantage and teacher."""
 
 from gvm_api.rule import Rule, equals, has, number, value
+from gvm_api.spec.rules.data import text_only
 from gvm_api.spec.rules.rewards import IS_ADDRESS, names_function
 from gvm_api.spec.values import LOSSES, WITH_BASELINES
 
@@ -126,6 +127,7 @@ TEACHER_SOURCE = (
 )
 
 ACROSS_SECTIONS = (
+    text_only("algorithm.teacher"),
     Rule(
         has("algorithm.teacher") & has("algorithm.teacher.url") & ~equals("rollout.temperature", 1.0),
         "algorithm.teacher.url",

@@ -23,12 +23,12 @@ from gvm_api.spec import JobSpec
 from gvm_trainer.engine.grad_norms.gradients import score_batch
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.engine.sketches import HeadSketch, SketchSum
-from gvm_trainer.estimator.choice import loss_of
 from gvm_trainer.estimator.weighting import training_samples
 from gvm_trainer.extensions.baselines.base import Baseline, Responses
 from gvm_trainer.extensions.baselines.token import TokenFit, fit_token
 from gvm_trainer.extensions.baselines.weighted import Moments, WeightedFit, fit_weighted
-from gvm_trainer.extensions.teacher.model import Teacher
+from gvm_trainer.extensions.teacher.loaded import Teacher
+from gvm_trainer.factory.engine import build_loss
 from gvm_trainer.factory.training import build_estimator
 from gvm_trainer.losses.batching import collate
 from gvm_trainer.losses.control_variate import control_variate, examples
@@ -105,7 +105,7 @@ def each_alone(spec: JobSpec, fit: object, *, temperature: float = 1.0, rate: fl
 def estimate(spec: JobSpec, samples: list[TrainingSample], learner: TokenLogprobs) -> Tensor:
     batch = collate(samples)
     scores = learner(batch, num_likely=LIKELY if spec.algorithm.baseline == "token" else 0)
-    return -gradient(loss_of(spec.algorithm)(scores, batch)[0], learner)
+    return -gradient(build_loss(spec.algorithm)(scores, batch)[0], learner)
 
 
 def assert_same(found: Tensor, expected: Tensor) -> None:
@@ -151,7 +151,7 @@ def test_grpo_divides_by_the_expected_spread_but_not_by_a_tiny_one(baseline: str
 def test_off_policy_the_control_variate_leaves_the_clipped_objective_as_it_is() -> None:
     spec, learner = job(baseline="token"), policy(change=0.1)
     batch = collate(each_alone(spec, FITS["token"]))
-    scores, loss = learner(batch, num_likely=LIKELY), loss_of(spec.algorithm)
+    scores, loss = learner(batch, num_likely=LIKELY), build_loss(spec.algorithm)
     whole, stats = loss(scores, batch)
     parts = control_variate(scores, batch)
     plain, _ = loss(scores._replace(likely=None), replace(batch, advantages=batch.advantages - parts.values))
@@ -293,7 +293,7 @@ def loaded(spec: JobSpec, samples: list[TrainingSample], teacher: TokenLogprobs,
     """The gradient and the statistics with a teacher in the learner."""
     batch, learner = collate([replace(each, teacher_logprobs=None) for each in samples]), policy(temperature)
     own = Teacher(module=teacher.requires_grad_(False), head=(teacher.head.weight,), clip=spec.algorithm.teacher.clip)
-    loss, stats = loss_of(spec.algorithm)(learner(batch, divergence=own.read(batch, num_parts=2)), batch)
+    loss, stats = build_loss(spec.algorithm)(learner(batch, divergence=own.read(batch, num_parts=2)), batch)
     return -gradient(loss, learner), stats
 
 

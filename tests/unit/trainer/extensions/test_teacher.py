@@ -21,9 +21,9 @@ from gvm_trainer.dry_run.findings import Request
 from gvm_trainer.dry_run.weights import try_weights
 from gvm_trainer.engine.model.pretrained import load_pretrained
 from gvm_trainer.extensions.teacher.extension import noise_warning
-from gvm_trainer.extensions.teacher.loaded import check_own_teacher
+from gvm_trainer.extensions.teacher.loaded import check_loaded_teacher
+from gvm_trainer.extensions.teacher.objective import divergence
 from gvm_trainer.extensions.teacher.server import TeacherServer
-from gvm_trainer.losses.distillation import divergence
 from gvm_trainer.process.termination import InvalidInputError
 from gvm_trainer.prompts.job_problems import read_problems
 from gvm_trainer.samples import TrainingSample
@@ -56,13 +56,13 @@ def edited(folder, file, **changes):
 
 
 def test_a_teacher_with_the_same_tokens_is_accepted(tokenizer):
-    assert check_own_teacher(job({"path": str(EXAMPLES / "arithmetic/stronger_policy")}), tokenizer) == []
+    assert check_loaded_teacher(job({"path": str(EXAMPLES / "arithmetic/stronger_policy")}), tokenizer) == []
 
 
 def test_another_vocabulary_is_refused_with_a_token_that_differs(tokenizer):
     says = r"^spec\.algorithm\.teacher\.path: .* another vocabulary .* token \d+ is '.' for the teacher and '.' for the"
     with pytest.raises(ValueError, match=says):
-        check_own_teacher(job({"path": str(EXAMPLES / "sorting/policy")}), tokenizer)
+        check_loaded_teacher(job({"path": str(EXAMPLES / "sorting/policy")}), tokenizer)
 
 
 @pytest.mark.parametrize(
@@ -75,12 +75,12 @@ def test_another_vocabulary_is_refused_with_a_token_that_differs(tokenizer):
 )
 def test_a_teacher_that_cannot_score_the_policy_is_refused_with_the_cause(tokenizer, tmp_path, file, changes, says):
     with pytest.raises(ValueError, match=says) as refused:
-        check_own_teacher(edited(tmp_path, file, **changes), tokenizer)
+        check_loaded_teacher(edited(tmp_path, file, **changes), tokenizer)
     assert "spec.model" not in str(refused.value)
 
 
 def test_a_stop_token_that_only_the_teacher_has_gets_a_warning(tokenizer, tmp_path):
-    (warning,) = check_own_teacher(edited(tmp_path, "generation_config.json", eos_token_id=[1, 2]), tokenizer)
+    (warning,) = check_loaded_teacher(edited(tmp_path, "generation_config.json", eos_token_id=[1, 2]), tokenizer)
     assert "also stops at '<|user|>'" in warning
 
 
@@ -88,7 +88,7 @@ def test_a_stop_token_that_only_the_teacher_has_gets_a_warning(tokenizer, tmp_pa
 def test_end_tokens_of_base_and_chat_models(tmp_path, student, teacher, says):
     folders = [str(write_qwen(tmp_path / role, kind)) for role, kind in (("student", student), ("teacher", teacher))]
     spec = job({"path": folders[1]}, model={"path": folders[0]})
-    assert re.search(says, verdict(lambda: check_own_teacher(spec, AutoTokenizer.from_pretrained(folders[0]))))
+    assert re.search(says, verdict(lambda: check_loaded_teacher(spec, AutoTokenizer.from_pretrained(folders[0]))))
 
 
 @pytest.mark.parametrize(
@@ -128,13 +128,13 @@ def test_a_teacher_with_random_weights_gets_a_warning(tokenizer, is_random):
 
 def test_a_missing_teacher_is_named_by_its_own_field(tokenizer):
     with pytest.raises(ValueError, match=r"^spec\.algorithm\.teacher\.path: './absent' does not exist"):
-        check_own_teacher(job({"path": "./absent"}), tokenizer)
+        check_loaded_teacher(job({"path": "./absent"}), tokenizer)
 
 
 def test_another_chat_template_gets_a_warning(tokenizer, tmp_path):
     spec = edited(tmp_path, "config.json")
     (tmp_path / "teacher/chat_template.jinja").write_text("{{ messages[0].content }}=")
-    (warning,) = check_own_teacher(spec, tokenizer)
+    (warning,) = check_loaded_teacher(spec, tokenizer)
     assert "another chat template" in warning
 
 

@@ -30,7 +30,7 @@ _CHUNK_ELEMENTS = 1 << 28
 """Largest number of logits in a part: 1 GiB in float32. A few such parts exist at the same time."""
 
 Divergence = Callable[[Tensor, int], Tensor]
-"""From the log-probabilities [n, V] in a part of the head, and the part's number, to KL(π, π_teacher) [n]."""
+"""From the log-probabilities [n, V] in a part of the head, and the part's number, to the KL from another model [n]."""
 
 
 class TokenLogprobs(nn.Module):
@@ -103,7 +103,7 @@ class TokenLogprobs(nn.Module):
             tokens: prompts and responses.
             sketch: is given the responses' gradients, one row per sample.
             num_likely: also score this many of the most likely tokens at each position.
-            divergence: also compare with a teacher at each position.
+            divergence: also compare with another model at each position.
             without_head: stop before the head.
         """
         hidden = self._hidden(tokens)
@@ -113,14 +113,14 @@ class TokenLogprobs(nn.Module):
         cache: dict[int, HeadScores] = {}
         score = partial(self._scores, sketch=sketch, num_likely=num_likely, divergence=divergence, cache=cache)
         recomputed = partial(checkpoint, score, use_reentrant=False, preserve_rng_state=False)
-        # A single part's logits would be recomputed at once. A teacher's comparison keeps several times as much.
+        # A single part's logits would be recomputed at once. A divergence keeps several times as much.
         keeps_logits = num_parts == 1 and self.chunk_tokens is not None and divergence is None
         parts = [
             (score if keeps_logits else recomputed)(part, *part_columns)
             for part, part_columns in enumerate(zip(*(c.tensor_split(num_parts) for c in columns), strict=True))
         ]
-        logprobs, entropy, *teacher_kl = (torch.cat(column) for column in zip(*parts, strict=True))
-        scores = TokenScores(logprobs[:, 0], entropy, teacher_kl=teacher_kl[0] if teacher_kl else None)
+        logprobs, entropy, *kl = (torch.cat(column) for column in zip(*parts, strict=True))
+        scores = TokenScores(logprobs[:, 0], entropy, divergence=kl[0] if kl else None)
         if not num_likely:
             return scores
         ids = torch.cat([cached.ids for cached in cache.values()])

@@ -18,7 +18,7 @@ from gvm_trainer.engine.model.adapter import add_adapter
 from gvm_trainer.engine.model.policy_model import TokenLogprobs
 from gvm_trainer.engine.model.prefix_check import model_fault
 from gvm_trainer.engine.model.pretrained import switch_off_dropout
-from gvm_trainer.extensions.teacher.model import Teacher
+from gvm_trainer.extensions.teacher.loaded import Teacher
 from gvm_trainer.losses.batching import collate_sequences
 from gvm_trainer.losses.prefixes import PrefixTree, select_rows
 from gvm_trainer.samples import TokenSequence
@@ -142,7 +142,7 @@ def test_a_loaded_teacher_gives_the_same_divergence():
     module, policy = TokenLogprobs(model_of("qwen3")), TokenLogprobs(model_of("llama"), chunk_tokens=20)
     teacher = Teacher(module=module, head=tuple(module.head.parameters()), clip=10.0)
     shared, separate = (
-        policy(batch, divergence=teacher.read(batch, num_parts=policy.num_head_parts(batch))).teacher_kl
+        policy(batch, divergence=teacher.read(batch, num_parts=policy.num_head_parts(batch))).divergence
         for batch in (SHARED, SEPARATE)
     )
     assert separate.median() > 0.01
