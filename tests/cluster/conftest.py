@@ -132,8 +132,8 @@ class Bench:
         return True
 
     def status(self, name: str) -> Manifest:
-        found: Manifest = self.job(name).get("status") or {}
-        return found
+        status: Manifest = self.job(name).get("status") or {}
+        return status
 
     def phase(self, name: str) -> str:
         return str(self.status(name).get("phase", ""))
@@ -143,8 +143,8 @@ class Bench:
         return self.status(name)
 
     def condition(self, name: str, kind: str) -> Manifest:
-        found = [c for c in self.status(name).get("conditions", []) if c["type"] == kind]
-        return found[0] if found else {}
+        conditions = [c for c in self.status(name).get("conditions", []) if c["type"] == kind]
+        return conditions[0] if conditions else {}
 
     def until_condition(self, name: str, kind: str, **wanted: str) -> Manifest:
         """The condition as it was when it matched. It may have changed again since."""
@@ -237,10 +237,10 @@ class Bench:
         return self.objects(name) == all_objects(name)
 
     def events(self, name: str) -> list[Manifest]:
-        found = self._core.list_namespaced_event(self.namespace, field_selector=f"involvedObject.name={name}")
+        events = self._core.list_namespaced_event(self.namespace, field_selector=f"involvedObject.name={name}")
         return [
             {"reason": e.reason, "type": e.type, "message": e.message, "count": e.count}
-            for e in found.items
+            for e in events.items
             if e.involved_object.kind == "GVMTrainingJob"
         ]
 
@@ -446,9 +446,9 @@ def bench(crd: None) -> Iterator[Bench]:
 
 @pytest.fixture
 def allocator(bench: Bench, tmp_path: Path) -> Iterator[Allocator]:
-    found = Allocator(bench.namespace, tmp_path)
-    yield found
-    found.stop()
+    running_allocator = Allocator(bench.namespace, tmp_path)
+    yield running_allocator
+    running_allocator.stop()
 
 
 @pytest.fixture(scope="session")

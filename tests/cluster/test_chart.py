@@ -38,17 +38,17 @@ def kubectl(*arguments: str, stdin: str | None = None) -> subprocess.CompletedPr
 
 def get(kind: str, name: str, namespace: str | None = None) -> dict[str, Any]:
     where = ["-n", namespace] if namespace else []
-    found = kubectl("get", kind, name, *where, "-o", "json")
-    assert found.returncode == 0, found.stderr
-    document: dict[str, Any] = json.loads(found.stdout)
+    process = kubectl("get", kind, name, *where, "-o", "json")
+    assert process.returncode == 0, process.stderr
+    document: dict[str, Any] = json.loads(process.stdout)
     return document
 
 
 def exists(kind: str, name: str, namespace: str | None = None) -> bool:
     where = ["-n", namespace] if namespace else []
-    found = kubectl("get", kind, name, *where, "--ignore-not-found", "-o", "name")
-    assert found.returncode == 0, found.stderr
-    return bool(found.stdout)
+    process = kubectl("get", kind, name, *where, "--ignore-not-found", "-o", "name")
+    assert process.returncode == 0, process.stderr
+    return bool(process.stdout)
 
 
 def make_namespace() -> str:
@@ -144,14 +144,14 @@ def test_the_api_server_keeps_the_pod_as_it_was_rendered(
 def test_the_operator_may_do_its_work_and_never_read_secrets(
     helm: helm_python.Config, namespaces: list[str], watched: str
 ) -> None:
-    own, other = namespaces
+    home, other = namespaces
     where: Values = {
         "own": {},
         "given": {"watchNamespaces": [other]},
         "all": {"rbac": {"clusterWide": True}},
     }[watched]
     helm.install(CHART, RELEASE, {**WITHOUT_DEFINITION, **where})
-    reached = {"own": {own}, "given": {other}, "all": {own, other}}[watched]
+    reached = {"own": {home}, "given": {other}, "all": {home, other}}[watched]
     for namespace in namespaces:
         for verb, resource in [
             ("create", "deployments.apps"),
@@ -159,7 +159,7 @@ def test_the_operator_may_do_its_work_and_never_read_secrets(
             ("create", "secrets"),
             ("patch", f"gvmtrainingjobs.{GROUP}/status"),
         ]:
-            assert allowed(namespace, own, verb, resource) == (namespace in reached), (namespace, verb, resource)
+            assert allowed(namespace, home, verb, resource) == (namespace in reached), (namespace, verb, resource)
         for verb, resource in [
             ("get", "secrets"),
             ("list", "secrets"),
@@ -169,7 +169,7 @@ def test_the_operator_may_do_its_work_and_never_read_secrets(
             ("create", f"gvmtrainingjobs.{GROUP}"),
             ("create", "roles.rbac.authorization.k8s.io"),
         ]:
-            assert not allowed(namespace, own, verb, resource), (namespace, verb, resource)
+            assert not allowed(namespace, home, verb, resource), (namespace, verb, resource)
 
 
 def test_a_second_operator_for_a_namespace_is_refused(helm: helm_python.Config, plain: Values) -> None:

@@ -46,8 +46,8 @@ def example(**changes: Any) -> str:
 
 
 def test_a_schema_without_faults_is_accepted_as_structural(namespace: str) -> None:
-    found = json.loads(kubectl("get", "crd", JOBS, "-o", "json").stdout)
-    conditions = {c["type"]: (c["status"], c.get("message")) for c in found["status"]["conditions"]}
+    crd = json.loads(kubectl("get", "crd", JOBS, "-o", "json").stdout)
+    conditions = {c["type"]: (c["status"], c.get("message")) for c in crd["status"]["conditions"]}
     assert conditions["Established"][0] == "True"
     assert conditions.get("NonStructuralSchema", ("False", ""))[0] == "False", conditions["NonStructuralSchema"]
     assert kubectl("get", JOBS, "-n", namespace).returncode == 0

@@ -37,8 +37,8 @@ class Scene(Watched):
 
     def now(self, expr: str, *labels: str) -> dict[tuple[str, ...], float]:
         """Values at the end, by these labels."""
-        found = self.series(expr, is_instant=True)
-        return {tuple(each["metric"].get(x, "") for x in labels): float(each["values"][0][1]) for each in found}
+        series = self.series(expr, is_instant=True)
+        return {tuple(each["metric"].get(x, "") for x in labels): float(each["values"][0][1]) for each in series}
 
 
 def conflicts(bench: Any, operator: Any) -> float:
@@ -105,12 +105,12 @@ def scene(
 
 def check_jobs(scene: Scene, table: dict[str, str]) -> None:
     """The table of jobs; its queries by their letter."""
-    own, everybody = scene.namespace, ("runs", "waits", "fails", "rests")
+    namespace, everybody = scene.namespace, ("runs", "waits", "fails", "rests")
     assert scene.now(table["A"], "namespace", "job", "phase", "policy") == {
-        (own, "runs", "Running", "gvm"): 1,
-        (own, "waits", "Pending", "gvm"): 1,
-        (own, "fails", "Failed", "gvm"): 1,
-        (own, "rests", "Suspended", "gvm"): 1,
+        (namespace, "runs", "Running", "gvm"): 1,
+        (namespace, "waits", "Pending", "gvm"): 1,
+        (namespace, "fails", "Failed", "gvm"): 1,
+        (namespace, "rests", "Suspended", "gvm"): 1,
     }
     assert scene.now(table["B"], "job") == {(name,): 3 * (name == "runs") for name in everybody}
     assert scene.now(table["D"], "job") == {("runs",): 0.61}, "the others have no accuracy yet"
@@ -133,14 +133,14 @@ def check_alerts(scene: Scene) -> None:
     firing = {rule["alert"]: scene.now(rule["expr"], "namespace", "job", "reason") for rule in rules()}
     assert firing.pop("GVMJobFailed") == {(scene.namespace, "fails", ""): 1}
     assert firing.pop("GVMOperatorReconcileErrors").keys() == {("gvm-system", "", "Conflict")}
-    assert {alert: found for alert, found in firing.items() if found} == {}
+    assert {alert: series for alert, series in firing.items() if series} == {}
 
 
-def check_variables_and_annotations(scene: Scene, found: dict[str, Any]) -> None:
-    for variable in (each for each in found["templating"]["list"] if each["type"] == "query"):
+def check_variables_and_annotations(scene: Scene, dashboard: dict[str, Any]) -> None:
+    for variable in (each for each in dashboard["templating"]["list"] if each["type"] == "query"):
         assert variable["query"]["query"] == "label_values(gvm_job_phase, namespace)"
         assert scene.prometheus.ask("label/namespace/values", **{"match[]": "gvm_job_phase"}) == [scene.namespace]
-    for annotation in found["annotations"]["list"]:
+    for annotation in dashboard["annotations"]["list"]:
         assert {each["metric"]["job"] for each in scene.series(annotation["expr"])} <= {"fails"}
 
 

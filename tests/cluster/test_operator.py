@@ -63,24 +63,24 @@ def test_the_children_are_those_that_gvm_render_prints(bench, operator, wait) ->
     for child in rendered:
         if child["kind"] == "Secret":
             continue
-        found = bench.cluster.get(child["kind"], bench.namespace, child["metadata"]["name"])
-        owner = found["metadata"]["ownerReferences"][0]
+        stored = bench.cluster.get(child["kind"], bench.namespace, child["metadata"]["name"])
+        owner = stored["metadata"]["ownerReferences"][0]
         assert (owner["kind"], owner["uid"], owner["controller"]) == ("GVMTrainingJob", given["metadata"]["uid"], True)
-        assert_within(child, found, child["kind"])
+        assert_within(child, stored, child["kind"])
 
 
-def assert_within(wanted: Any, found: Any, path: str) -> None:
+def assert_within(wanted: Any, stored: Any, path: str) -> None:
     """All that is wanted is there; the API server adds defaults."""
     if isinstance(wanted, dict):
         for key, value in wanted.items():
-            assert key in found or not value, f"{path}.{key}"
-            assert_within(value, found.get(key, value), f"{path}.{key}")
+            assert key in stored or not value, f"{path}.{key}"
+            assert_within(value, stored.get(key, value), f"{path}.{key}")
     elif isinstance(wanted, list):
-        assert len(wanted) == len(found), path
+        assert len(wanted) == len(stored), path
         for index, value in enumerate(wanted):
-            assert_within(value, found[index], f"{path}[{index}]")
+            assert_within(value, stored[index], f"{path}[{index}]")
     else:
-        assert str(wanted) == str(found), path
+        assert str(wanted) == str(stored), path
 
 
 def test_invalid_job_is_reported_and_creates_nothing_until_fixed(bench, operator, wait, drop_rules) -> None:
@@ -459,8 +459,8 @@ def test_a_job_made_anew_under_the_same_name_starts_from_nothing(bench, operator
 
     def all_are_new() -> bool:
         kinds = ("ConfigMap", "Deployment", "Job", "NetworkPolicy", "PersistentVolumeClaim", "Service")
-        found = [item for kind in kinds for item in bench.cluster.list(kind).items]
-        owners = {item["metadata"]["ownerReferences"][0]["uid"] for item in found}
+        children = [item for kind in kinds for item in bench.cluster.list(kind).items]
+        owners = {item["metadata"]["ownerReferences"][0]["uid"] for item in children}
         return bench.has_all_objects("a") and owners == {bench.job("a")["metadata"]["uid"]}
 
     wait(all_are_new, what="children of the new job")

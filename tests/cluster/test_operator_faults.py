@@ -54,8 +54,8 @@ def test_a_status_that_the_api_server_refuses_is_written_when_it_is_accepted_aga
     status["properties"]["checkpoints"]["maxLength"] = 1
 
     def refused() -> float:
-        found = operator.metrics()
-        return sum(n for series, n in found.items() if "GVMTrainingJob/status" in series and 'code="422"' in series)
+        metrics = operator.metrics()
+        return sum(n for series, n in metrics.items() if "GVMTrainingJob/status" in series and 'code="422"' in series)
 
     try:
         bench.kubectl("apply", "-f", "-", stdin=json.dumps(broken))

@@ -90,8 +90,8 @@ def admit(bench: Any, flavor: str) -> None:
 
 def said(bench: Any, kind: str) -> str:
     """Status and reason of a condition of the Workload."""
-    found = bench.cluster.get("Workload", bench.namespace, NAME).get("status", {}).get("conditions", [])
-    return next((f"{each['status']} {each['reason']}" for each in found if each["type"] == kind), "")
+    conditions = bench.cluster.get("Workload", bench.namespace, NAME).get("status", {}).get("conditions", [])
+    return next((f"{each['status']} {each['reason']}" for each in conditions if each["type"] == kind), "")
 
 
 def test_queued_job_waits_for_admission_is_preempted_and_frees_its_quota(

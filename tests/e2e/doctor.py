@@ -33,18 +33,18 @@ def three_servers(job: Manifest, folder: Path) -> None:
 def missing_config_map(job: Manifest, folder: Path) -> None:
     """It is named without waiting for the timeout."""
     job["spec"]["code"] = {"path": "task", "configMap": "absent"}
-    found = failure(job, folder)["found"]
-    assert '"absent" not found' in found, found
-    assert "--timeout" not in found, found
+    finding = failure(job, folder)["found"]
+    assert '"absent" not found' in finding, finding
+    assert "--timeout" not in finding, finding
 
 
 def no_node(job: Manifest, folder: Path) -> None:
     """A node may still come, so it waits, and then says for what."""
     for role in ("rollout", "learner"):
         job["spec"][role]["nodeSelector"] = {"pool": "absent"}
-    found = failure(job, folder, "--timeout=20")["found"]
-    assert "--timeout 20" in found, found
-    assert "selector" in found, found
+    finding = failure(job, folder, "--timeout=20")["found"]
+    assert "--timeout 20" in finding, finding
+    assert "selector" in finding, finding
 
 
 def volume_not_shared(job: Manifest, folder: Path) -> None:

@@ -91,8 +91,12 @@ def wrong_image(report: Manifest, folder: Path) -> None:
     apply(job, folder)
 
     def is_named() -> bool:
-        found = [c for c in status("wrong").get("conditions", []) if c["type"] == "RolloutReady"]
-        return bool(found) and found[0]["reason"] == "ImagePullBackOff" and "has-this" in found[0]["message"]
+        conditions = [c for c in status("wrong").get("conditions", []) if c["type"] == "RolloutReady"]
+        return (
+            bool(conditions)
+            and conditions[0]["reason"] == "ImagePullBackOff"
+            and "has-this" in conditions[0]["message"]
+        )
 
     begun = time.perf_counter()
     until(is_named, 30, "the wrong image in the status")

@@ -13,7 +13,7 @@ import yaml
 
 ROOT = Path(__file__).parents[2]
 NAMESPACE, SYSTEM, RELEASE = "gvm-e2e", "gvm-e2e-system", "gvm"
-"""Of the jobs, and of the operator."""
+"""The namespace of the jobs, that of the operator, and the name of its Helm release."""
 ITERATIONS = 16
 START_SECONDS = 900
 """How long a job's pods may take to start, while those of the other scenarios start on the same cores."""
@@ -46,8 +46,8 @@ def apply(job: Manifest, folder: Path) -> None:
 
 def status(name: str = "arithmetic") -> Manifest:
     """A job's status."""
-    found: Manifest = json.loads(kubectl("get", "gvmjob", name, "-o", "json")).get("status") or {}
-    return found
+    job_status: Manifest = json.loads(kubectl("get", "gvmjob", name, "-o", "json")).get("status") or {}
+    return job_status
 
 
 def condition(kind: str, name: str = "arithmetic") -> Manifest:
@@ -68,8 +68,8 @@ def until_running() -> None:
 
 def names(kinds: str, namespace: str = NAMESPACE) -> list[str]:
     """kind/name of what is in a namespace."""
-    found = run("kubectl", "-n", namespace, "get", kinds, "-o", "name", "--ignore-not-found").split()
-    return [each.replace(".apps", "").replace(".batch", "") for each in found]
+    resources = run("kubectl", "-n", namespace, "get", kinds, "-o", "name", "--ignore-not-found").split()
+    return [each.replace(".apps", "").replace(".batch", "") for each in resources]
 
 
 def workloads(job: str, kinds: str = "deployments") -> list[str]:

@@ -41,8 +41,8 @@ def main() -> None:
             with step("cluster", report):
                 stack.callback(subprocess.run, [f"{options.cluster}/down"], check=True, stdout=subprocess.DEVNULL)
                 subprocess.run([f"{options.cluster}/up"], check=True, stdout=subprocess.DEVNULL)
-                found = subprocess.run([f"{options.cluster}/kubeconfig"], check=True, capture_output=True, text=True)
-                os.environ["KUBECONFIG"] = found.stdout.strip()
+                process = subprocess.run([f"{options.cluster}/kubeconfig"], check=True, capture_output=True, text=True)
+                os.environ["KUBECONFIG"] = process.stdout.strip()
         everything(report, options, stack.enter_context(tidied()))
     report["total_seconds"] = round(time.perf_counter() - begun, 1)
     print(json.dumps(report))

@@ -90,9 +90,9 @@ def until_succeeded(iterations: int) -> None:
 
 def evaluate(folder: Path) -> None:
     """The trained model, read from the job's volume, has the accuracy that the job has measured."""
-    (found,) = json.loads(gvm("eval", "job.yaml", "--model=checkpoints/final", "--json", folder=folder))
-    low, high = found["interval"]
-    assert low < status(NAME)["progress"]["accuracy"] < high, (found, status(NAME))
+    (evaluation,) = json.loads(gvm("eval", "job.yaml", "--model=checkpoints/final", "--json", folder=folder))
+    low, high = evaluation["interval"]
+    assert low < status(NAME)["progress"]["accuracy"] < high, (evaluation, status(NAME))
 
 
 def download(folder: Path, earlier: list[Manifest]) -> None:

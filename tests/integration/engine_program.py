@@ -184,8 +184,10 @@ def baseline_case(policy: Path, baseline: str, stage: int, gang: Gang) -> dict[s
     plain["algorithm"] = {"name": "grpo", "baseline": baseline, "maskMismatchAbove": 3.2}
     plain["allocation"] = {"measureVariance": False}
     plain["rollout"]["temperature"] = 0.7
-    own = TokenBaseline(-0.5, 2.0, 0.1, tuple(np.random.default_rng(1).normal(size=10) * 0.3))
-    given = [replace(sample, token_baseline=own if baseline == "token" else None) for sample in samples()[:7]]
+    token_baseline = TokenBaseline(-0.5, 2.0, 0.1, tuple(np.random.default_rng(1).normal(size=10) * 0.3))
+    given = [
+        replace(sample, token_baseline=token_baseline if baseline == "token" else None) for sample in samples()[:7]
+    ]
     engine = build_engine(JobSpec.model_validate(plain), gang)
     result = {"spec": engine.spec, "samples": given, "raw": engine.score(given, None, False, 1.0)[0]}
     result["updates"] = [engine.update(given)]
@@ -228,8 +230,8 @@ def resumed_case(spec: JobSpec, gang: Gang, directory: Path) -> dict[str, Any]:
 
 def next_update(engine: Engine) -> dict[str, Any]:
     draws: list[Any] = [None] * engine.gang.size
-    own = (random.random(), float(np.random.random()), float(torch.rand(())))
-    dist.all_gather_object(draws, own, group=engine.gang.control)
+    rank_draws = (random.random(), float(np.random.random()), float(torch.rand(())))
+    dist.all_gather_object(draws, rank_draws, group=engine.gang.control)
     return {
         "draws": draws,
         "update": asdict(engine.update(samples())),
@@ -252,15 +254,15 @@ def prefetching_case(policy: Path, stage: int, gang: Gang) -> list[torch.Tensor]
     After a few equal passes ZeRO 3 expects the next to be the same, and fetches its weights ahead.
     """
     engine = build_engine(spec(policy, stage, 100_000, gradientCheckpointing=True), gang)
-    found = []
+    norms_and_weights = []
     for num_updates in (1, 2, 3):
         for with_norms in (False, True):
             for _ in range(num_updates):
                 engine.update(samples()[:4])
             scores, _ = engine.score(sequences()[:2], None, with_norms)
-            found.append(torch.tensor([score.grad_norm or 0.0 for score in scores]))
-            found.append(torch.cat([weight.flatten() for weight in weights_of(engine).values()]))
-    return found
+            norms_and_weights.append(torch.tensor([score.grad_norm or 0.0 for score in scores]))
+            norms_and_weights.append(torch.cat([weight.flatten() for weight in weights_of(engine).values()]))
+    return norms_and_weights
 
 
 def accumulation_case(policy: Path, stage: int, gang: Gang, **learner: Any) -> tuple[float, ...]:

@@ -129,38 +129,38 @@ def case(folder: Path, name: str, gang: Gang) -> dict:
     job, out, held = spec(folder, name), folder / sys.argv[1] / name, pretend_cuda.gpu_bytes()
     engine, batch = build_engine(job, gang), samples(job)
     pretend_cuda.COUNTS.clear()  # the engine has tried the kernel
-    found = {"device": gang.device.type, "logprobs": [each.logprobs for each in engine.score(batch, None, False)[0]]}
-    found["features"] = engine.prompt_features([each.prompt_token_ids for each in batch])
-    found["norms"] = engine.score(batch, np.ones((len(batch), 2)), True)[1]
-    found["layer_inputs"] = watch_layer_inputs(engine)
+    report = {"device": gang.device.type, "logprobs": [each.logprobs for each in engine.score(batch, None, False)[0]]}
+    report["features"] = engine.prompt_features([each.prompt_token_ids for each in batch])
+    report["norms"] = engine.score(batch, np.ones((len(batch), 2)), True)[1]
+    report["layer_inputs"] = watch_layer_inputs(engine)
     updates = [engine.update(batch), engine.update(batch[:1])]  # in the second, a rank has no sample
-    found["weights"] = sync(engine, out / "shards")
+    report["weights"] = sync(engine, out / "shards")
     if job.learner.zero_stage == 2 and not name.endswith("resident"):  # as with rollout.colocate
         gc.collect()
-        found["bytes"] = [pretend_cuda.gpu_bytes() - held]
+        report["bytes"] = [pretend_cuda.gpu_bytes() - held]
         engine.leave_gpu()
         gc.collect()
-        found["bytes"].append(pretend_cuda.gpu_bytes() - held)
+        report["bytes"].append(pretend_cuda.gpu_bytes() - held)
         engine.take_gpu()
     engine.save_state(str(out)).result()
     engine.save_model(str(out / "model"))
     updates.append(engine.update(batch))
     engine.load_state(str(out))
     updates.append(engine.update(batch))
-    found["grad_norms"] = [update.grad_norm for update in updates]
+    report["grad_norms"] = [update.grad_norm for update in updates]
     group = [replace(sample, prompt_token_ids=prompt(job, 0, list(range(3, 23)))) for sample in batch]
-    found["warnings"], found["group_grad_norms"] = engine.warnings, []
+    report["warnings"], report["group_grad_norms"] = engine.warnings, []
     for shares in (engine.shares_prefixes, False):
         engine.load_state(str(out))
         engine.shares_prefixes = shares
-        found["group_grad_norms"].append(engine.update(group).grad_norm)
-    found["shared_flash_attention"] = pretend_cuda.COUNTS["flash attention with longer keys, backward"]
-    found["collectives"] = [None] * gang.size
-    dist.all_gather_object(found["collectives"], pretend_cuda.COLLECTIVES, group=gang.control)
-    found["flash_attention"] = pretend_cuda.COUNTS["flash attention, backward"]
+        report["group_grad_norms"].append(engine.update(group).grad_norm)
+    report["shared_flash_attention"] = pretend_cuda.COUNTS["flash attention with longer keys, backward"]
+    report["collectives"] = [None] * gang.size
+    dist.all_gather_object(report["collectives"], pretend_cuda.COLLECTIVES, group=gang.control)
+    report["flash_attention"] = pretend_cuda.COUNTS["flash attention, backward"]
     pretend_cuda.COLLECTIVES.clear()
     pretend_cuda.COUNTS.clear()
-    return found
+    return report
 
 
 def watch_layer_inputs(engine: Engine) -> list[bool]:

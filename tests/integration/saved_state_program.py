@@ -56,8 +56,8 @@ def save_as_0_1_0(engine, gang, directory):
 def save_as_0_2_0(engine, gang, directory):
     with mock.patch.object(optimizer_state, "_link_round_robin"):
         save_state(engine, gang, directory, num_updates=2).result()
-    own = directory / f"state/{gang.rank:04}.pt"
-    torch.save({key: value for key, value in torch.load(own).items() if key != "is_linked"}, own)
+    rank_file = directory / f"state/{gang.rank:04}.pt"
+    torch.save({key: value for key, value in torch.load(rank_file).items() if key != "is_linked"}, rank_file)
 
 
 def save_as_today(engine, gang, directory):
@@ -132,12 +132,12 @@ def main(folder):
         loaded = weights(resumed)
         step(resumed)
         differences[name] = [float(d.abs().max()) for d in (loaded - saved, weights(resumed) - weights(first))]
-    found = {
+    report = {
         "differences": differences,
         "shares": [share_read(zero, gang, folder / f"large-{zero}") for zero in ("2", "3")],
         "error": error_of_a_full_disk(gang, folder / "full"),
     }
-    (folder / f"{gang.rank}.json").write_text(json.dumps(found))
+    (folder / f"{gang.rank}.json").write_text(json.dumps(report))
     gang.close()
 
 

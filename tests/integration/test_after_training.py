@@ -64,7 +64,9 @@ def test_a_lora_run_is_trained_further_and_its_exported_adapter_scores_as_in_the
     assert [line["eval"] for line in metrics(run_dir)[:2]] == [line["eval"] for line in first]
     gvm("export", run_dir, adapter, "--checkpoint", "final", "--format", "adapter")
     models = ("--model", "examples/arithmetic/policy", "--model", adapter)
-    found = json.loads(gvm("eval", job, "--run-dir", run_dir, "--json", *models))
-    for result, line in zip(found, (first[0], metrics(run_dir)[-1]), strict=True):
+    evaluations = json.loads(gvm("eval", job, "--run-dir", run_dir, "--json", *models))
+    for result, line in zip(evaluations, (first[0], metrics(run_dir)[-1]), strict=True):
         assert result["accuracy"] == pytest.approx(line["eval"]["heldout"]["accuracy"], abs=1 / 64)
-    assert found[1]["difference"]["value"] == pytest.approx(found[1]["accuracy"] - found[0]["accuracy"])
+    assert evaluations[1]["difference"]["value"] == pytest.approx(
+        evaluations[1]["accuracy"] - evaluations[0]["accuracy"]
+    )

@@ -43,12 +43,12 @@ def seen(run) -> Watched:
     """The run as Prometheus saw it, up to the last moment at which the learner was scraped."""
     if not HAS_PROMETHEUS:
         pytest.skip(NO_PROMETHEUS)
-    found = run.prometheus.ask("query_range", query="gvm_iteration", start=run.started, end=time.time(), step=1)
-    assert found["result"], "the learner was never scraped"
+    iterations = run.prometheus.ask("query_range", query="gvm_iteration", start=run.started, end=time.time(), step=1)
+    assert iterations["result"], "the learner was never scraped"
     return Watched(
         prometheus=run.prometheus,
         start=run.started,
-        end=max(float(moment) for moment, _ in found["result"][0]["values"]),
+        end=max(float(moment) for moment, _ in iterations["result"][0]["values"]),
         variables={"namespace": "default", "job": "watched"},
     )
 
@@ -78,19 +78,19 @@ def test_fleet_dashboard_has_data_for_its_learner_queries(seen: Watched) -> None
 def test_variables_offer_the_run(seen: Watched) -> None:
     for variable in board("training")["templating"]["list"]:
         if variable["type"] == "query":
-            found = re.fullmatch(r"label_values\((.*), (\w+)\)", variable["query"]["query"])
-            assert found
+            match = re.fullmatch(r"label_values\((.*), (\w+)\)", variable["query"]["query"])
+            assert match
             answer = seen.prometheus.ask(
-                f"label/{found[2]}/values",
-                **{"match[]": seen.view.fill(found[1]), "start": seen.start, "end": seen.end},
+                f"label/{match[2]}/values",
+                **{"match[]": seen.view.fill(match[1]), "start": seen.start, "end": seen.end},
             )
             assert answer == [seen.view.values[variable["name"]]]
 
 
 def test_every_process_is_scraped_with_its_job_labels(seen: Watched) -> None:
-    found = {each["metric"]["role"]: each["metric"] for each in seen.series("up == 1")}
-    assert found.keys() == {"rollout", "allocator", "learner"}
-    assert {(labels["namespace"], labels["job"]) for labels in found.values()} == {("default", "watched")}
+    labels_by_role = {each["metric"]["role"]: each["metric"] for each in seen.series("up == 1")}
+    assert labels_by_role.keys() == {"rollout", "allocator", "learner"}
+    assert {(labels["namespace"], labels["job"]) for labels in labels_by_role.values()} == {("default", "watched")}
     foreign = seen.series('{__name__=~"gvm_.+|vllm:.+", exported_job!=""} or {__name__=~"gvm_.+", job!="watched"}')
     assert foreign == []
 
@@ -99,8 +99,8 @@ def test_figures_agree_with_the_run_s_own_records(run, seen: Watched) -> None:
     lines = metrics(run.run_dir)
 
     def value(expr: str) -> float:
-        (found,) = seen.series(expr, is_instant=True)
-        return float(found["values"][-1][1])
+        (series,) = seen.series(expr, is_instant=True)
+        return float(series["values"][-1][1])
 
     # The learner may end before its last iteration is scraped.
     iteration = int(value("gvm_iteration"))
@@ -133,8 +133,8 @@ def test_a_job_has_few_series_and_iterations_add_none(run, seen: Watched) -> Non
         """Most series of ours while this iteration was the last one."""
         ours = f'{{__name__=~"gvm_.+", __name__!~"{LATE}"}}'
         expr = f"count({ours}) and on () (gvm_iteration == {iteration})"
-        (found,) = seen.series(expr)
-        return max(float(value) for _, value in found["values"])
+        (series,) = seen.series(expr)
+        return max(float(value) for _, value in series["values"])
 
     # The first iteration has no stored responses yet, and so no age of them.
     assert count(run.num_iterations - 1) == count(2) < 500

@@ -241,15 +241,15 @@ def test_updates_with_shared_prefixes_equal_plain_pytorchs(run: tuple[Path, Resu
 
 @pytest.mark.parametrize("case", ["token2", "token3", "weighted"])
 def test_fitted_baselines_and_mask_match_a_single_batch_in_one_process(run: tuple[Path, Results], case: str) -> None:
-    found, model = run[1]["cases"][case], load(run[0] / "policy")
-    for sample, score in zip(found["samples"], found["raw"], strict=True):
+    measurements, model = run[1]["cases"][case], load(run[0] / "policy")
+    for sample, score in zip(measurements["samples"], measurements["raw"], strict=True):
         np.testing.assert_allclose(score.logprobs, token_logprobs(model, sample).detach(), atol=1e-4)
-    policy, batch = TokenLogprobs(model, temperature=0.7), collate(found["samples"])
+    policy, batch = TokenLogprobs(model, temperature=0.7), collate(measurements["samples"])
     sketch = SketchSum(HeadSketch(num_vocab=18, width=32, seed=0), num_samples=7)
     scores = policy(batch, sketch, num_likely=0 if case == "weighted" else NUM_LIKELY)
-    loss = loss_of(found["spec"].algorithm)
+    loss = loss_of(measurements["spec"].algorithm)
     loss(scores, batch)[0].backward()
-    first, alone = found["updates"]
+    first, alone = measurements["updates"]
     grad_norm = nn.utils.clip_grad_norm_(model.parameters(), MAX_GRAD_NORM).item()
     assert first.grad_norm == pytest.approx(grad_norm, rel=2e-4)
     assert first.masked.tolist() == loss.masked(scores, batch).tolist()
@@ -258,7 +258,7 @@ def test_fitted_baselines_and_mask_match_a_single_batch_in_one_process(run: tupl
     np.testing.assert_allclose(first.for_baseline, measured, rtol=1e-3, atol=1e-4)
     assert (first.sketches, len(alone.for_baseline), len(alone.masked)) == (None, 1, 1)
     norm = cast(Any, model).model.norm.weight  # Adam's first step is g / (|g| + ε) of the learning rate
-    step = (norm - found["weights"]["model.norm.weight"]) / first.learning_rate
+    step = (norm - measurements["weights"]["model.norm.weight"]) / first.learning_rate
     torch.testing.assert_close(step, norm.grad / (norm.grad.abs() + 1e-3), rtol=0.0, atol=5e-3)
 
 
@@ -346,11 +346,11 @@ def test_features_of_prompts_are_what_the_head_reads_at_the_end_and_on_average(
     with torch.no_grad():
         for name, parameter in model.named_parameters():
             parameter.copy_(results["weights"][name])
-        for place, (sample, found) in enumerate(zip(run[1]["samples"], results["features"], strict=True)):
+        for place, (sample, features) in enumerate(zip(run[1]["samples"], results["features"], strict=True)):
             prompt = torch.tensor([sample.prompt_token_ids[: 1 + place % 5]])
             hidden = model(input_ids=prompt, output_hidden_states=True).hidden_states[-1][0]
             expected = torch.cat([hidden[-1], hidden.mean(dim=0)])
-            torch.testing.assert_close(torch.from_numpy(found), expected, rtol=0.0, atol=2e-5)
+            torch.testing.assert_close(torch.from_numpy(features), expected, rtol=0.0, atol=2e-5)
     assert results["features"].dtype == np.float32
     assert results["features_of_one"].shape == (1, 64), "a rank without a prompt takes part"
 
@@ -404,8 +404,8 @@ def test_bfloat16_trains_as_float32_does_to_its_precision(run: tuple[Path, Resul
 
 
 def test_weights_that_zero_3_has_begun_to_fetch_can_be_read(run: tuple[Path, Results]) -> None:
-    for found, expected in zip(run[1]["cases"]["prefetching3"], run[1]["cases"]["prefetching2"], strict=True):
-        torch.testing.assert_close(found, expected, rtol=1e-3, atol=1e-4)
+    for at_stage_3, expected in zip(run[1]["cases"]["prefetching3"], run[1]["cases"]["prefetching2"], strict=True):
+        torch.testing.assert_close(at_stage_3, expected, rtol=1e-3, atol=1e-4)
 
 
 def test_bfloat16_takes_the_same_steps_on_every_zero_stage(run: tuple[Path, Results]) -> None:

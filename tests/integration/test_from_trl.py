@@ -55,8 +55,8 @@ def test_both_jobs_train_with_the_files_that_the_page_shows(folder: Path) -> Non
         }
         for index, row in enumerate(example_rows("calculator", "eval")[:16])
     ]
-    for split, own in (("train", rows[:8]), ("test", rows[8:])):
-        pq.write_table(pa.Table.from_pylist(own), folder / f"gsm8k/{split}.parquet")
+    for split, split_rows in (("train", rows[:8]), ("test", rows[8:])):
+        pq.write_table(pa.Table.from_pylist(split_rows), folder / f"gsm8k/{split}.parquet")
     for name, changes in (("trl", {"environment.concurrency": 16}), ("verl", ON_A_LAPTOP)):
         job = yaml.safe_load((folder / f"{name}.yaml").read_text())
         set_fields(job["spec"], changes | {"algorithm.maxIterations": 1})

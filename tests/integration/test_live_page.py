@@ -64,7 +64,7 @@ Open = Callable[..., Any]
 @pytest.fixture
 def open_page(browser: Any, run: Run) -> Iterator[Open]:
     """Opens the page; no test passes that saw a request to elsewhere, an error or a violation of the policy."""
-    found: list[str] = []
+    violations: list[str] = []
     pages = []
 
     def open_one(url: str = "", *, may_fail: bool = False, width: int = 1280, **media: Any) -> Any:
@@ -76,15 +76,15 @@ def open_page(browser: Any, run: Run) -> Iterator[Open]:
 
         def watch(request: Any) -> None:
             if not request.url.startswith((f"{run.origin}/", "data:")):
-                found.append(f"request to {request.url}")
+                violations.append(f"request to {request.url}")
 
         page.on("request", watch)
-        page.on("pageerror", lambda error: found.append(f"page error: {error}"))
+        page.on("pageerror", lambda error: violations.append(f"page error: {error}"))
 
         def hear(message: Any) -> None:
             is_expected = (may_fail or not run.is_up) and message.text.startswith("Failed to load resource")
             if message.type in ("error", "warning") and not is_expected:
-                found.append(f"console: {message.text}")
+                violations.append(f"console: {message.text}")
 
         page.on("console", hear)
         page.goto(url or run.url)
@@ -93,7 +93,7 @@ def open_page(browser: Any, run: Run) -> Iterator[Open]:
     yield open_one
     for page in pages:
         page.close()
-    assert found == []
+    assert violations == []
 
 
 def expect(page: Any, selector: str, text: str) -> None:

@@ -32,9 +32,9 @@ def test_logprobs_and_gradient_norms_are_those_of_the_cpu() -> None:
     )
     policy = TokenLogprobs(Qwen2ForCausalLM(config).eval())
     batch = collate_tokens([([3, 4], list(range(10, 60))), ([5], list(range(100, 130)))])
-    found = []
+    scores_by_device = []
     for device in ("cpu", "cuda"):
         scores = score_batch(policy.to(device), batch.to(device), parameters="embeddings")
-        found.append([scores.logprobs.cpu(), scores.sq_norms.cpu()])
-    for on_cpu, on_gpu in zip(*found, strict=True):
+        scores_by_device.append([scores.logprobs.cpu(), scores.sq_norms.cpu()])
+    for on_cpu, on_gpu in zip(*scores_by_device, strict=True):
         torch.testing.assert_close(on_gpu, on_cpu, rtol=1e-3, atol=1e-4)

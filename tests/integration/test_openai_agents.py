@@ -57,8 +57,8 @@ def test_recipe_gets_a_reward_for_any_policy_behaviour_and_sends_no_traces(tmp_p
 
     rollouts = asyncio.run(play())
     assert [each.message for each in rollouts] == [""] * len(EPISODES)
-    found = [(each.reward, each.episode.num_turns, each.episode.events) for each in rollouts]
-    assert found == [each[1:] for each in EPISODES]
+    episodes = [(each.reward, each.episode.num_turns, each.episode.events) for each in rollouts]
+    assert episodes == [each[1:] for each in EPISODES]
     assert {each.starts for each in rollouts} == {(0,)}, "each episode is one sequence"
     assert not [each for each in warnings if "ignored" in each]
     assert "A TRACE BEGAN" not in capfd.readouterr().err

@@ -56,9 +56,9 @@ ALL = [
 
 
 def write_models(folder: Path) -> Path:
-    for kind, own in MODELS.items():
+    for kind, overrides in MODELS.items():
         torch.manual_seed(0)
-        config = AutoConfig.for_model(kind, **SMALL, **own)
+        config = AutoConfig.for_model(kind, **SMALL, **overrides)
         AutoModelForCausalLM.from_config(config, dtype=torch.bfloat16).save_pretrained(folder / kind)
     AutoModelForCausalLM.from_config(AutoConfig.for_model(**WIDE)).save_pretrained(folder / "wide")
     return folder
@@ -79,20 +79,20 @@ def run(device: str, folder: Path, names: list[str], *, num_ranks: int = 1) -> d
     return torch.load(folder / f"{device}.pt", weights_only=False)
 
 
-def check(name: str, found: dict) -> None:
-    first, *others = found["collectives"]
-    assert found["device"] == "cuda"
+def check(name: str, report: dict) -> None:
+    first, *others = report["collectives"]
+    assert report["device"] == "cuda"
     assert first
     assert all(each == first for each in others)
-    assert (found["flash_attention"] > 0) == (name != "qwen3_5")  # its linear attention needs padding
-    assert found["warnings"] == []
-    assert found["shared_flash_attention"] > 0 or name == "qwen3_5" or name.startswith("images")  # too long to share
-    shared, separate = found["group_grad_norms"]
+    assert (report["flash_attention"] > 0) == (name != "qwen3_5")  # its linear attention needs padding
+    assert report["warnings"] == []
+    assert report["shared_flash_attention"] > 0 or name == "qwen3_5" or name.startswith("images")  # too long to share
+    shared, separate = report["group_grad_norms"]
     assert shared == pytest.approx(separate, rel=0.02)
-    assert all(0 < norm < np.inf for norm in found["grad_norms"])
-    assert found["grad_norms"][-1] == found["grad_norms"][-2], "the same update, before and after loading the state"
+    assert all(0 < norm < np.inf for norm in report["grad_norms"])
+    assert report["grad_norms"][-1] == report["grad_norms"][-2], "the same update, before and after loading the state"
     if name == "zero2":  # the first engine of its process, so that no other one is freed meanwhile
-        before, after = found["bytes"]
+        before, after = report["bytes"]
         assert after < 0.1 * before
 
 

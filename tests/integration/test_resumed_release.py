@@ -53,15 +53,15 @@ def records(run_dir: Path) -> list[dict[str, Any]]:
 def shape(checkpoint: Path) -> dict[str, Any]:
     """Names of a checkpoint's files, of their tensors with types, and of the parts of loop.json."""
     files = [path for path in checkpoint.rglob("*") if path.is_file()]
-    found: dict[str, Any] = {str(path.relative_to(checkpoint)): None for path in files}
-    for name in found:
+    layout: dict[str, Any] = {str(path.relative_to(checkpoint)): None for path in files}
+    for name in layout:
         if name.endswith(".safetensors"):
             with safe_open(checkpoint / name, framework="numpy") as content:
-                found[name] = {key: content.get_slice(key).get_dtype() for key in content.keys()}  # noqa: SIM118
+                layout[name] = {key: content.get_slice(key).get_dtype() for key in content.keys()}  # noqa: SIM118
     loop = json.loads((checkpoint / "loop.json").read_text())
     snapshot = loop["allocator"]["state"]
     state = {"snapshot": sorted(snapshot), "columns": snapshot["columns"], "ahead": sorted(loop["ahead"])}
-    return {**found, "loop.json": {"parts": sorted(loop), **state}}
+    return {**layout, "loop.json": {"parts": sorted(loop), **state}}
 
 
 @pytest.mark.parametrize("archive", ARCHIVES, ids=release_of)

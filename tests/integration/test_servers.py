@@ -282,13 +282,13 @@ def test_a_server_as_a_teacher_gives_the_logprobs_of_transformers(servers: Serve
 
 
 def test_a_server_that_does_not_suit_the_policy_is_refused_as_a_teacher(servers: Servers) -> None:
-    own, longer = (AutoTokenizer.from_pretrained(servers.path) for _ in range(2))
+    same, longer = (AutoTokenizer.from_pretrained(servers.path) for _ in range(2))
     longer.add_tokens(["<think>"])
     for spec, tokenizer, says in (
-        (teacher_job(servers.http), longer, f"another vocabulary than the policy: token {len(own)} is '' for the"),
+        (teacher_job(servers.http), longer, f"another vocabulary than the policy: token {len(same)} is '' for the"),
         (teacher_job(servers.http), AutoTokenizer.from_pretrained(servers.path, eos_token="#"), "not end a response"),
-        (teacher_job(servers.http, model="large"), own, "teacher.model: is large, but the server has policy"),
-        (teacher_job(servers.http, max_response_tokens=248), own, "takes 256 tokens, but .* needs 257"),
+        (teacher_job(servers.http, model="large"), same, "teacher.model: is large, but the server has policy"),
+        (teacher_job(servers.http, max_response_tokens=248), same, "takes 256 tokens, but .* needs 257"),
     ):
         with pytest.raises(ValueError, match=says):
             asyncio.run(taught(spec, tokenizer))

@@ -18,12 +18,12 @@ def call(command, file, *options):
 
 
 def test_a_probe_finds_what_is_known_of_arithmetic(tmp_path):
-    code, found = call("probe", short_job(tmp_path, "probed", algorithm={"name": "grpo"}))
-    assert (code, found["numSamples"], sum(found["promptsByAccepted"])) == (0, 512, 128)
-    assert found["accepted"]["count"] / 512 == pytest.approx(0.5, abs=0.1)
-    assert found["rejected"]["gradNorm"]["median"] > 3 * found["accepted"]["gradNorm"]["median"]
-    assert found["forecast"]["breadth"]["low"] > 1.5
-    assert found["settings"]["algorithm"]["baseline"] == "weighted"
+    code, probe = call("probe", short_job(tmp_path, "probed", algorithm={"name": "grpo"}))
+    assert (code, probe["numSamples"], sum(probe["promptsByAccepted"])) == (0, 512, 128)
+    assert probe["accepted"]["count"] / 512 == pytest.approx(0.5, abs=0.1)
+    assert probe["rejected"]["gradNorm"]["median"] > 3 * probe["accepted"]["gradNorm"]["median"]
+    assert probe["forecast"]["breadth"]["low"] > 1.5
+    assert probe["settings"]["algorithm"]["baseline"] == "weighted"
     assert list((tmp_path / "runs").iterdir()) == []
 
 
@@ -43,6 +43,6 @@ def test_the_doctor_names_a_broken_reward_and_a_small_volume_and_passes_the_rest
     assert (code, set(others)) == (1, {"reward", "volume"}), checks
     assert "no such column" in others["reward"]["remedy"]
     assert "keepLast" in others["volume"]["remedy"]
-    found = {check["name"]: check["found"] for check in checks}
-    assert "GB/s between 2 ranks" in found["all-reduce"]
-    assert "vllm 0.32" in found["versions"]
+    findings = {check["name"]: check["found"] for check in checks}
+    assert "GB/s between 2 ranks" in findings["all-reduce"]
+    assert "vllm 0.32" in findings["versions"]

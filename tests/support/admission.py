@@ -71,9 +71,9 @@ class ApiServer:
 
     def defaulted(self, job: Mapping[str, Any]) -> dict[str, Any]:
         """A job with nulls dropped and defaults filled in."""
-        found: dict[str, Any] = copy.deepcopy(dict(job))
-        _fill_in(found, self._root)
-        return found
+        manifest: dict[str, Any] = copy.deepcopy(dict(job))
+        _fill_in(manifest, self._root)
+        return manifest
 
     def nodes(self) -> list[tuple[str, Schema]]:
         """Path and schema of everything in a job, e.g. spec.evaluation.datasets[].name."""
@@ -188,14 +188,14 @@ def _strict(node: Schema) -> Schema:
 
 def _doubles(value: Any, node: Schema, path: str) -> list[Refusal]:
     """Entries of a list by names of which two have the same, or of a set of which two are the same."""
-    found = []
+    refusals = []
     for place, each, its_node in _values(value, node, path):
         for key in its_node.get("x-kubernetes-list-map-keys", ()) if isinstance(each, list) else ():
             keys = [entry.get(key) for entry in each if isinstance(entry, dict)]
-            found += [Refusal(place, f"duplicate {key} {name!r}") for name in {k for k in keys if keys.count(k) > 1}]
+            refusals += [Refusal(place, f"duplicate {key} {name!r}") for name in {k for k in keys if keys.count(k) > 1}]
         if its_node.get("x-kubernetes-list-type") == "set" and len(set(each)) < len(each):
-            found.append(Refusal(place, "duplicate entry"))
-    return found
+            refusals.append(Refusal(place, "duplicate entry"))
+    return refusals
 
 
 def _cel(value: Any, node: Schema) -> Any:

@@ -104,7 +104,7 @@ class FakeCluster:
     def list(self, kind: str) -> Listing:
         self.fault("list", kind, "")
         with self._lock:
-            items = [copy.deepcopy(found) for (its, *_), found in self.objects.items() if its == kind]
+            items = [copy.deepcopy(manifest) for (its, *_), manifest in self.objects.items() if its == kind]
             return Listing(items=items, resource_version=self._count)
 
     def get(self, kind: str, namespace: str, name: str) -> Manifest:
@@ -131,16 +131,16 @@ class FakeCluster:
     def patch(self, kind: str, namespace: str, name: str, change: Manifest, *, subresource: str = "") -> Manifest:
         self.fault("patch", f"{kind}/{subresource}" if subresource else kind, name)
         with self._lock:
-            found = self._at(kind, namespace, name)
-            version = found["metadata"]["resourceVersion"]
+            manifest = self._at(kind, namespace, name)
+            version = manifest["metadata"]["resourceVersion"]
             if change.get("metadata", {}).get("resourceVersion", version) != version:
                 raise ClusterError(409, "Conflict", "the object has been modified")
             if subresource:
                 change = {subresource: change[subresource]}
             else:
                 self._log("patch", kind, name)
-            self._change(found, _plain(change))
-            return copy.deepcopy(found)
+            self._change(manifest, _plain(change))
+            return copy.deepcopy(manifest)
 
     def patch_status(self, job: Manifest, status: Manifest) -> Manifest:
         metadata = job["metadata"]
@@ -150,11 +150,11 @@ class FakeCluster:
     def delete(self, kind: str, namespace: str, name: str, *, uid: str = "", force: bool = False) -> None:
         self.fault("delete", kind, name)
         with self._lock:
-            found = self.objects.get((kind, namespace, name))
-            if found is None or (uid and found["metadata"]["uid"] != uid):
+            manifest = self.objects.get((kind, namespace, name))
+            if manifest is None or (uid and manifest["metadata"]["uid"] != uid):
                 return
             self._log("delete", kind, name)
-            self._remove(found, force=force)
+            self._remove(manifest, force=force)
             self._collect_garbage()
 
     def record(self, event: Manifest) -> None:
@@ -194,8 +194,8 @@ class FakeCluster:
 
     def hold(self, objects: _Manifests) -> None:
         """Be a cluster that had these objects, from another cluster's `objects`."""
-        self.objects = {_key(found): copy.deepcopy(found) for found in objects}
-        self._count = max(int(found["metadata"]["resourceVersion"]) for found in objects)
+        self.objects = {_key(manifest): copy.deepcopy(manifest) for manifest in objects}
+        self._count = max(int(manifest["metadata"]["resourceVersion"]) for manifest in objects)
 
     # What is there.
 
@@ -216,7 +216,7 @@ class FakeCluster:
 
     def pods(self, role: str = "") -> _Manifests:
         with self._lock:
-            pods = [found for (kind, *_), found in self.objects.items() if kind == "Pod"]
+            pods = [manifest for (kind, *_), manifest in self.objects.items() if kind == "Pod"]
         return [pod for pod in pods if role in ("", pod["metadata"]["labels"][ROLE_LABEL])]
 
     def active_pods(self, role: str = "") -> _Manifests:
@@ -233,11 +233,11 @@ class FakeCluster:
         for _ in range(num_steps):
             with self._lock:
                 self._run_kubelet()
-                for (kind, *_), found in tuple(self.objects.items()):
+                for (kind, *_), manifest in tuple(self.objects.items()):
                     if kind == "Deployment":
-                        self._run_deployment(found)
+                        self._run_deployment(manifest)
                     elif kind == "Job":
-                        self._run_job(found)
+                        self._run_job(manifest)
                 self._collect_garbage()
             self.wait(1)
 
@@ -317,8 +317,8 @@ class FakeCluster:
         elif phases == ["Succeeded"] * size:
             self._finish(job, "Complete", "CompletionsReached")
 
-    def _made_at(self, found: Manifest) -> datetime:
-        return datetime.fromisoformat(found["metadata"]["creationTimestamp"])
+    def _made_at(self, manifest: Manifest) -> datetime:
+        return datetime.fromisoformat(manifest["metadata"]["creationTimestamp"])
 
     def _finish(self, job: Manifest, kind: str, reason: str) -> None:
         condition = {"type": kind, "status": "True", "reason": reason, "lastTransitionTime": stamp(self.now)}
@@ -339,42 +339,42 @@ class FakeCluster:
 
     def _collect_garbage(self) -> None:
         while True:
-            uids = {found["metadata"]["uid"] for found in self.objects.values()}
+            uids = {manifest["metadata"]["uid"] for manifest in self.objects.values()}
             orphans = [
-                found
-                for found in self.objects.values()
-                if _owner(found) and _owner(found) not in uids and not _is_going(found)
+                manifest
+                for manifest in self.objects.values()
+                if _owner(manifest) and _owner(manifest) not in uids and not _is_going(manifest)
             ]
             if not orphans:
                 return
-            for found in orphans:
-                self._remove(found)
+            for manifest in orphans:
+                self._remove(manifest)
 
-    def _remove(self, found: Manifest, *, force: bool = False) -> None:
+    def _remove(self, manifest: Manifest, *, force: bool = False) -> None:
         """A pod that holds resources is told to stop; all else is gone at once."""
-        if found["kind"] == "Pod" and is_active(found) and not force:
-            if not _is_going(found):
-                found["metadata"]["deletionTimestamp"] = stamp(self.now)
-                self._touch(found)
+        if manifest["kind"] == "Pod" and is_active(manifest) and not force:
+            if not _is_going(manifest):
+                manifest["metadata"]["deletionTimestamp"] = stamp(self.now)
+                self._touch(manifest)
         else:
-            self.objects.pop(_key(found), None)
+            self.objects.pop(_key(manifest), None)
             self._count += 1
 
-    def _change(self, found: Manifest, change: Manifest) -> None:
-        before = copy.deepcopy(found)
-        _merge_patch(found, change)
-        if found != before:
-            self._touch(found)
+    def _change(self, manifest: Manifest, change: Manifest) -> None:
+        before = copy.deepcopy(manifest)
+        _merge_patch(manifest, change)
+        if manifest != before:
+            self._touch(manifest)
 
-    def set_status(self, found: Manifest, status: Manifest) -> None:
+    def set_status(self, manifest: Manifest, status: Manifest) -> None:
         """What an object's controller says of it."""
-        if found.get("status") != status:
-            found["status"] = copy.deepcopy(status)
-            self._touch(found)
+        if manifest.get("status") != status:
+            manifest["status"] = copy.deepcopy(status)
+            self._touch(manifest)
 
-    def _touch(self, found: Manifest) -> None:
+    def _touch(self, manifest: Manifest) -> None:
         self._count += 1
-        found["metadata"]["resourceVersion"] = str(self._count)
+        manifest["metadata"]["resourceVersion"] = str(self._count)
 
     def _at(self, kind: str, namespace: str, name: str) -> Manifest:
         try:
@@ -418,7 +418,7 @@ class FakeOperator:
             progress=self.progress,
         )
         named = ((each, self.cluster.objects.get((each.kind, "", each.name))) for each in queueing.references(observed))
-        return replace(observed, shared={each: found for each, found in named if found})
+        return replace(observed, shared={each: manifest for each, manifest in named if manifest})
 
     def decide(self) -> ReconcileResult:
         return desired(self.observed(), operator=self.settings, token="t0k3n")

@@ -34,8 +34,8 @@ class Watched:
         """The answer to PromQL with its variables filled in."""
         query = self.view.fill(expr)
         if is_instant:
-            found = self.prometheus.ask("query", query=query, time=self.end)["result"]
-            return [{"metric": each["metric"], "values": [each["value"]]} for each in found]
+            instant_vector = self.prometheus.ask("query", query=query, time=self.end)["result"]
+            return [{"metric": each["metric"], "values": [each["value"]]} for each in instant_vector]
         answer = self.prometheus.ask("query_range", query=query, start=self.start, end=self.end, step=1)
         return list(answer["result"])
 
@@ -54,8 +54,8 @@ def _has_numbers(series: list[dict[str, Any]]) -> bool:
 
 def board(name: str) -> dict[str, Any]:
     """A dashboard as the chart ships it."""
-    found: dict[str, Any] = json.loads((CHART / f"dashboards/{name}.json").read_text())
-    return found
+    dashboard: dict[str, Any] = json.loads((CHART / f"dashboards/{name}.json").read_text())
+    return dashboard
 
 
 @functools.cache
@@ -65,8 +65,8 @@ def alert_groups() -> list[dict[str, Any]]:
         values = {"watchNamespaces": ["research"], "monitoring": {"prometheusRule": {"enabled": True}}}
         rendered = chart.render(values, name="gvm-operator", namespace="gvm-system")
     (text,) = (text for path, text in rendered.items() if path.endswith("prometheusrule.yaml"))
-    found: list[dict[str, Any]] = next(iter(yaml_format.load_all(text)))["spec"]["groups"]
-    return found
+    groups: list[dict[str, Any]] = next(iter(yaml_format.load_all(text)))["spec"]["groups"]
+    return groups
 
 
 def rules() -> Iterator[dict[str, Any]]:

@@ -11,7 +11,7 @@ WORK = {
     "without_gradient": 400,
 }
 COST = {"prefill": 500.0, "generation": 1000.0, "training": 2000.0, "replay": 1000.0}
-"""Of WORK at PRICES: 11, 22, 44 and 22 %."""
+"""The cost of WORK at PRICES: 11, 22, 44 and 22 %."""
 PRICES = {"prefilled": 0.5, "trained": 2.0}
 
 MESSAGES = [

@@ -77,18 +77,18 @@ def write_image_model(folder: Path, kind: str) -> Path:
 
 def _processor(kind: str) -> tuple[dict, dict]:
     if kind == "gemma3":
-        own = {"image_processor_type": "Gemma3ImageProcessor", "size": {"height": 28, "width": 28}}
-        return own, {"processor_class": "Gemma3Processor", "image_seq_length": 4}
+        image_processor = {"image_processor_type": "Gemma3ImageProcessor", "size": {"height": 28, "width": 28}}
+        return image_processor, {"processor_class": "Gemma3Processor", "image_seq_length": 4}
     if kind == "idefics3":
-        own = {"size": {"longest_edge": 128}, "max_image_size": {"longest_edge": 64}}
+        image_processor = {"size": {"longest_edge": 128}, "max_image_size": {"longest_edge": 64}}
         whole = {"processor_class": "Idefics3Processor", "image_seq_len": 4}
-        return own | {"image_processor_type": "Idefics3ImageProcessor"}, whole
-    own = {
+        return image_processor | {"image_processor_type": "Idefics3ImageProcessor"}, whole
+    image_processor = {
         "patch_size": 14 if kind.startswith("qwen2") else 16,
         "size": {"shortest_edge": 2**10, "longest_edge": 2**14},
     }
     name = {"qwen2_vl": "Qwen2VL", "qwen2_5_vl": "Qwen2_5_VL"}.get(kind, "Qwen3VL")
-    return own | {"image_processor_type": "Qwen2VLImageProcessor"}, {"processor_class": f"{name}Processor"}
+    return image_processor | {"image_processor_type": "Qwen2VLImageProcessor"}, {"processor_class": f"{name}Processor"}
 
 
 def _tokenizer(kind: str) -> PreTrainedTokenizerFast:

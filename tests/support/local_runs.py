@@ -78,8 +78,8 @@ def log(run_dir: Path, name: str) -> str:
 def wait_for(condition: Callable[[], Any], seconds: float = 60.0) -> Any:
     deadline = time.monotonic() + seconds
     while time.monotonic() < deadline:
-        if found := condition():
-            return found
+        if outcome := condition():
+            return outcome
         time.sleep(0.05)
     raise AssertionError(f"{condition} did not come true in {seconds} s")
 

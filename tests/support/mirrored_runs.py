@@ -82,8 +82,8 @@ class MirroredRun:
         """Start as a learner does, with the newest checkpoint of the volume and the mirror."""
         with mock.patch("gvm_trainer.checkpointing.connect", return_value=self.bucket):  # its keys are only read once
             warning = asyncio.run(prepare(self.job, self.path, self.checkpoints, self.startup, inputs_of(self.job)))
-        if (found := self.checkpoints.latest()) is not None:
-            self.checkpoints.prune(self.checkpoints.load(found).best_iteration)
+        if (latest := self.checkpoints.latest()) is not None:
+            self.checkpoints.prune(self.checkpoints.load(latest).best_iteration)
         return warning
 
     def upload(self) -> None:

@@ -186,10 +186,10 @@ def _attention(q, k, v, starts, key_starts, scale, left):
         ahead = (d - c) - (b - a)  # the last query is aligned with the last key
         seen = torch.ones(b - a, d - c, dtype=torch.bool, device=q.device).tril(ahead)
         seen = seen if left < 0 else seen.triu(ahead - left)
-        own = (x.transpose(0, 1).float() for x in (q[a:b], k[c:d], v[c:d]))
+        qkv = (x.transpose(0, 1).float() for x in (q[a:b], k[c:d], v[c:d]))
         with torch.nn.attention.sdpa_kernel(torch.nn.attention.SDPBackend.MATH):
-            found = torch.nn.functional.scaled_dot_product_attention(*own, seen, scale=scale, enable_gqa=True)
-        parts.append(found.transpose(0, 1))
+            attended = torch.nn.functional.scaled_dot_product_attention(*qkv, seen, scale=scale, enable_gqa=True)
+        parts.append(attended.transpose(0, 1))
     return torch.cat(parts).to(q.dtype)
 
 
@@ -202,12 +202,12 @@ def _flash(q, k, v, starts, key_starts, _mq, _mk, _p, _causal, _debug, *, scale=
 def _flash_backward(grad, q, k, v, _out, _lse, starts, key_starts, *_rest, scale=None, window_size_left=-1, **_):
     COUNTS["flash attention, backward"] += 1
     COUNTS["flash attention with longer keys, backward"] += len(k) > len(q)
-    found = []
+    gradients = []
 
     def run():  # in a thread, because autograd is switched off below the dispatcher
         leaves = [x.detach().requires_grad_() for x in (q, k, v)]
         _local.inside = True
-        found.extend(
+        gradients.extend(
             torch.autograd.grad(_attention(*leaves, starts, key_starts, scale, window_size_left), leaves, grad)
         )
 
@@ -215,7 +215,7 @@ def _flash_backward(grad, q, k, v, _out, _lse, starts, key_starts, *_rest, scale
     thread.run = run  # not as its target, which would run in the mode
     thread.start()
     thread.join()
-    return tuple(found)
+    return tuple(gradients)
 
 
 def _as_gloo(create):

@@ -74,8 +74,8 @@ def ledger(run_dir: Path) -> dict[str, int]:
     with sqlite3.connect(run_dir / "allocator.sqlite") as db:
         totals = db.execute("SELECT totals FROM jobs").fetchone()[0]
     db.close()
-    found: dict[str, int] = json.loads(totals)
-    return found
+    counts: dict[str, int] = json.loads(totals)
+    return counts
 
 
 def check_records(run_dir: Path, *, iterations: int) -> None:
@@ -109,12 +109,12 @@ def check_final_checkpoint(run_dir: Path) -> None:
 
 
 def processes_of(run_dir: Path) -> list[psutil.Process]:
-    found = []
+    processes = []
     for process in psutil.process_iter():
         try:
             shown = [*process.cmdline(), *process.environ().values()]  # a fork has its variables in the command line
             if str(run_dir) in " ".join(shown) and process.pid != os.getpid():
-                found.append(process)
+                processes.append(process)
         except (psutil.AccessDenied, psutil.NoSuchProcess, psutil.ZombieProcess):
             continue
-    return found
+    return processes

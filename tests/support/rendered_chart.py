@@ -127,26 +127,26 @@ def _documents(file: str, text: str) -> list[Any]:
     return list(yaml.load_all(text, _FastLoader) if file == "crds.yaml" else yaml_format.load_all(text))
 
 
-def of_kind(kind: str, found: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    return [each for each in found if each["kind"] == kind]
+def of_kind(kind: str, manifests: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    return [each for each in manifests if each["kind"] == kind]
 
 
-def the(kind: str, found: list[dict[str, Any]]) -> dict[str, Any]:
-    (one,) = of_kind(kind, found)
+def the(kind: str, manifests: list[dict[str, Any]]) -> dict[str, Any]:
+    (one,) = of_kind(kind, manifests)
     return one
 
 
-def pod(found: list[dict[str, Any]]) -> dict[str, Any]:
-    return the("Deployment", found)["spec"]["template"]
+def pod(manifests: list[dict[str, Any]]) -> dict[str, Any]:
+    return the("Deployment", manifests)["spec"]["template"]
 
 
-def container(found: list[dict[str, Any]]) -> dict[str, Any]:
-    (one,) = pod(found)["spec"]["containers"]
+def container(manifests: list[dict[str, Any]]) -> dict[str, Any]:
+    (one,) = pod(manifests)["spec"]["containers"]
     return one
 
 
-def environment(found: list[dict[str, Any]]) -> dict[str, str | None]:
-    return {entry["name"]: entry.get("value") for entry in container(found)["env"]}
+def environment(manifests: list[dict[str, Any]]) -> dict[str, str | None]:
+    return {entry["name"]: entry.get("value") for entry in container(manifests)["env"]}
 
 
 def rights(role: dict[str, Any]) -> dict[tuple[str, str], str]:

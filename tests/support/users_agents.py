@@ -15,15 +15,15 @@ class Agent:
         self.keys: list[str] = []
 
     async def run(self, data: dict[str, Any], **kwargs: Any) -> Any:
-        self.own = self.client.with_options(base_url=kwargs["base_url"], api_key=kwargs["api_key"])
+        self.api = self.client.with_options(base_url=kwargs["base_url"], api_key=kwargs["api_key"])
         self.keys.append(kwargs["api_key"])
         self.data = data
         return await getattr(self, data["does"])(data["messages"])
 
     async def ask(self, messages: list[Any], **options: Any) -> Any:
         if not self.data.get("streams"):
-            return (await self.own.chat.completions.create(model="x", messages=messages, **options)).choices[0]
-        async with self.own.chat.completions.stream(model="x", messages=messages, **options) as stream:
+            return (await self.api.chat.completions.create(model="x", messages=messages, **options)).choices[0]
+        async with self.api.chat.completions.stream(model="x", messages=messages, **options) as stream:
             return (await stream.get_final_completion()).choices[0]
 
     async def count(self, messages: list[Any]) -> float:
@@ -63,22 +63,22 @@ class Agent:
         await self.ask(**{"messages": messages} | self.data["options"])
 
     async def inspect(self, messages: list[Any]) -> Any:
-        reply = await self.own.chat.completions.create(
+        reply = await self.api.chat.completions.create(
             model="policy", messages=messages, **self.data.get("options", {})
         )
         return eval(self.data["code"], {"reply": reply, "said": reply.choices[0].message, "json": json, "os": os})
 
     async def use_an_old_key(self, messages: list[Any]) -> None:
-        self.own = self.own.with_options(api_key=self.keys[-2])
+        self.api = self.api.with_options(api_key=self.keys[-2])
         await self.ask(messages)
 
     async def use_variables(self, messages: list[Any]) -> float:
-        self.own = openai.AsyncOpenAI(base_url=os.environ["OPENAI_BASE_URL"])
+        self.api = openai.AsyncOpenAI(base_url=os.environ["OPENAI_BASE_URL"])
         await self.ask(messages)
-        return len((await self.own.models.list()).data)
+        return len((await self.api.models.list()).data)
 
     async def use_responses(self, _: list[Any]) -> None:
-        await self.own.responses.create(model="x", input="Go.")
+        await self.api.responses.create(model="x", input="Go.")
 
     async def evaluate(self, messages: list[Any]) -> Any:
         await self.ask(messages)

@@ -329,7 +329,7 @@ def test_with_json_standard_output_is_the_metrics_and_nothing_else(tmp_path: Pat
     lines = [json.loads(text) for text in done.stdout.splitlines()]
     assert done.returncode == 0, done.stderr
     assert lines
-    assert all(found == METRICS for found in lines), done.stdout
+    assert all(metrics == METRICS for metrics in lines), done.stdout
     assert "the learner restarts from its last checkpoint" in done.stderr
     assert re.search(LIVE_PAGE, done.stderr)
     assert "training samples" in done.stderr

@@ -200,11 +200,11 @@ def planned_32b(folder: Path, *changes: tuple[str, Any]) -> dict[str, Any]:
 
 
 def test_the_32b_example_fits_because_it_offloads_activations(tmp_path: Path) -> None:
-    found, kept = planned_32b(tmp_path), planned_32b(tmp_path, ("learner.offloadActivations", False))
-    assert found["problems"] == []
+    offloaded, kept = planned_32b(tmp_path), planned_32b(tmp_path, ("learner.offloadActivations", False))
+    assert offloaded["problems"] == []
     assert kept["problems"][0].endswith("; set learner.offloadActivations: true")
-    assert kept["learner_memory"]["peak"] - found["learner_memory"]["peak"] == 62 * 49_152 * 2 * 5120
-    assert (kept["offloaded_per_pod"], found["offloaded_per_pod"]) == (0, 8 * 64 * 2 * 2**29)
+    assert kept["learner_memory"]["peak"] - offloaded["learner_memory"]["peak"] == 62 * 49_152 * 2 * 5120
+    assert (kept["offloaded_per_pod"], offloaded["offloaded_per_pod"]) == (0, 8 * 64 * 2 * 2**29)
 
 
 def test_what_is_offloaded_must_fit_the_pod_s_memory(tmp_path: Path) -> None:
@@ -226,9 +226,9 @@ def test_an_fp8_cache_holds_twice_the_sequences(tmp_path: Path) -> None:
 
 
 def test_with_vllm_s_lora_support_a_sync_does_not_read_the_model(tmp_path: Path) -> None:
-    found = json.loads(planned(str(write_job(tmp_path, model={"lora": {"serving": "adapter"}})), "--json").output)
-    from_the_learner = found["iteration"]["bytes_per_sync"] * 2 / 4  # two of four servers
-    assert found["stages"][2]["seconds"] == pytest.approx(from_the_learner / 1.25e9)
+    plan = json.loads(planned(str(write_job(tmp_path, model={"lora": {"serving": "adapter"}})), "--json").output)
+    from_the_learner = plan["iteration"]["bytes_per_sync"] * 2 / 4  # two of four servers
+    assert plan["stages"][2]["seconds"] == pytest.approx(from_the_learner / 1.25e9)
 
 
 def test_an_adapter_needs_hardly_any_memory_for_the_optimiser_and_sends_megabytes(tmp_path: Path) -> None:
@@ -243,17 +243,17 @@ def test_an_adapter_needs_hardly_any_memory_for_the_optimiser_and_sends_megabyte
 def test_the_time_to_add_an_adapter_is_not_hidden_by_sampling(tmp_path: Path) -> None:
     slow_servers = {"replicas": 1, "concurrency": 16}
     file = write_job(tmp_path, model={"lora": {"rank": 16}}, algorithm={"maxStaleness": 1}, rollout=slow_servers)
-    found = json.loads(planned(str(file), "--json").output)
-    sampling, _, sync = (stage["seconds"] for stage in found["stages"])
+    plan = json.loads(planned(str(file), "--json").output)
+    sampling, _, sync = (stage["seconds"] for stage in plan["stages"])
     assert sync > 3.0e9 / 2e9, "the model's 3 GB are read again"
-    assert found["iteration"]["seconds"] == pytest.approx(sampling + sync)
+    assert plan["iteration"]["seconds"] == pytest.approx(sampling + sync)
 
 
 def test_what_zero_3_keeps_on_the_host_is_not_counted(tmp_path: Path) -> None:
     def memory(offload: str) -> dict[str, int]:
         file = write_job(tmp_path, learner=ONE_GPU | {"zeroStage": 3, "offload": offload})
-        found: dict[str, int] = json.loads(planned(str(file), "--json").output)["learner_memory"]
-        return found
+        learner_memory: dict[str, int] = json.loads(planned(str(file), "--json").output)["learner_memory"]
+        return learner_memory
 
     assert {"gradients", "optimiser"} <= memory("none").keys()
     assert not {"gradients", "optimiser"} & memory("optimizer").keys()
@@ -264,8 +264,8 @@ def test_overlapped_stages_take_as_long_as_the_slower_one(tmp_path: Path) -> Non
     def seconds(backend: str) -> list[float]:
         slow_servers = {"replicas": 1, "concurrency": 16}
         file = write_job(tmp_path, algorithm={"maxStaleness": 1}, rollout=slow_servers, weightSync={"backend": backend})
-        found = json.loads(planned(str(file), "--json").output)
-        return [part["seconds"] for part in (*found["stages"], found["iteration"])]
+        plan = json.loads(planned(str(file), "--json").output)
+        return [part["seconds"] for part in (*plan["stages"], plan["iteration"])]
 
     sampling, training, sync, whole = seconds("nccl")
     assert whole == pytest.approx(max(sampling, training) + sync)
@@ -276,9 +276,11 @@ def test_overlapped_stages_take_as_long_as_the_slower_one(tmp_path: Path) -> Non
 
 def test_only_iterations_with_a_weight_sync_can_hide_it(tmp_path: Path) -> None:
     job, shape = load_job(write_job(tmp_path, algorithm={"maxStaleness": 4})), model_shape(QWEN_1_5B)
-    found = estimate(job, shape, "H100", Assumptions(prompt_tokens=100, response_tokens=100))
-    stages = tuple(replace(stage, seconds=own) for stage, own in zip(found.stages, (10, 6, 16 / 4), strict=True))
-    assert replace(found, stages=stages, sync_share=1 / 4).seconds == (3 * 10 + (6 + 16)) / 4
+    estimated = estimate(job, shape, "H100", Assumptions(prompt_tokens=100, response_tokens=100))
+    stages = tuple(
+        replace(stage, seconds=seconds) for stage, seconds in zip(estimated.stages, (10, 6, 16 / 4), strict=True)
+    )
+    assert replace(estimated, stages=stages, sync_share=1 / 4).seconds == (3 * 10 + (6 + 16)) / 4
 
 
 @pytest.mark.parametrize(
@@ -290,8 +292,8 @@ def test_only_iterations_with_a_weight_sync_can_hide_it(tmp_path: Path) -> None:
     ids=["tensor parallelism", "an adapter over NCCL"],
 )
 def test_each_server_gets_the_whole_model_once(tmp_path: Path, changes: dict[str, Any]) -> None:
-    found = json.loads(planned(str(write_job(tmp_path, **changes)), "--json").output)
-    assert found["iteration"]["bytes_per_sync"] == 4 * 2 * 1_543_714_304
+    plan = json.loads(planned(str(write_job(tmp_path, **changes)), "--json").output)
+    assert plan["iteration"]["bytes_per_sync"] == 4 * 2 * 1_543_714_304
 
 
 def test_iterations_without_a_weight_sync_shorten_the_average(tmp_path: Path) -> None:
@@ -333,19 +335,19 @@ def test_copies_of_the_model_in_one_server_count_like_servers(tmp_path: Path) ->
 def test_a_cache_of_a_given_size_takes_the_place_of_the_share(tmp_path: Path, given: int | str, size: int) -> None:
     args = {"kv-cache-memory-bytes": given, "gpu-memory-utilization": 0.01, "max-num-batched-tokens": "8K"}
     job = load_job(write_job(tmp_path, rollout={"engineArgs": args}))
-    found = estimate(job, model_shape(QWEN_1_5B), "A100-80", Assumptions(prompt_tokens=512, response_tokens=1536))
-    assert found.server.cache == size
-    assert found.servers_fit
+    estimated = estimate(job, model_shape(QWEN_1_5B), "A100-80", Assumptions(prompt_tokens=512, response_tokens=1536))
+    assert estimated.server.cache == size
+    assert estimated.servers_fit
 
 
 def test_json_has_the_same_in_bytes_and_adds_up(tmp_path: Path) -> None:
-    found = json.loads(planned(str(write_job(tmp_path)), "--json").output)
-    parts = found["learner_memory"]
+    plan = json.loads(planned(str(write_job(tmp_path)), "--json").output)
+    parts = plan["learner_memory"]
     assert parts.pop("peak") == sum(parts.values())
     assert parts["weights"] == 2 * 1_543_714_304
-    assert found["iteration"]["bytes_per_sync"] == 4 * 2 * 1_543_714_304
-    assert found["iteration"]["seconds"] == pytest.approx(sum(stage["seconds"] for stage in found["stages"]))
-    assert found["problems"] == []
+    assert plan["iteration"]["bytes_per_sync"] == 4 * 2 * 1_543_714_304
+    assert plan["iteration"]["seconds"] == pytest.approx(sum(stage["seconds"] for stage in plan["stages"]))
+    assert plan["problems"] == []
 
 
 @pytest.mark.parametrize(
@@ -433,10 +435,10 @@ def test_a_job_without_gpus_gets_its_memory_and_disk_space(monkeypatch: pytest.M
     assert result.exit_code == 0, result.output
     assert "peak memory" in result.stdout
     assert "disk space" in result.stdout
-    found = json.loads(planned("examples/arithmetic.yaml", "--json").stdout)
-    assert 3.2 <= found["memory"]["peak"] / 2**30 <= 4.2, "runs took 3.2 GiB, and 3.9 with torch's CUDA build"
+    plan = json.loads(planned("examples/arithmetic.yaml", "--json").stdout)
+    assert 3.2 <= plan["memory"]["peak"] / 2**30 <= 4.2, "runs took 3.2 GiB, and 3.9 with torch's CUDA build"
     weights = (ROOT / "examples/arithmetic/policy/model.safetensors").stat().st_size
-    assert found["disk"]["final model"] == pytest.approx(weights, rel=0.01)
+    assert plan["disk"]["final model"] == pytest.approx(weights, rel=0.01)
 
 
 def test_estimates_on_cpus_are_near_what_runs_of_smollm2_took() -> None:

@@ -335,8 +335,8 @@ def test_promtool_accepts_the_rules(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("rule", rules(), ids=lambda rule: f"{rule['alert']} {rule['labels'].get('sign', '')}")
 def test_every_alert_has_a_case_that_fires_and_one_that_does_not(rule: dict[str, Any]) -> None:
-    own = [case for case in CASES if rule_of(case) is rule]
-    assert {bool(case.says) for case in own} == {True, False}
+    cases = [case for case in CASES if rule_of(case) is rule]
+    assert {bool(case.says) for case in cases} == {True, False}
 
 
 def test_alerts_use_only_existing_metrics() -> None:

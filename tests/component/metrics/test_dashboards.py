@@ -52,9 +52,9 @@ def every_query() -> Iterator[tuple[str, str]]:
             yield f"{name} {annotation['name']}", annotation["expr"]
         for variable in board["templating"]["list"]:
             if variable["type"] == "query":
-                found = re.fullmatch(r"label_values\((.*), (\w+)\)", variable["query"]["query"])
-                assert found, variable
-                yield f"{name} ${variable['name']}", found[1]
+                match = re.fullmatch(r"label_values\((.*), (\w+)\)", variable["query"]["query"])
+                assert match, variable
+                yield f"{name} ${variable['name']}", match[1]
 
 
 def metrics_of(expr: str) -> set[str]:
@@ -289,8 +289,8 @@ def test_the_page_has_every_metric_under_its_process() -> None:
 
 def page_s_configuration() -> dict[str, Any]:
     (block,) = re.findall(r"```yaml\n(.*?)```", reference.text(), flags=re.DOTALL)
-    found: dict[str, Any] = yaml.safe_load(block)
-    return found
+    configuration: dict[str, Any] = yaml.safe_load(block)
+    return configuration
 
 
 @NEEDS_PROMTOOL

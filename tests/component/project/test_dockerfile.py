@@ -33,13 +33,13 @@ def pins(*names: str) -> dict[str, str]:
 
 def named(name: str) -> set[str]:
     """Names in a *.in file and in those that it takes in."""
-    found: set[str] = set()
+    packages: set[str] = set()
     for line in (REQUIREMENTS / f"{name}.in").read_text().splitlines():
         if line.startswith("-r "):
-            found |= named(line.removeprefix("-r ").removesuffix(".in"))
+            packages |= named(line.removeprefix("-r ").removesuffix(".in"))
         elif not line.startswith("#"):
-            found.add(canonicalize_name(Requirement(line).name))
-    return found
+            packages.add(canonicalize_name(Requirement(line).name))
+    return packages
 
 
 def project() -> dict[str, Any]:
@@ -49,14 +49,14 @@ def project() -> dict[str, Any]:
 def stages() -> dict[str, tuple[str, list[str]]]:
     """Each stage's base and instructions, comments dropped and continued lines joined."""
     text = re.sub(r"\\\n\s*", "", re.sub(r"^#.*\n", "", (ROOT / "Dockerfile").read_text(), flags=re.M))
-    found: dict[str, tuple[str, list[str]]] = {}
+    stages_by_name: dict[str, tuple[str, list[str]]] = {}
     for line in filter(None, text.splitlines()):
         if line.startswith("FROM "):
             _, base, _, name = line.split()
-            found[name] = (base, [])
-        elif found:
-            found[name][1].append(line)
-    return found
+            stages_by_name[name] = (base, [])
+        elif stages_by_name:
+            stages_by_name[name][1].append(line)
+    return stages_by_name
 
 
 @pytest.mark.parametrize("image", IMAGES)
@@ -214,6 +214,8 @@ def test_an_image_has_what_its_role_imports(package: str, lists: tuple[str, ...]
     pinned = {"torch", *map(canonicalize_name, re.findall(r"^([\w.-]+)==", pins, re.MULTILINE))}
     source = "".join(path.read_text() for path in (ROOT / package).rglob("*.py"))
     imported = set(re.findall(r"^ *(?:import|from) (?!gvm_)(\w+)", source, re.MULTILINE))
-    providers = {name: own for name, own in packages_distributions().items() if name in imported}
+    providers = {name: distributions for name, distributions in packages_distributions().items() if name in imported}
     assert len(providers) > 3
-    assert not {name for name, own in providers.items() if pinned.isdisjoint(map(canonicalize_name, own))}
+    assert not {
+        name for name, distributions in providers.items() if pinned.isdisjoint(map(canonicalize_name, distributions))
+    }

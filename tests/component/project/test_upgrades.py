@@ -46,8 +46,8 @@ def tables(path: Path) -> dict[str, dict[str, Any]]:
 
 def version(path: Path) -> int:
     with contextlib.closing(sqlite3.connect(path)) as db:
-        found: int = db.execute("PRAGMA user_version").fetchone()[0]
-        return found
+        user_version: int = db.execute("PRAGMA user_version").fetchone()[0]
+        return user_version
 
 
 def new_database(folder: Path) -> Path:
@@ -120,9 +120,9 @@ def test_the_live_page_and_the_allocator_show_an_earlier_run(archive: Path, tmp_
 
 @RELEASES
 def test_a_job_that_an_earlier_operator_started_goes_on(archive: Path, tmp_path: Path, api_server: Any) -> None:
-    found = yaml_format.load_all((unpack(archive, tmp_path) / "cluster.yaml").read_text())
+    manifests = yaml_format.load_all((unpack(archive, tmp_path) / "cluster.yaml").read_text())
     cluster = FakeCluster()
-    cluster.hold(found)
+    cluster.hold(manifests)
     operator = FakeOperator(cluster)
     assert api_server.admit(cluster.job(), cluster.job()) == []
     # The job file may be written anew, with the fields that were added since.
@@ -160,11 +160,11 @@ def started_job(cluster: FakeCluster) -> GVMTrainingJob:
     return parse_job(text, source="a-job", is_recorded=True)
 
 
-def identity(found: dict[str, Any]) -> tuple[str, str, str]:
-    return found["kind"], found["metadata"].get("namespace", ""), found["metadata"]["name"]
+def identity(manifest: dict[str, Any]) -> tuple[str, str, str]:
+    return manifest["kind"], manifest["metadata"].get("namespace", ""), manifest["metadata"]["name"]
 
 
-def at(found: Any, path: tuple[str, ...]) -> Any:
+def at(node: Any, path: tuple[str, ...]) -> Any:
     for name in path:
-        found = found[name]
-    return found
+        node = node[name]
+    return node

@@ -112,9 +112,9 @@ def test_every_rule_s_message_begins_with_a_field_s_name_and_says_what_to_do(api
 
 def selects(path: str, rule: str) -> list[tuple[str, str]]:
     """What a rule at a path asks for: as it is written, e.g. .__function__, and its path in the job."""
-    found = re.findall(r"\b(?:self|oldSelf)((?:\.\w+)+)(?![\w(])", rule)
-    names = [re.sub(r"__(\w+?)__", r"\1", select) for select in found]
-    return [(select, f"{path}{name}".lstrip(".")) for select, name in zip(found, names, strict=True)]
+    field_paths = re.findall(r"\b(?:self|oldSelf)((?:\.\w+)+)(?![\w(])", rule)
+    names = [re.sub(r"__(\w+?)__", r"\1", select) for select in field_paths]
+    return [(select, f"{path}{name}".lstrip(".")) for select, name in zip(field_paths, names, strict=True)]
 
 
 def test_every_rule_speaks_of_fields_that_the_schema_has(api_server: Any) -> None:

@@ -18,17 +18,19 @@ ACCEPTED = drawn(np.linspace(0, 1, 5), 11)
 HEADER = "prompt,visit,samples,accepted\n"
 
 
-def histories(found: RolloutLog) -> list[list[int]]:
-    assert set(found.visits["samples"]) == {8}
-    return sorted(each.tolist() for each in np.split(found.visits["accepted"], found.starts[1:]))
+def histories(rollout_log: RolloutLog) -> list[list[int]]:
+    assert set(rollout_log.visits["samples"]) == {8}
+    return sorted(each.tolist() for each in np.split(rollout_log.visits["accepted"], rollout_log.starts[1:]))
 
 
 @pytest.mark.parametrize("kind", WRITERS)
 def test_every_kind_is_recognised_and_gives_the_counts_in_the_order_of_their_steps(tmp_path: Path, kind: str) -> None:
     shown: list[tuple[int, int]] = []
-    found = read_log(WRITERS[kind](tmp_path / "log", ACCEPTED), Acceptance(), on_progress=lambda *at: shown.append(at))
-    assert (found.kind, found.num_samples, found.warnings) == (kind, 5 * 11 * 8, ())
-    assert histories(found) == sorted(ACCEPTED.tolist())
+    rollout_log = read_log(
+        WRITERS[kind](tmp_path / "log", ACCEPTED), Acceptance(), on_progress=lambda *at: shown.append(at)
+    )
+    assert (rollout_log.kind, rollout_log.num_samples, rollout_log.warnings) == (kind, 5 * 11 * 8, ())
+    assert histories(rollout_log) == sorted(ACCEPTED.tolist())
     assert shown == sorted(shown)
     assert shown[-1][0] == shown[-1][1] > 0
 
@@ -54,18 +56,18 @@ def test_compressed_and_concatenated_logs_give_the_same_histories(tmp_path: Path
     ],
 )
 def test_what_counts_as_accepted_is_stated(tmp_path: Path, write: Any, rewards: Any, note: str) -> None:
-    found = read_log(write(tmp_path / "log", ACCEPTED, rewards), Acceptance())
-    assert histories(found) == sorted(ACCEPTED.tolist())
-    assert note in found.notes[0]
+    rollout_log = read_log(write(tmp_path / "log", ACCEPTED, rewards), Acceptance())
+    assert histories(rollout_log) == sorted(ACCEPTED.tolist())
+    assert note in rollout_log.notes[0]
 
 
 def test_partial_credit_and_missing_rewards_get_warnings(tmp_path: Path) -> None:
     rows = [{"input": "a", "output": "", "score": score} for score in (0, 0.1, 1, 1, float("nan"), None)]
     (tmp_path / "7.jsonl").write_text("\n".join(map(json.dumps, rows)))
-    found = read_log(tmp_path, Acceptance())
-    assert found.visits[["step", "samples", "accepted"]].tolist() == [(7, 4, 2)]
-    assert "values 0, 0.1, 1" in found.warnings[0]
-    assert found.warnings[1].endswith("left out: 2")
+    rollout_log = read_log(tmp_path, Acceptance())
+    assert rollout_log.visits[["step", "samples", "accepted"]].tolist() == [(7, 4, 2)]
+    assert "values 0, 0.1, 1" in rollout_log.warnings[0]
+    assert rollout_log.warnings[1].endswith("left out: 2")
 
 
 def test_rewards_that_leave_acceptance_open_are_refused(tmp_path: Path) -> None:
@@ -99,9 +101,11 @@ def test_a_run_without_some_samples_gives_its_first_rounds(tmp_path: Path) -> No
     plan = {"prompt_ids": ["9", "10"], "first_judged": [4, 0], "first_accepted": [3, 0]}
     for iteration, content in {1: plan, 2: plan, 3: {"prompt_ids": ["9"]}}.items():
         (tmp_path / "plans" / f"{iteration:06}.json").write_text(json.dumps(content))
-    found = read_log(tmp_path, Acceptance())
-    assert found.visits[found.visits["key"] == key_of("9")][["step", "samples", "accepted"]].tolist() == [(2, 4, 3)]
-    assert (found.num_samples, len(found.warnings)) == (44, 2)
+    rollout_log = read_log(tmp_path, Acceptance())
+    assert rollout_log.visits[rollout_log.visits["key"] == key_of("9")][["step", "samples", "accepted"]].tolist() == [
+        (2, 4, 3)
+    ]
+    assert (rollout_log.num_samples, len(rollout_log.warnings)) == (44, 2)
 
 
 @pytest.mark.parametrize(
@@ -114,8 +118,8 @@ def test_a_run_without_some_samples_gives_its_first_rounds(tmp_path: Path) -> No
 )
 def test_csv_saved_by_a_spreadsheet_is_read(tmp_path: Path, content: bytes) -> None:
     (tmp_path / "log.csv").write_bytes(content)
-    found = read_log(tmp_path / "log.csv", Acceptance())
-    assert (found.keys.tolist(), histories(found)) == ([key_of("a")], [[3, 5]])
+    rollout_log = read_log(tmp_path / "log.csv", Acceptance())
+    assert (rollout_log.keys.tolist(), histories(rollout_log)) == ([key_of("a")], [[3, 5]])
 
 
 def test_equivalent_spellings_of_ids_and_counts_are_normalised(tmp_path: Path) -> None:
@@ -169,16 +173,16 @@ def test_a_large_log_keeps_all_visits_of_random_prompts(
     tmp_path: Path, little_memory: None, write: Callable[..., Path]
 ) -> None:
     accepted = drawn(np.full(300, 0.5), 10)
-    found = read_log(write(tmp_path / "log", accepted), Acceptance())
-    assert (found.kept_share, found.num_samples) == (0.25, 24000)
-    assert 50 < found.keys.size < 100
-    assert all(history in accepted.tolist() for history in histories(found))
+    rollout_log = read_log(write(tmp_path / "log", accepted), Acceptance())
+    assert (rollout_log.kept_share, rollout_log.num_samples) == (0.25, 24000)
+    assert 50 < rollout_log.keys.size < 100
+    assert all(history in accepted.tolist() for history in histories(rollout_log))
 
 
 def test_the_latest_visits_are_kept_of_every_prompt(tmp_path: Path, little_memory: None) -> None:
     accepted = drawn(np.full(300, 0.5), 10)
-    found = read_log(write_table(tmp_path / "log", accepted), Acceptance(), latest=9)
-    assert histories(found) == sorted(accepted[:, -2:].tolist())
+    rollout_log = read_log(write_table(tmp_path / "log", accepted), Acceptance(), latest=9)
+    assert histories(rollout_log) == sorted(accepted[:, -2:].tolist())
 
 
 def dump(folder: Path, change: Callable[[dict[str, Any], float], dict[str, Any]]) -> Path:

@@ -44,9 +44,9 @@ class Model(torch.nn.Module):
             layer.quant_method.process_weights_after_loading(layer)
 
     def load_weights(self, weights: Any) -> set[str]:
-        own, loaded = dict(self.named_parameters()), set()
+        parameters, loaded = dict(self.named_parameters()), set()
         for name, weight in weights:
-            getattr(own[name], "weight_loader", default_weight_loader)(own[name], weight)
+            getattr(parameters[name], "weight_loader", default_weight_loader)(parameters[name], weight)
             loaded.add(name)
         return loaded
 

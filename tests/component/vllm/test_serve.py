@@ -40,6 +40,6 @@ def test_a_server_loads_the_model_of_an_adapter_with_room_for_its_rank(tmp_path:
     (tmp_path / "adapter_config.json").write_text(json.dumps(config))
     others = ["--tokenizer-mode", "auto", "--model-impl", "vllm", "--enable-lora"]
 
-    found = serve_arguments(["--model", str(tmp_path), *others, "--max-lora-rank", "16"])
+    arguments = serve_arguments(["--model", str(tmp_path), *others, "--max-lora-rank", "16"])
 
-    assert found == ["--model", POLICY, "--tokenizer", POLICY, "--max-lora-rank", "64", *others]
+    assert arguments == ["--model", POLICY, "--tokenizer", POLICY, "--max-lora-rank", "64", *others]

@@ -28,9 +28,9 @@ def _from_the_root(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def calls_of(command: str) -> list[list[str]]:
     """The arguments of each call of a command on the page."""
-    found = re.findall(rf"^    {command} (.*)", TEXT.replace("\\\n", ""), re.MULTILINE)
-    assert found
-    return [shlex.split(arguments, comments=True) for arguments in found]
+    calls = re.findall(rf"^    {command} (.*)", TEXT.replace("\\\n", ""), re.MULTILINE)
+    assert calls
+    return [shlex.split(arguments, comments=True) for arguments in calls]
 
 
 @pytest.fixture(scope="module")

@@ -19,6 +19,10 @@ def test_a_job_is_valid_and_its_server_and_learner_fit_one_gpu_of_24_gb_together
     job = manifest(Path("policy"), "cuda", is_trained=False)
     set_fields(job["spec"], JOBS[part])
     shape, assumed = model_shape(dict(SHAPES["Qwen2.5-0.5B"])), Assumptions(prompt_tokens=64, response_tokens=256)
-    found = estimate(validate_job(job), shape, "L4", assumed)
-    assert found.servers_fit
-    assert sum(found.learner_parts.values()) + found.server.weights + found.server.cache < GPUS["L4"].memory <= 24e9
+    estimated = estimate(validate_job(job), shape, "L4", assumed)
+    assert estimated.servers_fit
+    assert (
+        sum(estimated.learner_parts.values()) + estimated.server.weights + estimated.server.cache
+        < GPUS["L4"].memory
+        <= 24e9
+    )

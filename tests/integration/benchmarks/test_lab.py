@@ -23,8 +23,8 @@ POLICY = str(Path(__file__).parents[3] / "examples" / "arithmetic" / "policy")
 
 @pytest.fixture(scope="module")
 def tokenizer() -> PreTrainedTokenizerBase:
-    found: PreTrainedTokenizerBase = AutoTokenizer.from_pretrained(POLICY)
-    return found
+    policy_tokenizer: PreTrainedTokenizerBase = AutoTokenizer.from_pretrained(POLICY)
+    return policy_tokenizer
 
 
 def asked(tokenizer: PreTrainedTokenizerBase, question: str) -> list[int]:
@@ -96,9 +96,9 @@ def test_the_learner_s_client_draws_and_scores_through_the_lab_s_endpoints(
                 client.expected_version = 7
                 sampler.load([(name, p.clone()) for name, p in sampler.model.named_parameters()], 7)
                 async with client.stream() as stream:
-                    found = await asyncio.gather(*map(stream.draw, requests))
-                texts = [tokenizer.decode(c.token_ids, skip_special_tokens=True) for c in found]
-                return texts, [c.policy_version for c in found], await client.prompt_logprobs(ids)
+                    completions = await asyncio.gather(*map(stream.draw, requests))
+                texts = [tokenizer.decode(c.token_ids, skip_special_tokens=True) for c in completions]
+                return texts, [c.policy_version for c in completions], await client.prompt_logprobs(ids)
 
     texts, versions, logprobs = asyncio.run(ask())
     assert versions == [7] * 5

@@ -60,8 +60,8 @@ def test_the_jobs_to_compare_differ_in_nothing_but_allocation(folder: str, algor
     baseline = f"{folder}/{algorithm}-uniform.yaml"
     for arm in ARMS:
         file = f"{folder}/{algorithm}-{arm}.yaml"
-        found = {key for key in differences(baseline, file) if not key.startswith("allocation.")}
-        assert found <= {"algorithm.promptsPerIteration"}, file
+        differing_fields = {key for key in differences(baseline, file) if not key.startswith("allocation.")}
+        assert differing_fields <= {"algorithm.promptsPerIteration"}, file
         spec = spec_of(file)
         assert spec.algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt == 8192
         assert spec.pilot_reuse != "discard", file

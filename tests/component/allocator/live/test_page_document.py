@@ -40,8 +40,8 @@ def test_content_security_policy_allows_only_hashed_scripts_and_styles(document:
     allowed = directives(document)
     (script,) = re.findall(r"<script>(.*?)</script>", html, re.DOTALL)
     assert allowed["script-src"] == {"'self'", hashed(script)}
-    own = {hashed(text) for text in re.findall(r"<style>(.*?)</style>", html, re.DOTALL)}
-    assert allowed["style-src-elem"] == {*own, hashed("")}
+    style_hashes = {hashed(text) for text in re.findall(r"<style>(.*?)</style>", html, re.DOTALL)}
+    assert allowed["style-src-elem"] == {*style_hashes, hashed("")}
     assert allowed["default-src"] == {"'none'"}
     assert allowed["connect-src"] == {"'self'"}
     assert allowed["img-src"] == {"data:"}

@@ -277,8 +277,8 @@ def write_plan(run_dir: Path, iteration: int, **fields: Any) -> None:
 
 
 def newest_plan(record: RunRecord) -> int | None:
-    found = record.plan()
-    return None if found is None else json.loads(found[1])["iteration"]
+    newest = record.plan()
+    return None if newest is None else json.loads(newest[1])["iteration"]
 
 
 def test_newest_plan_ignores_rolled_back_iterations(run_dir: Path) -> None:
@@ -318,9 +318,9 @@ def samples(iteration: int, num: int = 1, **fields: Any) -> str:
 
 def test_samples_are_bounded_in_number_and_length(run_dir: Path) -> None:
     (run_dir / "latest_samples.json").write_text(samples(3, 200, completion="x" * 100_000, reward=float("nan")))
-    found = RunRecord(run_dir).samples()
-    assert found is not None
-    view = json.loads(found[1])
+    served_samples = RunRecord(run_dir).samples()
+    assert served_samples is not None
+    view = json.loads(served_samples[1])
     assert len(view["samples"]) == 48
     assert view["samples"][0]["completion"] == "x" * 8000 + "…"
     assert view["samples"][0]["reward"] is None
@@ -337,7 +337,7 @@ def test_the_samples_of_an_earlier_iteration_are_those_of_its_preview(run_dir: P
 
 def test_variance_ratio_excludes_rolled_back_iterations(run_dir: Path, file: MetricsFile) -> None:
     measured = [(1, 1.0), (2, 50.0), (3, 50.0), (2, 5.0)]
-    text = "".join(line(i, realised_variance=own, realised_variance_uniform=2.0) for i, own in measured)
+    text = "".join(line(i, realised_variance=variance, realised_variance_uniform=2.0) for i, variance in measured)
     (run_dir / "metrics.jsonl").write_text(text)
     assert iterations(file) == [1, 2]
     assert [each.derived.variance_ratios["realised"] for each in file.lines] == [0.5, 1.5]

@@ -179,8 +179,8 @@ def test_token_budgets_are_compared_directly_and_with_sample_budgets_by_recorded
 def test_runs_that_are_averaged_consider_as_many_prompts(tmp_path: Path) -> None:
     a = write_run(tmp_path / "a", algorithm={"promptsPerIteration": 512}, allocation={"samplesPerPrompt": 1})
     b = write_run(tmp_path / "b", seed=1, **WIDE)
-    found = problems(f"one={a}", f"one={b}")
-    assert [text.split(":")[0] for text in found] == [
+    mismatches = problems(f"one={a}", f"one={b}")
+    assert [text.split(":")[0] for text in mismatches] == [
         "spec.algorithm.promptsPerIteration",
         "spec.allocation.samplesPerPrompt",
     ]

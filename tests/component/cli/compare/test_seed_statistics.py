@@ -25,8 +25,8 @@ def learning(speed: np.ndarray, noise: np.ndarray | float = 0.0) -> np.ndarray:
 
 
 def ratio_of(curves: np.ndarray, baselines: np.ndarray, *, is_paired: bool) -> Ratio:
-    own, theirs = (Curves(np.broadcast_to(X, each.shape), each) for each in (curves, baselines))
-    return reach_ratio(own, theirs, is_paired=is_paired)
+    candidate, theirs = (Curves(np.broadcast_to(X, each.shape), each) for each in (curves, baselines))
+    return reach_ratio(candidate, theirs, is_paired=is_paired)
 
 
 def ratio_by_row(curves: np.ndarray, baselines: np.ndarray) -> list[float]:
@@ -126,9 +126,9 @@ def test_bootstrap_interval_has_roughly_its_nominal_coverage() -> None:
         for _ in range(150):
             speeds = np.exp(generator.normal(0, 0.15, num_seeds))
             gains = 2 * np.exp(generator.normal(0, 0.15, num_seeds))
-            own, theirs = (learning(each)[:, ::10] for each in (speeds * gains, speeds))  # 41 evaluations
-            cost = np.broadcast_to(X[::10], own.shape)
-            ratio = reach_ratio(Curves(cost, own), Curves(cost, theirs), is_paired=True)
+            candidate, theirs = (learning(each)[:, ::10] for each in (speeds * gains, speeds))  # 41 evaluations
+            cost = np.broadcast_to(X[::10], candidate.shape)
+            ratio = reach_ratio(Curves(cost, candidate), Curves(cost, theirs), is_paired=True)
             held[num_seeds] += ratio.low <= 2 <= ratio.high
     assert 0.86 <= held[10] / 150 <= 1
     assert 0.6 <= held[3] / 150 <= 0.9

@@ -79,7 +79,7 @@ def run(request: pytest.FixtureRequest, tmp_path: Path) -> Path:
     return new_run(tmp_path / "run", **{request.param: (1, 2, 3)})
 
 
-def found(run_dir: Path, iteration: str | None = None, **query: Any) -> list[str]:
+def texts(run_dir: Path, iteration: str | None = None, **query: Any) -> list[str]:
     return [row["completion"] for row in find(run_dir, choose(sample_files(run_dir), iteration), Query(**query))]
 
 
@@ -120,7 +120,7 @@ def test_the_columns_of_an_old_file_are_made_up_from_the_plan(run: Path) -> None
     ],
 )
 def test_a_query_finds_the_samples_that_match_it(run: Path, query: dict[str, Any], expected: list[str]) -> None:
-    assert found(run, **query) == [f"{name} of 3" for name in expected]
+    assert texts(run, **query) == [f"{name} of 3" for name in expected]
     matching = count(run, choose(sample_files(run), None), Query(**query))
     assert matching == len(expected) if "limit" not in query else matching == 6
 
@@ -128,29 +128,29 @@ def test_a_query_finds_the_samples_that_match_it(run: Path, query: dict[str, Any
 def test_samples_without_a_gradient_norm_sort_last_in_both_directions(tmp_path: Path) -> None:
     old = new_run(tmp_path / "run", old=(1,))
     for ascending in (False, True):
-        assert [each[0] for each in found(old, sort="G", is_ascending=ascending)][-2:] == ["b", "b"]
+        assert [each[0] for each in texts(old, sort="G", is_ascending=ascending)][-2:] == ["b", "b"]
 
 
 def test_iteration_filter_accepts_a_number_a_range_or_all(run: Path) -> None:
-    assert [each[-1] for each in found(run, "1", prompt_id="c")] == ["1"]
-    assert [each[-1] for each in found(run, "2-9", prompt_id="c")] == ["2", "3"]
-    assert found(run, "all", prompt_id="c") == ["c0 of 1", "c0 of 2", "c0 of 3"]
-    assert found(run, "all", limit=8)[-2:] == ["a0 of 2", "a1 of 2"]
+    assert [each[-1] for each in texts(run, "1", prompt_id="c")] == ["1"]
+    assert [each[-1] for each in texts(run, "2-9", prompt_id="c")] == ["2", "3"]
+    assert texts(run, "all", prompt_id="c") == ["c0 of 1", "c0 of 2", "c0 of 3"]
+    assert texts(run, "all", limit=8)[-2:] == ["a0 of 2", "a1 of 2"]
 
 
 def test_sorting_is_over_all_iterations_old_files_and_new_ones(tmp_path: Path) -> None:
     mixed = new_run(tmp_path / "run", old=(1, 3), new=(2,))
-    assert found(mixed, "all", sort="tokens", limit=4) == ["a2 of 3", "a1 of 3", "a0 of 3", "b1 of 3"]
-    assert found(mixed, "all", sort="p", limit=3) == ["c0 of 1", "c0 of 3", "c0 of 2"]  # .9 of float32 is below .9
-    assert found(mixed, "all", sort="tokens", search="nowhere") == []
+    assert texts(mixed, "all", sort="tokens", limit=4) == ["a2 of 3", "a1 of 3", "a0 of 3", "b1 of 3"]
+    assert texts(mixed, "all", sort="p", limit=3) == ["c0 of 1", "c0 of 3", "c0 of 2"]  # .9 of float32 is below .9
+    assert texts(mixed, "all", sort="tokens", search="nowhere") == []
 
 
 def test_a_file_that_was_not_asked_for_may_be_broken(run: Path) -> None:
     (run / "samples" / "000001.parquet").write_bytes(b"PAR1 torn")
     (run / "samples" / "000009.writing").write_bytes(b"")
-    assert len(found(run)) == 6
+    assert len(texts(run)) == 6
     with pytest.raises(ValueError, match=r"samples/000001\.parquet: cannot be read as samples .*remove or restore"):
-        found(run, "1")
+        texts(run, "1")
 
 
 def test_old_samples_without_their_plan_have_no_p(tmp_path: Path) -> None:
@@ -158,7 +158,7 @@ def test_old_samples_without_their_plan_have_no_p(tmp_path: Path) -> None:
     (old / "plans" / "000001.json").unlink()
     (row, *_) = find(old, sample_files(old), Query())
     assert (row["accept_rate"], row["grad_norm"], row["sample_size"], row["num_tokens"]) == (None, None, None, 13)
-    assert found(old, max_accept_rate=1.0) == []
+    assert texts(old, max_accept_rate=1.0) == []
 
 
 def test_only_the_columns_asked_for_are_read(run: Path) -> None:

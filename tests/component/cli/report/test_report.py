@@ -385,9 +385,9 @@ def test_reliability_plot_compares_beliefs_with_recent_first_rounds(streamed: Pa
     lines = [each | {"belief_log_loss": 0.5} for each in map(json.loads, open_lines(streamed))]
     (streamed / "metrics.jsonl").write_text("".join(json.dumps(each) + "\n" for each in lines))
     assert {path.stem for path in write_plots(streamed)} - bare == {"reliability", "belief_log_loss"}
-    found = reliability(read_run(streamed).plans)
-    assert [each.estimated for each in found] == pytest.approx([0.1, 0.9])
-    assert [(each.accepted, each.num_judged) for each in found] == [(0.0, 18), (1.0, 18)]  # of 6 iterations
+    bins = reliability(read_run(streamed).plans)
+    assert [each.estimated for each in bins] == pytest.approx([0.1, 0.9])
+    assert [(each.accepted, each.num_judged) for each in bins] == [(0.0, 18), (1.0, 18)]  # of 6 iterations
 
 
 def test_the_plots_of_prices_beliefs_and_variance_can_be_rendered(streamed: Path) -> None:
@@ -444,9 +444,9 @@ def test_correct_beliefs_look_calibrated_on_first_rounds_but_not_on_all_samples(
 def test_reliability_interval_accounts_for_correlated_samples_of_a_prompt() -> None:
     """100 prompts with 4 identical verdicts each have the standard error of 100 samples, not 400."""
     accepted = np.array([4, 0] * 50)
-    (found,) = reliability([recorded_plan(np.full(100, 0.55), np.full(100, 4), accepted)])
-    assert found.accepted == 0.5
-    assert found.error == pytest.approx(0.05, rel=0.01)
+    (only_bin,) = reliability([recorded_plan(np.full(100, 0.55), np.full(100, 4), accepted)])
+    assert only_bin.accepted == 0.5
+    assert only_bin.error == pytest.approx(0.05, rel=0.01)
 
 
 @pytest.mark.usefixtures("no_drawing")

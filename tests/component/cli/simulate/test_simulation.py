@@ -91,14 +91,14 @@ def test_the_uniform_plan_s_error_is_its_closed_form(family: Any, n: int) -> Non
 @pytest.mark.parametrize(("name", "n"), [("raftpp", 1), ("raftpp", 3), ("rloo", 2), ("rloo", 5)])
 def test_realised_error_of_uniform_sampling_matches_its_closed_form(name: str, n: int) -> None:
     spec, still = uniform(256, n, name), world(256)
-    found = run(spec, still, 150)
+    outcomes = run(spec, still, 150)
     pool, family = still.pool, spec.algorithm.family
     columns = zip(pool.rates, pool.square, pool.noise, strict=True)
     expected = sum(closed_form(family, *each, n) for each in columns) / 256**2
-    errors = np.array([each.error for each in found])
+    errors = np.array([each.error for each in outcomes])
     assert abs(errors.mean() - expected) < 4 * errors.std() / np.sqrt(errors.size)
     assert errors.std() / np.sqrt(errors.size) < 0.03 * expected, "the draws are many enough to tell"
-    assert np.array([each.error_uniform for each in found]) == pytest.approx(expected, rel=1e-9)
+    assert np.array([each.error_uniform for each in outcomes]) == pytest.approx(expected, rel=1e-9)
 
 
 @pytest.mark.parametrize("n", [1, 3])
@@ -114,8 +114,8 @@ def test_with_a_fitted_baseline_the_errors_of_all_results_average_to_that_of_equ
 @pytest.mark.parametrize(("baseline", "size"), [("group", 2), ("weighted", 1)])
 def test_uniform_sampling_gets_the_fewest_samples_per_prompt_that_the_baseline_allows(baseline: str, size: int) -> None:
     manifest = new_job(algorithm={"name": "grpo", "baseline": baseline}, allocation={"samplesPerPrompt": 0.25})
-    (found,) = simulated_jobs(manifest, ["uniform"])
-    assert found.spec.allocation.samples_per_prompt == size
+    (simulated_job,) = simulated_jobs(manifest, ["uniform"])
+    assert simulated_job.spec.allocation.samples_per_prompt == size
 
 
 @pytest.mark.parametrize("family", ["raft", "rloo"])
@@ -137,9 +137,9 @@ def test_error_given_the_verdicts_matches_simulated_gradients(family: Any) -> No
         gradients, truth = weight * (right.mean(axis=1) - wrong.mean(axis=1)), p * (1 - p) * delta
     errors = ((gradients - truth) ** 2).sum(axis=1)
     sizes, accepted = np.array([n]), np.array([k])
-    (found,) = squared_errors(family, batch, estimate(family, batch, sizes, accepted, None))
-    assert abs(errors.mean() - found) < 4 * errors.std() / np.sqrt(num_draws)
-    assert errors.std() / np.sqrt(num_draws) < 0.02 * found
+    (predicted_error,) = squared_errors(family, batch, estimate(family, batch, sizes, accepted, None))
+    assert abs(errors.mean() - predicted_error) < 4 * errors.std() / np.sqrt(num_draws)
+    assert errors.std() / np.sqrt(num_draws) < 0.02 * predicted_error
 
 
 def test_contrasts_of_prompts_that_stop_by_rules_are_unbiased() -> None:
@@ -241,8 +241,8 @@ def test_simulated_rules_match_the_allocator_service(spec: JobSpec, tmp_path: Pa
 
 def test_totals_meet_their_budgets() -> None:
     spec = gvm(512)
-    found = run(spec, world(2048), 16)
-    assert figures.num_samples(found) == pytest.approx(16 * 256, rel=0.03)
+    outcomes = run(spec, world(2048), 16)
+    assert figures.num_samples(outcomes) == pytest.approx(16 * 256, rel=0.03)
     assert figures.num_samples(run(uniform(256, 2), world(), 4)) == 4 * 512
     paper = run(gvm(64, **TWO_STAGES), world(), 4)
     assert [int(each.sizes.sum()) for each in paper] == [8 * 64] * 4
@@ -308,8 +308,8 @@ def test_policies_share_the_same_random_verdicts() -> None:
 
 
 def test_a_learning_rate_of_0_switches_learning_off() -> None:
-    found = run(gvm(128), world(), 3)
-    assert len({each.mean_rate for each in found}) == 1
+    outcomes = run(gvm(128), world(), 3)
+    assert len({each.mean_rate for each in outcomes}) == 1
     moved = run(gvm(128), world(nature=Nature()), 3)
     assert [each.mean_rate for each in moved] == sorted({each.mean_rate or 0.0 for each in moved})
 
@@ -368,14 +368,14 @@ def test_gradients_tell_the_allocator_how_much_they_vary() -> None:
 def test_effective_prompts_equal_accepted_prompts_for_identical_noiseless_gradients() -> None:
     """With 64 noiseless prompts of p = 1/2 and one sample each, every accepted prompt counts once."""
     pool = Pool(rates=np.full(64, 0.5), square=np.ones(64), noise=np.zeros(64))
-    (found,) = run(uniform(64, 1), SyntheticWorld(pool=pool, nature=STILL, seed=0), 1)
-    assert found.effective_prompts == pytest.approx(found.accepted.sum())
-    assert 20 < found.accepted.sum() < 44
+    (outcome,) = run(uniform(64, 1), SyntheticWorld(pool=pool, nature=STILL, seed=0), 1)
+    assert outcome.effective_prompts == pytest.approx(outcome.accepted.sum())
+    assert 20 < outcome.accepted.sum() < 44
 
 
 def test_gvm_lowers_the_error_of_prompts_that_differ() -> None:
-    found = run(gvm(512, samplesPerPrompt=1), world(2048), 8)
-    ratio = figures.error_ratio(found)
+    outcomes = run(gvm(512, samplesPerPrompt=1), world(2048), 8)
+    ratio = figures.error_ratio(outcomes)
     assert ratio is not None
     assert ratio < 0.8
 
@@ -402,15 +402,15 @@ def test_shares_are_computed_over_samples_by_true_acceptance_rate() -> None:
         effective_prompts=2.0,
         mean_rate=0.25,
     )
-    found = [each]
-    assert figures.solved_share(found) == 2 / 8
-    assert figures.hopeless_share(found) == 4 / 8
-    assert figures.num_sampled(found) == 3
-    assert figures.samples_by_difficulty(found).tolist() == [0.5, 0, 0.25, 0, 0.25]
-    assert figures.prompts_by_difficulty(found).tolist() == [0.25, 0, 0.25, 0, 0.5]
-    assert figures.error_ratio(found) == 0.5
-    assert figures.effective_prompts_per_kilotoken(found) == 2.5
-    spread = figures.Policy(label="a", runs=(found, found)).over_seeds(figures.mean_rate)
+    outcomes = [each]
+    assert figures.solved_share(outcomes) == 2 / 8
+    assert figures.hopeless_share(outcomes) == 4 / 8
+    assert figures.num_sampled(outcomes) == 3
+    assert figures.samples_by_difficulty(outcomes).tolist() == [0.5, 0, 0.25, 0, 0.25]
+    assert figures.prompts_by_difficulty(outcomes).tolist() == [0.25, 0, 0.25, 0, 0.5]
+    assert figures.error_ratio(outcomes) == 0.5
+    assert figures.effective_prompts_per_kilotoken(outcomes) == 2.5
+    spread = figures.Policy(label="a", runs=(outcomes, outcomes)).over_seeds(figures.mean_rate)
     assert spread == figures.Spread(mean=0.25, deviation=0.0, values=(0.25, 0.25))
 
 

@@ -111,8 +111,8 @@ def refusal(code: int, reason: str, message: str) -> Answer:
 
 def job(name: str = "sums", namespace: str = "red", status: JobStatus | None = None) -> dict[str, Any]:
     metadata = {"name": name, "namespace": namespace, "uid": f"uid-{name}", "generation": 1}
-    found: dict[str, Any] = {"metadata": {**metadata, "creationTimestamp": "2026-01-02T09:00:00Z"}, "spec": {}}
-    return found if status is None else {**found, "status": status.model_dump(mode="json", exclude_none=True)}
+    manifest: dict[str, Any] = {"metadata": {**metadata, "creationTimestamp": "2026-01-02T09:00:00Z"}, "spec": {}}
+    return manifest if status is None else {**manifest, "status": status.model_dump(mode="json", exclude_none=True)}
 
 
 def running(message: str = "iteration 3 of 20") -> JobStatus:
@@ -216,11 +216,11 @@ def test_json_output_is_one_line_with_the_table_and_detail_data(api: Api, kubeco
     status = troubled(condition("LearnerRunning", "OOMKilled", "pod sums-learner-0-0: OOMKilled, exit code 137"))
     api.holds(job(status=status))
     (line,) = gvm(kubeconfig, "--json").stdout.splitlines()
-    (found,) = json.loads(line)["jobs"]
-    assert (found["namespace"], found["name"], found["status"]["progress"]["acceptRate"]) == ("red", "sums", 0.3125)
+    (listed,) = json.loads(line)["jobs"]
+    assert (listed["namespace"], listed["name"], listed["status"]["progress"]["acceptRate"]) == ("red", "sums", 0.3125)
     (line,) = gvm(kubeconfig, "sums", "--json").stdout.splitlines()
     one = json.loads(line)
-    assert one["status"] == found["status"] == status.model_dump(mode="json")
+    assert one["status"] == listed["status"] == status.model_dump(mode="json")
     assert one["events"] == []
     assert one["next"] == [
         "LearnerRunning: it used more memory than spec.learner.resources.limits.memory: raise that limit, "
@@ -448,8 +448,8 @@ def test_fields_of_a_newer_operator_are_left_out_and_an_unknown_phase_is_named()
     status = {**running().model_dump(mode="json"), "novelty": 1, "conditions": [{"type": "Accepted", "novelty": 1}]}
     status["conditions"][0] |= {"status": "True", "reason": "Accepted", "message": "the spec is valid"}
     status["conditions"][0]["lastTransitionTime"] = "2026-01-02T11:00:00Z"
-    found = read_status({**job(), "status": status})
-    assert (found.progress.iteration, found.conditions[0].reason) == (3, "Accepted")
+    parsed_status = read_status({**job(), "status": status})
+    assert (parsed_status.progress.iteration, parsed_status.conditions[0].reason) == (3, "Accepted")
     odd = read_status({**job(), "status": {"phase": "Dreaming"}})
     assert odd.message == "status.phase cannot be read; the operator has a different version than this gvm"
 

@@ -42,8 +42,8 @@ def call(num_right, *options):
     lines = {}
     for model, num in num_right.items():
         score = EvaluationScore(accuracy=num / 40, num_prompts=40, samples=1, response_tokens_mean=7.0)
-        found = EvaluatedSet(score=score, accuracies={str(at): at < num for at in range(40)})
-        lines[model] = as_line(Evaluated(sets={"test": found}))
+        evaluated_set = EvaluatedSet(score=score, accuracies={str(at): at < num for at in range(40)})
+        lines[model] = as_line(Evaluated(sets={"test": evaluated_set}))
     job = manifest(
         learner="import os, yaml; spec = yaml.safe_load(open(os.environ['GVM_JOB_FILE']))['spec']\n"
         f"print({lines!r}[spec['model']['path']])"
@@ -65,8 +65,8 @@ def test_models_are_compared_with_the_first_and_nothing_is_left():
 
 def test_a_model_that_fails_does_not_cost_the_results_before_it():
     result = call({"org/a": 20}, "--dataset", "org/test", "--model=org/a", "--model=org/b", "--json", "--keep")
-    (found,) = json.loads(result.stdout)
-    assert (result.exit_code, found["model"], found["accuracy"], found["difference"]) == (1, "org/a", 0.5, None)
+    (score,) = json.loads(result.stdout)
+    assert (result.exit_code, score["model"], score["accuracy"], score["difference"]) == (1, "org/a", 0.5, None)
     assert "responses of org/a: gvm samples runs/a-eval-" in result.stderr
 
 
@@ -87,8 +87,8 @@ def test_bad_input_starts_nothing(options, said):
 
 def test_a_file_is_read_and_answered_like_the_first_set_with_all_its_rows():
     job = with_sets(job_of(), ["My Test.v2.csv", "other/dev.csv", "dev"], {"limit": None, "samples": 2})
-    found = [(each.name, each.prompt_field, each.hold_out, each.samples) for each in job.spec.evaluation.datasets]
-    assert found == [("my-test", "q", None, 2), ("dev-2", "q", None, 2), ("dev", "q", 5, 2)]
+    datasets = [(each.name, each.prompt_field, each.hold_out, each.samples) for each in job.spec.evaluation.datasets]
+    assert datasets == [("my-test", "q", None, 2), ("dev-2", "q", None, 2), ("dev", "q", 5, 2)]
     job = with_sets(job_of(evaluation={}, dataset={"path": "d", "answerField": "label", "limit": 9}), ["t.csv"], {})
     assert [(each.answer_field, each.limit) for each in job.spec.evaluation.datasets] == [("label", None)]
 

@@ -94,8 +94,8 @@ def test_a_probe_does_not_give_up_on_a_task_after_a_few_prompts(num_prompts, wor
 
 
 def test_a_probe_without_a_forecast_says_why_in_json_and_keeps_its_samples():
-    found = probe_of(forecast=None, accepted=None, remarks=("all 512 responses were rejected",))
-    printed = json.loads(call("probe", "--json", learner=saying(found)).stdout)
+    probe = probe_of(forecast=None, accepted=None, remarks=("all 512 responses were rejected",))
+    printed = json.loads(call("probe", "--json", learner=saying(probe)).stdout)
     assert (printed["forecast"], printed["settings"]) == (None, {})
     assert "too few responses are accepted" in printed["reasons"][0]
     assert len(list(Path("runs").glob("a-probe-*"))) == 1
@@ -208,7 +208,7 @@ PAPER = GROUPS | {"spec/allocation": {"policy": "gvm_paper", "schedule": "two_st
 
 
 @pytest.mark.parametrize(
-    ("job", "found", "expected"),
+    ("job", "probe", "expected"),
     [
         (GROUPS, probe_of(), ("gvm", 0.25, 2048, False)),
         (GROUPS, probe_of(realised=1.05), ("gvm", 0.5, 1024, False)),
@@ -229,9 +229,9 @@ PAPER = GROUPS | {"spec/allocation": {"policy": "gvm_paper", "schedule": "two_st
         (GROUPS, probe_of(breadth=0.8, ceiling=1.05, realised=0.9), ("uniform", 8, 64, False)),
     ],
 )
-def test_the_advice_follows_the_forecast_keeps_the_budget_and_is_a_valid_job(job, found, expected):
+def test_the_advice_follows_the_forecast_keeps_the_budget_and_is_a_valid_job(job, probe, expected):
     written = job_with(job)
-    for part, fields in advise(validate_job(written), found).settings.items():
+    for part, fields in advise(validate_job(written), probe).settings.items():
         written["spec"][part] = written["spec"][part] | fields
     spec = validate_job(written).spec
     chosen = (spec.allocation.policy, spec.allocation.samples_per_prompt, spec.algorithm.prompts_per_iteration)
@@ -244,8 +244,8 @@ def test_the_advice_for_every_example_needs_no_further_change(pattern):
     jobs = [load_job(path) for path in sorted(ROOT.glob(pattern))]
     jobs = [job for job in jobs if job.spec.algorithm.teacher is None]  # gvm probe refuses the others
     assert len(jobs) > 3
-    for found in (probe_of(), probe_of(ceiling=1.05, realised=0.9), probe_of(breadth=0.8)):
-        assert [why for job in jobs for why in advise(job, found).reasons if "with these settings" in why] == []
+    for probe in (probe_of(), probe_of(ceiling=1.05, realised=0.9), probe_of(breadth=0.8)):
+        assert [why for job in jobs for why in advise(job, probe).reasons if "with these settings" in why] == []
 
 
 def test_the_advice_says_what_else_has_to_change():

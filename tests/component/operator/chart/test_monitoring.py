@@ -23,8 +23,8 @@ def test_monitoring_makes_nothing_unless_asked() -> None:
     ],
 )
 def test_jobs_are_scraped_where_they_run(values: dict[str, Any], selector: dict[str, Any]) -> None:
-    found = objects({**values, "monitoring": {"podMonitor": {"enabled": True}}})
-    jobs = of_kind("PodMonitor", found)[1]["spec"]
+    manifests = objects({**values, "monitoring": {"podMonitor": {"enabled": True}}})
+    jobs = of_kind("PodMonitor", manifests)[1]["spec"]
     assert jobs["namespaceSelector"] == selector
     (endpoint,) = jobs["podMetricsEndpoints"]
     assert (endpoint["port"], endpoint["path"], endpoint["honorLabels"]) == ("http", "/metrics", True)
@@ -44,8 +44,8 @@ def test_jobs_are_scraped_where_they_run(values: dict[str, Any], selector: dict[
     ],
 )
 def test_of_a_learner_s_pods_the_first_is_scraped(role: str, index: str, is_scraped: bool) -> None:
-    found = objects({"monitoring": {"podMonitor": {"enabled": True}}})
-    (endpoint,) = of_kind("PodMonitor", found)[1]["spec"]["podMetricsEndpoints"]
+    manifests = objects({"monitoring": {"podMonitor": {"enabled": True}}})
+    (endpoint,) = of_kind("PodMonitor", manifests)[1]["spec"]["podMetricsEndpoints"]
     (drop,) = (each for each in endpoint["relabelings"] if each.get("action") == "drop")
     assert [label.rpartition("_kubernetes_io_")[2] for label in drop["sourceLabels"]] == [
         "component",
@@ -65,9 +65,9 @@ def groups(**prometheus_rule: Any) -> dict[str, list[dict[str, Any]]]:
 
 
 def test_every_alert_has_a_description_severity_and_runbook_link() -> None:
-    found = groups(runbookUrl="https://wiki.example/operations", alertLabels={"team": "research"})
-    assert list(found) == ["gvm-operator", "gvm-jobs"]
-    for rule in (rule for rules in found.values() for rule in rules):
+    rules_by_group = groups(runbookUrl="https://wiki.example/operations", alertLabels={"team": "research"})
+    assert list(rules_by_group) == ["gvm-operator", "gvm-jobs"]
+    for rule in (rule for rules in rules_by_group.values() for rule in rules):
         assert rule["labels"]["severity"] in ("info", "warning", "critical")
         assert rule["labels"]["team"] == "research"
         assert rule["annotations"].keys() == {"summary", "description", "runbook_url"}
@@ -95,8 +95,8 @@ def test_thresholds_come_from_the_values() -> None:
 
 @pytest.mark.parametrize(("resync", "limit"), [(60, "> 300"), (7.5, "> 37.5")])
 def test_a_resync_is_stale_after_five_periods(resync: float, limit: str) -> None:
-    found = objects({"monitoring": MONITORING, "settings": {"resyncSeconds": resync}})
-    group, _ = the("PrometheusRule", found)["spec"]["groups"]
+    manifests = objects({"monitoring": MONITORING, "settings": {"resyncSeconds": resync}})
+    group, _ = the("PrometheusRule", manifests)["spec"]["groups"]
     (stale,) = (rule for rule in group["rules"] if rule["alert"] == "GVMOperatorResyncStale")
     assert stale["expr"].endswith(limit)
 

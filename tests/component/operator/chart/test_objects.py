@@ -37,8 +37,8 @@ def test_chart_and_package_have_one_version() -> None:
 
 
 def test_every_object_carries_the_recommended_labels_and_the_common_ones() -> None:
-    for found in objects(EVERYTHING):
-        labels = found["metadata"]["labels"]
+    for manifest in objects(EVERYTHING):
+        labels = manifest["metadata"]["labels"]
         assert labels["app.kubernetes.io/name"] == "gvm-operator"
         assert labels["app.kubernetes.io/instance"] == "gvm-operator"
         assert labels["app.kubernetes.io/managed-by"] == "Helm"
@@ -46,8 +46,8 @@ def test_every_object_carries_the_recommended_labels_and_the_common_ones() -> No
 
 
 def test_objects_are_unique_and_in_the_release_or_a_watched_namespace() -> None:
-    found = objects(EVERYTHING)
-    identities = [(o["kind"], o["metadata"].get("namespace"), o["metadata"]["name"]) for o in found]
+    manifests = objects(EVERYTHING)
+    identities = [(o["kind"], o["metadata"].get("namespace"), o["metadata"]["name"]) for o in manifests]
     assert len(set(identities)) == len(identities)
     assert {namespace for _, namespace, _ in identities} == {None, "gvm-system", "red", "blue"}
 
@@ -64,15 +64,15 @@ def test_objects_are_unique_and_in_the_release_or_a_watched_namespace() -> None:
     ],
 )
 def test_objects_are_named_after_the_release(release: str, values: dict[str, Any], name: str) -> None:
-    found = objects(values, name=release)
-    assert the("Deployment", found)["metadata"]["name"] == name
-    assert the("Service", found)["metadata"]["name"] == f"{name}-metrics"
-    assert the("Secret", found)["metadata"]["name"] == f"{name}-token-key"
+    manifests = objects(values, name=release)
+    assert the("Deployment", manifests)["metadata"]["name"] == name
+    assert the("Service", manifests)["metadata"]["name"] == f"{name}-metrics"
+    assert the("Secret", manifests)["metadata"]["name"] == f"{name}-token-key"
 
 
 def test_names_fit_a_dns_label_under_the_longest_release_name() -> None:
-    found = objects({"monitoring": MONITORING}, name="r" * 53)
-    namespaced = [o["metadata"]["name"] for o in found if "namespace" in o["metadata"]]
+    manifests = objects({"monitoring": MONITORING}, name="r" * 53)
+    namespaced = [o["metadata"]["name"] for o in manifests if "namespace" in o["metadata"]]
     assert max(map(len, namespaced)) <= 63
 
 
@@ -80,8 +80,8 @@ def test_releases_of_one_name_in_two_namespaces_share_no_object() -> None:
     values = {"rbac": {"clusterWide": True}, "crds": {"enabled": False}}
 
     def outside(namespace: str) -> set[tuple[str, str]]:
-        found = objects(values, namespace=namespace)
-        return {(o["kind"], o["metadata"]["name"]) for o in found if "namespace" not in o["metadata"]}
+        manifests = objects(values, namespace=namespace)
+        return {(o["kind"], o["metadata"]["name"]) for o in manifests if "namespace" not in o["metadata"]}
 
     red, blue = outside("red"), outside("blue")
     assert len(red) == 7
@@ -102,17 +102,17 @@ def test_duplicate_labels_are_merged_and_never_override_selector_labels() -> Non
         },
     }
     for file, text in texts(values).items():
-        for found in yaml.compose_all(text, Loader=yaml.SafeLoader) if file != "NOTES.txt" else ():
-            assert twice(found) == []
-    found = objects(values)
-    deployment = the("Deployment", found)
+        for document in yaml.compose_all(text, Loader=yaml.SafeLoader) if file != "NOTES.txt" else ():
+            assert twice(document) == []
+    manifests = objects(values)
+    deployment = the("Deployment", manifests)
     template = deployment["spec"]["template"]["metadata"]
     assert deployment["spec"]["selector"]["matchLabels"].items() <= template["labels"].items()
     assert template["labels"]["team"] == "blue"
     assert template["annotations"]["kubectl.kubernetes.io/default-container"] == "proxy"
     assert deployment["metadata"]["labels"]["app.kubernetes.io/managed-by"] == "Helm"
     assert deployment["metadata"]["labels"]["team"] == "red"
-    groups = the("PrometheusRule", found)["spec"]["groups"]
+    groups = the("PrometheusRule", manifests)["spec"]["groups"]
     assert {rule["labels"]["severity"] for group in groups for rule in group["rules"]} == {"page"}
 
 

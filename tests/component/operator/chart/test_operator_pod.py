@@ -43,13 +43,13 @@ def test_every_setting_can_be_changed_by_a_value() -> None:
     "where", [{"watchNamespaces": []}, {"watchNamespaces": ["red", "gvm-system"]}, {"rbac": {"clusterWide": True}}]
 )
 def test_operator_is_given_its_service_account_and_token_secret_names(where: dict[str, Any]) -> None:
-    found = settings({**where, "serviceAccount": {"name": "robot"}, "tokenKey": {"existingSecret": "key"}})
-    assert (found.service_account, found.token_key_secret, found.serve_own_namespace) == ("robot", "key", False)
+    parsed = settings({**where, "serviceAccount": {"name": "robot"}, "tokenKey": {"existingSecret": "key"}})
+    assert (parsed.service_account, parsed.token_key_secret, parsed.serve_own_namespace) == ("robot", "key", False)
 
 
 def test_the_operator_learns_its_namespace_from_its_pod() -> None:
-    (own,) = (e for e in container(objects())["env"] if e["name"] == "GVM_OPERATOR_NAMESPACE")
-    assert own["valueFrom"] == {"fieldRef": {"fieldPath": "metadata.namespace"}}
+    (variable,) = (e for e in container(objects())["env"] if e["name"] == "GVM_OPERATOR_NAMESPACE")
+    assert variable["valueFrom"] == {"fieldRef": {"fieldPath": "metadata.namespace"}}
 
 
 def test_one_operator_runs_at_a_time() -> None:
@@ -58,27 +58,27 @@ def test_one_operator_runs_at_a_time() -> None:
 
 
 def test_probes_and_the_service_reach_ports_that_the_operator_opens() -> None:
-    found = objects({"settings": {"healthPort": 8081, "metricsPort": 9091}})
-    each = container(found)
+    manifests = objects({"settings": {"healthPort": 8081, "metricsPort": 9091}})
+    each = container(manifests)
     ports = {port["name"]: port["containerPort"] for port in each["ports"]}
     assert ports == {"health": 8081, "metrics": 9091}
     for probe in ("startupProbe", "livenessProbe", "readinessProbe"):
         assert each[probe]["httpGet"] == {"path": "/healthz", "port": "health"}
-    (port,) = the("Service", found)["spec"]["ports"]
+    (port,) = the("Service", manifests)["spec"]["ports"]
     assert (port["port"], port["targetPort"]) == (9090, "metrics")
-    variables = environment(found)
+    variables = environment(manifests)
     assert (variables["GVM_OPERATOR_HEALTH_PORT"], variables["GVM_OPERATOR_METRICS_PORT"]) == ("8081", "9091")
 
 
 @pytest.mark.parametrize("values", [{}, {"nameOverride": "other"}, {"fullnameOverride": "other"}])
 def test_selectors_match_the_operator_pod_labels(values: dict[str, Any]) -> None:
-    found = objects({**values, "monitoring": MONITORING, "networkPolicy": {"enabled": True}})
-    labels = pod(found)["metadata"]["labels"]
-    operator_monitor = of_kind("PodMonitor", found)[0]
+    manifests = objects({**values, "monitoring": MONITORING, "networkPolicy": {"enabled": True}})
+    labels = pod(manifests)["metadata"]["labels"]
+    operator_monitor = of_kind("PodMonitor", manifests)[0]
     selectors = [
-        the("Deployment", found)["spec"]["selector"]["matchLabels"],
-        the("Service", found)["spec"]["selector"],
-        the("NetworkPolicy", found)["spec"]["podSelector"]["matchLabels"],
+        the("Deployment", manifests)["spec"]["selector"]["matchLabels"],
+        the("Service", manifests)["spec"]["selector"],
+        the("NetworkPolicy", manifests)["spec"]["podSelector"]["matchLabels"],
         operator_monitor["spec"]["selector"]["matchLabels"],
     ]
     assert all(selector.items() <= labels.items() for selector in selectors)
@@ -97,8 +97,8 @@ def test_images_take_registry_tag_and_digest() -> None:
 
 def test_the_operator_leaves_a_dead_node_after_30_seconds_unless_the_values_say_otherwise() -> None:
     def seconds(*tolerations: dict[str, object]) -> list[object]:
-        found = pod(objects({"tolerations": list(tolerations)}))["spec"]["tolerations"]
-        return [each.get("tolerationSeconds") for each in found]
+        pod_tolerations = pod(objects({"tolerations": list(tolerations)}))["spec"]["tolerations"]
+        return [each.get("tolerationSeconds") for each in pod_tolerations]
 
     assert seconds() == [30, 30]
     assert seconds({"key": "system", "operator": "Exists"}) == [None, 30, 30]

@@ -39,12 +39,12 @@ def test_every_container_fulfils_the_restricted_pod_security_standard(values: di
 
 
 def test_the_only_place_that_can_be_written_is_the_temporary_folder() -> None:
-    found = objects()
-    assert {m["mountPath"]: m.get("readOnly", False) for m in container(found)["volumeMounts"]} == {
+    manifests = objects()
+    assert {m["mountPath"]: m.get("readOnly", False) for m in container(manifests)["volumeMounts"]} == {
         "/tmp": False,
         "/var/run/gvm-operator": True,
     }
-    assert {"name": "tmp", "emptyDir": {}} in pod(found)["spec"]["volumes"]
+    assert {"name": "tmp", "emptyDir": {}} in pod(manifests)["spec"]["volumes"]
 
 
 @pytest.mark.parametrize(
@@ -59,31 +59,31 @@ def test_the_only_place_that_can_be_written_is_the_temporary_folder() -> None:
 def test_roles_grant_the_expected_permissions_in_each_watched_namespace(
     values: dict[str, Any], namespaces: list[str]
 ) -> None:
-    found = objects(values)
-    assert [role["metadata"]["namespace"] for role in of_kind("Role", found)] == namespaces
-    assert all(rights(role) == RIGHTS for role in of_kind("Role", found))
-    bindings = of_kind("RoleBinding", found)
+    manifests = objects(values)
+    assert [role["metadata"]["namespace"] for role in of_kind("Role", manifests)] == namespaces
+    assert all(rights(role) == RIGHTS for role in of_kind("Role", manifests))
+    bindings = of_kind("RoleBinding", manifests)
     assert [binding["metadata"]["namespace"] for binding in bindings] == namespaces
     for binding in bindings:
         assert binding["roleRef"]["name"] == "gvm-operator"
         assert binding["subjects"] == [
             {"kind": "ServiceAccount", "name": "gvm-operator", "namespace": "gvm-system"},
         ]
-    (bound,) = (each for each in of_kind("ClusterRole", found) if each["metadata"]["name"].endswith(":nodes"))
-    assert the("ClusterRoleBinding", found)["roleRef"]["name"] == bound["metadata"]["name"]
+    (bound,) = (each for each in of_kind("ClusterRole", manifests) if each["metadata"]["name"].endswith(":nodes"))
+    assert the("ClusterRoleBinding", manifests)["roleRef"]["name"] == bound["metadata"]["name"]
     assert rights(bound) == {("", "nodes"): "get"}
-    assert environment(found)["GVM_OPERATOR_WATCH_NAMESPACES"] == ",".join(namespaces)
+    assert environment(manifests)["GVM_OPERATOR_WATCH_NAMESPACES"] == ",".join(namespaces)
 
 
 def test_cluster_role_grants_the_expected_permissions() -> None:
-    found = objects({"rbac": {"clusterWide": True, "aggregate": False}})
-    role, for_nodes = of_kind("ClusterRole", found)
+    manifests = objects({"rbac": {"clusterWide": True, "aggregate": False}})
+    role, for_nodes = of_kind("ClusterRole", manifests)
     assert (rights(role), rights(for_nodes)) == (RIGHTS, {("", "nodes"): "get"})
-    binding, _ = of_kind("ClusterRoleBinding", found)
+    binding, _ = of_kind("ClusterRoleBinding", manifests)
     assert binding["roleRef"]["name"] == role["metadata"]["name"]
-    assert binding["subjects"][0]["name"] == the("ServiceAccount", found)["metadata"]["name"]
-    assert (of_kind("Role", found), of_kind("RoleBinding", found)) == ([], [])
-    assert environment(found)["GVM_OPERATOR_WATCH_NAMESPACES"] == ""
+    assert binding["subjects"][0]["name"] == the("ServiceAccount", manifests)["metadata"]["name"]
+    assert (of_kind("Role", manifests), of_kind("RoleBinding", manifests)) == ([], [])
+    assert environment(manifests)["GVM_OPERATOR_WATCH_NAMESPACES"] == ""
 
 
 def test_an_operator_that_leaves_lost_nodes_alone_may_not_delete_pods() -> None:
@@ -93,24 +93,24 @@ def test_an_operator_that_leaves_lost_nodes_alone_may_not_delete_pods() -> None:
 
 
 def test_with_kueue_the_operator_may_queue_jobs_and_see_where_they_are_admitted() -> None:
-    found = objects({"settings": {"kueue": True}, "kueue": {"serviceAccount": ""}, "rbac": {"aggregate": False}})
-    assert rights(the("Role", found)) == {
+    manifests = objects({"settings": {"kueue": True}, "kueue": {"serviceAccount": ""}, "rbac": {"aggregate": False}})
+    assert rights(the("Role", manifests)) == {
         **RIGHTS,
         ("kueue.x-k8s.io", "workloads"): "get list watch create patch delete",
         ("kueue.x-k8s.io", "workloads/status"): "patch",
     }
-    role = the("ClusterRole", found)
+    role = the("ClusterRole", manifests)
     assert rights(role) == {
         ("kueue.x-k8s.io", "resourceflavors"): "get",
         ("kueue.x-k8s.io", "workloadpriorityclasses"): "get",
     }
-    assert the("ClusterRoleBinding", found)["roleRef"]["name"] == role["metadata"]["name"]
+    assert the("ClusterRoleBinding", manifests)["roleRef"]["name"] == role["metadata"]["name"]
 
 
 @pytest.mark.parametrize("values", GOLDENS.values(), ids=GOLDENS)
 def test_no_role_reads_secrets_or_has_wildcards(values: dict[str, Any]) -> None:
-    found = objects(values)
-    for role in of_kind("Role", found) + of_kind("ClusterRole", found):
+    manifests = objects(values)
+    for role in of_kind("Role", manifests) + of_kind("ClusterRole", manifests):
         for (group, resource), verbs in rights(role).items():
             assert "*" not in (group, resource, *verbs.split())
             assert resource != "secrets" or not {"get", "list", "watch", "patch", "update"} & set(verbs.split())
@@ -121,11 +121,11 @@ def test_rbac_and_service_account_can_be_supplied_externally() -> None:
         "rbac": {"create": False, "aggregate": False},
         "serviceAccount": {"create": False, "name": "given"},
     }
-    found = objects(values)
+    manifests = objects(values)
     assert not {"Role", "RoleBinding", "ClusterRole", "ClusterRoleBinding", "ServiceAccount"} & {
-        o["kind"] for o in found
+        o["kind"] for o in manifests
     }
-    assert pod(found)["spec"]["serviceAccountName"] == "given"
+    assert pod(manifests)["spec"]["serviceAccountName"] == "given"
 
 
 def test_training_job_permissions_aggregate_into_the_built_in_roles() -> None:
@@ -172,8 +172,8 @@ def test_the_token_key_outlives_the_release() -> None:
 
 def test_a_given_token_key_is_used_and_another_one_restarts_the_operator() -> None:
     def key_and_pod(key: str) -> tuple[str, dict[str, Any]]:
-        found = objects({"tokenKey": {"value": key}})
-        return base64.b64decode(the("Secret", found)["data"]["token-key"]).decode(), pod(found)
+        manifests = objects({"tokenKey": {"value": key}})
+        return base64.b64decode(the("Secret", manifests)["data"]["token-key"]).decode(), pod(manifests)
 
     one, other = key_and_pod(KEY), key_and_pod(KEY[::-1])
     assert (one[0], other[0]) == (KEY, KEY[::-1])
@@ -182,18 +182,18 @@ def test_a_given_token_key_is_used_and_another_one_restarts_the_operator() -> No
 
 
 def test_an_existing_secret_is_mounted_and_none_is_made() -> None:
-    found = objects({"tokenKey": {"existingSecret": "mine", "secretKey": "hmac"}})
-    assert of_kind("Secret", found) == []
-    (volume,) = (v["secret"] for v in pod(found)["spec"]["volumes"] if "secret" in v)
+    manifests = objects({"tokenKey": {"existingSecret": "mine", "secretKey": "hmac"}})
+    assert of_kind("Secret", manifests) == []
+    (volume,) = (v["secret"] for v in pod(manifests)["spec"]["volumes"] if "secret" in v)
     assert (volume["secretName"], volume["items"]) == ("mine", [{"key": "hmac", "path": "token-key"}])
 
 
 def test_the_operator_reads_the_token_key_where_it_is_mounted() -> None:
-    found = objects()
-    (mount,) = (m for m in container(found)["volumeMounts"] if m["name"] == "token-key")
-    (volume,) = (v["secret"] for v in pod(found)["spec"]["volumes"] if v["name"] == "token-key")
-    assert volume["secretName"] == the("Secret", found)["metadata"]["name"]
-    assert volume["items"][0]["key"] in the("Secret", found)["data"]
+    manifests = objects()
+    (mount,) = (m for m in container(manifests)["volumeMounts"] if m["name"] == "token-key")
+    (volume,) = (v["secret"] for v in pod(manifests)["spec"]["volumes"] if v["name"] == "token-key")
+    assert volume["secretName"] == the("Secret", manifests)["metadata"]["name"]
+    assert volume["items"][0]["key"] in the("Secret", manifests)["data"]
     assert str(settings({}).token_key_file) == f"{mount['mountPath']}/{volume['items'][0]['path']}"
 
 

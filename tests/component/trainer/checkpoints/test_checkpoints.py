@@ -81,9 +81,9 @@ def test_samples_that_were_drawn_ahead_come_back_to_the_last_bit(tmp_path: Path)
         iteration=11, policy_version=9, groups=[group], plan=PlanFigures(policy="gvm", price=0.1), sampling_seconds=1.5
     )
     store = checkpoints(tmp_path)
-    found = store.load(store.save(loop_state(10).model_copy(update={"ahead": ahead}), write)).ahead
-    assert plain(found) == plain(ahead)
-    assert repr(found) == repr(ahead), "numbers of the same types"
+    restored = store.load(store.save(loop_state(10).model_copy(update={"ahead": ahead}), write)).ahead
+    assert plain(restored) == plain(ahead)
+    assert repr(restored) == repr(ahead), "numbers of the same types"
 
 
 def test_best_is_the_model_of_the_best_checkpoint_also_in_a_copy_of_the_run(tmp_path: Path) -> None:

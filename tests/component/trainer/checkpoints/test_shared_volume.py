@@ -23,12 +23,12 @@ def errors_of_ranks(folders):
     values, meeting = [None] * len(folders), threading.Barrier(len(folders), timeout=60)
 
     def start(rank):
-        def all_gather(own):
-            values[rank] = own
+        def all_gather(contribution):
+            values[rank] = contribution
             meeting.wait()
-            found = list(values)
+            gathered = list(values)
             meeting.wait()
-            return found
+            return gathered
 
         check_shared(folders[rank], rank, all_gather)
 

@@ -15,13 +15,13 @@ def config(*, is_bfloat16: bool = False, num_ranks: int = 1, **learner: Any) -> 
 
 
 def test_the_default_shards_gradients_and_clips_at_one() -> None:
-    found = config(num_ranks=4)
-    assert found["zero_optimization"] == {"stage": 2, "overlap_comm": True, "reduce_bucket_size": 100_000_000}
-    assert found["gradient_clipping"] == 1.0
-    assert found["bf16"] == {"enabled": False}
+    engine_config = config(num_ranks=4)
+    assert engine_config["zero_optimization"] == {"stage": 2, "overlap_comm": True, "reduce_bucket_size": 100_000_000}
+    assert engine_config["gradient_clipping"] == 1.0
+    assert engine_config["bf16"] == {"enabled": False}
     # DeepSpeed insists that the three agree.
     sizes = ("train_micro_batch_size_per_gpu", "gradient_accumulation_steps", "train_batch_size")
-    assert [found[size] for size in sizes] == [1, 1, 4]
+    assert [engine_config[size] for size in sizes] == [1, 1, 4]
 
 
 @pytest.mark.parametrize(
@@ -40,9 +40,9 @@ def test_stage_1_reduces_once_per_update(stage: int, num_ranks: int, used: int) 
 
 @pytest.mark.parametrize("is_bfloat16", [False, True])
 def test_gradients_are_added_up_in_float32_over_micro_batches_and_ranks(is_bfloat16: bool) -> None:
-    found = config(is_bfloat16=is_bfloat16)
-    assert found["data_types"] == {"grad_accum_dtype": "fp32"}
-    assert found["communication_data_type"] == "fp32"
+    engine_config = config(is_bfloat16=is_bfloat16)
+    assert engine_config["data_types"] == {"grad_accum_dtype": "fp32"}
+    assert engine_config["communication_data_type"] == "fp32"
 
 
 @pytest.mark.parametrize(
@@ -65,15 +65,15 @@ def test_the_users_configuration_is_merged_key_by_key_over_ours() -> None:
         "wall_clock_breakdown": True,
         "gradient_clipping": 0.25,
     }
-    found = config(offload="optimizer", deepspeed=theirs)
-    assert found["zero_optimization"] == {
+    engine_config = config(offload="optimizer", deepspeed=theirs)
+    assert engine_config["zero_optimization"] == {
         **BUCKET,
         "stage": 2,
         "overlap_comm": True,
         "offload_optimizer": {"device": "cpu", "pin_memory": True},
     }
-    assert (found["wall_clock_breakdown"], found["gradient_clipping"]) == (True, 0.25)
-    assert found["zero_allow_untested_optimizer"] is True
+    assert (engine_config["wall_clock_breakdown"], engine_config["gradient_clipping"]) == (True, 0.25)
+    assert engine_config["zero_allow_untested_optimizer"] is True
 
 
 def test_a_users_value_replaces_a_section_of_ours_whole() -> None:

@@ -38,10 +38,10 @@ class Ranks:
 
 
 def shards(sequences: list[TokenSequence], max_tokens: int) -> list[Shard[ScoringBatch]]:
-    ranks, found = Ranks(), []
+    ranks, rank_shards = Ranks(), []
     for rank in range(ranks.size):
         ranks.rank = rank
-        found.append(
+        rank_shards.append(
             scatter(
                 cast(Gang, ranks),
                 sequences if ranks.is_leader else [],
@@ -50,7 +50,7 @@ def shards(sequences: list[TokenSequence], max_tokens: int) -> list[Shard[Scorin
                 width=64,
             )
         )
-    return found
+    return rank_shards
 
 
 def test_every_sequence_goes_to_one_rank_with_its_coefficient() -> None:

@@ -69,8 +69,8 @@ def sketch_by_definition(gradient: Tensor, maps: HeadSketch) -> Tensor:
 def test_the_update_s_own_pass_sketches_each_sample_s_gradient_once(is_bounded: bool) -> None:
     model = policy_with_bounded_logits() if is_bounded else policy(is_tied=False)
     maps = HeadSketch(num_vocab=NUM_VOCAB, width=WIDTH, seed=3)
-    found = sketched(model, collate_tokens(SEQUENCES), maps)
-    for sketch, gradient in zip(found, head_gradients(model, SEQUENCES), strict=True):
+    sketches = sketched(model, collate_tokens(SEQUENCES), maps)
+    for sketch, gradient in zip(sketches, head_gradients(model, SEQUENCES), strict=True):
         assert gradient.norm() > 0.5
         assert torch.allclose(sketch, sketch_by_definition(gradient, maps), atol=1e-4 * float(gradient.norm()))
 
@@ -115,17 +115,17 @@ def test_sketch_products_are_unbiased_with_bounded_variance(num_vocab: int) -> N
     residuals = torch.nn.functional.one_hot(targets, num_vocab) - probs
     gradients = residuals.mT @ hidden
     exact = torch.einsum("avd,bvd->ab", gradients, gradients)
-    found = []
+    gram_matrices = []
     for seed in range(1500):
         total = SketchSum(HeadSketch(num_vocab=num_vocab, width=WIDTH, seed=seed), num_samples=2)
         rows = torch.tensor([0, 0, 0, 1, 1, 1])
         total.add(0, rows, probs.flatten(0, 1).clone(), targets.flatten(), hidden.flatten(0, 1))
         sketches = total.sketches()
-        found.append((sketches @ sketches.T).numpy())
-    products = np.array(found) / (exact.diagonal()[:, None] * exact.diagonal()[None, :]).sqrt().numpy()
+        gram_matrices.append((sketches @ sketches.T).numpy())
+    products = np.array(gram_matrices) / (exact.diagonal()[:, None] * exact.diagonal()[None, :]).sqrt().numpy()
     truth = (exact / (exact.diagonal()[:, None] * exact.diagonal()[None, :]).sqrt()).numpy()
     assert abs(truth[0, 1]) > 0.2
-    error = products.std(axis=0) / len(found) ** 0.5
+    error = products.std(axis=0) / len(gram_matrices) ** 0.5
     assert (error < 0.006).all()
     assert (np.abs(products.mean(axis=0) - truth) < 4 * error).all()
     assert (products.var(axis=0) < 8 / NUM_BUCKETS * 1.2).all()

@@ -129,7 +129,7 @@ def test_rows_that_differ_only_in_their_images_are_different_prompts(load, tmp_p
     call = read_call(json.dumps(body).encode(), limits)
     training, held_out = load(rows, sections=held)
 
-    assert ([row[0] for row in call.rows], [own[0][0] for own in call.places]) == ([0, 1, 0], [0, 1])
+    assert ([row[0] for row in call.rows], [row_places[0][0] for row_places in call.places]) == ([0, 1, 0], [0, 1])
     assert call.images == [prompt.images[0].png() for prompt in both.prompts]
     assert (len(training.prompts), len(held_out["held"].prompts), overlap(training, held_out["held"])) == (1, 1, 0)
     assert both.checksum != load(rows[::-1]).checksum
@@ -157,10 +157,10 @@ def turned(kind: str) -> bytes:
     ids=range(9),
 )
 def test_the_model_gets_a_file_as_a_viewer_shows_it(file, expected) -> None:
-    found = Image.of(file, max_pixels=2**20).pixels()
+    pixels = Image.of(file, max_pixels=2**20).pixels()
 
-    assert (found.mode, found.size) == ("RGB", expected.size)
-    assert np.abs(np.asarray(found, float) - np.asarray(expected.convert("RGB"))).mean() < 4
+    assert (pixels.mode, pixels.size) == ("RGB", expected.size)
+    assert np.abs(np.asarray(pixels, float) - np.asarray(expected.convert("RGB"))).mean() < 4
 
 
 @pytest.mark.parametrize("orientation", range(10))

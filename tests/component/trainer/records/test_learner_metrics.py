@@ -103,9 +103,9 @@ LINE: dict[str, Any] = {
 
 
 def value(measures: LearnerMetrics, name: str, **labels: str) -> float:
-    found = measures.registry.prometheus.get_sample_value(name, {**JOB, **labels})
-    assert found is not None, f"{name} {labels} is not exposed"
-    return found
+    sample_value = measures.registry.prometheus.get_sample_value(name, {**JOB, **labels})
+    assert sample_value is not None, f"{name} {labels} is not exposed"
+    return sample_value
 
 
 def complete() -> LearnerMetrics:

@@ -105,18 +105,18 @@ def test_resumed_run_replaces_records_of_repeated_iterations(tmp_path: Path) -> 
     resumed.resume(after_iteration=2)
     for iteration in (3, 4):
         resumed.write_metrics(IterationRecord(iteration=iteration, attempt=2))
-    found = [(line["iteration"], line["attempt"]) for line in read_lines(tmp_path)]
-    assert found == [(0, 1), (1, 1), (2, 1), (3, 2), (4, 2)]
+    attempts = [(line["iteration"], line["attempt"]) for line in read_lines(tmp_path)]
+    assert attempts == [(0, 1), (1, 1), (2, 1), (3, 2), (4, 2)]
 
 
 def test_samples_of_iterations_that_will_be_repeated_are_removed(tmp_path: Path) -> None:
     records = Records(tmp_path, saves_samples=True)
     for iteration in (1, 2, 3):
         records.write_samples(iteration, [])
-    own = tmp_path / "samples" / "notes.parquet"
-    own.touch()
+    users_file = tmp_path / "samples" / "notes.parquet"
+    users_file.touch()
     records.remove_samples(after_iteration=2)
-    left = [tmp_path / "samples" / "000001.parquet", tmp_path / "samples" / "000002.parquet", own]
+    left = [tmp_path / "samples" / "000001.parquet", tmp_path / "samples" / "000002.parquet", users_file]
     assert sorted((tmp_path / "samples").iterdir()) == left
     assert sorted(path.name for path in (tmp_path / "previews").iterdir()) == ["000001.json", "000002.json"]
 

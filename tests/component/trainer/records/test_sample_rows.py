@@ -32,10 +32,10 @@ def group(name: str, accept_rate: float, samples: list[Rollout]) -> Group:
 def test_a_row_holds_its_prompt_s_acceptance_rate_gradient_norm_and_sample_size() -> None:
     two = group("a", 0.9, [sample("a", 0, "accepted"), sample("a", 1, "timeout")])
     rows = sample_rows(5, [two, group("b", 0.1, [sample("b", 0, "rejected")])])
-    found = [
+    columns = [
         (r["iteration"], r["prompt_id"], r["accept_rate"], round(r["grad_norm"], 6), r["sample_size"]) for r in rows
     ]
-    assert found == [(5, "a", 0.9, 1.0, 2), (5, "a", 0.9, 1.0, 2), (5, "b", 0.1, 9.0, 1)]
+    assert columns == [(5, "a", 0.9, 1.0, 2), (5, "a", 0.9, 1.0, 2), (5, "b", 0.1, 9.0, 1)]
     assert [r["reward"] for r in rows] == [1.0, None, 0.0]
 
 

@@ -33,7 +33,7 @@ def test_stages_are_counted_apart_and_within_the_total() -> None:
     watch = Stopwatch()
     with watch.measure("pilot"), watch.measure("main"):
         pass
-    found = watch.read()
-    assert list(found) == [*STAGES, "total"]
-    assert 0 < found["main"] <= found["pilot"] <= found["total"]
-    assert found["train"] == 0
+    seconds = watch.read()
+    assert list(seconds) == [*STAGES, "total"]
+    assert 0 < seconds["main"] <= seconds["pilot"] <= seconds["total"]
+    assert seconds["train"] == 0

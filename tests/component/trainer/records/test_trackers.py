@@ -74,9 +74,9 @@ def test_tensorboard_reads_what_was_written(tmp_path: Path) -> None:
     for iteration, loss in ((1, -0.25), (2, -0.5)):
         sinks.log(IterationRecord(**LINE | {"iteration": iteration, "loss": loss}))
     sinks.close()
-    found = EventAccumulator(str(tmp_path / "tensorboard")).Reload()
-    assert [(e.step, e.value) for e in found.Scalars("train/loss")] == [(1, -0.25), (2, -0.5)]
-    assert [e.value for e in found.Scalars("eval/heldout/accuracy")] == [0.75, 0.75]
+    events = EventAccumulator(str(tmp_path / "tensorboard")).Reload()
+    assert [(e.step, e.value) for e in events.Scalars("train/loss")] == [(1, -0.25), (2, -0.5)]
+    assert [e.value for e in events.Scalars("eval/heldout/accuracy")] == [0.75, 0.75]
 
 
 def test_a_resumed_run_replaces_what_tensorboard_had_of_later_iterations(tmp_path: Path) -> None:
@@ -85,8 +85,8 @@ def test_a_resumed_run_replaces_what_tensorboard_had_of_later_iterations(tmp_pat
         for iteration in iterations:
             sinks.log(IterationRecord(**LINE | {"iteration": iteration, "loss": float(first)}))
         sinks.close()
-    found = EventAccumulator(str(tmp_path / "tensorboard")).Reload()
-    assert [(e.step, e.value) for e in found.Scalars("train/loss")] == [
+    events = EventAccumulator(str(tmp_path / "tensorboard")).Reload()
+    assert [(e.step, e.value) for e in events.Scalars("train/loss")] == [
         (1, 0.0),
         (2, 0.0),
         (3, 3.0),

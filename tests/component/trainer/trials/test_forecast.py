@@ -62,10 +62,10 @@ def true_ceiling(world, family):
 )
 def test_the_ceilings_interval_covers_the_truth_and_its_value_does_not_flatter(world, family):
     rng, truth = np.random.default_rng(1), true_ceiling(world, family)
-    found = [forecast(pool_of(world, rng), PRICES, family=family).ceiling for _ in range(20)]
-    assert sum(each.low - 0.005 <= truth <= each.high for each in found) >= 16  # fails 4 % of the time at 90 %
-    assert np.median([each.value for each in found]) < 1.05 * truth
-    assert np.median([each.high / each.low for each in found]) < 2
+    ceilings = [forecast(pool_of(world, rng), PRICES, family=family).ceiling for _ in range(20)]
+    assert sum(each.low - 0.005 <= truth <= each.high for each in ceilings) >= 16  # fails 4 % of the time at 90 %
+    assert np.median([each.value for each in ceilings]) < 1.05 * truth
+    assert np.median([each.high / each.low for each in ceilings]) < 2
 
 
 def test_equal_rates_promise_nothing_although_their_results_differ():
@@ -87,8 +87,8 @@ def test_perfect_predictor_realises_most_of_the_ceiling_minus_prefill_cost():
 def test_uninformative_features_realise_no_gain():
     rng = np.random.default_rng(4)
     pool = replace(pool_of("mostly hard", rng, m=100), features=rng.normal(size=(100, 128)))
-    found = forecast(pool, replace(PRICES, prefilled=0), family="raft")
-    assert found.realised.value < 1.05 < 1.15 < found.ceiling.low
+    gains = forecast(pool, replace(PRICES, prefilled=0), family="raft")
+    assert gains.realised.value < 1.05 < 1.15 < gains.ceiling.low
 
 
 def drawn(rng, m, n):
@@ -150,9 +150,9 @@ def test_degenerate_pools_give_finite_forecasts_or_none(family, oddity):
         "features are NaN": {"features": np.full_like(pool.features, np.nan)},
         "single successes": {"accepted": np.eye(4, dtype=bool)[np.arange(32) % 4] & (np.arange(32) < 10)[:, None]},
     }
-    found = forecast(replace(pool, **changes[oddity]), PRICES, family=family)
+    gains = forecast(replace(pool, **changes[oddity]), PRICES, family=family)
     if oddity == "no gradients":
-        assert found is None
+        assert gains is None
     else:
-        assert all(0 <= each.low <= each.value <= each.high < 100 for each in (found.breadth, found.realised))
-        assert 1 <= found.ceiling.low <= found.ceiling.value <= found.ceiling.high < 100
+        assert all(0 <= each.low <= each.value <= each.high < 100 for each in (gains.breadth, gains.realised))
+        assert 1 <= gains.ceiling.low <= gains.ceiling.value <= gains.ceiling.high < 100

@@ -63,11 +63,11 @@ def test_healthy_machines_pass_with_a_description():
     ],
 )
 def test_each_fault_is_named_alone_with_its_remedy(rank, server, name, result, remedy):
-    (found,) = [check for check in verdicts([RANK, replace(RANK, **rank)], **server) if check.result != "ok"]
-    assert (found.name, found.result) == (name, result)
-    assert remedy in found.remedy
+    (fault,) = [check for check in verdicts([RANK, replace(RANK, **rank)], **server) if check.result != "ok"]
+    assert (fault.name, fault.result) == (name, result)
+    assert remedy in fault.remedy
 
 
 def test_versions_of_nccl_may_differ_if_the_weights_go_over_http():
-    found = verdicts(spec=validate_job(job_with(ON_GPUS)).spec, pip_packages="nvidia-nccl-cu13==2.30.7")
-    assert {check.result for check in found} == {"ok"}
+    checks = verdicts(spec=validate_job(job_with(ON_GPUS)).spec, pip_packages="nvidia-nccl-cu13==2.30.7")
+    assert {check.result for check in checks} == {"ok"}

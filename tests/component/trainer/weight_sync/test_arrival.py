@@ -78,7 +78,9 @@ class Both:
         self.version = body.get("new_version", self.version)
         answer = {
             "weight_version": self.version,
-            "checksums": {f"tp0:{own}": str([self.served[n] for n in names]) for own, names in SOURCES.items()},
+            "checksums": {
+                f"tp0:{served_name}": str([self.served[n] for n in names]) for served_name, names in SOURCES.items()
+            },
             "choices": [{"weight_versions": [{"version": self.version}]}],
             "prompt_logprobs": [{str(token): {"logprob": -1.0}} for token in body.get("token_ids", ())],
         }

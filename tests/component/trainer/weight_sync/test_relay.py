@@ -67,7 +67,7 @@ class Fleet:
 
     def held(self) -> list[frozenset[bytes]]:
         files = [(self.folder / str(port)).glob("gvm-shared-*/*") for port in self.ports]
-        return [frozenset(file.read_bytes() for file in own if file.name != "lock") for own in files]
+        return [frozenset(file.read_bytes() for file in server_files if file.name != "lock") for server_files in files]
 
 
 @pytest.fixture

@@ -41,11 +41,11 @@ def test_what_is_written_is_what_the_plugin_verifies_and_reads(tmp_path: Path, s
     wire = [announced(shard) for shard in shards]
     for shard, other in zip(shards, wire, strict=True):
         plugin.verify(other, shard.path)
-    found = list(plugin.iterate_tensors([shard.path for shard in shards], wire))
+    tensors = list(plugin.iterate_tensors([shard.path for shard in shards], wire))
 
     assert len(shards) == {1: 3, 60: 2, 10_000: 1}[shard_bytes]
-    assert [name for name, _ in found] == ["embed", "norm", "head"]
-    assert all(torch.equal(a, b) and a.dtype == b.dtype for (_, a), (_, b) in zip(found, WEIGHTS, strict=True))
+    assert [name for name, _ in tensors] == ["embed", "norm", "head"]
+    assert all(torch.equal(a, b) and a.dtype == b.dtype for (_, a), (_, b) in zip(tensors, WEIGHTS, strict=True))
 
 
 def test_staging_holds_tensors_of_any_type_and_is_used_again() -> None:
@@ -219,9 +219,9 @@ def test_concurrent_workers_share_one_download(tmp_path: Path, file_server: File
     (shard,) = write(tmp_path / "served")
     url = f"http://127.0.0.1:{file_server.port}/3/0.safetensors"
     with ThreadPoolExecutor(4) as workers:
-        found = list(workers.map(lambda i: fetch(shard, url, tmp_path / f"spool-{i}")[0], range(4)))
-    assert len({path.stat().st_ino for path in found}) == 1
-    assert {path.parent.name for path in found} == {f"spool-{i}" for i in range(4)}
+        paths = list(workers.map(lambda i: fetch(shard, url, tmp_path / f"spool-{i}")[0], range(4)))
+    assert len({path.stat().st_ino for path in paths}) == 1
+    assert {path.parent.name for path in paths} == {f"spool-{i}" for i in range(4)}
 
 
 def test_a_server_on_the_learners_machine_copies_nothing(tmp_path: Path) -> None:

@@ -60,17 +60,17 @@ class Player:
     async def hanging(self, *turns: str, **row: Any) -> Rollout:
         """An episode in the same workers with a limit of 3 s, which no step that should succeed depends on."""
         short = self.environment.spec.environment.model_copy(update={"step_timeout_seconds": 3})
-        own = self.environment.runner
-        own = replace(own, spec=short) if isinstance(own, AgentRun) else copy.copy(own)
+        runner = self.environment.runner
+        runner = replace(runner, spec=short) if isinstance(runner, AgentRun) else copy.copy(runner)
 
         class Policy(Scripted):
             async def __call__(self, *arguments: Any, **keywords: Any) -> Any:
-                if not isinstance(own, AgentRun):  # its reset has ended
-                    own._spec = short
+                if not isinstance(runner, AgentRun):  # its reset has ended
+                    runner._spec = short
                 return await super().__call__(*arguments, **keywords)
 
         prompt, policy = prompt_of(self.tokenizer, tools=TOOLS, **row), Policy(self.tokenizer, turns or ["Done."])
-        return await replace(self.environment, runner=own).rollout(prompt, policy, seed=0)
+        return await replace(self.environment, runner=runner).rollout(prompt, policy, seed=0)
 
     def play(self, *turns: str, **row: Any) -> Any:
         return self.runner.run(self.episode(*turns, **row))
@@ -113,14 +113,14 @@ def is_running(pid: int) -> bool:
 
 @pytest.fixture(scope="module")
 def tools() -> Iterator[Player]:
-    with player(tools=["users_tools:shout"], **{"class": "users_tools:Counter"}) as found:
-        yield found
+    with player(tools=["users_tools:shout"], **{"class": "users_tools:Counter"}) as tools_player:
+        yield tools_player
 
 
 @pytest.fixture(scope="module")
 def agent() -> Iterator[Player]:
-    with player(agent="users_agents:Agent") as found:
-        yield found
+    with player(agent="users_agents:Agent") as agent_player:
+        yield agent_player
 
 
 @pytest.mark.parametrize("streams", [False, True])
@@ -180,10 +180,10 @@ def test_a_tool_that_fails_costs_only_its_own_episode(tools: Player) -> None:
         "os.kill(os.getpid(), 9)": ("error", "crashed its worker with exit code -9"),
     }
     faulty = [(tools.hanging if "sleep" in code else tools.episode)(call("python", code=code)) for code in faults]
-    found = tools.together(*faulty, *(tools.episode(*COUNTING) for _ in range(12)))
+    rollouts = tools.together(*faulty, *(tools.episode(*COUNTING) for _ in range(12)))
     expected = [(outcome, f"environment: users_tools:Counter.python {words}") for outcome, words in faults.values()]
-    assert [(each.outcome, each.message) for each in found] == [*expected, *[("accepted", "")] * 12]
-    assert all(each.num_generated for each in found)
+    assert [(each.outcome, each.message) for each in rollouts] == [*expected, *[("accepted", "")] * 12]
+    assert all(each.num_generated for each in rollouts)
 
 
 @pytest.mark.parametrize(
@@ -255,8 +255,8 @@ def test_episodes_go_on_after_the_process_that_is_copied_was_killed(tools: Playe
     assert original != os.getpid()
     psutil.Process(original).kill()
     tools.runner.run(asyncio.sleep(0.3))
-    found = tools.together(*(tools.episode(*COUNTING) for _ in range(12)))
-    assert {each.outcome for each in found} == {"accepted"}
+    rollouts = tools.together(*(tools.episode(*COUNTING) for _ in range(12)))
+    assert {each.outcome for each in rollouts} == {"accepted"}
 
 
 @pytest.mark.parametrize("entrance", ["tools", "agent"])
@@ -267,9 +267,13 @@ def test_a_failure_of_the_servers_is_not_blamed_on_the_environment(
         async def __call__(self, *_: Any) -> Any:
             raise RolloutError("no server")
 
-    own = request.getfixturevalue(entrance)
+    entrance_player = request.getfixturevalue(entrance)
     with pytest.raises(RolloutError, match="no server"):
-        own.runner.run(own.environment.rollout(prompt_of(own.tokenizer, does="summarise"), Failing(None, ()), seed=0))
+        entrance_player.runner.run(
+            entrance_player.environment.rollout(
+                prompt_of(entrance_player.tokenizer, does="summarise"), Failing(None, ()), seed=0
+            )
+        )
 
 
 @pytest.mark.parametrize(
@@ -375,8 +379,8 @@ def test_api_key_expires_with_its_episode(agent: Player) -> None:
 
 @pytest.fixture(scope="module")
 def both() -> Iterator[Player]:
-    with player(stepTimeoutSeconds=60, **{"class": "users_tools:BOTH"}) as found:
-        yield found
+    with player(stepTimeoutSeconds=60, **{"class": "users_tools:BOTH"}) as combined_player:
+        yield combined_player
 
 
 def test_a_tool_that_takes_too_much_memory_is_killed(both: Player) -> None:

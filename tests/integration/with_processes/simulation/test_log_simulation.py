@@ -75,8 +75,8 @@ def test_the_gain_of_smaller_groups_is_the_enumerated_one(rates: LoggedRates, na
     allocation = {"policy": "uniform", "samplesPerPrompt": n, "schedule": schedule, "measureVariance": False}
     spec = spec_of(allocation, name=name, promptsPerIteration=4000, maxIterations=2)
     gains = simulate_jobs([SimulatedJob(label="own", spec=spec)], rates, seeds=range(2)).gains["own"]
-    found = [gains["per_token"].mean, gains["total_cost"].mean]
-    assert found == pytest.approx(enumerated(name, n) / enumerated(name, 8), rel=0.06)
+    simulated_gains = [gains["per_token"].mean, gains["total_cost"].mean]
+    assert simulated_gains == pytest.approx(enumerated(name, n) / enumerated(name, 8), rel=0.06)
 
 
 def test_a_fitted_baseline_with_true_rates_has_the_enumerated_gain(rates: LoggedRates) -> None:
@@ -107,8 +107,8 @@ def test_the_allocator_knows_only_what_it_is_told(rates: LoggedRates) -> None:
 def test_drawn_rates_vary_as_the_true_ones_do(tmp_path: Path, num_visits: int) -> None:
     truth = np.random.default_rng(1).beta(2, 2, 3000 // num_visits)
     fitted = LoggedRates.fit(log_of(tmp_path, drawn(truth, num_visits)))
-    found = LoggedPool.draw(fitted, 3000, 0, known=None, response_tokens=None).first_rates
-    assert (found.mean(), found.std()) == pytest.approx((truth.mean(), truth.std()), abs=0.02)
+    drawn_rates = LoggedPool.draw(fitted, 3000, 0, known=None, response_tokens=None).first_rates
+    assert (drawn_rates.mean(), drawn_rates.std()) == pytest.approx((truth.mean(), truth.std()), abs=0.02)
 
 
 def test_drawn_rates_follow_a_run_that_learns_in_groups_of_any_size(tmp_path: Path) -> None:

@@ -86,10 +86,10 @@ def test_json_output_is_one_object_and_reproducible() -> None:
     options = [*SMALL, "--policy", "gvm", "--policy", "uniform,samplesPerPrompt=2", "--json"]
     code, out, err = gvm(*options)
     assert (code, err) == (0, "")
-    found = json.loads(out)
-    assert found["seeds"] == [0, 1]
-    assert [each["label"] for each in found["policies"]] == ["gvm", "uniform,samplesPerPrompt=2"]
-    even = found["policies"][1]
+    simulation = json.loads(out)
+    assert simulation["seeds"] == [0, 1]
+    assert [each["label"] for each in simulation["policies"]] == ["gvm", "uniform,samplesPerPrompt=2"]
+    even = simulation["policies"][1]
     assert even["figures"]["num_samples"] == {"mean": 256.0, "deviation": 0.0, "values": [256.0, 256.0]}
     assert even["figures"]["num_sampled"]["mean"] == 64
     assert sum(even["samples_by_p"].values()) == pytest.approx(1.0)
@@ -109,18 +109,18 @@ def test_fields_may_be_written_with_their_section_as_error_messages_do() -> None
 
 
 def test_paper_policy_gets_the_same_budget_on_fewer_prompts() -> None:
-    found = json.loads(gvm(*SMALL, "--policy", "gvm_paper", "--policy", "uniform", "--json")[1])
-    paper, uniform = found["policies"]
+    simulation = json.loads(gvm(*SMALL, "--policy", "gvm_paper", "--policy", "uniform", "--json")[1])
+    paper, uniform = simulation["policies"]
     assert paper["figures"]["num_samples"] == uniform["figures"]["num_samples"]
-    assert "gvm_paper: spends the same budget as whole samples, 8 on each of 8 prompts." in found["remarks"]
+    assert "gvm_paper: spends the same budget as whole samples, 8 on each of 8 prompts." in simulation["remarks"]
 
 
 def test_fixed_weight_pilot_is_simulated_as_pooled_with_a_remark() -> None:
     policies = ["--policy", "gvm_paper,gradNorm.source=current", "--policy", "gvm_paper"]
-    found = json.loads(gvm(*SMALL, "--samples-per-prompt", "8", *policies, "--json")[1])
-    fixed, pooled = found["policies"]
+    simulation = json.loads(gvm(*SMALL, "--samples-per-prompt", "8", *policies, "--json")[1])
+    fixed, pooled = simulation["policies"]
     assert fixed["figures"] == pooled["figures"]
-    (remark,) = [remark for remark in found["remarks"] if "pilotReuse pooled" in remark]
+    (remark,) = [remark for remark in simulation["remarks"] if "pilotReuse pooled" in remark]
     assert remark.startswith("gvm_paper,gradNorm.source=current: ")
 
 
@@ -308,9 +308,9 @@ def test_synthetic_prompts_are_disclosed_first_and_match_the_job_rows_and_length
     assert out.startswith("Simulated on made-up prompts")
     assert "Assumed: 40 prompts" in out
     assert "responses of 11 (solved) to 32 (hopeless) tokens" in out
-    found = json.loads(gvm(str(tmp_path / "job.yaml"), "--json")[1])
-    assert found["remarks"][0].startswith("Simulated on made-up prompts")
-    for figures in (policy["figures"] for policy in found["policies"]):
+    simulation = json.loads(gvm(str(tmp_path / "job.yaml"), "--json")[1])
+    assert simulation["remarks"][0].startswith("Simulated on made-up prompts")
+    for figures in (policy["figures"] for policy in simulation["policies"]):
         assert 11 < figures["num_tokens"]["mean"] / figures["num_samples"]["mean"] < 32
 
 
@@ -446,13 +446,13 @@ def test_the_run_s_own_policy_simulated_gives_what_was_recorded(recorded: Record
     for seed in range(6):
         world = RecordedWorld(record=record, seed=seed)
         again = simulate(spec, world, InMemoryAllocator(spec.allocation), seed=seed, num_iterations=NUM_ITERATIONS)
-        own = recorded_outcomes(record, "raft", seed)
-        assert [each.sizes.tolist() for each in own] == [each.sizes.tolist() for each in outcomes]
-        assert [each.num_tokens for each in own] == [each.num_tokens for each in outcomes]
-        bands.append(samples_by_difficulty(again) - samples_by_difficulty(own))
+        as_recorded = recorded_outcomes(record, "raft", seed)
+        assert [each.sizes.tolist() for each in as_recorded] == [each.sizes.tolist() for each in outcomes]
+        assert [each.num_tokens for each in as_recorded] == [each.num_tokens for each in outcomes]
+        bands.append(samples_by_difficulty(again) - samples_by_difficulty(as_recorded))
         totals.append(sum(each.sizes.sum() for each in again) / sum(each.sizes.sum() for each in outcomes))
         failed.append(hopeless_share(again))
-        ratios.append(sum(each.error for each in again) / sum(each.error for each in own))
+        ratios.append(sum(each.error for each in again) / sum(each.error for each in as_recorded))
     # A seed's own spread is some .02 of the samples in a band.
     assert np.mean(bands, axis=0) == pytest.approx(np.zeros(5), abs=0.05)
     assert np.mean(totals) == pytest.approx(1.0, abs=0.03)
@@ -485,11 +485,13 @@ def test_gradients_differ_between_prompts_as_the_run_s_norms_do(recorded: Record
         return RecordedWorld(record=record, seed=0).batch(NUM_ITERATIONS, 512)
 
     scatter = np.resize([0.5, 1.5, np.nan], 512)
-    found = batch(np.where(rates < 0.8, 6.0, 3.0) * np.sqrt(scatter))
-    assert found.square[is_hard].mean() / found.square[is_easy].mean() == pytest.approx(4.0, rel=0.25)
-    assert np.ptp(found.square[is_easy]) == 0.0, "the scatter of single measurements is not taken for the truth"
-    assert found.square.mean() == pytest.approx(1.0)
-    assert found.noise == pytest.approx(1e6 * found.square)
+    measured_batch = batch(np.where(rates < 0.8, 6.0, 3.0) * np.sqrt(scatter))
+    assert measured_batch.square[is_hard].mean() / measured_batch.square[is_easy].mean() == pytest.approx(4.0, rel=0.25)
+    assert np.ptp(measured_batch.square[is_easy]) == 0.0, (
+        "the scatter of single measurements is not taken for the truth"
+    )
+    assert measured_batch.square.mean() == pytest.approx(1.0)
+    assert measured_batch.noise == pytest.approx(1e6 * measured_batch.square)
     assert (batch(np.full(512, 3.0)).square == 1.0).all(), "one norm for all prompts says nothing about them"
 
 
@@ -499,15 +501,15 @@ def test_what_if_shows_the_recorded_simulated_and_alternative_policies(recorded:
         str(run_dir), "--what-if", "policy=uniform,samplesPerPrompt=2,promptsPerIteration=256", "--json"
     )
     assert (code, err) == (0, "")
-    found = json.loads(out)
-    labels = [each["label"] for each in found["policies"]]
+    simulation = json.loads(out)
+    labels = [each["label"] for each in simulation["policies"]]
     assert labels == ["recorded", "gvm", "uniform,samplesPerPrompt=2,promptsPerIteration=256"]
-    samples = [each["figures"]["num_samples"]["mean"] for each in found["policies"]]
+    samples = [each["figures"]["num_samples"]["mean"] for each in simulation["policies"]]
     assert samples[0] == sum(int(each.sizes.sum()) for each in outcomes)
     assert samples[1] == pytest.approx(6 * 512, rel=0.05)
     assert samples[2] == 6 * 512
-    assert any(line.startswith("Estimated: ") for line in found["remarks"])
-    assert any(line.startswith("Unknown: ") for line in found["remarks"])
+    assert any(line.startswith("Estimated: ") for line in simulation["remarks"])
+    assert any(line.startswith("Unknown: ") for line in simulation["remarks"])
 
 
 @pytest.mark.parametrize(

@@ -120,8 +120,8 @@ def test_a_learner_is_not_sent_away_from_checkpoints_on_a_host_path(cluster, ope
 
 
 def test_the_user_s_own_affinity_stays(cluster, operator, make_job):
-    own = {"weight": 1, "preference": {"matchExpressions": [{"key": "zone", "operator": "Exists"}]}}
-    start(cluster, operator, make_job, learner={"affinity": {"nodeAffinity": {PREFERRED: [own]}}})
+    preference = {"weight": 1, "preference": {"matchExpressions": [{"key": "zone", "operator": "Exists"}]}}
+    start(cluster, operator, make_job, learner={"affinity": {"nodeAffinity": {PREFERRED: [preference]}}})
     fail_gang(cluster, operator)
     live(cluster, operator, 30)
     pods = cluster.get("Job", "default", "a-learner-1")["spec"]["template"]["spec"]

@@ -71,7 +71,7 @@ def test_norms_and_signed_sums_equal_autograds(
     signed = SignedGradientSum(num_columns=2, shape=expected.shape[1:], device="cpu")
     coefficients = torch.randn(len(LENGTHS), 2)
 
-    found = score_batch(
+    scores = score_batch(
         TokenLogprobs(model),
         tokens,
         parameters="adapter",
@@ -80,7 +80,7 @@ def test_norms_and_signed_sums_equal_autograds(
         chunk_elements=150,
     )
 
-    torch.testing.assert_close(found.sq_norms, expected.square().sum(dim=1), rtol=1e-4, atol=0.0)
+    torch.testing.assert_close(scores.sq_norms, expected.square().sum(dim=1), rtol=1e-4, atol=0.0)
     torch.testing.assert_close(signed.sq_norms(), (coefficients.T @ expected).square().sum(dim=1), rtol=1e-4, atol=0.0)
     assert all(parameter.grad is None for parameter in model.parameters())
     assert not any(layer._forward_hooks for layer in adapter_layers(model))
@@ -89,8 +89,8 @@ def test_norms_and_signed_sums_equal_autograds(
 def test_bfloat16_norms_are_within_a_few_percent_of_float32() -> None:
     model, tokens = trained(CONFIGS["qwen2"]), batch()
     expected = autograd_gradients(model, tokens).norm(dim=1)
-    found = score_batch(TokenLogprobs(model.bfloat16()), tokens, parameters="adapter").sq_norms
-    torch.testing.assert_close(found.sqrt(), expected, rtol=0.05, atol=0.0)
+    sq_norms = score_batch(TokenLogprobs(model.bfloat16()), tokens, parameters="adapter").sq_norms
+    torch.testing.assert_close(sq_norms.sqrt(), expected, rtol=0.05, atol=0.0)
 
 
 def test_a_batch_without_responses_has_norm_zero() -> None:

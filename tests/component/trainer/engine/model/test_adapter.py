@@ -74,8 +74,8 @@ def logits(policy: torch.nn.Module) -> Tensor:
         return policy(input_ids=IDS).logits  # type: ignore[no-any-return]  # transformers
 
 
-def read(found: object) -> dict[str, Tensor]:
-    return {weight.name: weight.read().clone() for weight in found}  # type: ignore[attr-defined]  # of Weight
+def read(exported: object) -> dict[str, Tensor]:
+    return {weight.name: weight.read().clone() for weight in exported}  # type: ignore[attr-defined]  # of Weight
 
 
 def test_new_adapter_keeps_the_logits_and_is_the_only_trainable_part() -> None:

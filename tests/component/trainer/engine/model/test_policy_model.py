@@ -258,8 +258,8 @@ def test_pooled_features_are_a_plain_forward_pass_of_each_prompt(name: str) -> N
     prompts = [(5, 6, 7), (8,), (9, 10, 11, 12, 13)]
     tokens = collate_tokens([(prompt, ()) for prompt in prompts])
     with torch.no_grad():
-        found = pool_hidden_states(policy(tokens, without_head=True), tokens) / policy.transform.scale
-        for prompt, row in zip(prompts, found, strict=True):
+        features = pool_hidden_states(policy(tokens, without_head=True), tokens) / policy.transform.scale
+        for prompt, row in zip(prompts, features, strict=True):
             hidden = model(input_ids=torch.tensor([prompt]), output_hidden_states=True).hidden_states[-1][0]
             torch.testing.assert_close(row, torch.cat([hidden[-1], hidden.mean(dim=0)]), rtol=0.0, atol=1e-5)
 

@@ -53,7 +53,7 @@ def test_a_batch_is_scored_as_transformers_scores_each_prompt_with_its_pixels(jo
     model = AutoModelForImageTextToText.from_pretrained(spec.model.path)
     processor, kind = AutoImageProcessor.from_pretrained(spec.model.path), model.config.model_type
 
-    for prompt, found in zip(prompts, scored(policy, [prompt.token_ids for prompt in prompts]), strict=True):
+    for prompt, logprobs in zip(prompts, scored(policy, [prompt.token_ids for prompt in prompts]), strict=True):
         ids, pixels = torch.tensor([[*prompt.token_ids, *RESPONSE]]), [image.pixels() for image in prompt.images]
         inputs = dict(processor(images=[pixels], return_tensors="pt")) if pixels else {}
         inputs.pop("num_crops", None)
@@ -63,7 +63,7 @@ def test_a_batch_is_scored_as_transformers_scores_each_prompt_with_its_pixels(jo
             ).long()
         model.model.rope_deltas = None
         expected = model(input_ids=ids, **inputs).logits[0, -5:-1].log_softmax(-1)[range(4), RESPONSE]
-        torch.testing.assert_close(found, expected, atol=2e-5, rtol=0)
+        torch.testing.assert_close(logprobs, expected, atol=2e-5, rtol=0)
         if pixels and not kind.startswith("qwen"):  # whose processors need torchvision
             whole = AutoProcessor.from_pretrained(spec.model.path)
             assert whole(text=prompt.text, images=[pixels]).input_ids[0] == list(prompt.token_ids)
@@ -71,22 +71,22 @@ def test_a_batch_is_scored_as_transformers_scores_each_prompt_with_its_pixels(jo
 
 def test_another_image_changes_the_scores_by_more_than_the_parity_check_allows(job) -> None:
     _, prompts, policy = job
-    own, other = prompts[0].token_ids, prompts[2].token_ids
-    swapped = TokensWithImages(own.ids, placed_in(other))
+    original, other = prompts[0].token_ids, prompts[2].token_ids
+    swapped = TokensWithImages(original.ids, placed_in(other))
 
-    assert list(own) == list(other)
-    assert own != swapped == other
-    assert scored(policy, [own, swapped]).diff(dim=0).abs().mean() > 1e-3
+    assert list(original) == list(other)
+    assert original != swapped == other
+    assert scored(policy, [original, swapped]).diff(dim=0).abs().mean() > 1e-3
 
 
 def test_a_placeholder_that_the_policy_samples_is_an_ordinary_token(job) -> None:
     _, prompts, policy = job
     tokens = [prompt.token_ids for prompt in prompts]
 
-    found = scored(policy, tokens, [40, policy.model.config.image_token_id, 42, 43])
+    logprobs = scored(policy, tokens, [40, policy.model.config.image_token_id, 42, 43])
 
-    assert found.isfinite().all()
-    torch.testing.assert_close(found[:, 0], scored(policy, tokens)[:, 0])
+    assert logprobs.isfinite().all()
+    torch.testing.assert_close(logprobs[:, 0], scored(policy, tokens)[:, 0])
     assert not any(p.requires_grad for name, p in policy.named_parameters() if "vis" in name or "connector" in name)
 
 

@@ -41,11 +41,11 @@ def states(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def test_weights_and_moments_are_those_of_the_engine_that_saved_them(states: Path, state: str) -> None:
     expected = load_file(states / state / "expected.safetensors")
     shapes = {name: expected[f"{name}/weight"].shape for name in NAMES}
-    found = {f"{name}/{kind}": value for name, kind, value in read_optimizer(states / state, shapes)}
-    torch.testing.assert_close(found, expected, rtol=0, atol=0)
+    tensors = {f"{name}/{kind}": value for name, kind, value in read_optimizer(states / state, shapes)}
+    torch.testing.assert_close(tensors, expected, rtol=0, atol=0)
     num_updates = 0 if state.endswith("no-update") else 2
     assert [rank["num_updates"] for rank in read_ranks(states / state)] == [num_updates] * 3
-    assert bool(found[f"{NAMES[0]}/exp_avg"].any()) == bool(num_updates)
+    assert bool(tensors[f"{NAMES[0]}/exp_avg"].any()) == bool(num_updates)
     assert damage(states / state) is None
 
 
@@ -105,6 +105,6 @@ class Attribute:
 def test_an_enum_that_was_pickled_by_name_is_read_without_looking_up_any_attribute(tmp_path: Path) -> None:
     saved = {"num_updates": 2, "stage": Attribute(ZeroStageEnum, "gradients"), "other": Attribute(3, "real")}
     torch.save([saved], tmp_path / "ranks.pt")
-    (found,) = read_ranks(tmp_path)
-    assert found["num_updates"] == 2
-    assert found["other"] != 3
+    (rank_state,) = read_ranks(tmp_path)
+    assert rank_state["num_updates"] == 2
+    assert rank_state["other"] != 3
