@@ -72,9 +72,11 @@ def test_every_public_python_name_can_be_imported() -> None:
     for module, *names in rows:
         for name in names:
             owner, _, member = name.partition(".")
-            found = getattr(importlib.import_module(module), owner)
-            declared = {field for base in getattr(found, "__mro__", ()) for field in inspect.get_annotations(base)}
-            assert not member or member in declared or hasattr(found, member), name
+            public_object = getattr(importlib.import_module(module), owner)
+            declared = {
+                field for base in getattr(public_object, "__mro__", ()) for field in inspect.get_annotations(base)
+            }
+            assert not member or member in declared or hasattr(public_object, member), name
 
 
 def test_the_public_programs_and_their_variables_exist() -> None:

@@ -45,8 +45,8 @@ def test_the_gpu_like_prices_are_what_gvm_plan_charges_for_more_tokens_in_the_pa
     def gpu_seconds(samples_per_prompt):
         job = example(PAPER, allocation={"samplesPerPrompt": samples_per_prompt}, algorithm={"oldLogprobs": "rollout"})
         assumed = Assumptions(prompt_tokens=512, response_tokens=1536, accept_rate=1, counts_savings=False)
-        found = estimate(job, model_shape(QWEN_1_5B), "A100-80", assumed)
-        return found.num_server_gpus * found.stages[0].seconds, found.num_learner_gpus * found.stages[1].seconds
+        plan = estimate(job, model_shape(QWEN_1_5B), "A100-80", assumed)
+        return plan.num_server_gpus * plan.stages[0].seconds, plan.num_learner_gpus * plan.stages[1].seconds
 
     sampling, training = (more - fewer for more, fewer in zip(gpu_seconds(8), gpu_seconds(4), strict=True))
     assert prices_of(example(PAPER).spec, QWEN_1_5B) == GPU_LIKE

@@ -551,12 +551,12 @@ def test_a_job_cannot_be_changed() -> None:
 
 
 def _models(model: type[BaseModel]) -> set[type[BaseModel]]:
-    found = {model}
+    models = {model}
     for field in model.model_fields.values():
         for part in (field.annotation, *getattr(field.annotation, "__args__", ())):
             if isinstance(part, type) and issubclass(part, BaseModel):
-                found |= _models(part)
-    return found
+                models |= _models(part)
+    return models
 
 
 def test_every_field_and_every_part_of_the_spec_is_described_in_the_schema() -> None:
@@ -566,9 +566,9 @@ def test_every_field_and_every_part_of_the_spec_is_described_in_the_schema() -> 
     for model in _models(JobSpec):
         assert issubclass(model, Contract)
         properties = (schema["$defs"][model.__name__])["properties"]
-        for field, own in properties.items():
+        for field, field_schema in properties.items():
             # A part that says no more than its field is described in its own place.
-            content = {**schema["$defs"].get(own.get("$ref", "").rpartition("/")[2], {}), **own}
+            content = {**schema["$defs"].get(field_schema.get("$ref", "").rpartition("/")[2], {}), **field_schema}
             assert content.get("description"), f"{model.__name__}.{field}"
             assert field == field[0].lower() + field[1:]
             assert "_" not in field

@@ -190,5 +190,7 @@ def test_files_with_byte_order_marks_can_be_joined() -> None:
 
 
 def test_a_pilot_count_may_be_written_with_a_point() -> None:
-    found = [sizes(run(lines({**EASY, "num_pilot": n}, HARD), "--budget", "40", "--prior", "1,1")) for n in (1, 1.0)]
-    assert found[0] == found[1]
+    planned_sizes = [
+        sizes(run(lines({**EASY, "num_pilot": n}, HARD), "--budget", "40", "--prior", "1,1")) for n in (1, 1.0)
+    ]
+    assert planned_sizes[0] == planned_sizes[1]

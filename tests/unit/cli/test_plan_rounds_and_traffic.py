@@ -94,9 +94,9 @@ def test_only_zero_3_offloads_the_gradients_of_each_micro_batch(stage, bytes_per
 
 
 def said(job):
-    found = estimate(job, SHAPE, "H100", ASSUMED)
-    assert found.learner_fits
-    return " ".join(tables.facts(SHAPE, found, job.spec, ASSUMED)), found.stages[1].bound
+    cost_estimate = estimate(job, SHAPE, "H100", ASSUMED)
+    assert cost_estimate.learner_fits
+    return " ".join(tables.facts(SHAPE, cost_estimate, job.spec, ASSUMED)), cost_estimate.stages[1].bound
 
 
 def test_small_micro_batches_on_several_nodes_are_called_inefficient() -> None:

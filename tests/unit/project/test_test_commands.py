@@ -15,7 +15,7 @@ def selection(target: str) -> tuple[str, list[Path]]:
     makefile = (ROOT / "Makefile").read_text()
     variables = dict(re.findall(r"^(\w+) := (.*)", makefile, flags=re.MULTILINE))
     (arguments,) = re.findall(rf"^{target}:.*\n\t.* -m pytest (.*)", makefile, flags=re.MULTILINE)
-    words = shlex.split(re.sub(r"\$\((\w+)\)", lambda found: variables[found[1]], arguments))
+    words = shlex.split(re.sub(r"\$\((\w+)\)", lambda reference: variables[reference[1]], arguments))
     assert not [word for word in words if word.startswith(("-k", "--ignore", "--deselect"))]
     return words[words.index("-m") + 1], [ROOT / word for word in words if Path(word).parts[0] == "tests"]
 

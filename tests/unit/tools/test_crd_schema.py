@@ -17,8 +17,8 @@ FILE = ROOT / "crds/gvmtrainingjobs.yaml"
 
 
 def schema() -> dict[str, Any]:
-    found: dict[str, Any] = definition()["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
-    return found
+    openapi_schema: dict[str, Any] = definition()["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
+    return openapi_schema
 
 
 def nodes(node: dict[str, Any], path: str) -> Iterator[tuple[str, dict[str, Any]]]:
@@ -129,16 +129,16 @@ def test_defaults_match_the_models_and_status_defaults_only_mark_a_new_job() -> 
 
 
 def test_bounds_and_int_or_string_values_use_kubernetes_syntax() -> None:
-    found = structural(JobSpec.model_json_schema())["properties"]
-    assert found["learner"]["properties"]["learningRate"]["minimum"] == 0
-    assert found["learner"]["properties"]["learningRate"]["exclusiveMinimum"] is True
-    assert found["model"]["properties"]["revision"].keys() == {"type", "description", "maxLength"}
-    assert found["runPolicy"]["properties"]["backoffLimit"]["maximum"] == 1000
-    limits = found["rollout"]["properties"]["resources"]["properties"]["limits"]
+    properties = structural(JobSpec.model_json_schema())["properties"]
+    assert properties["learner"]["properties"]["learningRate"]["minimum"] == 0
+    assert properties["learner"]["properties"]["learningRate"]["exclusiveMinimum"] is True
+    assert properties["model"]["properties"]["revision"].keys() == {"type", "description", "maxLength"}
+    assert properties["runPolicy"]["properties"]["backoffLimit"]["maximum"] == 1000
+    limits = properties["rollout"]["properties"]["resources"]["properties"]["limits"]
     amount = limits["additionalProperties"]
     assert (limits["maxProperties"], amount["x-kubernetes-int-or-string"], amount["minimum"]) == (32, True, 0)
-    assert amount["pattern"] == found["storage"]["properties"]["size"]["pattern"]
+    assert amount["pattern"] == properties["storage"]["properties"]["size"]["pattern"]
     assert re.search(amount["pattern"], "1.5Gi")
     assert not re.search(amount["pattern"], "16 GB")
-    assert found["rollout"]["properties"]["podTemplate"]["x-kubernetes-preserve-unknown-fields"] is True
-    assert found["learner"]["properties"]["zeroStage"]["enum"] == [0, 1, 2, 3]
+    assert properties["rollout"]["properties"]["podTemplate"]["x-kubernetes-preserve-unknown-fields"] is True
+    assert properties["learner"]["properties"]["zeroStage"]["enum"] == [0, 1, 2, 3]

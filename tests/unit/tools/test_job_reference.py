@@ -12,12 +12,12 @@ ROLES = ("rollout", "learner", "allocator")
 
 def tables() -> dict[str, list[list[str]]]:
     """Rows of cells by the section that they stand in, heads and rules left out."""
-    found: dict[str, list[list[str]]] = {}
+    rows_by_section: dict[str, list[list[str]]] = {}
     for section in text().split("\n## ")[1:]:
         rows = [re.split(r"(?<!\\) \| ", line[2:-2]) for line in section.splitlines() if line.startswith("|")]
-        found[section.splitlines()[0]] = rows[2:]
+        rows_by_section[section.splitlines()[0]] = rows[2:]
         assert len({len(row) for row in rows}) <= 1, "every row has the cells of its head"
-    return found
+    return rows_by_section
 
 
 def test_the_committed_page_is_what_make_generate_writes() -> None:
@@ -25,7 +25,7 @@ def test_the_committed_page_is_what_make_generate_writes() -> None:
 
 
 def test_every_field_is_listed_in_its_section_with_type_default_and_meaning(api_server: Any) -> None:
-    found = {name: {row[0].strip("`"): row[1:] for row in rows} for name, rows in tables().items()}
+    fields_by_section = {name: {row[0].strip("`"): row[1:] for row in rows} for name, rows in tables().items()}
     checked = 0
     for path, node in api_server.nodes():
         section, _, field = path.removeprefix("spec.").partition(".")
@@ -33,22 +33,25 @@ def test_every_field_is_listed_in_its_section_with_type_default_and_meaning(api_
             continue
         if re.search(r"(env|volumes|volumeMounts)\[\]|podTemplate\.", field):
             continue  # pieces of the Kubernetes API, which are documented there
-        row = found[f"spec.{section}"].get(field) or found["Pod settings" if section in ROLES else "Two stages"][field]
+        row = (
+            fields_by_section[f"spec.{section}"].get(field)
+            or fields_by_section["Pod settings" if section in ROLES else "Two stages"][field]
+        )
         if same := re.fullmatch(r"As `(\w+)\.(\S+)`\.", row[2]):
-            row = found[f"spec.{same[1]}"][same[2]]
+            row = fields_by_section[f"spec.{same[1]}"][same[2]]
         assert row[2] == " ".join(node["description"].split()).replace("|", "\\|"), path
         checked += 1
     assert checked > 120
-    assert found["spec.reward"]["parts[].url"] == ["string", "–", "As `reward.url`."]
-    assert found["spec.model"]["path"][:2] == ["string", "**required**"]
-    assert found["spec.model"]["revision"][:2] == ["string", "–"]
-    assert found["spec.algorithm"]["clipLow"][:2] == ["number > 0 and ≤ 1", "`0.2`"]
-    assert found["spec.allocation"]["prior"][:2] == ["object", "as below"]
-    assert found["spec.storage"]["size"][:2] == ["quantity", "`100Gi`"]
-    assert found["Pod settings"]["resources.limits"][:2] == ["map to quantity", "`{}`"]
-    assert found["spec.learner"]["zeroStage"][0] == "`0`, `1`, `2`, `3`"
-    assert "gradNorm.source" in found["Two stages"].keys() - found["spec.allocation"].keys()
-    assert found["status"]["roles[].summary"] == ["string", "ready/desired, for kubectl's table."]
+    assert fields_by_section["spec.reward"]["parts[].url"] == ["string", "–", "As `reward.url`."]
+    assert fields_by_section["spec.model"]["path"][:2] == ["string", "**required**"]
+    assert fields_by_section["spec.model"]["revision"][:2] == ["string", "–"]
+    assert fields_by_section["spec.algorithm"]["clipLow"][:2] == ["number > 0 and ≤ 1", "`0.2`"]
+    assert fields_by_section["spec.allocation"]["prior"][:2] == ["object", "as below"]
+    assert fields_by_section["spec.storage"]["size"][:2] == ["quantity", "`100Gi`"]
+    assert fields_by_section["Pod settings"]["resources.limits"][:2] == ["map to quantity", "`{}`"]
+    assert fields_by_section["spec.learner"]["zeroStage"][0] == "`0`, `1`, `2`, `3`"
+    assert "gradNorm.source" in fields_by_section["Two stages"].keys() - fields_by_section["spec.allocation"].keys()
+    assert fields_by_section["status"]["roles[].summary"] == ["string", "ready/desired, for kubectl's table."]
 
 
 def test_the_fields_that_are_listed_first_exist(api_server: Any) -> None:

@@ -99,27 +99,27 @@ def test_accuracy_per_prompt_is_always_recorded_and_responses_only_if_samples_ar
 ) -> None:
     records, files = Records(tmp_path, saves_samples=saves_samples), RunDirectory(tmp_path)
     run(EchoClient(), [GREEDY, SAMPLED], records=records)
-    found = read_results(files, 5)
-    assert found["greedy"].accuracies == {"0": 1, "1": 1, "2": 0, "3": 0}
-    assert found["sampled"].accuracies == {"0": 1, "1": 1 / 3, "2": 0, "3": 0}
-    assert [row["completion"] for row in found["sampled"].preview] == ["00", "10", "20", "30"] * saves_samples
+    evaluations = read_results(files, 5)
+    assert evaluations["greedy"].accuracies == {"0": 1, "1": 1, "2": 0, "3": 0}
+    assert evaluations["sampled"].accuracies == {"0": 1, "1": 1 / 3, "2": 0, "3": 0}
+    assert [row["completion"] for row in evaluations["sampled"].preview] == ["00", "10", "20", "30"] * saves_samples
     assert [pq.read_table(path).num_rows for path in files.find_evaluations().values()] == [4 + 12] * saves_samples
     records.remove_samples(after_iteration=5)
-    assert read_results(files, 5) == found
+    assert read_results(files, 5) == evaluations
     records.remove_samples(after_iteration=4)
     assert not list(files.evaluations.iterdir())
 
 
 def test_greedy_accuracy_is_the_share_of_prompts_that_are_right() -> None:
-    found = run(EchoClient(), [GREEDY])
-    assert found["greedy"].standard_error == pytest.approx((0.5 * 0.5 / 3) ** 0.5)
-    assert found == {
+    scores = run(EchoClient(), [GREEDY])
+    assert scores["greedy"].standard_error == pytest.approx((0.5 * 0.5 / 3) ** 0.5)
+    assert scores == {
         "greedy": EvaluationScore(
             accuracy=0.5,
             reward_mean=0.5,
-            reward_interval=found["greedy"].reward_interval,
+            reward_interval=scores["greedy"].reward_interval,
             num_rows=4,
-            standard_error=found["greedy"].standard_error,
+            standard_error=scores["greedy"].standard_error,
             num_prompts=4,
             samples=1,
             num_unjudged=0,
@@ -136,10 +136,10 @@ def test_greedy_accuracy_is_the_share_of_prompts_that_are_right() -> None:
 
 
 def test_accuracy_over_k_samples_is_the_mean_share_and_unjudged_ones_count_as_wrong() -> None:
-    found = run(EchoClient(), [SAMPLED])["sampled"]
-    assert found.accuracy == pytest.approx((3 / 3 + 1 / 3 + 0 + 0) / 4)
-    assert (found.num_prompts, found.samples, found.num_unjudged) == (4, 3, 2)
-    assert found.response_tokens_mean == pytest.approx(2.0)
+    sampled_score = run(EchoClient(), [SAMPLED])["sampled"]
+    assert sampled_score.accuracy == pytest.approx((3 / 3 + 1 / 3 + 0 + 0) / 4)
+    assert (sampled_score.num_prompts, sampled_score.samples, sampled_score.num_unjudged) == (4, 3, 2)
+    assert sampled_score.response_tokens_mean == pytest.approx(2.0)
 
 
 def test_each_set_is_drawn_with_its_own_settings_every_sample_once() -> None:
@@ -191,14 +191,14 @@ def judged(prompt: Prompt, outcomes: list[Outcome]) -> Group:
 
 def test_a_score_by_hand() -> None:
     groups = [judged(PROMPTS[0], ["accepted", "error"]), judged(PROMPTS[1], ["accepted", "accepted"])]
-    found = score(groups, samples=2)
-    assert found.standard_error == pytest.approx(0.25)
-    assert found == EvaluationScore(
+    evaluation_score = score(groups, samples=2)
+    assert evaluation_score.standard_error == pytest.approx(0.25)
+    assert evaluation_score == EvaluationScore(
         accuracy=0.75,
         reward_mean=0.75,
-        reward_interval=(score_estimate(found).low, score_estimate(found).high),
+        reward_interval=(score_estimate(evaluation_score).low, score_estimate(evaluation_score).high),
         num_rows=2,
-        standard_error=found.standard_error,
+        standard_error=evaluation_score.standard_error,
         num_prompts=2,
         samples=2,
         num_unjudged=1,

@@ -253,8 +253,8 @@ FROZEN: dict[str, tuple] = {
 
 
 def test_first_accept_goes_on_until_the_first_accepted_sample() -> None:
-    own = {"policy": "first_accept", "samples_per_prompt": 2, "max_samples": 2}
-    a_block = block([1.0, 1.0], [1.0, 3.0], 100.0, family="raft", **own)
+    policy_settings = {"policy": "first_accept", "samples_per_prompt": 2, "max_samples": 2}
+    a_block = block([1.0, 1.0], [1.0, 3.0], 100.0, family="raft", **policy_settings)
     decision = decide(get_policy("first_accept"), a_block)
     assert decision.first_rounds.tolist() == [1, 1]
     assert decision.limits.tolist() == [[2], [2]]
@@ -415,9 +415,9 @@ def test_cures_draws_prompts_of_middling_difficulty_more_often() -> None:
 
 def test_knapsack_gains_match_a_hand_calculation() -> None:
     assert gains(np.array([1.0]), np.array([1.0]), 3)[0] == pytest.approx([1 / 60])
-    p, found = 0.3, gains(np.array([3e6]), np.array([7e6]), 6)[0]
+    p, marginal_gains = 0.3, gains(np.array([3e6]), np.array([7e6]), 6)[0]
     value = [(1 - p**n - (1 - p) ** n) * p * (1 - p) ** 2 for n in range(2, 7)]
-    assert found.tolist() == pytest.approx(np.diff(value).tolist(), rel=1e-5)
+    assert marginal_gains.tolist() == pytest.approx(np.diff(value).tolist(), rel=1e-5)
 
 
 @pytest.mark.parametrize("budget", [8, 13, 20])

@@ -268,10 +268,10 @@ def test_an_unmeasured_prompt_takes_the_gradient_of_prompts_with_a_like_acceptan
 
 def test_a_lagged_gradient_never_depends_on_the_prompts_own_norms_of_this_iteration() -> None:
     beliefs = []
-    for own in (0.1, 100.0):
+    for grad_norm in (0.1, 100.0):
         posterior = Posterior()
         others = [outcome(f"o{i}", 8, 4, 2.0, 2.0) for i in range(6)]
-        observe(posterior, PLAIN, 0, *others, outcome("a", 8, 4, own, own))
+        observe(posterior, PLAIN, 0, *others, outcome("a", 8, 4, grad_norm, grad_norm))
         beliefs.append(believe(posterior, PLAIN, "a", "o0", iteration=0, source="lagged"))
     assert beliefs[0].grad_norm[0] == beliefs[1].grad_norm[0] == pytest.approx(2.0)
     assert beliefs[0].grad_norm[1] != beliefs[1].grad_norm[1]  # another prompt's may well depend on them

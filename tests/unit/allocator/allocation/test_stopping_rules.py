@@ -322,9 +322,9 @@ def test_max_samples_of_a_rule_is_reachable(family: str) -> None:
     posterior.observe(seen({f"p{i}": (8, i % 9) for i in range(400)}), spec)
     posterior.observe_gradients(pairs(400, noise=0.5), spec)
     rules = rules_after(posterior, spec, budget=3200.0, family=family)
-    found = [rules.rule(at) for at in range(400)]
-    assert [rule.max_samples for rule in found] == [most_drawn(rule) for rule in found]
-    assert 0 < sum(rule.max_samples == 16 for rule in found) < 400
+    prompt_rules = [rules.rule(at) for at in range(400)]
+    assert [rule.max_samples for rule in prompt_rules] == [most_drawn(rule) for rule in prompt_rules]
+    assert 0 < sum(rule.max_samples == 16 for rule in prompt_rules) < 400
 
 
 def test_repeated_rules_request_gets_the_same_answer_and_is_budgeted_once(tmp_path) -> None:

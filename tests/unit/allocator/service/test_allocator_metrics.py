@@ -51,19 +51,19 @@ def series(call: Call, name: str) -> dict[tuple[str, ...], float]:
     """Values of a metric by its labels beside namespace and job."""
     families = text_string_to_metric_families(call("GET", "/metrics").text)
     samples = [sample for family in families for sample in family.samples if sample.name == name]
-    own = ("namespace", "job")
-    return {tuple(v for k, v in sorted(s.labels.items()) if k not in own): s.value for s in samples}
+    job_labels = ("namespace", "job")
+    return {tuple(v for k, v in sorted(s.labels.items()) if k not in job_labels): s.value for s in samples}
 
 
 def test_exposed_families_and_labels_match_the_catalogue(call: Call) -> None:
     observe(call)
     plan(call)
     exposed = list(text_string_to_metric_families(call("GET", "/metrics").text))
-    found = {
+    labels_by_family = {
         (family.name, family.type): {frozenset(sample.labels) - {"le"} for sample in family.samples}
         for family in exposed
     }
-    assert found == {
+    assert labels_by_family == {
         (family.name.removesuffix("_total"), family.kind): {frozenset(family.labels)} for family in ALLOCATOR
     }
     values = {label for family in exposed for sample in family.samples for label in sample.labels.values()}

@@ -55,9 +55,9 @@ class Allocator:
 
 @pytest.fixture
 def allocator(tmp_path: Path):
-    found = Allocator(tmp_path / "allocator.sqlite").observed()
-    with contextlib.closing(found.store):
-        yield found
+    observed_allocator = Allocator(tmp_path / "allocator.sqlite").observed()
+    with contextlib.closing(observed_allocator.store):
+        yield observed_allocator
 
 
 def test_gradients_are_counted_once_and_the_reply_has_block_statistics(allocator: Allocator) -> None:

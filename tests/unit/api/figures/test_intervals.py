@@ -60,8 +60,8 @@ def test_the_best_of_equally_good_evaluations_rarely_counts_as_better() -> None:
 
 
 def test_only_common_prompts_are_paired() -> None:
-    found = paired_difference({"a": 0, "b": 1, "c": 1}, {"b": 1, "a": 1, "d": 0})
-    assert (found.value, found.num_prompts) == (0.5, 2)
+    difference = paired_difference({"a": 0, "b": 1, "c": 1}, {"b": 1, "a": 1, "d": 0})
+    assert (difference.value, difference.num_prompts) == (0.5, 2)
     assert paired_difference({"a": 0}, {"b": 1}) is None
 
 
@@ -86,9 +86,9 @@ def test_a_run_s_change_has_a_verdict_also_without_results_by_prompt(
     tmp_path: Path, num: int, verdict: str, by_prompt: bool
 ) -> None:
     run = RunDirectory(tmp_path)
-    found = change(run, recorded(run, {0: 8, 2: num}, by_prompt=by_prompt), "test")
-    assert (found.verdict, found.is_paired, found.caveat) == (f"{verdict} on 18 prompts", by_prompt, "")
-    assert found.difference.value == pytest.approx((num - 8) / 18)
+    run_change = change(run, recorded(run, {0: 8, 2: num}, by_prompt=by_prompt), "test")
+    assert (run_change.verdict, run_change.is_paired, run_change.caveat) == (f"{verdict} on 18 prompts", by_prompt, "")
+    assert run_change.difference.value == pytest.approx((num - 8) / 18)
 
 
 def test_the_best_iteration_has_a_wider_interval(tmp_path: Path) -> None:

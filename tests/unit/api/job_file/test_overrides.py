@@ -54,10 +54,10 @@ def file(tmp_path: Path) -> Path:
     ],
 )
 def test_a_field_gets_the_value(file: Path, override: str, place: str, value: object) -> None:
-    found: Any = load_with_warnings(file, [override])[0].model_dump(mode="json")
+    setting: Any = load_with_warnings(file, [override])[0].model_dump(mode="json")
     for key in place.split("."):
-        found = found[int(key) if key.isdecimal() else key]
-    assert json.dumps(found) == json.dumps(value)
+        setting = setting[int(key) if key.isdecimal() else key]
+    assert json.dumps(setting) == json.dumps(value)
 
 
 @pytest.mark.parametrize(

@@ -35,8 +35,8 @@ def test_warns_if_only_one_reward_part_is_trained_on(algorithm: dict, policy: st
         allocation={"policy": policy, "cost": "total"},
         reward={"parts": PARTS, "acceptBy": "right"},
     )
-    found = training_warnings(spec, None)
-    assert [("only acceptBy (right)" in each, each.endswith(fix)) for each in found] == [(True, True)] * bool(fix)
+    warnings = training_warnings(spec, None)
+    assert [("only acceptBy (right)" in each, each.endswith(fix)) for each in warnings] == [(True, True)] * bool(fix)
 
 
 def test_parts_without_weight_are_meant_to_be_reported_only() -> None:
@@ -104,5 +104,5 @@ def test_the_total_cost_is_not_advised_for_groups_without_replay() -> None:
     ],
 )
 def test_options_of_the_servers_that_change_the_samples_are_warned_of(args: dict, algorithm: dict, said: str) -> None:
-    found = training_warnings(job(rollout={"engineArgs": args}, algorithm=algorithm), None)
-    assert [said in each for each in found] == [True] * bool(said)
+    warnings = training_warnings(job(rollout={"engineArgs": args}, algorithm=algorithm), None)
+    assert [said in each for each in warnings] == [True] * bool(said)

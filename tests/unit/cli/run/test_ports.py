@@ -9,11 +9,11 @@ from gvm_cli.run import ports
 
 
 def test_free_ports_differ_and_can_be_bound() -> None:
-    found = ports.free_ports(50)
-    assert len(set(found)) == 50
-    assert all(20000 <= port < 30000 for port in found), "none that the system gives to an outgoing connection"
+    free_ports = ports.free_ports(50)
+    assert len(set(free_ports)) == 50
+    assert all(20000 <= port < 30000 for port in free_ports), "none that the system gives to an outgoing connection"
     with socket.socket() as server:
-        server.bind(("127.0.0.1", found[0]))
+        server.bind(("127.0.0.1", free_ports[0]))
 
 
 def test_occupied_port_reports_the_process_name_and_pid() -> None:

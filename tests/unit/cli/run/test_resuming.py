@@ -24,14 +24,14 @@ def started(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, 
     """What `gvm run` starts next to `run`, which has succeeded after 4 iterations."""
     monkeypatch.chdir(unpack(NEWEST.with_name("0.4.0.tar.gz"), tmp_path))
     run_directory.write_status(Path("run"), JobStatus(phase="Succeeded"))
-    found = []
+    started_runs = []
 
     def note(job, chosen, **_) -> None:
-        found.append((str(chosen.path), chosen.resumes, job.spec.algorithm.max_iterations))
+        started_runs.append((str(chosen.path), chosen.resumes, job.spec.algorithm.max_iterations))
 
     monkeypatch.setattr(command, "_execute", note)
     monkeypatch.setattr(command, "check_job", lambda *_, **__: [])
-    return found
+    return started_runs
 
 
 def gvm_run(*arguments: str, most: int = 9):

@@ -90,10 +90,10 @@ def test_every_pod_meets_the_restricted_pod_security_standard(job: GVMTrainingJo
         pod = workload["spec"]["template"]["spec"]
         assert pod["securityContext"]["runAsNonRoot"] is True
         assert pod["securityContext"]["seccompProfile"] == {"type": "RuntimeDefault"}
-        own = pod["containers"][0]["securityContext"]
-        assert own["allowPrivilegeEscalation"] is False
-        assert own["capabilities"]["drop"] == ["ALL"]
-        assert own["readOnlyRootFilesystem"] is True
+        security_context = pod["containers"][0]["securityContext"]
+        assert security_context["allowPrivilegeEscalation"] is False
+        assert security_context["capabilities"]["drop"] == ["ALL"]
+        assert security_context["readOnlyRootFilesystem"] is True
         mounts = {mount["mountPath"]: mount for mount in pod["containers"][0]["volumeMounts"]}
         assert "/tmp" in mounts, "the one place that every container may write to"
         volumes = {volume["name"] for volume in pod["volumes"]}
@@ -417,8 +417,8 @@ def test_a_pull_secret_of_both_chart_and_job_is_named_once() -> None:
 def test_a_pod_template_cannot_replace_the_labels_by_which_pods_are_found() -> None:
     given = {"metadata": {"labels": {"app.kubernetes.io/name": "mine", "team": "red"}}}
     learner = workloads(children_of(job_with({"learner": {"podTemplate": given}})))["learner"]
-    found = learner["spec"]["template"]["metadata"]["labels"]
-    assert (found["app.kubernetes.io/name"], found["team"]) == ("gvm", "red")
+    pod_labels = learner["spec"]["template"]["metadata"]["labels"]
+    assert (pod_labels["app.kubernetes.io/name"], pod_labels["team"]) == ("gvm", "red")
 
 
 def test_user_mount_replaces_the_default_at_the_same_path() -> None:
@@ -438,11 +438,11 @@ def test_user_mount_replaces_the_default_at_the_same_path() -> None:
 )
 def test_weights_can_be_kept_off_the_nodes_disks(sync: dict[str, str], roles: set[str]) -> None:
     children = children_of(job_with({"weightSync": sync, "storage": {"accessModes": ["ReadWriteMany"]}}))
-    found = set()
+    mounting_roles = set()
     for pod in (child["spec"]["template"]["spec"] for child in children if "template" in child.get("spec", {})):
         (container,) = pod["containers"]
         if folder := {each["name"]: each.get("value") for each in container["env"]}.get(env.WEIGHTS_DIR):
             (name,) = (mount["name"] for mount in container["volumeMounts"] if mount["mountPath"] == folder)
             assert {"name": name, "emptyDir": {"medium": "Memory"}} in pod["volumes"]
-            found.add(container["name"])
-    assert found == roles
+            mounting_roles.add(container["name"])
+    assert mounting_roles == roles

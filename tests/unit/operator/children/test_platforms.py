@@ -19,18 +19,20 @@ def children(*, sets_user_id=True, **spec):
     return manifests.children(job, site, token="t", neighbours=Neighbours(operator="o"))
 
 
-def pods(found):
-    templates = [child["spec"]["template"] for child in found if child["kind"] in manifests.WORKLOADS]
+def pods(child_manifests):
+    templates = [child["spec"]["template"] for child in child_manifests if child["kind"] in manifests.WORKLOADS]
     return {each["spec"]["containers"][0]["name"]: each for each in templates}
 
 
 def test_common_metadata_reaches_every_object_and_pod_but_no_selector():
     common = {"labels": {"team": "a", "app.kubernetes.io/component": "x"}, "annotations": {"example.com/owner": "b"}}
-    found = children(commonMetadata=common, learner={"maxUnavailable": 0})
-    for metadata in (each["metadata"] for each in (*found, *pods(found).values())):
+    child_manifests = children(commonMetadata=common, learner={"maxUnavailable": 0})
+    for metadata in (each["metadata"] for each in (*child_manifests, *pods(child_manifests).values())):
         assert (metadata["labels"]["team"], metadata["annotations"]["example.com/owner"]) == ("a", "b")
         assert metadata["labels"]["app.kubernetes.io/component"] != "x"
-    assert "team" not in str([each["spec"].get(key) for each in found[2:] for key in ("selector", "podSelector")])
+    assert "team" not in str(
+        [each["spec"].get(key) for each in child_manifests[2:] for key in ("selector", "podSelector")]
+    )
 
 
 @pytest.mark.parametrize("labels", [{"a b": "c"}, {"a": "b c"}, {"a": 1}, {"kueue.x-k8s.io/queue-name": "q"}], ids=str)
@@ -44,14 +46,14 @@ def test_invalid_or_queue_related_labels_are_refused(labels):
     [({"configMap": "task"}, {"configMap": {"name": "task"}}), ({"volume": {"nfs": {}}}, {"nfs": {}}), ({}, None)],
 )
 def test_code_is_mounted_in_the_learner_alone(code, source):
-    found = pods(children(code=code, model={"path": "org/name"}))
-    learner = found.pop("learner")["spec"]
+    templates = pods(children(code=code, model={"path": "org/name"}))
+    learner = templates.pop("learner")["spec"]
     variables = {each["name"]: each.get("value") for each in learner["containers"][0]["env"]}
     assert variables.get("GVM_CODE_DIR") == (source and "/gvm/code")
     assert [each for each in learner["volumes"] if each["name"] == "gvm-code"] == (
         [{"name": "gvm-code", **source}] if source else []
     )
-    assert "gvm-code" not in str(found)
+    assert "gvm-code" not in str(templates)
 
 
 @pytest.mark.parametrize("code", [{"volume": {"secret": {"secretName": "key"}}}, {"configMap": "sh.helm.release.v1.a"}])
@@ -61,11 +63,14 @@ def test_code_volume_cannot_expose_the_operator_key(code):
 
 
 def test_kubectl_goes_to_the_main_container_and_autoscalers_spare_the_learner():
-    found = {name: each["metadata"]["annotations"] for name, each in pods(children()).items()}
-    assert all(each["kubectl.kubernetes.io/default-container"] == name for name, each in found.items())
-    assert [name for name, each in found.items() if "karpenter.sh/do-not-disrupt" in each] == ["learner"]
-    own = {"podTemplate": {"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "false"}}}}
-    assert pods(children(learner=own))["learner"]["metadata"]["annotations"]["karpenter.sh/do-not-disrupt"] == "false"
+    annotations_by_role = {name: each["metadata"]["annotations"] for name, each in pods(children()).items()}
+    assert all(each["kubectl.kubernetes.io/default-container"] == name for name, each in annotations_by_role.items())
+    assert [name for name, each in annotations_by_role.items() if "karpenter.sh/do-not-disrupt" in each] == ["learner"]
+    learner_spec = {"podTemplate": {"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "false"}}}}
+    assert (
+        pods(children(learner=learner_spec))["learner"]["metadata"]["annotations"]["karpenter.sh/do-not-disrupt"]
+        == "false"
+    )
 
 
 def test_a_mesh_does_not_route_requests_to_pods_by_their_host():

@@ -269,8 +269,8 @@ def test_a_list_whose_continuation_has_expired_fails_as_a_whole(server: Server, 
 
 def test_the_events_of_one_object_are_asked_for_by_its_uid(server: Server, cluster: Cluster) -> None:
     server.will_answer({"items": [{"reason": "Started"}]})
-    found = cluster.events_of({"metadata": {"name": "a", "namespace": "ml", "uid": "u-1"}})
-    assert found == ({"reason": "Started"},)
+    events = cluster.events_of({"metadata": {"name": "a", "namespace": "ml", "uid": "u-1"}})
+    assert events == ({"reason": "Started"},)
     assert server.requests[0].query == {"fieldSelector": "involvedObject.uid=u-1"}
     assert server.requests[0].path == "/api/v1/namespaces/ml/events"
 
@@ -532,9 +532,9 @@ def test_a_user_s_namespace_is_that_of_the_context(
 ) -> None:
     path = kubeconfig(tmp_path / "config", "http://127.0.0.1:9", namespace)
     monkeypatch.setenv("KUBECONFIG", str(path))
-    api, found = connect_as_user()
+    api, context_namespace = connect_as_user()
     api.close()
-    assert found == (namespace or "default")
+    assert context_namespace == (namespace or "default")
 
 
 @pytest.mark.parametrize("content", ["a: [", "- 1", "", "kind: Config\ncurrent-context: x\n"])

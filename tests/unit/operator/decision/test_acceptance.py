@@ -30,10 +30,10 @@ def judged(job: dict[str, Any], started: dict[str, Any] | None = None, text: str
 
 
 def test_a_good_job_is_accepted_as_it_is(make_job) -> None:
-    found = judged(make_job(rollout={"replicas": 3}))
-    assert (found.reason, found.message) == ("Accepted", "the spec is valid")
-    assert found.job is not None
-    assert found.job.spec.rollout.replicas == 3
+    acceptance = judged(make_job(rollout={"replicas": 3}))
+    assert (acceptance.reason, acceptance.message) == ("Accepted", "the spec is valid")
+    assert acceptance.job is not None
+    assert acceptance.job.spec.rollout.replicas == 3
 
 
 def test_fields_added_by_the_api_server_are_accepted(make_job) -> None:
@@ -44,9 +44,9 @@ def test_fields_added_by_the_api_server_are_accepted(make_job) -> None:
 
 
 def test_every_fault_of_an_invalid_spec_is_named(make_job) -> None:
-    found = judged(make_job(rollout={"replicas": 0}, learner={"zeroStage": 9}))
-    assert (found.job, found.reason) == (None, "InvalidSpec")
-    first, second = found.message.split("; ", 1)
+    acceptance = judged(make_job(rollout={"replicas": 0}, learner={"zeroStage": 9}))
+    assert (acceptance.job, acceptance.reason) == (None, "InvalidSpec")
+    first, second = acceptance.message.split("; ", 1)
     assert first.startswith("spec.rollout.replicas: 0 is not valid")
     assert "spec.learner.zeroStage: 9 is not valid" in second
 
@@ -62,9 +62,9 @@ def test_a_message_stays_within_a_thousand_characters(make_job) -> None:
 
 
 def test_a_name_too_long_for_its_children_is_refused(make_job) -> None:
-    found = judged(make_job(name="x" * 60))
-    assert found.reason == "InvalidSpec"
-    assert found.message.startswith("metadata.name:")
+    acceptance = judged(make_job(name="x" * 60))
+    assert acceptance.reason == "InvalidSpec"
+    assert acceptance.message.startswith("metadata.name:")
 
 
 @pytest.mark.parametrize(
@@ -78,22 +78,22 @@ def test_a_name_too_long_for_its_children_is_refused(make_job) -> None:
     ],
 )
 def test_mutable_field_change_is_applied(make_job, section: str, field: str, value: Any) -> None:
-    found = judged(make_job(**{section: {field: value}}), started=make_job())
-    assert found.reason == "Accepted"
-    assert found.job is not None
-    assert found.job.spec.model_dump(mode="json")[section][field] == value
+    acceptance = judged(make_job(**{section: {field: value}}), started=make_job())
+    assert acceptance.reason == "Accepted"
+    assert acceptance.job is not None
+    assert acceptance.job.spec.model_dump(mode="json")[section][field] == value
 
 
 def test_suspend_change_is_applied(make_job) -> None:
-    found = judged(make_job(suspend=True), started=make_job())
-    assert found.reason == "Accepted"
-    assert found.job is not None
-    assert found.job.spec.suspend
+    acceptance = judged(make_job(suspend=True), started=make_job())
+    assert acceptance.reason == "Accepted"
+    assert acceptance.job is not None
+    assert acceptance.job.spec.suspend
 
 
 def test_managed_by_is_immutable(make_job) -> None:
-    found = judged(make_job(managedBy="kueue.x-k8s.io/multikueue"), started=make_job())
-    assert found.message.startswith("spec.managedBy: cannot be changed after the job has started")
+    acceptance = judged(make_job(managedBy="kueue.x-k8s.io/multikueue"), started=make_job())
+    assert acceptance.message.startswith("spec.managedBy: cannot be changed after the job has started")
 
 
 @pytest.mark.parametrize(
@@ -109,18 +109,18 @@ def test_managed_by_is_immutable(make_job) -> None:
 def test_immutable_field_change_is_reported_and_not_applied(
     make_job, section: str, fields: dict[str, Any], path: str
 ) -> None:
-    found = judged(make_job(**{section: fields}), started=make_job())
-    assert found.reason == "ImmutableField"
-    assert found.message.startswith(f"{path}: cannot be changed after the job has started; change it back")
-    assert found.job is not None
-    assert found.job.spec == validate_job(make_job()).spec
+    acceptance = judged(make_job(**{section: fields}), started=make_job())
+    assert acceptance.reason == "ImmutableField"
+    assert acceptance.message.startswith(f"{path}: cannot be changed after the job has started; change it back")
+    assert acceptance.job is not None
+    assert acceptance.job.spec == validate_job(make_job()).spec
 
 
 def test_only_the_mutable_part_of_a_mixed_change_is_applied(make_job) -> None:
-    found = judged(make_job(rollout={"replicas": 5, "concurrency": 1}), started=make_job())
-    assert found.message.startswith("spec.rollout.concurrency:")
-    assert found.job is not None
-    assert (found.job.spec.rollout.replicas, found.job.spec.rollout.concurrency) == (5, 256)
+    acceptance = judged(make_job(rollout={"replicas": 5, "concurrency": 1}), started=make_job())
+    assert acceptance.message.startswith("spec.rollout.concurrency:")
+    assert acceptance.job is not None
+    assert (acceptance.job.spec.rollout.replicas, acceptance.job.spec.rollout.concurrency) == (5, 256)
 
 
 def test_defaults_that_are_written_out_are_no_change(make_job) -> None:
@@ -136,26 +136,26 @@ def test_a_list_that_is_put_in_another_order_is_a_change(make_job) -> None:
 
 
 def test_spec_made_invalid_later_falls_back_to_the_started_spec(make_job) -> None:
-    found = judged(make_job(rollout={"replicas": 0}), started=make_job(rollout={"replicas": 2}))
-    assert found.reason == "InvalidSpec"
-    assert found.job is not None
-    assert found.job.spec.rollout.replicas == 2
+    acceptance = judged(make_job(rollout={"replicas": 0}), started=make_job(rollout={"replicas": 2}))
+    assert acceptance.reason == "InvalidSpec"
+    assert acceptance.job is not None
+    assert acceptance.job.spec.rollout.replicas == 2
 
 
 @pytest.mark.parametrize("text", [None, "not: a job", "a: [", "{}", "kind: GVMTrainingJob\nspec: {gone: 1}"])
 def test_current_spec_is_used_if_the_record_is_unreadable(make_job, text: str | None) -> None:
-    found = judged(make_job(rollout={"replicas": 2}), text=text)
-    assert found.reason == "Accepted"
-    assert found.job is not None
-    assert found.job.spec.rollout.replicas == 2
+    acceptance = judged(make_job(rollout={"replicas": 2}), text=text)
+    assert acceptance.reason == "Accepted"
+    assert acceptance.job is not None
+    assert acceptance.job.spec.rollout.replicas == 2
     assert judged(make_job(rollout={"replicas": 0}), text=text).job is None
 
 
 def test_a_size_that_nobody_set_stays_as_it_was_at_the_start(make_job) -> None:
     """Another release may have another default, which the API server did not store."""
     started = make_job(allocation={"samplesPerPrompt": 0.25})
-    found = judged(make_job(), started)
-    assert found.reason == "Accepted"
-    assert found.job is not None
-    assert found.job.spec.allocation.samples_per_prompt == 0.25
+    acceptance = judged(make_job(), started)
+    assert acceptance.reason == "Accepted"
+    assert acceptance.job is not None
+    assert acceptance.job.spec.allocation.samples_per_prompt == 0.25
     assert judged(make_job(allocation={"samplesPerPrompt": 0.5}), started).reason == "ImmutableField"

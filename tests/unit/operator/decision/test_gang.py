@@ -72,9 +72,9 @@ def test_false_condition_is_ignored(make_job) -> None:
 @pytest.mark.parametrize(("seconds", "state", "attempt"), [(0, "wait", 1), (19, "wait", 1), (20, "run", 2)])
 def test_a_gang_that_failed_the_second_time_waits_20_seconds(make_job, seconds: int, state: str, attempt: int) -> None:
     failed = learner_job(1, "Failed", NOW - timedelta(seconds=seconds))
-    found = read(make_job, failed)
-    assert (found.state, found.attempt) == (state, attempt)
-    assert found.message == "a learner pod was deleted; the learner restarts from the last checkpoint"
+    learner_gang = read(make_job, failed)
+    assert (learner_gang.state, learner_gang.attempt) == (state, attempt)
+    assert learner_gang.message == "a learner pod was deleted; the learner restarts from the last checkpoint"
 
 
 def test_a_gang_whose_pods_are_still_stopping_is_not_replaced_yet(make_job, make_pod) -> None:
@@ -84,8 +84,8 @@ def test_a_gang_whose_pods_are_still_stopping_is_not_replaced_yet(make_job, make
 
 
 def test_failure_reason_comes_from_the_pod_if_there_is_one(make_job, make_pod) -> None:
-    found = read(make_job, learner_job(0, "Failed"), pods=(make_pod(phase="Failed", terminated=KILLED),))
-    assert (found.reason, found.message) == (
+    learner_gang = read(make_job, learner_job(0, "Failed"), pods=(make_pod(phase="Failed", terminated=KILLED),))
+    assert (learner_gang.reason, learner_gang.message) == (
         "OOMKilled",
         "pod a-learner-x: OOMKilled, exit code 137; the learner restarts from the last checkpoint",
     )
@@ -113,14 +113,18 @@ def evicted(make_pod: Any, **status: Any) -> Any:
 
 def test_a_pod_that_was_removed_from_its_node_is_the_reason_even_if_others_failed_then(make_job, make_pod) -> None:
     pods = (make_pod(name="1", phase="Failed", terminated=KILLED), evicted(make_pod, phase="Failed"))
-    found = read(make_job, learner_job(0, "Failed"), pods=pods)
-    assert found.reason == "DisruptionTarget"
-    assert found.message.startswith("pod 0: removed from node n1: Eviction API: evicting; the learner restarts")
+    learner_gang = read(make_job, learner_job(0, "Failed"), pods=pods)
+    assert learner_gang.reason == "DisruptionTarget"
+    assert learner_gang.message.startswith("pod 0: removed from node n1: Eviction API: evicting; the learner restarts")
     said = Condition(
-        type="LearnerRunning", status="False", reason=found.reason, message=found.message, last_transition_time=""
+        type="LearnerRunning",
+        status="False",
+        reason=learner_gang.reason,
+        message=learner_gang.message,
+        last_transition_time="",
     )
     gone = read(make_job, learner_job(0, "Failed"), pods=pods[:1], status=JobStatus(conditions=(said,)))
-    assert gone == found, "the pod is gone, and its reason stays"
+    assert gone == learner_gang, "the pod is gone, and its reason stays"
 
 
 def test_stopping_gang_waits_and_names_its_node(make_job, make_pod) -> None:
@@ -139,12 +143,13 @@ def test_a_failed_gang_waits_for_learners_of_an_earlier_job_too(make_job, make_p
 @pytest.mark.parametrize(("attempt", "limit", "state"), [(0, 0, "failed"), (1, 2, "wait"), (2, 2, "failed")])
 def test_the_limit_is_the_number_of_restarts(make_job, make_pod, attempt: int, limit: int, state: str) -> None:
     pods = (make_pod(phase="Failed", attempt=attempt, terminated=KILLED),)
-    found = read(make_job, learner_job(attempt, "Failed"), pods=pods, limit=limit)
-    assert found.state == state
+    learner_gang = read(make_job, learner_job(attempt, "Failed"), pods=pods, limit=limit)
+    assert learner_gang.state == state
     if state == "failed":
-        assert found.reason == "BackoffLimitExceeded"
+        assert learner_gang.reason == "BackoffLimitExceeded"
         assert (
-            found.message == f"pod a-learner-x: OOMKilled, exit code 137 (restarts: {attempt}, runPolicy.backoffLimit)"
+            learner_gang.message
+            == f"pod a-learner-x: OOMKilled, exit code 137 (restarts: {attempt}, runPolicy.backoffLimit)"
         )
 
 
@@ -158,8 +163,8 @@ def test_a_learner_that_was_drained_or_deleted_does_not_end_the_job_at_the_limit
 def test_permanent_error_fails_at_once_but_only_for_the_current_attempt(make_job, make_pod, reason: str) -> None:
     bad = {"exitCode": 2, "reason": "Error", "message": f"{reason}: d.jsonl is empty"}
     pods = (make_pod(phase="Failed", terminated=KILLED), make_pod(name="b", phase="Failed", terminated=bad))
-    found = read(make_job, learner_job(0, "Failed"), pods=pods)
-    assert (found.state, found.reason, found.message) == ("failed", reason, "d.jsonl is empty")
+    learner_gang = read(make_job, learner_job(0, "Failed"), pods=pods)
+    assert (learner_gang.state, learner_gang.reason, learner_gang.message) == ("failed", reason, "d.jsonl is empty")
     assert read(make_job, learner_job(1, "Failed"), pods=pods).state == "wait"
 
 
@@ -176,15 +181,15 @@ def test_learners_that_succeeded_are_done_although_another_container_of_their_po
         pod["status"]["containerStatuses"].append(shipper)
         return pod
 
-    found = read(make_job, learner_job(0, "Failed"), pods=(ended(0),))
-    assert (found.state, found.ended_at) == ("complete", NOW - timedelta(hours=1))
+    learner_gang = read(make_job, learner_job(0, "Failed"), pods=(ended(0),))
+    assert (learner_gang.state, learner_gang.ended_at) == ("complete", NOW - timedelta(hours=1))
     assert read(make_job, learner_job(0, "Failed"), pods=(ended(1),)).state == "wait"
 
 
 def test_a_pod_that_its_node_rejected_does_not_use_up_the_restarts(make_job, make_pod) -> None:
     pod = make_pod(phase="Failed", attempt=2)
     pod["status"] = {"phase": "Failed", "reason": "UnexpectedAdmissionError", "message": "no healthy devices present"}
-    found = read(make_job, learner_job(2, "Failed"), pods=(pod,), limit=2)
-    assert (found.state, found.reason) == ("wait", "UnexpectedAdmissionError")
+    learner_gang = read(make_job, learner_job(2, "Failed"), pods=(pod,), limit=2)
+    assert (learner_gang.state, learner_gang.reason) == ("wait", "UnexpectedAdmissionError")
     pod["status"]["initContainerStatuses"] = [{"name": "prepare", "state": {"terminated": {"exitCode": 1}}}]
     assert read(make_job, learner_job(2, "Failed"), pods=(pod,), limit=2).state == "failed"

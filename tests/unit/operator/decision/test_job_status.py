@@ -52,9 +52,9 @@ def live(
 
 
 def condition(status: JobStatus, kind: str) -> tuple[str, str, str]:
-    found = conditions.find(status.conditions, kind)
-    assert found is not None
-    return found.status, found.reason, found.message
+    job_condition = conditions.find(status.conditions, kind)
+    assert job_condition is not None
+    return job_condition.status, job_condition.reason, job_condition.message
 
 
 @pytest.fixture
@@ -119,8 +119,8 @@ def test_progress_of_a_previous_learner_does_not_make_the_job_running(make_job, 
         "what was reached is still shown"
     )
     assert condition(stale, "LearnerRunning")[:2] == ("False", "Starting")
-    own = live(make_job, *servers, old, new, progress=said_by("uid-1"), gang=restarted, before=stale)
-    assert own.phase == "Running"
+    reporting = live(make_job, *servers, old, new, progress=said_by("uid-1"), gang=restarted, before=stale)
+    assert reporting.phase == "Running"
 
 
 def test_waits_and_reward_problems_of_a_previous_learner_are_ignored(make_job, make_pod, team) -> None:
@@ -247,10 +247,10 @@ def test_unreachable_servers_are_not_ready_even_if_their_pods_are(make_job, team
 
 def test_a_learner_that_stops_reporting_is_called_silent(make_job, team) -> None:
     silent = live(make_job, *team, progress=WORKING.model_copy(update={"silent_since": NOW.timestamp()}), now=LATER)
-    found = condition(silent, "LearnerRunning")
-    assert found[:2] == ("True", "Silent")
-    assert found[2].startswith("has not reported since 2026-03-02T12:00:00Z; if it hangs, delete its Job")
-    assert (silent.phase, silent.message) == ("Running", found[2])
+    learner_running = condition(silent, "LearnerRunning")
+    assert learner_running[:2] == ("True", "Silent")
+    assert learner_running[2].startswith("has not reported since 2026-03-02T12:00:00Z; if it hangs, delete its Job")
+    assert (silent.phase, silent.message) == ("Running", learner_running[2])
 
 
 def test_servers_stay_unreachable_while_a_replacement_pod_starts(make_job, make_pod, team) -> None:

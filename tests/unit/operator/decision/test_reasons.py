@@ -29,8 +29,8 @@ def test_an_image_that_cannot_be_pulled_has_one_reason_and_is_named(make_pod, wo
 
 def test_a_reason_stands_in_for_a_message_that_is_missing(make_pod) -> None:
     pod = make_pod("rollout", phase="Pending", waiting={"reason": "InvalidImageName"})
-    found = trouble([pod])
-    assert found == Trouble(
+    pod_trouble = trouble([pod])
+    assert pod_trouble == Trouble(
         reason="InvalidImageName", message='pod a-rollout-x: image "rollout:1" cannot be pulled: InvalidImageName'
     )
 
@@ -53,8 +53,8 @@ def test_crash_loop_reports_the_last_termination(make_pod) -> None:
 
 def test_a_secret_that_is_missing_is_named(make_pod) -> None:
     waiting = {"reason": "CreateContainerConfigError", "message": 'secret "s" not found'}
-    found = trouble([make_pod(phase="Pending", waiting=waiting)])
-    assert found == Trouble(reason="CreateContainerConfigError", message='pod a-learner-x: secret "s" not found')
+    pod_trouble = trouble([make_pod(phase="Pending", waiting=waiting)])
+    assert pod_trouble == Trouble(reason="CreateContainerConfigError", message='pod a-learner-x: secret "s" not found')
 
 
 @pytest.mark.parametrize("reason", ["ContainerCreating", "PodInitializing"])
@@ -96,8 +96,8 @@ def test_a_pod_without_a_node_says_why(make_pod) -> None:
 )
 def test_what_the_scheduler_says_of_preemption_is_left_out(make_pod, added: str) -> None:
     message = "0/3 nodes are available: 3 Insufficient nvidia.com/gpu"
-    found = trouble([make_pod(phase="Pending", conditions=[unschedulable() | {"message": message + added}])])
-    assert found == Trouble(reason="Unschedulable", message=f"pod a-learner-x: {message}")
+    pod_trouble = trouble([make_pod(phase="Pending", conditions=[unschedulable() | {"message": message + added}])])
+    assert pod_trouble == Trouble(reason="Unschedulable", message=f"pod a-learner-x: {message}")
 
 
 def test_a_pod_that_has_a_node_or_has_not_been_looked_at_is_no_trouble(make_pod) -> None:
@@ -136,10 +136,10 @@ def test_gang_failure_is_attributed_to_the_pod_that_ended_first(make_pod) -> Non
 def test_termination_message_is_the_exception_on_one_line_of_at_most_800_characters(make_pod) -> None:
     frames = '  File "/a.py", line 1, in f\n    g()\n' * 40
     word = f"Traceback (most recent call last):\n{frames}OSError: disk\nfull " + "x" * 5000
-    found = trouble([make_pod(terminated={"exitCode": 1, "reason": "Error", "message": word})])
-    assert found.message.startswith("pod a-learner-x: Error, exit code 1: OSError: disk full xxx")
-    assert found.message.endswith("xxx…")
-    assert len(found.message) == len("pod a-learner-x: Error, exit code 1: ") + 800
+    pod_trouble = trouble([make_pod(terminated={"exitCode": 1, "reason": "Error", "message": word})])
+    assert pod_trouble.message.startswith("pod a-learner-x: Error, exit code 1: OSError: disk full xxx")
+    assert pod_trouble.message.endswith("xxx…")
+    assert len(pod_trouble.message) == len("pod a-learner-x: Error, exit code 1: ") + 800
 
 
 def test_a_termination_message_is_found_by_its_beginning(make_pod) -> None:

@@ -28,8 +28,8 @@ def service(name: str = "a-rollout", owner: str | None = "", kind: str = "Servic
 def job(cluster: Any, make_job: Any) -> dict[str, Any]:
     """Job a, as it is in the cluster."""
     cluster.apply(make_job())
-    found: dict[str, Any] = copy.deepcopy(cluster.job())
-    return found
+    manifest: dict[str, Any] = copy.deepcopy(cluster.job())
+    return manifest
 
 
 def perform(cluster: Any, job: Any, *actions: Any, **options: Any) -> ActionResults:

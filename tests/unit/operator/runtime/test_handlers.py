@@ -242,19 +242,19 @@ def test_an_operator_that_lists_nothing_is_not_healthy(kubeconfig: Path, state: 
     with socket.socket() as free:
         free.bind(("127.0.0.1", 0))
         url = f"http://127.0.0.1:{free.getsockname()[1]}/healthz"
-    found: list[Any] = []
+    status_and_body: list[Any] = []
 
     async def story() -> None:
         async with aiohttp.ClientSession() as http:
-            while not found:
+            while not status_and_body:
                 try:
                     async with http.get(url) as response:
-                        found.extend([response.status, await response.text()])
+                        status_and_body.extend([response.status, await response.text()])
                 except aiohttp.ClientConnectorError:
                     await asyncio.sleep(0.05)
 
     controller = FakeController(seconds_since_resync=1.5, **state)
     run(kubeconfig, FakeApi({}), controller, story, clusterwide=True, liveness_endpoint=url)
-    assert found[0] == code
+    assert status_and_body[0] == code
     if code == 200:
-        assert json.loads(found[1]) == {"seconds_since_resync": 1.5}
+        assert json.loads(status_and_body[1]) == {"seconds_since_resync": 1.5}

@@ -28,8 +28,8 @@ def metrics() -> Metrics:
 def series(metrics: Metrics, name: str) -> dict[str, float]:
     """Labels and values of one metric, as Prometheus reads them."""
     lines = generate_latest(metrics.registry).decode().splitlines()
-    found = [line.removeprefix(name).rpartition(" ") for line in lines if line.split("{")[0].split(" ")[0] == name]
-    return {labels: float(value) for labels, _, value in found}
+    samples = [line.removeprefix(name).rpartition(" ") for line in lines if line.split("{")[0].split(" ")[0] == name]
+    return {labels: float(value) for labels, _, value in samples}
 
 
 def is_in(phase: Phase, **fields: Any) -> JobStatus:
@@ -124,16 +124,16 @@ WORK = job(
 
 def of_role(metrics: Metrics, name: str) -> dict[str, float]:
     roles = ("rollout", "allocator", "learner")
-    found = series(metrics, name)
-    return {role: found[f'{{job="a",namespace="default",role="{role}"}}'] for role in roles}
+    by_labels = series(metrics, name)
+    return {role: by_labels[f'{{job="a",namespace="default",role="{role}"}}'] for role in roles}
 
 
 def test_the_status_s_figures_are_shown_and_unknown_ones_are_absent(metrics: Metrics) -> None:
-    own = '{job="a",namespace="default"}'
+    job_labels = '{job="a",namespace="default"}'
     metrics.job(A, job(), is_in("Starting", progress=JobProgress(max_iterations=20)))
     absent = ("gvm_job_accuracy", "gvm_job_start_time_seconds", "gvm_job_completion_time_seconds")
     assert all(series(metrics, name) == {} for name in absent)
-    assert series(metrics, "gvm_job_iteration") == {own: 0}
+    assert series(metrics, "gvm_job_iteration") == {job_labels: 0}
     status = is_in(
         "Succeeded",
         progress=JobProgress(iteration=20, max_iterations=20, accuracy=0.0),
@@ -143,8 +143,8 @@ def test_the_status_s_figures_are_shown_and_unknown_ones_are_absent(metrics: Met
     )
     metrics.job(A, job(), status)
     names = ("iteration", "max_iterations", "accuracy", "restarts", "start_time_seconds", "completion_time_seconds")
-    found = [series(metrics, f"gvm_job_{name}") for name in names]
-    assert found == [{own: v} for v in (20, 20, 0, 2, 1772359200, 1772361000)]
+    job_series = [series(metrics, f"gvm_job_{name}") for name in names]
+    assert job_series == [{job_labels: v} for v in (20, 20, 0, 2, 1772359200, 1772361000)]
 
 
 def test_series_of_a_figure_is_removed_when_it_becomes_unknown(metrics: Metrics) -> None:
@@ -203,9 +203,9 @@ def test_waiting_since_is_the_time_of_creation_resume_or_learner_stop(
 ) -> None:
     made = {**job(), "metadata": {"name": "a", "creationTimestamp": CREATED}}
     metrics.job(A, made, is_in(phase, conditions=tuple(condition(*turn) for turn in turns)))
-    found = series(metrics, "gvm_job_waiting_since_timestamp_seconds")
+    waiting_since = series(metrics, "gvm_job_waiting_since_timestamp_seconds")
     expected = {'{job="a",namespace="default"}': datetime.fromisoformat(since).timestamp()} if since else {}
-    assert found == expected
+    assert waiting_since == expected
 
 
 def test_all_series_are_those_of_the_catalogue_with_its_labels(metrics: Metrics) -> None:

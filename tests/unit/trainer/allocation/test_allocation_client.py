@@ -361,8 +361,8 @@ def test_plan_is_matched_to_prompts_by_id() -> None:
         num_at_floor=0,
         num_at_cap=0,
     )
-    found = groups_with_plan([Group(prompt=p) for p in PROMPTS], plan)
-    assert [(g.prompt.id, g.accept_rate, g.grad_norm, g.planned_size) for g in found] == [
+    planned_groups = groups_with_plan([Group(prompt=p) for p in PROMPTS], plan)
+    assert [(g.prompt.id, g.accept_rate, g.grad_norm, g.planned_size) for g in planned_groups] == [
         ("a", 0.1, 10.0, 1),
         ("b", 0.2, 20.0, 2),
         ("c", 0.3, 30.0, 3),
@@ -413,5 +413,5 @@ def test_outcomes_include_the_predicted_rate() -> None:
 def test_samples_without_a_norm_are_still_counted() -> None:
     unscored = SequenceScore(logprobs=(-1.0,), grad_norm=None)  # logprobs only
     samples = tuple(replace(s, score=score) for s, score in zip(SAMPLES["a"][:2], (unscored, None), strict=True))
-    (found,) = outcomes([Group(prompt=PROMPTS[0], rollouts=(*samples, SAMPLES["a"][1]))], "pilot")
-    assert (found.num_accepted, found.grad_norms) == (3, (3.0,))
+    (prompt_outcome,) = outcomes([Group(prompt=PROMPTS[0], rollouts=(*samples, SAMPLES["a"][1]))], "pilot")
+    assert (prompt_outcome.num_accepted, prompt_outcome.grad_norms) == (3, (3.0,))

@@ -51,13 +51,13 @@ def test_parts_do_not_see_each_other_and_share_one_gradient(
         weights = [torch.nn.init.normal_(matrix, std=0.1) for matrix in adapter_parameters(model)]
     logprobs, sq_norms = [], []
     for _, parts in EPISODES:
-        own = torch.stack([
+        token_logprobs = torch.stack([
             model(input_ids=torch.tensor([ids])).logits[0, at - 1].log_softmax(-1)[ids[at]]
             for ids, places in parts
             for at in places
         ])  # fmt: skip
-        logprobs.append(own.detach())
-        sq_norms.append(sum(each.square().sum() for each in torch.autograd.grad(own.sum(), weights)))
+        logprobs.append(token_logprobs.detach())
+        sq_norms.append(sum(each.square().sum() for each in torch.autograd.grad(token_logprobs.sum(), weights)))
     if is_padded:
         monkeypatch.setattr("gvm_trainer.engine.model.policy_model.use_packed_attention", lambda _: False)
     batch = collate([TrainingSample.of(PROMPT, rollout, advantage=1.0, weight=1.0) for rollout in GROUP.rollouts])

@@ -174,8 +174,8 @@ def test_scale_at_a_fixed_sample_count_matches_the_closed_form(n: int, p: float)
 def test_grpo_reweights_prompts_by_their_number_of_samples() -> None:
     p = 0.05
     ideal = math.sqrt(p / (1 - p))  # √(p(1 − p)) of μ⁺ − μ⁻ = μ⁺/(1 − p)
-    found = [plain_scale("grpo", n, p) / ideal for n in (2, 8, 64)]
-    assert found == pytest.approx([0.15, 0.50, 0.94], abs=0.01)
+    relative_scales = [plain_scale("grpo", n, p) / ideal for n in (2, 8, 64)]
+    assert relative_scales == pytest.approx([0.15, 0.50, 0.94], abs=0.01)
 
 
 @pytest.mark.parametrize("rule", RULES.values(), ids=list(RULES))
@@ -195,17 +195,17 @@ def test_fixed_rule_of_four_matches_four_samples_without_a_rule(name: AlgorithmN
 
 def test_advantages_by_hand() -> None:
     ys = [0, 2, 2, 3]  # one of four accepted
-    found = {
+    advantages = {
         name: [
             advantage
             for _, advantage, _ in ALGORITHMS[name].advantage.grade([SAMPLES[i][y] for i, y in enumerate(ys)], None)
         ]
         for name in ("rloo", "dr_grpo", "maxrl", "grpo")
     }
-    assert found["rloo"] == pytest.approx([1, -1 / 3, -1 / 3, -1 / 3])
-    assert found["dr_grpo"] == pytest.approx([0.75, -0.25, -0.25, -0.25])
-    assert found["maxrl"] == pytest.approx([3, -1, -1, -1])
-    assert found["grpo"] == pytest.approx([1.5, -0.5, -0.5, -0.5], abs=1e-5)
+    assert advantages["rloo"] == pytest.approx([1, -1 / 3, -1 / 3, -1 / 3])
+    assert advantages["dr_grpo"] == pytest.approx([0.75, -0.25, -0.25, -0.25])
+    assert advantages["maxrl"] == pytest.approx([3, -1, -1, -1])
+    assert advantages["grpo"] == pytest.approx([1.5, -0.5, -0.5, -0.5], abs=1e-5)
 
 
 def drawn(generator: np.random.Generator, pi: np.ndarray, rule: StoppingRule) -> list[int]:
@@ -223,8 +223,8 @@ def test_long_rules_by_simulation() -> None:
     assert max(map(len, responses)) == 40
 
     def z(algorithm: Algorithm, given: StoppingRule | None, scale: float) -> np.ndarray:
-        found = np.array([gradient(algorithm, ys, pi, given) for ys in responses])
-        return np.asarray((found.mean(axis=0) - scale * along) / (found.std(axis=0) / math.sqrt(draws)))
+        gradients = np.array([gradient(algorithm, ys, pi, given) for ys in responses])
+        return np.asarray((gradients.mean(axis=0) - scale * along) / (gradients.std(axis=0) / math.sqrt(draws)))
 
     p = pi[:2].sum()
     for name in ("raft", "rloo", "dr_grpo", "maxrl"):

@@ -69,11 +69,13 @@ def logprobs(temperature: float = 1.0, change: float = 0.0) -> list[Tensor]:
     """The token logprobs of every response, from the full logits, with 0 for the tool's token."""
     ids = torch.tensor([(*PROMPT.token_ids, *tokens, *[0] * (4 - len(tokens))) for tokens in TOKENS])
     every = (model(change)(ids).logits[:, 1:-1] / temperature).log_softmax(-1).gather(2, ids[:, 2:, None])[..., 0]
-    return [own[: len(mask)] * torch.from_numpy(mask) for own, mask in zip(every, MASKS, strict=True)]
+    return [
+        token_logprobs[: len(mask)] * torch.from_numpy(mask) for token_logprobs, mask in zip(every, MASKS, strict=True)
+    ]
 
 
 def chances(temperature: float = 1.0, change: float = 0.0) -> Tensor:
-    return torch.stack([own.sum().exp() for own in logprobs(temperature, change)])
+    return torch.stack([token_logprobs.sum().exp() for token_logprobs in logprobs(temperature, change)])
 
 
 def gradient(value: Tensor, owner: torch.nn.Module) -> Tensor:
@@ -94,11 +96,13 @@ def each_alone(spec: JobSpec, fit: object, *, temperature: float = 1.0, rate: fl
     """Every response as the only sample of the prompt, with its probability as its weight."""
     estimator, samples = build_estimator(spec, prices=GPU_LIKE), []
     estimator.baseline.fit = fit
-    for tokens, mask, reward, own in zip(TOKENS, MASKS, REWARDS, logprobs(temperature), strict=True):
+    for tokens, mask, reward, token_logprobs in zip(TOKENS, MASKS, REWARDS, logprobs(temperature), strict=True):
         outcome = "accepted" if reward > 0.6 else "rejected"
-        rollout = rollout_of(outcome, "x", token_ids=tokens, loss_mask=mask, logprobs=own.tolist(), reward=reward)
+        rollout = rollout_of(
+            outcome, "x", token_ids=tokens, loss_mask=mask, logprobs=token_logprobs.tolist(), reward=reward
+        )
         (sample,) = training_samples([Group(prompt=PROMPT, rollouts=(rollout,), accept_rate=rate)], estimator)
-        samples.append(replace(sample, weight=sample.weight * own.sum().exp().item()))
+        samples.append(replace(sample, weight=sample.weight * token_logprobs.sum().exp().item()))
     return samples
 
 
@@ -108,9 +112,9 @@ def estimate(spec: JobSpec, samples: list[TrainingSample], learner: TokenLogprob
     return -gradient(build_loss(spec.algorithm)(scores, batch)[0], learner)
 
 
-def assert_same(found: Tensor, expected: Tensor) -> None:
+def assert_same(estimated: Tensor, expected: Tensor) -> None:
     assert expected.norm() > 0.05
-    assert (found - expected).norm() < 1e-5 * expected.norm()
+    assert (estimated - expected).norm() < 1e-5 * expected.norm()
 
 
 def test_enumerated_responses_cover_the_whole_distribution() -> None:
@@ -182,7 +186,7 @@ def population(measured: Tensor) -> Responses:
 
 
 def test_the_weighted_baseline_is_the_number_with_the_least_variance() -> None:
-    squares = torch.stack([gradient(own.sum(), model(0.0)).square().sum() for own in logprobs()])
+    squares = torch.stack([gradient(token_logprobs.sum(), model(0.0)).square().sum() for token_logprobs in logprobs()])
     best = fit_weighted(population(squares)).baseline(rate())
     noise = [(chances() * squares).detach().numpy() @ (REWARDS - best - step) ** 2 for step in (-1e-3, 0.0, 1e-3)]
     assert noise[1] < min(noise[0], noise[2])
@@ -228,7 +232,7 @@ def with_teacher(reward_weight: float, **teacher: float) -> JobSpec:
 def taught(spec: JobSpec, *, size: int, teacher: float = 1.0, sampler: float = 0.0, unjudged: int | None = None):
     """Every group of `size` responses, weighted by its probability. The reward fails on the response `unjudged`."""
     estimator, weights, sums = build_estimator(spec), np.zeros(len(TOKENS)), np.zeros(len(TOKENS))
-    own, found = chances(change=sampler).tolist(), {}
+    probabilities, sample_by_response = chances(change=sampler).tolist(), {}
     for drawn in itertools.product(range(len(TOKENS)), repeat=size):
         rollouts = tuple(
             rollout_of("rejected", "x", index, token_ids=TOKENS[at], loss_mask=MASKS[at], reward=REWARDS[at])
@@ -241,12 +245,12 @@ def taught(spec: JobSpec, *, size: int, teacher: float = 1.0, sampler: float = 0
         for at, sample in zip(
             drawn, training_samples([Group(prompt=PROMPT, rollouts=rollouts)], estimator), strict=True
         ):
-            weight, found[at] = sample.weight * math.prod(own[each] for each in drawn), sample
+            weight, sample_by_response[at] = sample.weight * math.prod(probabilities[each] for each in drawn), sample
             weights[at] += weight
             sums[at] += weight * sample.advantages[0]
     return [
         replace(
-            found[at],
+            sample_by_response[at],
             weight=weights[at],
             advantages=np.full(len(tokens), sums[at] / weights[at]),
             old_logprobs=logprobs(change=sampler)[at].detach().numpy(),
@@ -260,10 +264,10 @@ def taught(spec: JobSpec, *, size: int, teacher: float = 1.0, sampler: float = 0
 def distillation_truth(*, sampler: float = 0.0, clip: float = math.inf) -> Tensor:
     """The gradient of −Σ KL(π, π_teacher) over the sampled positions, whose prefixes are drawn by the sampler."""
     ids = torch.tensor([(*PROMPT.token_ids, *tokens, *[0] * (4 - len(tokens))) for tokens in TOKENS])
-    own, teacher = (model(change)(ids).logits[:, 1:-1].log_softmax(-1) for change in (0.0, 1.0))
-    divergence = (own.exp() * (own - teacher.detach())).sum(-1)
+    learner_logprobs, teacher = (model(change)(ids).logits[:, 1:-1].log_softmax(-1) for change in (0.0, 1.0))
+    divergence = (learner_logprobs.exp() * (learner_logprobs - teacher.detach())).sum(-1)
     if clip < math.inf:
-        divergence = (own.exp() * (own - teacher).detach().clamp(-clip, clip)).sum(-1)
+        divergence = (learner_logprobs.exp() * (learner_logprobs - teacher).detach().clamp(-clip, clip)).sum(-1)
     sums = torch.stack([each[: len(mask)][mask].sum() for each, mask in zip(divergence, MASKS, strict=True)])
     return -gradient(chances(change=sampler).detach() @ sums, model(0.0))
 
@@ -292,16 +296,18 @@ def test_a_teacher_and_a_reward_add_up_by_their_weights() -> None:
 def loaded(spec: JobSpec, samples: list[TrainingSample], teacher: TokenLogprobs, temperature: float = 1.0):
     """The gradient and the statistics with a teacher in the learner."""
     batch, learner = collate([replace(each, teacher_logprobs=None) for each in samples]), policy(temperature)
-    own = Teacher(module=teacher.requires_grad_(False), head=(teacher.head.weight,), clip=spec.algorithm.teacher.clip)
-    loss, stats = build_loss(spec.algorithm)(learner(batch, divergence=own.read(batch, num_parts=2)), batch)
+    local_teacher = Teacher(
+        module=teacher.requires_grad_(False), head=(teacher.head.weight,), clip=spec.algorithm.teacher.clip
+    )
+    loss, stats = build_loss(spec.algorithm)(learner(batch, divergence=local_teacher.read(batch, num_parts=2)), batch)
     return -gradient(loss, learner), stats
 
 
 @pytest.mark.parametrize(("reward_weight", "size", "clip"), [(0, 1, 10.0), (0, 1, 0.5), (2.0, 2, 10.0)])
 def test_a_teacher_in_the_learner_has_the_same_expected_gradient(reward_weight: float, size: int, clip: float) -> None:
     spec = with_teacher(reward_weight, weight=0.5, clip=clip)
-    found, _ = loaded(spec, taught(spec, size=size), policy(change=1.0))
-    assert_same(found, reward_weight * truth() + 0.5 * distillation_truth(clip=clip))
+    estimated_gradient, _ = loaded(spec, taught(spec, size=size), policy(change=1.0))
+    assert_same(estimated_gradient, reward_weight * truth() + 0.5 * distillation_truth(clip=clip))
 
 
 @pytest.mark.parametrize("temperature", [1.0, 0.6])
@@ -309,12 +315,14 @@ def test_local_teacher_gives_the_exact_divergence_and_gradient_from_one_sample(t
     spec = with_teacher(0)
     sample = replace(taught(spec, size=1)[0], weight=1.0)
     ids = torch.tensor([PROMPT.token_ids])
-    own, theirs = ((model(change)(ids).logits[0, -1] / temperature).log_softmax(-1) for change in (0.0, 1.0))
-    expected = own.exp() @ (own - theirs.detach())
+    learner_logprobs, theirs = (
+        (model(change)(ids).logits[0, -1] / temperature).log_softmax(-1) for change in (0.0, 1.0)
+    )
+    expected = learner_logprobs.exp() @ (learner_logprobs - theirs.detach())
 
-    found, stats = loaded(spec, [sample], policy(temperature, change=1.0), temperature)
+    estimated_gradient, stats = loaded(spec, [sample], policy(temperature, change=1.0), temperature)
 
-    assert_same(found, -gradient(expected, model(0.0)))
+    assert_same(estimated_gradient, -gradient(expected, model(0.0)))
     assert stats.teacher_kl.item() == pytest.approx(expected.item())
     assert not loaded(spec, [sample], policy(temperature), temperature)[0].any(), "a teacher that equals the policy"
 
@@ -324,8 +332,8 @@ def test_teacher_output_layer_may_have_more_or_fewer_unused_rows(num_vocab: int)
     spec, teacher = with_teacher(0), copy.deepcopy(model(1.0))
     teacher.resize_token_embeddings(num_vocab, mean_resizing=False)
     ids = torch.tensor([PROMPT.token_ids])
-    own, theirs = (each(ids).logits[0, -1].log_softmax(-1) for each in (model(0.0), teacher))
-    expected = own.exp() @ (own - theirs[[0, 1, 2, min(3, num_vocab - 1)]])
+    learner_logprobs, theirs = (each(ids).logits[0, -1].log_softmax(-1) for each in (model(0.0), teacher))
+    expected = learner_logprobs.exp() @ (learner_logprobs - theirs[[0, 1, 2, min(3, num_vocab - 1)]])
 
     _, stats = loaded(spec, taught(spec, size=1)[:1], TokenLogprobs(teacher))
 
@@ -340,7 +348,7 @@ def test_a_teacher_that_equals_the_policy_adds_nothing() -> None:
 
 def test_the_teacher_also_trains_on_responses_that_the_reward_could_not_judge() -> None:
     spec, likeliest = with_teacher(1.0), int(chances().argmax())
-    found, of_reward = (
+    of_reward_and_teacher, of_reward = (
         estimate(spec, taught(spec, size=2, teacher=teacher, unjudged=likeliest), policy()) for teacher in (1.0, 0.0)
     )
-    assert_same(found - of_reward, distillation_truth())
+    assert_same(of_reward_and_teacher - of_reward, distillation_truth())

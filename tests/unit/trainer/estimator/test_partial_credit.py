@@ -74,14 +74,14 @@ def test_partial_credit_is_unbiased_up_to_the_chance_of_two_judged_first_round_s
 ) -> None:
     n = rule.first_round
     has_pair = 1 - failing**n - n * (1 - failing) * failing ** (n - 1)
-    found = expected(advantage_of("rloo", partialCredit=True), rule, failing)
-    np.testing.assert_allclose(found, has_pair * TRUTH, atol=1e-12)
+    mean_gradient = expected(advantage_of("rloo", partialCredit=True), rule, failing)
+    np.testing.assert_allclose(mean_gradient, has_pair * TRUTH, atol=1e-12)
 
 
 def test_without_partial_credit_a_job_follows_the_acceptance_rate_as_it_always_did() -> None:
-    found = expected(advantage_of("rloo"), RULES["until the first"])
-    np.testing.assert_allclose(found, PI[:2] @ SCORES[:2], atol=1e-12)
-    assert np.linalg.norm(found - TRUTH) > 0.5 * np.linalg.norm(TRUTH)
+    mean_gradient = expected(advantage_of("rloo"), RULES["until the first"])
+    np.testing.assert_allclose(mean_gradient, PI[:2] @ SCORES[:2], atol=1e-12)
+    assert np.linalg.norm(mean_gradient - TRUTH) > 0.5 * np.linalg.norm(TRUTH)
 
 
 @pytest.mark.parametrize("name", ["rloo", "dr_grpo", "grpo"])
@@ -109,8 +109,8 @@ def test_single_sample_advantages_follow_the_expected_reward_with_any_baseline(
     rule: StoppingRule, failing: float
 ) -> None:
     none_judged = next(ys for ys in ends(rule, 5) if set(ys) == {UNJUDGED})
-    found = expected(RawReward(), rule, failing, REWARDS - 0.7)
-    np.testing.assert_allclose(found, (1 - failing ** len(none_judged)) * TRUTH, atol=1e-12)
+    mean_gradient = expected(RawReward(), rule, failing, REWARDS - 0.7)
+    np.testing.assert_allclose(mean_gradient, (1 - failing ** len(none_judged)) * TRUTH, atol=1e-12)
 
 
 def test_reward_parts_turn_partial_credit_on_unless_the_job_says_otherwise() -> None:
@@ -134,5 +134,5 @@ def test_replay_does_not_undo_partial_credit(algorithm: dict, stored: list[float
         )
         for source, reward in [("math", 1.0), ("math", 1.2), ("math", 1.2), ("code", 0.5)]
     ]
-    found = to_replay([*groups, Group(prompt=named("unsampled"))], estimator_of(JobSpec.model_validate(spec)))
-    assert [r.reward for group in found for r in group.rollouts if r.is_accepted] == stored
+    replay_groups = to_replay([*groups, Group(prompt=named("unsampled"))], estimator_of(JobSpec.model_validate(spec)))
+    assert [r.reward for group in replay_groups for r in group.rollouts if r.is_accepted] == stored

@@ -182,8 +182,8 @@ def test_the_features_of_thousands_of_tokens_stay_small_and_do_not_mislead_the_f
     for length in (20, 3000):
         responses = simulated(length, seed=0)
         assert np.abs(responses.measured[..., :-1]).max() < 10
-        own, constant = squared_errors(fit_token(responses), simulated(length, seed=1))
-        ratios[length] = own.sum() / constant.sum()
+        fitted, constant = squared_errors(fit_token(responses), simulated(length, seed=1))
+        ratios[length] = fitted.sum() / constant.sum()
     assert ratios[20] < 0.8
     assert ratios[3000] < 1.02
 
@@ -191,8 +191,8 @@ def test_the_features_of_thousands_of_tokens_stay_small_and_do_not_mislead_the_f
 def test_examples_select_noisy_tokens_and_handle_empty_sequences() -> None:
     likely = torch.tensor([[1.0, 1e-30], [0.5, 0.5], [1.0, 1e-30]]).log()
     scores = TokenScores(likely[:, 0], torch.tensor([0.0, 0.7, 0.0]), likely, torch.ones(3, dtype=torch.bool))
-    found = examples(scores, torch.tensor([0, 3, 0]))
-    assert found[..., -1].sum(dim=1).tolist() == pytest.approx([0.0, 0.5, 0.0])
-    assert found[1, :, 0].tolist() == pytest.approx([np.log(2)] * NUM_EXAMPLES), "one token came before"
+    token_examples = examples(scores, torch.tensor([0, 3, 0]))
+    assert token_examples[..., -1].sum(dim=1).tolist() == pytest.approx([0.0, 0.5, 0.0])
+    assert token_examples[1, :, 0].tolist() == pytest.approx([np.log(2)] * NUM_EXAMPLES), "one token came before"
     nothing = TokenScores(*(column[:0] for column in scores[:4]))
     assert not examples(nothing, torch.tensor([0])).any()

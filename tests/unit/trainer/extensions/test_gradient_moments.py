@@ -19,9 +19,9 @@ NUM_VOCAB, WIDTH, LENGTH = 4, 6, 2
 
 
 def test_sums_of_three_vectors() -> None:
-    found = moments([np.array([1.0, 0.0]), np.array([1.0, 1.0]), np.array([2.0, 0.0])])
-    assert (found.num_responses, found.num_pairs) == (3, 3)
-    assert (found.square_sum, found.product_sum, found.pair_square_sum) == (7.0, 5.0, 7.0)
+    sums = moments([np.array([1.0, 0.0]), np.array([1.0, 1.0]), np.array([2.0, 0.0])])
+    assert (sums.num_responses, sums.num_pairs) == (3, 3)
+    assert (sums.square_sum, sums.product_sum, sums.pair_square_sum) == (7.0, 5.0, 7.0)
 
 
 def test_moments_of_one_response_have_no_pairs_and_those_of_none_are_empty() -> None:
@@ -77,13 +77,15 @@ def test_moments_of_drawn_responses_are_the_enumerated_ones() -> None:
     mean = given @ gradients
     sq_mean, variance = float(mean @ mean), float(given @ (gradients**2).sum(axis=1) - mean @ mean)
     assert 0.1 < variance / sq_mean < 10
-    found = []
+    drawn_moments = []
     for seed in range(1500):
         sketches = policy.sketches(HeadSketch(num_vocab=NUM_VOCAB, width=WIDTH, seed=seed))
         for _ in range(8):
             sums = moments(list(sketches[generator.choice(16, size=3, p=given)]))
-            found.append((sums.product_sum / 3, (sums.pair_square_sum - sums.product_sum) / 3, sums.square_sum / 3))
-    values, truth = np.array(found), np.array([sq_mean, variance, sq_mean + variance])
+            drawn_moments.append(
+                (sums.product_sum / 3, (sums.pair_square_sum - sums.product_sum) / 3, sums.square_sum / 3)
+            )
+    values, truth = np.array(drawn_moments), np.array([sq_mean, variance, sq_mean + variance])
     error = values.reshape(1500, 8, 3).mean(axis=1).std(axis=0) / 1500**0.5
     assert (3 * error < 0.03 * truth).all()
     assert (np.abs(values.mean(axis=0) - truth) < 3 * error).all()
@@ -106,11 +108,11 @@ def sums_of(
 def test_the_populations_noise_is_that_of_many_pairs(noise: float) -> None:
     generator = np.random.default_rng(3)
     rates = generator.uniform(0.05, 0.9, 20_000)
-    found = population(sums_of(generator, rates, noise=noise, pairs=4))
-    assert found is not None
-    assert found.noise == pytest.approx(noise, rel=0.1)
-    assert found.square == pytest.approx(7.0, rel=0.1)
-    assert found.num_pairs == 80_000
+    population_moments = population(sums_of(generator, rates, noise=noise, pairs=4))
+    assert population_moments is not None
+    assert population_moments.noise == pytest.approx(noise, rel=0.1)
+    assert population_moments.square == pytest.approx(7.0, rel=0.1)
+    assert population_moments.num_pairs == 80_000
 
 
 def test_few_pairs_move_the_prior_slightly_and_no_pairs_give_no_estimate() -> None:
@@ -119,17 +121,17 @@ def test_few_pairs_move_the_prior_slightly_and_no_pairs_give_no_estimate() -> No
     two = PairSums(
         pairs=np.array([2.0]), products=np.array([0.0]), squares=np.array([2.0]), shares=np.array([2 * 0.25])
     )
-    found = population(two)
-    assert found is not None
-    assert PRIOR_NOISE < found.noise < 0.5
+    population_moments = population(two)
+    assert population_moments is not None
+    assert PRIOR_NOISE < population_moments.noise < 0.5
 
 
 def test_negative_product_sum_gives_a_large_finite_noise() -> None:
     sums = PairSums(pairs=np.array([1e4]), products=np.array([-2e3]), squares=np.array([1e4]), shares=np.array([2.5e3]))
-    found = population(sums)
-    assert found is not None
-    assert 100 < found.noise < 1000
-    assert found.square == pytest.approx(1.0 / (0.25 + found.noise))
+    population_moments = population(sums)
+    assert population_moments is not None
+    assert 100 < population_moments.noise < 1000
+    assert population_moments.square == pytest.approx(1.0 / (0.25 + population_moments.noise))
 
 
 def test_prompt_moments_shrink_to_the_population_unless_it_has_many_pairs() -> None:
@@ -147,11 +149,11 @@ def test_prompt_moments_shrink_to_the_population_unless_it_has_many_pairs() -> N
     of_all = population(everyone)
     assert of_all is not None
     all_rates = np.full(3002, 0.5)
-    found = prompt_moments(everyone, all_rates, everyone, all_rates, of_all)
-    assert found.noise[-1] == pytest.approx(2.0, rel=0.15)
-    assert 0.3 < found.noise[-2] < 1.2
-    assert np.median(found.noise[:-2]) == pytest.approx(0.2, rel=0.25)
-    assert found.scale.mean() == pytest.approx(1.0, rel=0.1)
+    per_prompt = prompt_moments(everyone, all_rates, everyone, all_rates, of_all)
+    assert per_prompt.noise[-1] == pytest.approx(2.0, rel=0.15)
+    assert 0.3 < per_prompt.noise[-2] < 1.2
+    assert np.median(per_prompt.noise[:-2]) == pytest.approx(0.2, rel=0.25)
+    assert per_prompt.scale.mean() == pytest.approx(1.0, rel=0.1)
 
 
 def test_moments_of_prompts_are_unbiased_on_average() -> None:
@@ -168,9 +170,9 @@ def test_moments_of_prompts_are_unbiased_on_average() -> None:
     all_rates = np.concatenate([rates[:2000], rates[:2000]])
     of_all = population(everyone)
     assert isinstance(of_all, Population)
-    found = prompt_moments(everyone, all_rates, everyone, all_rates, of_all)
+    per_prompt = prompt_moments(everyone, all_rates, everyone, all_rates, of_all)
     q2 = (1 - all_rates) ** 2
     truth = np.repeat([8.0, 2.0], 2000)
-    assert (found.scale * q2).sum() * of_all.square == pytest.approx((truth * q2).sum(), rel=0.05)
-    assert found.noise.sum() * of_all.square == pytest.approx(0.3 * truth.sum(), rel=0.05)
-    assert found.scale[:2000].mean() > 1.3 * found.scale[2000:].mean()
+    assert (per_prompt.scale * q2).sum() * of_all.square == pytest.approx((truth * q2).sum(), rel=0.05)
+    assert per_prompt.noise.sum() * of_all.square == pytest.approx(0.3 * truth.sum(), rel=0.05)
+    assert per_prompt.scale[:2000].mean() > 1.3 * per_prompt.scale[2000:].mean()

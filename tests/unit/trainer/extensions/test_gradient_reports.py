@@ -71,8 +71,10 @@ def test_verdicts_and_moments_are_reported_once_per_prompt() -> None:
     assert (request.iteration, request.policy_version, request.family) == (4, 3, "raft")
     assert request.prompt_ids == ("a", "b", "c", "d")
     assert (request.num_judged, request.num_accepted) == ((3, 1, 0, 1), (2, 0, 0, 1))
-    found = {g.id: (g.accepted.num_responses, g.accepted.square_sum, g.accepted.num_pairs) for g in request.gradients}
-    assert found == {"a": (2, 3.0, 1), "d": (1, 9.0, 0), "b": (1, 4.0, 0)}
+    moments_by_prompt = {
+        g.id: (g.accepted.num_responses, g.accepted.square_sum, g.accepted.num_pairs) for g in request.gradients
+    }
+    assert moments_by_prompt == {"a": (2, 3.0, 1), "d": (1, 9.0, 0), "b": (1, 4.0, 0)}
     (pair,) = (g.accepted for g in request.gradients if g.id == "a")
     assert (pair.product_sum, pair.pair_square_sum) == (1.0, 1.5)
     assert all(g.rejected.num_responses == 0 for g in request.gradients)
@@ -113,6 +115,6 @@ def test_sketches_are_keyed_by_sample() -> None:
         )
         for index in (0, 2)
     ]
-    found = sketches_by_key(samples, np.array([[1.0], [2.0]]))
-    assert {key: float(sketch[0]) for key, sketch in found.items()} == {("a", "main", 0): 1.0, ("a", "main", 2): 2.0}
+    by_key = sketches_by_key(samples, np.array([[1.0], [2.0]]))
+    assert {key: float(sketch[0]) for key, sketch in by_key.items()} == {("a", "main", 0): 1.0, ("a", "main", 2): 2.0}
     assert sketches_by_key(samples, None) == {}

@@ -58,6 +58,6 @@ def test_the_share_is_that_of_simulated_gradients() -> None:
 def test_a_prompt_s_samples_are_one_contribution_and_stored_responses_none() -> None:
     samples = [sample("a"), sample("a", 1, advantage=-1.0), sample("b"), sample("c", stage="replay"), sample("d")]
     gradients = [[3.0, 0.0], [1.0, 0.0], [2.0, 0.0], [0.0, 9.0], [np.nan, 0.0]]
-    found = agreement(samples, {s.key: np.array(g) for s, g in zip(samples, gradients, strict=True)})
-    assert (found.num_prompts, found.num_pairs) == (2, 2)
-    assert found.signal == pytest.approx(1.0), "a gives 3 − 1, as much as b"
+    prompt_agreement = agreement(samples, {s.key: np.array(g) for s, g in zip(samples, gradients, strict=True)})
+    assert (prompt_agreement.num_prompts, prompt_agreement.num_pairs) == (2, 2)
+    assert prompt_agreement.signal == pytest.approx(1.0), "a gives 3 − 1, as much as b"

@@ -35,9 +35,9 @@ class Population:
     def predicted(self, predictor: Predictor, num: int = 20_000) -> tuple[FloatArray, FloatArray, FloatArray]:
         """What is predicted of new prompts, their q and one verdict of each."""
         features, rates, p = self.block(num)
-        found = predictor.predict(10.0 + 3.0 * features)
-        assert found is not None
-        return found, rates, (self.random.random(num) < p).astype(float)
+        predictions = predictor.predict(10.0 + 3.0 * features)
+        assert predictions is not None
+        return predictions, rates, (self.random.random(num) < p).astype(float)
 
 
 def log_loss(predicted: FloatArray, accepted: FloatArray) -> float:
@@ -61,9 +61,9 @@ def test_predictions_are_calibrated_in_each_of_ten_bins() -> None:
     predicted, _, accepted = population.predicted(predictor)
     tenths = np.minimum((10 * predicted).astype(int), 9)
     for tenth in range(10):
-        own = tenths == tenth
-        assert own.sum() > 200
-        assert accepted[own].mean() == pytest.approx(predicted[own].mean(), abs=0.06)
+        in_bin = tenths == tenth
+        assert in_bin.sum() > 200
+        assert accepted[in_bin].mean() == pytest.approx(predicted[in_bin].mean(), abs=0.06)
 
 
 def test_weight_uncertainty_shrinks_predictions_towards_one_half() -> None:

@@ -34,8 +34,8 @@ def filled(names: str = "abc", *, iteration: int = 1, max_age: int = 8) -> Repla
 
 
 def drawn(buffer: ReplayBuffer, count: int, seed: int = 0, without: str = "") -> list[tuple[str, tuple[int, ...]]]:
-    found = buffer.draw(count, without=set(without), generator=np.random.default_rng(seed))
-    return [(r.prompt.id, tuple(r.rollout.token_ids.tolist())) for r in found]
+    responses = buffer.draw(count, without=set(without), generator=np.random.default_rng(seed))
+    return [(r.prompt.id, tuple(r.rollout.token_ids.tolist())) for r in responses]
 
 
 def test_only_accepted_responses_are_kept() -> None:
@@ -165,14 +165,16 @@ def test_a_damaged_file_is_named(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("weighting", "own", "weights"),
+    ("weighting", "new_weight", "weights"),
     [
         ("prompt_mean", 1 / 2 / 100, [1 / 4 / 100] * 4),
         ("sequence_mean", 1 / 2 / 3, [1 / 4 / 3] * 2 + [1 / 4 / 5] * 2),
         ("token_mean", 1 / 6, [1 / (2 * 3 + 2 * 5)] * 4),
     ],
 )
-def test_a_stored_response_weighs_as_much_as_a_new_one(weighting: Weighting, own: float, weights: list[float]) -> None:
+def test_a_stored_response_weighs_as_much_as_a_new_one(
+    weighting: Weighting, new_weight: float, weights: list[float]
+) -> None:
     """Two new responses of three tokens and two stored ones of five, where T0 is 100."""
     new = [
         training_sample(
@@ -182,7 +184,7 @@ def test_a_stored_response_weighs_as_much_as_a_new_one(weighting: Weighting, own
             old_logprobs=(-1.0,) * 3,
             rollout_logprobs=(-1.0,) * 3,
             advantage=1.0,
-            weight=own,
+            weight=new_weight,
         )
         for name in "ab"
     ]
@@ -190,5 +192,5 @@ def test_a_stored_response_weighs_as_much_as_a_new_one(weighting: Weighting, own
         StoredResponse(prompt=prompt(name), rollout=rollout_of("accepted", name, token_ids=(1,) * 5), iteration=1)
         for name in "cd"
     ]
-    found = with_replay(new, stored, num_prompts=2, response_length=100, weighting=weighting)
-    assert [each.weight for each in found] == pytest.approx(weights)
+    samples = with_replay(new, stored, num_prompts=2, response_length=100, weighting=weighting)
+    assert [each.weight for each in samples] == pytest.approx(weights)

@@ -46,7 +46,7 @@ def job(teacher, **sections):
         "allocation": {"policy": "uniform"},
         "rollout": {"maxResponseTokens": 64},
     }
-    return JobSpec.model_validate(spec | {name: spec.get(name, {}) | own for name, own in sections.items()})
+    return JobSpec.model_validate(spec | {name: spec.get(name, {}) | overrides for name, overrides in sections.items()})
 
 
 def edited(folder, file, **changes):
@@ -163,9 +163,11 @@ def test_training_rows_need_no_answers_if_only_the_teacher_counts(tmp_path, rows
 )
 def test_answers_are_required_unless_only_the_teacher_counts(tmp_path, sections):
     (file := tmp_path / "rows.jsonl").write_text('{"prompt": "1+1"}')
-    own = sections(str(file))
+    job_sections = sections(str(file))
     with pytest.raises(ValueError, match=r"answerField: .* is not a column"):
-        read_problems(job({"path": "t"}, **own | {"dataset": {"path": str(file), **own.get("dataset", {})}}))
+        read_problems(
+            job({"path": "t"}, **job_sections | {"dataset": {"path": str(file), **job_sections.get("dataset", {})}})
+        )
 
 
 @pytest.fixture

@@ -54,12 +54,12 @@ def groups_of(rewards: list[float], rate: float = 0.15) -> list[Group]:
     return [Group(prompt=named(each.prompt_id), rollouts=(each,), accept_rate=rate) for each in rollouts]
 
 
-def iterate(own: Estimator, rewards: list[float]) -> int:
+def iterate(thinning_estimator: Estimator, rewards: list[float]) -> int:
     """Returns how many responses were trained on."""
     groups = groups_of(rewards)
-    samples = training_samples(groups, own)
-    shape = (NUM_EXAMPLES, NUM_TOKEN_FEATURES + 1) if own.baseline.name == "token" else ()
-    assert own.baseline.learn(groups, [(samples, np.ones((len(samples), *shape), np.float32))]) is None
+    samples = training_samples(groups, thinning_estimator)
+    shape = (NUM_EXAMPLES, NUM_TOKEN_FEATURES + 1) if thinning_estimator.baseline.name == "token" else ()
+    assert thinning_estimator.baseline.learn(groups, [(samples, np.ones((len(samples), *shape), np.float32))]) is None
     return len(samples)
 
 
@@ -76,11 +76,11 @@ def test_on_hard_prompts_few_rejected_responses_are_trained_on_unless_training_i
 @pytest.mark.parametrize("baseline", ["weighted", "token"])
 def test_thinning_subtracts_the_same_baseline_from_every_reward_on_average(baseline: str) -> None:
     """This keeps the gradient unbiased. Only rejected responses with the usual reward are left out."""
-    own, size = estimator(baseline), 2000
-    iterate(own, [2.0] * 30 + [-1.0] * 100 + [-0.5] * 10)
+    thinning_estimator, size = estimator(baseline), 2000
+    iterate(thinning_estimator, [2.0] * 30 + [-1.0] * 100 + [-0.5] * 10)
     means, counts = {}, {}
     for reward in (2.0, -0.5, -1.0):
-        samples = training_samples(groups_of([reward] * (size if reward == -1.0 else 5), rate=0.40), own)
+        samples = training_samples(groups_of([reward] * (size if reward == -1.0 else 5), rate=0.40), thinning_estimator)
         means[reward], counts[reward] = sum(s.weight * s.advantages[0] for s in samples), len(samples)
     assert (counts[2.0], counts[-0.5]) == (5, 5)
     assert 0.1 * size < counts[-1.0] < 0.8 * size
@@ -89,9 +89,9 @@ def test_thinning_subtracts_the_same_baseline_from_every_reward_on_average(basel
 
 
 def test_baseline_fit_reweights_kept_responses_for_the_dropped_ones() -> None:
-    own = estimator("token")
-    iterate(own, [1.0] * 450 + [0.0] * 2550)
-    assert own.baseline.fit.mean == pytest.approx(0.15, abs=0.05)
+    thinning_estimator = estimator("token")
+    iterate(thinning_estimator, [1.0] * 450 + [0.0] * 2550)
+    assert thinning_estimator.baseline.fit.mean == pytest.approx(0.15, abs=0.05)
 
 
 @pytest.mark.parametrize("baseline", ["weighted", "token"])
@@ -99,12 +99,12 @@ def test_baseline_fit_reweights_kept_responses_for_the_dropped_ones() -> None:
 def test_odd_iterations_leave_finite_weights_and_resume_exactly(
     baseline: str, rewards: list[float], tmp_path: Path
 ) -> None:
-    own, resumed = estimator(baseline), estimator(baseline)
-    iterate(own, rewards)
-    own.baseline.save(tmp_path)
+    thinning_estimator, resumed = estimator(baseline), estimator(baseline)
+    iterate(thinning_estimator, rewards)
+    thinning_estimator.baseline.save(tmp_path)
     resumed.baseline.load(tmp_path)
     for rate in (0.0, 0.3, 1.0):
-        samples = training_samples(groups := groups_of([1.0] + [0.0] * 50, rate), own)
+        samples = training_samples(groups := groups_of([1.0] + [0.0] * 50, rate), thinning_estimator)
         assert np.isfinite([s.weight * s.advantages[0] for s in samples]).all()
         assert samples[0].advantages[0] >= 0
         assert plain(training_samples(groups, resumed)) == plain(samples)

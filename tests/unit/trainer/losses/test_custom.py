@@ -78,21 +78,21 @@ def test_the_tutorials_cispo_has_the_gradient_of_the_built_in_one(written):
 
 
 def test_rows_are_responses_so_that_a_loss_can_treat_them_as_a_whole(written):
-    own, built_in = (gradient(loss, clip_high=0.3, importance_cap=0) for loss in (f"{written(GSPO)}:own", "gspo"))
+    custom, built_in = (gradient(loss, clip_high=0.3, importance_cap=0) for loss in (f"{written(GSPO)}:own", "gspo"))
     assert built_in.any()
-    assert torch.allclose(own, built_in, atol=1e-6)
+    assert torch.allclose(custom, built_in, atol=1e-6)
 
 
 @pytest.mark.parametrize("unused", ["", ", old_logprobs", ", **others"])
 def test_a_loss_without_a_ratio_is_corrected_for_the_sampling_policy(written, unused):
     plain = written(f"def own(logprobs, advantages{unused}):\n    return -advantages * logprobs")
-    own = gradient(f"{plain}:own", old_logprobs="rollout", importance_cap=2)
-    assert torch.allclose(own, gradient("cispo", old_logprobs="rollout", cispo_cap=2))
+    custom = gradient(f"{plain}:own", old_logprobs="rollout", importance_cap=2)
+    assert torch.allclose(custom, gradient("cispo", old_logprobs="rollout", cispo_cap=2))
 
 
 def test_a_loss_with_a_ratio_is_not_corrected_twice(written):
-    own, built_in = (gradient(loss, old_logprobs="rollout") for loss in (f"{written(TUTORIAL)}:cispo", "cispo"))
-    assert torch.equal(own, built_in)
+    custom, built_in = (gradient(loss, old_logprobs="rollout") for loss in (f"{written(TUTORIAL)}:cispo", "cispo"))
+    assert torch.equal(custom, built_in)
 
 
 def test_custom_loss_is_not_called_on_a_rank_without_samples(written):

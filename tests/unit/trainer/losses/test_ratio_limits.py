@@ -31,7 +31,7 @@ def samples() -> list[TrainingSample]:
 
 
 def leaves() -> list[torch.Tensor]:
-    return [(torch.tensor(own, dtype=torch.float64) - 3).requires_grad_() for own in LOG_RATIOS]
+    return [(torch.tensor(log_ratios, dtype=torch.float64) - 3).requires_grad_() for log_ratios in LOG_RATIOS]
 
 
 def ours(given: list[TrainingSample], **algorithm: object) -> tuple[float, list[torch.Tensor], float]:
@@ -43,12 +43,12 @@ def ours(given: list[TrainingSample], **algorithm: object) -> tuple[float, list[
 
 def test_gspo_clips_the_geometric_mean_of_a_responses_ratios() -> None:
     each = leaves()
-    ratios, advantages = torch.stack([(own + 3).mean().exp() for own in each]), torch.tensor(ADVANTAGES)
+    ratios, advantages = torch.stack([(logprobs + 3).mean().exp() for logprobs in each]), torch.tensor(ADVANTAGES)
     formula = -torch.minimum(ratios * advantages, ratios.clamp(0.9, 1.15) * advantages).sum()
     value, gradients, clipped = ours(samples(), loss="gspo", oldLogprobs="learner", clipLow=0.1, clipHigh=0.15)
     assert value == pytest.approx(formula.item())
     torch.testing.assert_close(gradients, list(torch.autograd.grad(formula, each)))
-    assert [bool(own.any()) for own in gradients] == [True, False, True, True, False, True]
+    assert [bool(response_gradient.any()) for response_gradient in gradients] == [True, False, True, True, False, True]
     assert clipped == pytest.approx(5 / 14)
 
 
@@ -56,16 +56,18 @@ def test_gspo_divides_by_each_length_and_does_not_replay_unless_told_to() -> Non
     algorithm = {"name": "rloo", "loss": "gspo", "oldLogprobs": "learner"}
     spec = JobSpec.model_validate({"model": {"path": "m"}, "dataset": {"path": "d"}, "algorithm": algorithm})
     rollouts = (rollout_of("accepted", token_ids=(1, 2)), rollout_of("rejected", index=1, token_ids=(1, 2, 3, 4, 5)))
-    found = training_samples([Group(prompt=named("a"), rollouts=rollouts)], estimator_of(spec))
-    assert [sample.weight for sample in found] == pytest.approx([1 / 2 / 2, 1 / 2 / 5])
+    weighted_samples = training_samples([Group(prompt=named("a"), rollouts=rollouts)], estimator_of(spec))
+    assert [sample.weight for sample in weighted_samples] == pytest.approx([1 / 2 / 2, 1 / 2 / 5])
     assert not spec.replays
 
 
 @pytest.mark.parametrize("cap", [5.0, 1.3])
 def test_cispo_weighs_every_token_by_its_ratio_up_to_the_cap(cap: float) -> None:
     _, gradients, clipped = ours(samples(), loss="cispo", cispoCap=cap)
-    for found, log_ratios, advantage in zip(gradients, LOG_RATIOS, ADVANTAGES, strict=True):
-        np.testing.assert_allclose(found, -np.minimum(np.exp(log_ratios), cap) * advantage / len(found), rtol=1e-6)
+    for response_gradient, log_ratios, advantage in zip(gradients, LOG_RATIOS, ADVANTAGES, strict=True):
+        np.testing.assert_allclose(
+            response_gradient, -np.minimum(np.exp(log_ratios), cap) * advantage / len(response_gradient), rtol=1e-6
+        )
     assert clipped == pytest.approx((np.exp(np.concatenate(LOG_RATIOS)) > cap).mean())
 
 
@@ -75,14 +77,14 @@ def test_the_mask_drops_new_responses_by_their_mean_log_ratio_and_leaves_the_oth
     _, whole, _ = ours(given, loss="cispo")
     _, masked, _ = ours(given, loss="cispo", maskMismatchAbove=0.25)
     is_kept = [True, True, True, False, False, True]  # means of .05, .2, a stored one, .3, −.3 and .015
-    torch.testing.assert_close(masked, [own * kept for own, kept in zip(whole, is_kept, strict=True)])
+    torch.testing.assert_close(masked, [unmasked * kept for unmasked, kept in zip(whole, is_kept, strict=True)])
 
 
 def test_with_the_learners_old_probabilities_the_mask_ignores_the_updates_since() -> None:
     given = samples()
     given[0] = replace(given[0], old_logprobs=given[0].old_logprobs + np.float32(0.3))
     _, gradients, _ = ours(given, loss="cispo", oldLogprobs="learner", maskMismatchAbove=0.25)
-    assert [bool(own.any()) for own in gradients] == [False] + [True] * 5
+    assert [bool(response_gradient.any()) for response_gradient in gradients] == [False] + [True] * 5
 
 
 @pytest.mark.parametrize("loss", ["gspo", "cispo"])

@@ -59,6 +59,6 @@ def test_text_is_divided_as_the_file_says_and_not_as_the_class_does(tmp_path: Pa
 def test_an_answer_ends_with_the_template_s_own_token(tmp_path: Path, template: str | None, end: str | None) -> None:
     model = ModelSpec(path=str(write_tokenizer(tmp_path / "m")), chat_template=template)
     tokenizer = load_tokenizer(model)
-    found = end_of_turn(tokenizer, DATASET)
-    assert (found and tokenizer.convert_ids_to_tokens(found)) == end
+    end_token_id = end_of_turn(tokenizer, DATASET)
+    assert (end_token_id and tokenizer.convert_ids_to_tokens(end_token_id)) == end
     assert end_of_turn(tokenizer, DatasetSpec(path="d", use_chat_template=False)) is None

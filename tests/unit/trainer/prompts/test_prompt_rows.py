@@ -289,8 +289,8 @@ def cell(path: Path, column: str, meaning: Any) -> Any:
     ],
 )
 def test_lists_objects_and_booleans_keep_their_types(tmp_path: Path, written: str, answer: Any) -> None:
-    found = cell(write(tmp_path / "a.jsonl", f'{{"answer": {written}}}'), "answer", as_answer)
-    assert (repr(found), type(found)) == (repr(answer), type(answer))
+    parsed_answer = cell(write(tmp_path / "a.jsonl", f'{{"answer": {written}}}'), "answer", as_answer)
+    assert (repr(parsed_answer), type(parsed_answer)) == (repr(answer), type(answer))
 
 
 @pytest.mark.parametrize(

@@ -571,8 +571,10 @@ def test_braces_that_would_reach_the_model_are_warned_about(
 def test_variables_of_the_job_and_of_a_row_reach_the_chat_template(
     tokenizer: PreTrainedTokenizerFast, tmp_path: Path
 ) -> None:
-    own = [{**ROW, "chat_template_kwargs": each} for each in ({"enable_thinking": True}, '{"enable_thinking": 7}')]
-    spec = job(tmp_path, ROW, *own, chat_template="{{ messages[-1].content }}{{ enable_thinking }}")
+    rows_with_variables = [
+        {**ROW, "chat_template_kwargs": each} for each in ({"enable_thinking": True}, '{"enable_thinking": 7}')
+    ]
+    spec = job(tmp_path, ROW, *rows_with_variables, chat_template="{{ messages[-1].content }}{{ enable_thinking }}")
     prompts = render(tokenizer, changed(spec, chat_template_kwargs={"enable_thinking": False, "thinks": False}))
     assert [prompt.text for prompt in prompts.prompts] == ["12+9=False", "12+9=True", "12+9=7"]
     assert remarks(prompts, {}) == [

@@ -65,8 +65,8 @@ def test_a_function_gets_the_answer_as_from_a_data_set(tmp_path: Path, monkeypat
         '{"target": 10, "numbers": [2, 0.5]}': {"target": 10, "numbers": [2, 0.5]},
     }
     lines = [f'{{"completion": {json.dumps(repr(value))}, "answer": {written}}}' for written, value in seen.items()]
-    with Verifier(RewardSpec(type="python", function="shown_answer:f", workers=1)) as own:
-        assert rewards_of("\n".join(lines).encode(), own) == [1.0] * len(seen)
+    with Verifier(RewardSpec(type="python", function="shown_answer:f", workers=1)) as python_verifier:
+        assert rewards_of("\n".join(lines).encode(), python_verifier) == [1.0] * len(seen)
 
 
 def test_a_line_without_a_verdict_says_why() -> None:

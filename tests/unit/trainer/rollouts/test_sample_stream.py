@@ -88,13 +88,13 @@ def run(main: Callable[[], Awaitable[T]]) -> T:
 def draw(servers: Servers, count: int, *, retries: int = 2) -> list[int]:
     async def collect() -> list[int]:
         async with SampleStream(servers.room, retries=retries) as stream:
-            found = await asyncio.gather(*(stream.draw(request) for request in requests(count)))
+            completions = await asyncio.gather(*(stream.draw(request) for request in requests(count)))
         assert (stream.num_asked, stream.num_drawn) == (count, count)
-        return [c.token_ids[0] for c in found]
+        return [c.token_ids[0] for c in completions]
 
-    found = run(collect)
+    token_ids = run(collect)
     assert servers.busy == 0
-    return found
+    return token_ids
 
 
 def test_simultaneous_requests_are_batched_up_to_256() -> None:

@@ -97,7 +97,7 @@ def draw(
     sampling: SamplingParams | None = None,
 ) -> list[Group]:
     async def run() -> list[Group]:
-        found = await sample_by_rules(
+        sampled_groups = await sample_by_rules(
             cast(RolloutClient, servers),
             single_turn(verifier or RuleVerifier()),
             groups,
@@ -108,11 +108,11 @@ def draw(
             sampling=sampling,
         )
         assert asyncio.all_tasks() == {asyncio.current_task()}
-        return found
+        return sampled_groups
 
-    found = asyncio.run(run())
-    assert [group.prompt for group in found] == [group.prompt for group in groups]
-    return found
+    sampled_groups = asyncio.run(run())
+    assert [group.prompt for group in sampled_groups] == [group.prompt for group in groups]
+    return sampled_groups
 
 
 def drawn(groups: Sequence[Group]) -> list[list[str]]:

@@ -126,8 +126,8 @@ def waves(num_prompts: int, places: int, hopeless: Collection[int], expected_siz
                 on_progress=lambda _: None,
             )
 
-    found = asyncio.run(run())
-    assert [len(group.rollouts) for group in found] == [8 if i in hopeless else 1 for i in range(num_prompts)]
+    sampled_groups = asyncio.run(run())
+    assert [len(group.rollouts) for group in sampled_groups] == [8 if i in hopeless else 1 for i in range(num_prompts)]
     return server.num_steps / LENGTH
 
 

@@ -72,7 +72,7 @@ def test_no_fixed_weight_beats_pooling_and_the_proportional_one_equals_it(
 
 
 def test_predicted_variance_by_hand() -> None:
-    found = predicted(
+    variance = predicted(
         [0.5, 0.25],
         [3.0, 1.0],
         [4, 4],
@@ -81,12 +81,12 @@ def test_predicted_variance_by_hand() -> None:
         pilot_reuse="fixed",
         pilot_weight=0.5,
     )
-    assert found.plan == pytest.approx((9 / (8 * 0.5) + 1 / (12.8 * 0.25)) / 4)
-    assert found.uniform == pytest.approx((9 / (14 * 0.5) + 1 / (14 * 0.25)) / 4)
+    assert variance.plan == pytest.approx((9 / (8 * 0.5) + 1 / (12.8 * 0.25)) / 4)
+    assert variance.uniform == pytest.approx((9 / (14 * 0.5) + 1 / (14 * 0.25)) / 4)
 
 
 def test_unsampled_or_hopeless_prompt_adds_no_variance_but_counts_in_m() -> None:
-    found = predicted(
+    variance = predicted(
         [0.5, 0.5, 0.0],
         [2.0, 7.0, 7.0],
         [0, 0, 0],
@@ -95,8 +95,8 @@ def test_unsampled_or_hopeless_prompt_adds_no_variance_but_counts_in_m() -> None
         pilot_reuse="pooled",
         pilot_weight=None,
     )
-    assert found.plan == pytest.approx(4 / (8 * 0.5) / 9)
-    assert found.uniform == pytest.approx(4 / (4 * 0.5) / 9)
+    assert variance.plan == pytest.approx(4 / (8 * 0.5) / 9)
+    assert variance.uniform == pytest.approx(4 / (4 * 0.5) / 9)
 
 
 def test_predicted_variance_is_the_simulated_one_of_accepted_means() -> None:
@@ -109,11 +109,11 @@ def test_predicted_variance_is_the_simulated_one_of_accepted_means() -> None:
             num_accepted = generator.binomial(n, p, size=draws)
             stages.append(norm * generator.standard_normal(draws) / np.sqrt(num_accepted))
         total += (weight * stages[0] + (1 - weight) * stages[1]) / len(rates)
-    found = predicted(rates, norms, pilot, main, samples_per_prompt=280, pilot_reuse="fixed", pilot_weight=weight)
+    variance = predicted(rates, norms, pilot, main, samples_per_prompt=280, pilot_reuse="fixed", pilot_weight=weight)
     # 1/(n p) is E[1/k] but for (1 − p)/(n p), which is below 2 % at these sizes.
     bound = 4.0 * math.sqrt(2 / draws) + 0.02
-    assert total.var() == pytest.approx(found.plan, rel=bound)
-    assert abs(found.plan / found.uniform - 1) > 2 * bound, "the two plans differ by more than the bound"
+    assert total.var() == pytest.approx(variance.plan, rel=bound)
+    assert abs(variance.plan / variance.uniform - 1) > 2 * bound, "the two plans differ by more than the bound"
 
 
 ACCEPTED_PILOT, ACCEPTED_MAIN = [2, 1, 0, 4, 0, 0], [3, 1, 5, 0, 3, 0]

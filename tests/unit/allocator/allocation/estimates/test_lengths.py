@@ -22,8 +22,8 @@ def test_mean_lengths_per_outcome_are_recovered_from_token_totals() -> None:
 def test_before_there_are_responses_both_have_the_default_length() -> None:
     none = np.zeros(3)
     assert usual_lengths(none, none, none, default=40.0) == pytest.approx((40.0, 40.0))
-    found = lengths_of(none, none, none, (40.0, 80.0))
-    assert (found.accepted.tolist(), found.rejected.tolist()) == ([40.0] * 3, [80.0] * 3)
+    lengths = lengths_of(none, none, none, (40.0, 80.0))
+    assert (lengths.accepted.tolist(), lengths.rejected.tolist()) == ([40.0] * 3, [80.0] * 3)
 
 
 def test_unobserved_outcome_gets_the_length_of_the_observed_outcome() -> None:
@@ -33,9 +33,9 @@ def test_unobserved_outcome_gets_the_length_of_the_observed_outcome() -> None:
 
 def test_length_estimate_approaches_the_prompt_mean_with_more_samples() -> None:
     accepted = np.array([0.0, 2.0, 20.0])
-    found = lengths_of(accepted, np.zeros(3), 100.0 * accepted, (50.0, 50.0))
-    assert found.accepted[0] == 50.0
-    assert 50.0 < found.accepted[1] < found.accepted[2] < 100.0
+    lengths = lengths_of(accepted, np.zeros(3), 100.0 * accepted, (50.0, 50.0))
+    assert lengths.accepted[0] == 50.0
+    assert 50.0 < lengths.accepted[1] < lengths.accepted[2] < 100.0
 
 
 def test_expected_length_weights_both_outcomes_by_their_probability() -> None:

@@ -38,8 +38,8 @@ def simulated(random: np.random.Generator, strength: float, num: int) -> tuple[F
 @pytest.mark.parametrize("strength", [0.5, 2.0, 8.0, 32.0])
 def test_prediction_strength_is_recovered_despite_adaptive_stopping(strength: float) -> None:
     predicted, judged, accepted = simulated(np.random.default_rng(0), strength, 20_000)
-    found, _ = fit_strength(visits(judged, accepted), predicted)
-    assert found == pytest.approx(strength, rel=0.45)  # of one candidate to the next it is a factor of 1.41
+    fitted_strength, _ = fit_strength(visits(judged, accepted), predicted)
+    assert fitted_strength == pytest.approx(strength, rel=0.45)  # of one candidate to the next it is a factor of 1.41
 
 
 def test_shuffled_predictions_are_worth_little_and_less_likely_than_the_population() -> None:
@@ -118,8 +118,8 @@ def test_a_prompts_own_counts_are_added_to_its_prediction() -> None:
     predicted, judged, accepted = simulated(random, 8.0, 3000)
     observe(posterior, 1, judged, accepted, predicted)
     belief = posterior.believe_beta(["p0"], SPEC, policy_version=1, predicted_rates=(0.5,))
-    own = (belief.a[0] - belief.prior_strength / 2, belief.b[0] - belief.prior_strength / 2)
-    assert own == pytest.approx((accepted[0], judged[0] - accepted[0]))
+    added_counts = (belief.a[0] - belief.prior_strength / 2, belief.b[0] - belief.prior_strength / 2)
+    assert added_counts == pytest.approx((accepted[0], judged[0] - accepted[0]))
 
 
 def test_prior_falls_back_to_the_population_when_predictions_are_missing_or_disabled() -> None:

@@ -50,14 +50,14 @@ def test_expected_sizes_and_errors_are_those_of_all_sequences(
 ) -> None:
     rule = StoppingRule(looks=looks, limits=limits)
     table = np.array([[*limits, 0]])
-    found = expected_results(
+    expectation = expected_results(
         np.array([a]),
         np.array([b]),
         table,
         looks=looks,
         error=lambda a, b, n, k: raft_error(a, b, n, k, np.array(0.3)),
     )
-    assert (found.sizes[0], found.errors[0]) == pytest.approx(enumerated(rule, a, b, 0.3))
+    assert (expectation.sizes[0], expectation.errors[0]) == pytest.approx(enumerated(rule, a, b, 0.3))
 
 
 def table_of(a: list[float], b: list[float], *, noise: float = 0.0, cap: int = 8) -> Worth:
@@ -109,20 +109,20 @@ def test_the_price_meets_the_budget_and_simulated_verdicts_spend_it(budget: floa
     generator = np.random.default_rng(7)
     a, b = generator.uniform(0.1, 3, 1000), generator.uniform(0.1, 3, 1000)
     values = worth(a, b, Lengths.same(np.ones(1000)), np.full(1000, noise), family="raft", looks=ONE_BY_ONE)
-    found = priced(values, np.ones(1000), budget, 0.1)
-    assert found.is_met
-    assert found.sizes.sum() == pytest.approx(budget, rel=0.05)  # who is explored is drawn by lot
+    priced_rules = priced(values, np.ones(1000), budget, 0.1)
+    assert priced_rules.is_met
+    assert priced_rules.sizes.sum() == pytest.approx(budget, rel=0.05)  # who is explored is drawn by lot
     drawn = []
     for _ in range(40):
         p = generator.beta(a, b)
         total = 0
-        for i in np.flatnonzero(found.is_sampled):
-            rule, n, k = StoppingRule(looks=ONE_BY_ONE, limits=tuple(found.limits[i])), 0, 0
+        for i in np.flatnonzero(priced_rules.is_sampled):
+            rule, n, k = StoppingRule(looks=ONE_BY_ONE, limits=tuple(priced_rules.limits[i])), 0, 0
             while rule.next_round(n, k):
                 n, k = n + 1, k + int(generator.random() < p[i])
             total += n
         drawn.append(total)
-    assert np.mean(drawn) == pytest.approx(found.sizes.sum(), abs=4 * np.std(drawn) / 40**0.5)
+    assert np.mean(drawn) == pytest.approx(priced_rules.sizes.sum(), abs=4 * np.std(drawn) / 40**0.5)
 
 
 def test_prompts_that_are_not_worth_the_price_share_a_tenth_of_the_budget() -> None:
@@ -131,9 +131,9 @@ def test_prompts_that_are_not_worth_the_price_share_a_tenth_of_the_budget() -> N
         np.concatenate([np.full(500, 0.1), np.full(500, 1.0)]),
     )
     values = worth(a, b, Lengths.same(np.ones(1000)), np.zeros(1000), family="raft", looks=ONE_BY_ONE)
-    found = priced(values, np.ones(1000), 600.0, 0.1)
-    assert 35 <= found.is_explored.sum() <= 90
-    assert found.is_explored[:500].sum() > 0.7 * found.is_explored.sum()
+    priced_rules = priced(values, np.ones(1000), 600.0, 0.1)
+    assert 35 <= priced_rules.is_explored.sum() <= 90
+    assert priced_rules.is_explored[:500].sum() > 0.7 * priced_rules.is_explored.sum()
     none = priced(values, np.ones(1000), 600.0, 0.0)
     assert not none.is_explored.any()
     assert not none.is_sampled[:500].any()
@@ -149,25 +149,25 @@ def test_a_kind_of_prompt_below_the_price_still_gets_its_share() -> None:
     """If it got no samples, the model would unlearn it while it trains on the other kinds."""
     rates = np.repeat([0.5, 0.25, 0.12, 0.06, 0.03], 4000)
     values = table_of(list(10 * rates), list(10 * (1 - rates)), cap=1)
-    found = priced(values, np.ones(rates.size), 3000.0, 0.0)
-    shares = found.is_sampled.reshape(5, -1).mean(axis=1)
-    expected_shares = 1 - np.exp(-((values.first.reshape(5, -1)[:, 0] / found.price) ** 2))
+    priced_rules = priced(values, np.ones(rates.size), 3000.0, 0.0)
+    shares = priced_rules.is_sampled.reshape(5, -1).mean(axis=1)
+    expected_shares = 1 - np.exp(-((values.first.reshape(5, -1)[:, 0] / priced_rules.price) ** 2))
     assert shares == pytest.approx(expected_shares, abs=4 * 0.5 / 4000**0.5)
     assert (shares > 0.005).all()
 
 
 def test_budget_above_all_caps_is_reported_as_unmet() -> None:
     values = table_of([1.0] * 10, [1.0] * 10)
-    found = priced(values, np.ones(10), 80.0, 0.1)
-    assert not found.is_met
-    assert found.is_sampled.all()
+    priced_rules = priced(values, np.ones(10), 80.0, 0.1)
+    assert not priced_rules.is_met
+    assert priced_rules.is_sampled.all()
 
 
 def test_expensive_prompts_get_fewer_samples() -> None:
     cost = np.array([1.0] * 200 + [10.0] * 200)
     values = worth(np.ones(400), np.ones(400), Lengths.same(cost), np.zeros(400), family="raft", looks=ONE_BY_ONE)
-    found = priced(values, cost, 300.0, 0.0)
-    assert found.sizes[:200].sum() > 10 * found.sizes[200:].sum()
+    priced_rules = priced(values, cost, 300.0, 0.0)
+    assert priced_rules.sizes[:200].sum() > 10 * priced_rules.sizes[200:].sum()
 
 
 def test_a_prompt_that_fails_is_given_up_earlier_where_rejected_responses_are_long() -> None:

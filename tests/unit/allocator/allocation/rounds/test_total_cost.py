@@ -44,8 +44,8 @@ def seen(*outcomes):
 def test_a_sample_costs_its_prefill_its_tokens_and_the_training_that_follows(estimator, size, accepted, rejected):
     lengths = Lengths(accepted=np.array([20.0]), rejected=np.array([40.0]))
     costs = SampleCosts(prefilled=0.5, trained=3, prompt_tokens=(10,))
-    found = total_cost(lengths, costs, SURE, SURE, estimator=estimator, first_round=size)  # 7 of 8 groups are mixed
-    assert (found.accepted[0], found.rejected[0]) == pytest.approx((accepted, rejected))
+    cost = total_cost(lengths, costs, SURE, SURE, estimator=estimator, first_round=size)  # 7 of 8 groups are mixed
+    assert (cost.accepted[0], cost.rejected[0]) == pytest.approx((accepted, rejected))
 
 
 def test_a_baseline_that_skips_all_rejected_responses_chooses_prompts_as_raft_does() -> None:
@@ -111,8 +111,8 @@ def test_the_error_with_a_baseline_is_that_of_drawn_samples(n) -> None:
     advantages = (draw.random((200_000, n)) < p) - p
     scores = advantages + np.sqrt(noise) * draw.standard_normal(advantages.shape)  # their means are q and −p
     error = (((advantages * scores).sum(axis=1) / max(n, 1) - p * (1 - p)) ** 2).mean()
-    found = baseline_error(p * SURE, (1 - p) * SURE, np.array([float(n)]), np.zeros(1), np.array([noise]))
-    assert found == pytest.approx(error, rel=0.02)
+    predicted_error = baseline_error(p * SURE, (1 - p) * SURE, np.array([float(n)]), np.zeros(1), np.array([noise]))
+    assert predicted_error == pytest.approx(error, rel=0.02)
 
 
 @pytest.mark.parametrize("size", [0.25, 1, 4])

@@ -78,8 +78,8 @@ def test_fit_recovers_the_true_parameters():
     rng, truth, model = np.random.default_rng(0), RateModel(np.log([0.3, 0.8, 0.01, 0.2, 0.9, 0.2])), RateModel()
     for _ in range(4):
         has = rng.random((2, 1, 20_000)) < 0.5
-        own, known = has * rng.gamma(0.5, 10, (2, 2, 20_000))
-        history = History(own, rng.integers(1, 30, 20_000), known)
+        earlier, known = has * rng.gamma(0.5, 10, (2, 2, 20_000))
+        history = History(earlier, rng.integers(1, 30, 20_000), known)
         accepted = rng.binomial(8, rng.beta(*truth.forecast(history)))
         model = model.refit(history, np.array([accepted, 8.0 - accepted]), 0)
     assert model.logs == pytest.approx(truth.logs, abs=0.15)

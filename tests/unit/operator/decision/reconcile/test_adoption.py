@@ -10,9 +10,9 @@ from gvm_operator.runtime.reconciliation import carry_out
 
 def orphan(cluster):
     """What kubectl delete --cascade=orphan does to the children."""
-    for (kind, *_), found in tuple(cluster.objects.items()):
+    for (kind, *_), manifest in tuple(cluster.objects.items()):
         if kind in (*ALL_KINDS, "PodDisruptionBudget"):
-            cluster.patch(kind, "default", found["metadata"]["name"], {"metadata": {"ownerReferences": None}})
+            cluster.patch(kind, "default", manifest["metadata"]["name"], {"metadata": {"ownerReferences": None}})
 
 
 def restore(cluster, job):

@@ -4,8 +4,8 @@ from job_lives import DONE, fail_gang, start
 
 
 def health(cluster):
-    found = {kind: cluster.condition(kind).get("status") for kind in ("Ready", "Reconciling", "Stalled")}
-    return [kind for kind, status in found.items() if status == "True"], found["Ready"]
+    statuses = {kind: cluster.condition(kind).get("status") for kind in ("Ready", "Reconciling", "Stalled")}
+    return [kind for kind, status in statuses.items() if status == "True"], statuses["Ready"]
 
 
 def test_a_job_is_only_ready_while_it_trains_and_when_it_has_succeeded(cluster, operator, make_job):

@@ -60,8 +60,8 @@ def test_an_upgrade_leaves_a_job_with_a_learner_image_of_its_own_as_it_is(
 
 def images(cluster: Any) -> dict[str, str]:
     """The images of Deployments and Jobs by name."""
-    found = [*cluster.list("Deployment").items, *cluster.list("Job").items]
-    return {each["metadata"]["name"]: each["spec"]["template"]["spec"]["containers"][0]["image"] for each in found}
+    workloads = [*cluster.list("Deployment").items, *cluster.list("Job").items]
+    return {each["metadata"]["name"]: each["spec"]["template"]["spec"]["containers"][0]["image"] for each in workloads}
 
 
 def test_a_job_that_a_new_release_would_refuse_runs_on_and_can_be_stopped(cluster, operator, make_job) -> None:

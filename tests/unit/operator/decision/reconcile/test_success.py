@@ -59,11 +59,11 @@ def test_wait_for_a_lost_server_is_reported_once_and_cleared_on_recovery(cluster
             cluster.wait(10)
             operator.refresh().look()
             statuses.append(copy.deepcopy(cluster.status()))
-        found = cluster.condition("RolloutReady")
+        ready = cluster.condition("RolloutReady")
         if progress.waiting:
             message = "sampling has been waiting for http://10.0.0.7:8000 since 2026-03-02T12:00:04Z: timed out"
-            assert (found["status"], found["reason"], found["message"]) == ("False", "ServersUnreachable", message)
-    assert (found["status"], found["reason"]) == ("True", "Ready")
+            assert (ready["status"], ready["reason"], ready["message"]) == ("False", "ServersUnreachable", message)
+    assert (ready["status"], ready["reason"]) == ("True", "Ready")
     assert {status["phase"] for status in statuses} == {"Running"}
     assert statuses[0] == statuses[2] != statuses[3] == statuses[5], "written where it begins and where it ends"
 
