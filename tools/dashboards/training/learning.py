@@ -11,11 +11,12 @@ from tools.dashboards.promql import WINDOW, last_known, last_series, or_word
 _ITERATIONS_LEFT = f"({JOB.newest('gvm_max_iterations')} - {JOB.newest('gvm_iteration')})"
 _REWARD, _LENGTH = JOB.newest("gvm_reward_mean"), JOB.mean("gvm_response_tokens")
 _ENTROPY, _WITH_GRADIENT = JOB.newest("gvm_entropy_nats"), f"1 - {JOB.newest('gvm_zero_gradient_fraction')}"
+_SCORING_SHARE = JOB.rate("gvm_stage_seconds_total", over="$__range", where=('stage="score"',))
 _KL = (
     f"{JOB.newest('gvm_policy_kl_nats')} and on () ({JOB.newest('gvm_step')} > {JOB.newest('gvm_iteration')} "
-    f"or {JOB.newest('gvm_sample_staleness_iterations')} > 0)"
+    f"or ({JOB.newest('gvm_sample_staleness_iterations')} > 0 unless {_SCORING_SHARE} > 0))"
 )
-"""Absent with one update per iteration on fresh samples, where it is only rounding noise."""
+"""Absent where it is only rounding noise, see `has_moved_since_sampling`."""
 _IN_STATUS = "first set, in the job's status"
 _QUANTILES = ((0.5, "p50"), (0.9, "p90"), (0.99, "p99"))
 
