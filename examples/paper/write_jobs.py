@@ -52,7 +52,7 @@ spec:
     learningRate: 1.0e-6
     adamEpsilon: 1.0e-15                    # the authors' code has 1e-8, which would slow down the arms unequally
     weightDecay: 0.01
-    gradientCheckpointing: true
+{clipping}    gradientCheckpointing: true
     resources:
       requests: {learner_requests}
       limits: {{{learner_limits}, nvidia.com/gpu: 4}}
@@ -147,6 +147,7 @@ class Arm:
     algorithm: str
     settings: str
     allocation: str
+    clipping: str = "    maxGradNorm: 0.25                       # corresponds to 1 in TRL and verl\n"
 
 
 _TITLES = {"raftpp": "RAFT++", "grpo": "GRPO"}
@@ -201,6 +202,7 @@ def arms(algorithm: str) -> Iterator[Arm]:
         algorithm=algorithm,
         settings=_REFERENCE_SETTINGS,
         allocation=_REFERENCE,
+        clipping="",  # with token_mean, the default of 1 is on verl's scale
     )
 
 
@@ -228,6 +230,7 @@ def _job(model: Model, arm: Arm) -> str:
         server_limits=model.server_limits,
         learner_limits=model.learner_limits,
         zero=indent(model.zero, "    "),
+        clipping=arm.clipping,
         sync=model.sync,
         datasets=indent(datasets, "    ").rstrip(),
         storage=model.storage,

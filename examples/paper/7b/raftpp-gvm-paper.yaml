@@ -44,6 +44,7 @@ spec:
     learningRate: 1.0e-6
     adamEpsilon: 1.0e-15                    # the authors' code has 1e-8, which would slow down the arms unequally
     weightDecay: 0.01
+    maxGradNorm: 0.25                       # corresponds to 1 in TRL and verl
     gradientCheckpointing: true
     resources:
       requests: {cpu: 32, memory: 256Gi}

@@ -88,7 +88,8 @@ def test_model_sizes_differ_only_in_model_evaluation_and_resource_settings(algor
 def test_a_job_has_the_reference_s_settings_and_the_five_sets_on_eight_gpus(file: str) -> None:
     spec = spec_of(file)
     assert (spec.dataset.max_prompt_tokens, spec.rollout.max_response_tokens) == (1024, 3072)
-    assert (spec.learner.learning_rate, spec.learner.weight_decay, spec.learner.max_grad_norm) == (1e-6, 0.01, 1.0)
+    assert (spec.learner.learning_rate, spec.learner.weight_decay) == (1e-6, 0.01)
+    assert spec.learner.max_grad_norm == {"token_mean": 1.0, "prompt_mean": 0.25}[spec.algorithm.weights]
     assert (spec.algorithm.clip_low, spec.algorithm.clip_high, spec.algorithm.dual_clip) == (0.2, 0.2, 3.0)
     assert (spec.algorithm.kl_coefficient, spec.algorithm.max_iterations) == (0.001, 90)
     assert (spec.allocation.alpha, spec.allocation.beta) == (0.001, 2.0)
