@@ -4,7 +4,8 @@
 
 Runs what benchmarks/results/pretrained-reverse.jsonl lacks, so it can be interrupted, and then prints the tables. All
 designs of an algorithm share the learning rate that is best for its three uniform widths, on another seed and other
-held-out prompts than those of the results.
+held-out prompts than those of the results. If that is more than a factor of 2 from the best rate for groups of 8, they
+get their own, because a baseline that learns badly would inflate every speed-up.
 """
 
 import argparse
@@ -57,9 +58,13 @@ def study(algorithm: str, options: argparse.Namespace) -> dict[str, list[Record]
     width = max(WIDTHS[algorithm], key=lambda design: tuning_accuracy([design], [best / 2, best]))
     below, at, above = (tuning_accuracy(uniform, [best * factor]) for factor in (0.5, 1, 2))
     rate = float(f"{best * 2 ** ((above - below) / (4 * at - 2 * below - 2 * above)):.2g}")  # the parabola's peak
-    designs = (BASELINE, width, *POLICIES)
-    records = records_of([Trial(algorithm, design, rate, "eval", s) for s in SEEDS for design in designs], options)
-    return {design: [record for record in records if record["design"] == design] for design in designs}
+    rates = dict.fromkeys((BASELINE, width, *POLICIES), rate)
+    baseline_rate = best_rate(lambda rate: tuning_accuracy([BASELINE], [rate]), _FIRST_RATE)
+    if not rate / 2 <= baseline_rate <= rate * 2:
+        rates[BASELINE] = baseline_rate
+    trials = [Trial(algorithm, design, rates[design], "eval", seed) for design in rates for seed in SEEDS]
+    records = records_of(trials, options)
+    return {design: [record for record in records if record["design"] == design] for design in rates}
 
 
 def main() -> None:

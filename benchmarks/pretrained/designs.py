@@ -14,7 +14,7 @@ from gvm_trainer.prompt import Prompt
 BASELINE = "uniform-8"
 WIDTHS = {"grpo": ("uniform-4", "uniform-2"), "raftpp": ("uniform-1", "uniform-2")}
 """Besides groups of 8, the best of these on the tuning set is studied."""
-POLICIES = ("gvm_select", "gvm_select+length", "gvm_select+known", "gvm")
+POLICIES = ("gvm_select", "gvm_select+known", "gvm", "gvm_select+length")
 
 
 def settings_of(design: str, algorithm: str) -> Settings:
