@@ -2,7 +2,7 @@
 
 import logging
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
 from typing import Self
@@ -14,10 +14,11 @@ from gvm_api import names
 from gvm_api.errors import NO_OPERATOR
 from gvm_api.load import one_line
 from gvm_api.spec import KIND, GVMTrainingJob
-from gvm_operator.children.labels import JOB_LABEL, ROLE_LABEL
+from gvm_operator.children.labels import ATTEMPT_LABEL, JOB_LABEL, ROLE_LABEL
 from gvm_operator.clients.cluster import Cluster, ClusterError, Manifest, connect_as_user
 
 _ANSWER_SECONDS = 30
+_RANK_ANNOTATION = "batch.kubernetes.io/job-completion-index"
 _UNKNOWN = re.compile(r'unknown field "(spec\.[^"]+)"|(spec\.\S+): Unsupported value: "([^"]*)"')
 
 
@@ -80,26 +81,43 @@ class ClusterJob:
             Cluster(api).delete(KIND, self.namespace, self.name)
 
     def learner_log(self) -> str:
-        """The output of the newest pod with the learner's rank 0. Empty if it has not started, or is gone."""
-        rank_0 = f"{JOB_LABEL}={self.name},{ROLE_LABEL}={names.LEARNER},batch.kubernetes.io/job-completion-index in (0)"
+        """The output of the pods of the learner's last attempt, rank 0 first, as far as they have started and remain.
+
+        When one pod fails, Kubernetes deletes those that still run, so the cause may not be in the log of rank 0.
+        """
+        learners = f"{JOB_LABEL}={self.name},{ROLE_LABEL}={names.LEARNER}"
         with _connection() as (api, _):
             core = client.CoreV1Api(api)
             try:
-                pods = core.list_namespaced_pod(self.namespace, label_selector=rank_0, _request_timeout=_ANSWER_SECONDS)
-                if not pods.items:
-                    return ""
-                name = max(pods.items, key=lambda pod: pod.metadata.creation_timestamp).metadata.name
-                log = core.read_namespaced_pod_log(
-                    name, self.namespace, container=names.LEARNER, _request_timeout=_ANSWER_SECONDS
+                pods = core.list_namespaced_pod(
+                    self.namespace, label_selector=learners, _request_timeout=_ANSWER_SECONDS
                 )
+                return "\n".join(filter(None, (_log_of(core, pod) for pod in _last_attempt(pods.items))))
             except client.ApiException as error:
-                if error.status in (400, 404):
-                    return ""
                 message = f"the learner's log cannot be read: {error.body or error.reason}"
                 raise ClusterError(error.status or 0, "NoLog", one_line(message)) from error
             except urllib3.exceptions.HTTPError as error:
                 raise ClusterError(0, "Unreachable", f"the learner's log cannot be read: {error}") from error
-        return str(log or "")
+
+
+def _last_attempt(pods: Sequence[client.V1Pod]) -> list[client.V1Pod]:
+    """The pods of the learner's last attempt, in the order of their ranks."""
+    attempts = [int(pod.metadata.labels[ATTEMPT_LABEL]) for pod in pods]
+    newest = [pod for pod, attempt in zip(pods, attempts, strict=True) if attempt == max(attempts)]
+    return sorted(newest, key=lambda pod: int(pod.metadata.annotations[_RANK_ANNOTATION]))
+
+
+def _log_of(core: client.CoreV1Api, pod: client.V1Pod) -> str:
+    """The learner's output in a pod. Empty if it has not started, or the pod is gone."""
+    try:
+        log = core.read_namespaced_pod_log(
+            pod.metadata.name, pod.metadata.namespace, container=names.LEARNER, _request_timeout=_ANSWER_SECONDS
+        )
+    except client.ApiException as error:
+        if error.status in (400, 404):
+            return ""
+        raise
+    return str(log or "")
 
 
 def create_job(cluster: Cluster, manifest: Manifest, *, dry_run: bool = False) -> Manifest:
