@@ -130,7 +130,7 @@ def as_object(
             "servers": estimate.num_server_gpus,
             "all": estimate.num_gpus,
         },
-        "model": asdict(shape),
+        "model": _model_object(shape),
         "learner_memory": {**estimate.learner.parts(), "peak": estimate.learner.peak},
         "offloaded_per_pod": estimate.offloaded,
         "server_memory": {**estimate.server.parts(), "num_sequences": estimate.server.num_sequences},
@@ -154,11 +154,16 @@ def cpu_object(shape: ModelShape, estimate: CpuEstimate, room: Room, problems: S
     return {
         "gpu": None,
         "num_gpus": {"learner": 0, "servers": 0, "all": 0},
-        "model": asdict(shape),
+        "model": _model_object(shape),
         "memory": {**estimate.memory, "peak": estimate.needs.memory, "available": room.memory},
         "disk": {**estimate.disk, "peak": estimate.needs.disk, "available": room.disk},
         "problems": list(problems),
     }
+
+
+def _model_object(shape: ModelShape) -> Mapping[str, Any]:
+    sizes = {name: value for name, value in asdict(shape).items() if name != "auxiliary"}
+    return sizes | {"teacher": next(map(_model_object, shape.auxiliary), None)}
 
 
 def seconds(value: float) -> str:

@@ -512,6 +512,7 @@ def test_a_teacher_takes_memory_and_time_on_the_learner(tmp_path: Path, stage: i
         return json.loads(CliRunner().invoke(app, arguments).stdout)
 
     alone, taught = planned({}), planned({"teacher": {"path": "org/large"}})
+    assert (alone["model"]["teacher"], taught["model"]["teacher"]["width"]) == (None, 3584)
     # Besides its weights: with ZeRO 3 a whole head, and for 16,384 tokens their outputs and a tenth of their logits.
     size = 2 * (num_resident + (stage == 3) * 152_064 * 3584 + 16_384 * 3584) + 12 * 151_936 * 1639
     more = {"teacher": size, "peak": alone["learner_memory"]["peak"] + size}
