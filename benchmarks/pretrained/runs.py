@@ -91,14 +91,16 @@ class _Evaluating(TreeSampler):
         return num_bytes
 
     def rates(self, prompts: Sequence[str]) -> list[float]:
-        """The probability of the right response to each list of words."""
+        """The probability of the right response to each list of words.
+
+        The reward accepts every end token after it, because they are all blank, and RAFT++ can drift to any of them.
+        """
 
         def tokens(text: str) -> Prefix:
             return tuple(self._tokenizer.encode(text))
 
-        return self.probabilities(
-            [(tokens(self._template.format(prompt=p)), tokens(f" {_generator.reverse(p)}\n")) for p in prompts]
-        )
+        pairs = [(tokens(self._template.format(prompt=p)), tokens(f" {_generator.reverse(p)}")) for p in prompts]
+        return self.probabilities(pairs)
 
 
 async def _push_unchecked(self: PolicySync, _probes: Any, *, version: int, **_: Any) -> Synced:
@@ -143,6 +145,7 @@ def run(trial: Trial, folder: Path) -> dict[str, Any]:
         "accuracy": round(fmean(rate for _, rate in final), 4),
         "by_length": [round(fmean(r for p, r in final if len(p.split()) == n), 2) for n in _generator.LENGTHS],
         "samples": sum(line["num_samples_main"] for line in lines),
+        "last_accept_rate": round(fmean(line["accept_rate"] for line in lines[-2:]), 2),  # a check on the accuracy
         "updates": lines[-1]["step"],
         "seconds": round(time.process_time()),
         "curve": [[version, round(costs[version]), round(fmean(r), 4)] for version, r in sampler.scores.items()],

@@ -1,6 +1,7 @@
 """The lab's sampler for the study: it computes each prefix once, and evaluates without sampling noise."""
 
 from collections.abc import Iterable, Sequence
+from itertools import islice
 from typing import Any
 
 import numpy as np
@@ -98,11 +99,15 @@ class TreeSampler(Sampler):
 
     @torch.inference_mode()
     def probabilities(self, pairs: Sequence[tuple[Prefix, Prefix]]) -> list[float]:
-        """For each prompt and response, the probability of exactly that response at temperature 1."""
+        """For each prompt and response, the probability at temperature 1 of that response and then any end token."""
         results: list[float] = []
+        ends = sorted(self._ends)
         for start in range(0, len(pairs), _AT_A_TIME):
             part = pairs[start : start + _AT_A_TIME]
-            logits, places = _Tree(self.model).logits([p + r[:end] for p, r in part for end in range(len(r))])
-            logprobs = logits.log_softmax(-1)[places, [token for _, response in part for token in response]]
-            results += [float(tokens.sum().exp()) for tokens in logprobs.split([len(r) for _, r in part])]  # type: ignore[no-untyped-call]
+            logits, places = _Tree(self.model).logits([p + r[:end] for p, r in part for end in range(len(r) + 1)])
+            logprobs, rows = logits.log_softmax(-1), iter(places)
+            for _, response in part:
+                *before_tokens, before_end = islice(rows, len(response) + 1)
+                total = logprobs[before_tokens, list(response)].sum() + logprobs[before_end, ends].logsumexp(0)
+                results.append(float(total.exp()))
         return results
