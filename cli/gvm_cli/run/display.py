@@ -96,14 +96,7 @@ class Display:
 
     def show(self, status: JobStatus, progress: LearnerProgress | None) -> None:
         """Print new iterations and messages, and the progress of the current stage."""
-        lines = self._read_lines()
-        self._seen = min(self._seen, len(lines))  # a restarted learner removes lines
-        for index in range(self._seen, len(lines)):
-            self._print_line(
-                lines[index], lines[max(0, index - RECENT_ITERATIONS) : index], status.progress.max_iterations
-            )
-            self._print_findings(lines[: index + 1])
-        self._seen = len(lines)
+        self._print_new_lines(status.progress.max_iterations)
         # The message of a run that succeeded follows the final table.
         is_final = status.phase == "Succeeded" or (progress is not None and progress.has_stopped_early)
         if status.message and status.message != self._message:
@@ -123,6 +116,16 @@ class Display:
         elif not self.quiet and self.clock() - self._printed_at >= _REMINDER_SECONDS:
             elapsed = f"({duration(self.clock() - self._began_at)} elapsed)" if status.phase == "Starting" else ""
             self._print(_join_within_width(_LOG_COLUMNS, [where, elapsed, *self._facts(progress)]))
+
+    def _print_new_lines(self, max_iterations: int) -> None:
+        before, lines = self._lines, self._read_lines()
+        self._seen = min(self._seen, len(lines))  # a restarted learner removes lines
+        if self._seen and not self.as_json and lines[self._seen - 1].eval and not before[self._seen - 1].eval:
+            self._seen -= 1  # a resumed run has added the evaluation that a stop cut short
+        for index in range(self._seen, len(lines)):
+            self._seen += 1  # first, because this is called again after a Ctrl-C
+            self._print_line(lines[index], lines[max(0, index - RECENT_ITERATIONS) : index], max_iterations)
+            self._print_findings(lines[: index + 1])
 
     def _read_lines(self) -> list[IterationRecord]:
         """The run's records. The file is only read if it has changed, because a long run has thousands of lines."""

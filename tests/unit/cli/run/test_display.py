@@ -66,6 +66,34 @@ def test_each_iteration_is_printed_once_and_earlier_ones_of_a_resumed_run_are_no
     assert [text.split()[1] for text in out.getvalue().splitlines()] == ["2/9", "3/9"]
 
 
+def test_an_iteration_is_not_printed_again_after_a_ctrl_c(tmp_path: Path, monkeypatch) -> None:
+    def interrupt(*_):
+        monkeypatch.undo()
+        raise KeyboardInterrupt
+
+    to, out = console()
+    with Display(console=to, run_dir=tmp_path) as display:
+        status = JobStatus(progress=JobProgress(max_iterations=9))
+        append(tmp_path, line(1), line(2))
+        monkeypatch.setattr(Display, "_print_findings", interrupt)
+        with pytest.raises(KeyboardInterrupt):
+            display.show(status, None)
+        display.show(status, None)
+    assert [text.split()[1] for text in out.getvalue().splitlines()] == ["1/9", "2/9"]
+
+
+def test_an_evaluation_that_a_resumed_run_makes_up_for_is_printed(tmp_path: Path) -> None:
+    append(tmp_path, line(1))
+    to, out = console()
+    with Display(console=to, run_dir=tmp_path) as display:
+        status = JobStatus(progress=JobProgress(max_iterations=9))
+        (tmp_path / "metrics.jsonl").write_text("")
+        append(tmp_path, line(1, eval={"held-out": {"accuracy": 0.75}}))
+        display.show(status, None)
+        display.show(status, None)
+    assert [text.split()[1:4] for text in out.getvalue().splitlines()] == [["1/9", "accuracy", "0.750"]]
+
+
 def test_iterations_that_are_done_again_after_a_restart_are_printed_again(tmp_path: Path) -> None:
     to, out = console()
     with Display(console=to, run_dir=tmp_path) as display:
