@@ -8,6 +8,7 @@ from collections.abc import Callable
 from contextlib import closing, suppress
 from dataclasses import replace
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -16,6 +17,7 @@ from rich.live import Live
 
 from gvm_api.errors import NO_OPERATOR
 from gvm_api.load import one_line
+from gvm_api.run_directory import RunDirectory
 from gvm_api.spec import KIND
 from gvm_cli.status.view import View, detail, table
 
@@ -78,6 +80,8 @@ def status(
 def _check(name: str | None, namespace: str | None, all_namespaces: bool) -> None:
     if all_namespaces and (name or namespace):
         raise ValueError("--all-namespaces cannot be combined with NAME or --namespace; remove one of them")
+    if name and not _OBJECT_NAME.fullmatch(name) and RunDirectory(Path(name)).job.exists():
+        raise ValueError(f"NAME: {name!r} is a run on this machine, and not a job in a cluster; use gvm report for it")
     for argument, text in (("NAME", name), ("--namespace", namespace)):
         if text is not None and not _OBJECT_NAME.fullmatch(text):
             raise ValueError(f"{argument}: {text!r} is not a valid name; use lower-case letters, digits and '-'")
