@@ -6,7 +6,7 @@ from gvm_api.iteration import Decision, IterationRecord
 _DECISION_NAMES = {
     "predictor": "prompts read to predict their difficulty",
     "width": "samples per chosen prompt",
-    "focus": "how often the best prompts are repeated, from 0 (least) to 1",
+    "focus": "preference for the most useful prompts over new ones, from 0 to 1",
     "replay": "stored responses trained on again",
     "baseline": "baseline for the advantages",
 }
