@@ -6,13 +6,15 @@ Writes tests/golden/releases/VERSION.tar.gz, with
 - cluster.yaml: a running job in a cluster, its status, and everything that operator and controllers created for it;
 - chart.yaml: the values of an installation, and its objects.
 
+It also adds this release's flags and JSON keys to command-names.txt in that folder.
+
 Only the archive of the current version is replaced. Those of published releases stay as their own code wrote them.
 That of 0.1.0 also has requests.jsonl, an exchange with its allocator, and states/, its learner's checkpoints with
 various settings of DeepSpeed. DeepSpeed's conversion scripts are left out of these.
 """
 
+import contextlib
 import json
-import os
 import shutil
 import signal
 import subprocess
@@ -27,6 +29,7 @@ from typing import Any
 import yaml
 from benchmarks.chaos.jobs import write_job
 from cluster_in_memory import FakeCluster, FakeOperator, new_job
+from command_names import RELEASED_NAMES, command_names
 from job_lives import start
 from rendered_chart import EVERYTHING, KEY, objects
 
@@ -46,19 +49,21 @@ def main() -> None:
     archive = RELEASES / f"{version}.tar.gz"
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
-        interrupt_run(folder)
+        with contextlib.chdir(folder):  # so that the job's paths are relative
+            interrupt_run()
         (folder / "cluster.yaml").write_text(yaml_format.dump(*job_in_a_cluster()))
         (folder / "chart.yaml").write_text(yaml_format.dump(installation()))
         archive.parent.mkdir(exist_ok=True)
         with tarfile.open(archive, "w:gz") as packed:
             for path in sorted(folder.iterdir()):
                 packed.add(path, arcname=path.name, filter=_anonymous)
+    names = {*RELEASED_NAMES.read_text().splitlines(), *command_names(archive)}
+    RELEASED_NAMES.write_text("".join(f"{name}\n" for name in sorted(names)))
     print(f"{archive}: {archive.stat().st_size / 1024:.0f} KiB")
 
 
-def interrupt_run(folder: Path) -> None:
-    """Run a job in `folder` until it has a checkpoint and some iterations after it."""
-    os.chdir(folder)  # so that the job's paths are relative
+def interrupt_run() -> None:
+    """Run a job in the working directory until it has a checkpoint and some iterations after it."""
     draft = write_job(Path(), "sequential", iterations=1000, on_vllm=False)
     job = yaml.safe_load(draft.read_text())
     draft.unlink()

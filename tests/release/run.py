@@ -37,8 +37,7 @@ def main() -> None:
     for old in dist.iterdir():
         old.unlink()
     version = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
-    for script in ("compare.py", "commands.py"):
-        print(run(sys.executable, ROOT / "tests/release/differential" / script))
+    print(run(sys.executable, ROOT / "tests/release/differential/compare.py"))
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         build(dist, ROOT)
