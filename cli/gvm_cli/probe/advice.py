@@ -6,9 +6,10 @@ from gvm_api.load import InvalidJobError, validate_job
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.spec.training import MAX_PROMPTS, WITH_BASELINES
 from gvm_api.trial import Forecast, Probe
+from gvm_cli.job_advice import repeats_advice
 
 _WORTH_IT = 1.15
-"""A smaller ceiling does not pay for a predictor."""
+"""With a smaller ceiling, choosing prompts does not pay."""
 _SELECTED = 0.125
 """Samples per prompt for gvm_select, which does best if it can choose one prompt in eight."""
 
@@ -38,12 +39,9 @@ def advise(job: GVMTrainingJob, probe: Probe) -> Advice:
         keeps_groups = algorithm.needs_groups and forecast.breadth.value <= 1
     policy, per_prompt, why = _design(forecast, keeps_groups=keeps_groups, is_raft=algorithm.family == "raft")
     num_samples, reasons = _num_samples(spec, probe), [why]
-    if policy == "gvm" and spec.allocation.known_rates is not None:
-        policy, per_prompt, reasons = (
-            "gvm_select",
-            _SELECTED,
-            ["the known rates find the prompts that are worth a sample"],
-        )
+    if policy != "uniform" and spec.allocation.known_rates is not None:
+        policy, per_prompt = "gvm_select", _SELECTED
+        reasons = ["the known rates find the prompts that are worth a sample"]
     elif policy == "gvm" and num_samples * algorithm.max_iterations >= probe.num_training_prompts:
         policy, per_prompt = "gvm_select", _SELECTED
         reasons = ["prompts come back in this run, so their own results find those that are worth a sample"]
@@ -78,7 +76,7 @@ def advise(job: GVMTrainingJob, probe: Probe) -> Advice:
     for (part, name, value), is_needed in further.items():
         if is_needed:
             needed[part][name] = value
-    return Advice(settings=needed, reasons=[*reasons, *_obstacles(job, needed)])
+    return Advice(settings=needed, reasons=[*reasons, *_remarks(job, needed, probe.num_training_prompts)])
 
 
 def _design(forecast: Forecast, *, keeps_groups: bool, is_raft: bool) -> tuple[str, float, str]:
@@ -88,14 +86,10 @@ def _design(forecast: Forecast, *, keeps_groups: bool, is_raft: bool) -> tuple[s
     if forecast.realised.low > 1:
         return "gvm", forecast.share, "predicting the prompts' difficulty finds those that are worth a sample"
     if forecast.breadth.value < 1 and is_raft:
-        return "gvm", 0.5, "reading prompts is costly here; a run draws several samples of each if that pays"
+        return "gvm_select", _SELECTED, "reading prompts is costly here; a run draws larger groups if that pays"
     if forecast.ceiling.value < _WORTH_IT:
         return "uniform", 1, "the prompts are too alike for a choice among them to pay"
-    return (
-        "gvm",
-        0.5,
-        "choosing prompts could pay, but not yet with these predictions; a run stops predicting if it never does",
-    )
+    return "gvm_select", _SELECTED, "choosing prompts could pay, but predicting their difficulty shows no clear gain"
 
 
 def _num_samples(spec: JobSpec, probe: Probe) -> float:
@@ -108,15 +102,16 @@ def _num_samples(spec: JobSpec, probe: Probe) -> float:
     return per_prompt * spec.algorithm.prompts_per_iteration
 
 
-def _obstacles(job: GVMTrainingJob, settings: dict[str, Fields]) -> list[str]:
-    """What else has to change in the job, in the words of gvm validate."""
+def _remarks(job: GVMTrainingJob, settings: dict[str, Fields], num_prompts: int) -> list[str]:
+    """What gvm validate would say: what else has to change, or that gvm_select has little to choose by."""
     manifest = job.model_dump(mode="json", exclude_unset=True)
     manifest["spec"] |= {part: manifest["spec"].get(part, {}) | fields for part, fields in settings.items()}
     try:
-        validate_job(manifest)
+        spec = validate_job(manifest).spec
     except InvalidJobError as error:
         return [f"with these settings, {problem}" for problem in error.problems]
-    return []
+    advice = repeats_advice(spec, num_prompts) if spec.allocation.selects else ""
+    return [advice] if advice else []
 
 
 def _too_few(probe: Probe) -> str:
