@@ -154,7 +154,7 @@ def _samples(samples: Sequence[Row], arguments: str) -> list[str]:
     if not samples:
         return []
     command = f"gvm samples {arguments}"
-    about = f"Some training samples of iteration {samples[0]['iteration']}, from hard to easy. To see all: {command}"
+    about = f"Some training samples of iteration {samples[0]['iteration']}, grouped by result. To see all: {command}"
     return [paragraph(about, kind="muted"), cards([sample_card(row) for row in pick_varied_samples(samples)])]
 
 
