@@ -19,6 +19,7 @@ from gvm_cli.init.sizing import sized_job
 from gvm_cli.job_checks import warn
 from gvm_cli.plan.gpus import DEFAULT_GPU, GPUS
 from gvm_cli.terminal import printable
+from gvm_host.model_folder import is_hub_id
 
 
 def init(
@@ -107,6 +108,8 @@ def init(
     for finding in findings:
         if finding.kind == "shown":
             typer.echo(printable(finding.text))
+    if not (is_hub_id(model) or Path(model).exists()):
+        warn([SpecWarning("--model", f"{model!r} does not exist here", "correct it, unless only the cluster has it")])
     warn(SpecWarning(finding.field, finding.text, finding.fix) for finding in findings if finding.kind == "warning")
     name = printable(shlex.quote(str(file)))
     typer.echo(f"Try it with gvm validate {name}, then run gvm run {name} or kubectl apply -f {name}")

@@ -9,6 +9,7 @@ from typing import Annotated
 import psutil
 import typer
 
+from gvm_api.errors import SpecError
 from gvm_api.load import load_with_warnings
 from gvm_api.spec import JobSpec, ModelSpec
 from gvm_api.spec.teacher import TEACHER, blaming_the_teacher
@@ -23,6 +24,7 @@ from gvm_cli.plan.model_shape import ModelShape, model_shape
 from gvm_cli.plan.remedies import faults
 from gvm_cli.plan.workload import ACCEPT_RATE, Assumptions, default_assumptions
 from gvm_cli.terminal import exit_on_problems, new_console, print_table
+from gvm_host.model_folder import check_positions
 from gvm_host.user_code import declare_code
 
 _ASSUMED = "Assumptions"
@@ -98,7 +100,7 @@ def plan(
     is_on_cpus = not (gpu or job.spec.rollout.resources.num_gpus or job.spec.learner.resources.num_gpus)
     if not is_on_cpus:
         check_gpus(job.spec)
-    shape = model_shape(read_configuration(job.spec.model if model is None else ModelSpec(path=model)))
+    shape = _policy_shape(job.spec, model)
     if teacher_shape := _teacher_shape(job.spec, teacher):
         shape = replace(shape, auxiliary=(teacher_shape,))
     _check_lengths(job.spec, prompt_tokens, response_tokens)
@@ -134,6 +136,16 @@ def plan(
         console.print(tables.assumptions(assumed), soft_wrap=False)
     if problems:
         raise ValueError("\n".join(problems))
+
+
+def _policy_shape(spec: JobSpec, folder: str | None) -> ModelShape:
+    policy = spec.model if folder is None else ModelSpec(path=folder)
+    configuration = read_configuration(policy)
+    try:
+        check_positions(spec.model_copy(update={"model": policy}), configuration)
+    except SpecError as error:
+        warn([f"the job would not start: {error}"])
+    return model_shape(configuration)
 
 
 def _teacher_shape(spec: JobSpec, folder: str | None) -> ModelShape | None:

@@ -56,6 +56,12 @@ def test_init_clips_as_trl_does_and_sets_nothing_without_effect(tmp_path: Path, 
     assert not job.spec.rollout.engine_args
 
 
+@pytest.mark.parametrize(("model", "is_warned"), [("./no-such-model", True), ("org/model", False)])
+def test_init_warns_about_a_model_folder_that_does_not_exist(tmp_path: Path, model: str, is_warned: bool) -> None:
+    code, said = init(tmp_path, "--model", model, "--gpus", "0")
+    assert (code, f"warning: --model: {model!r} does not exist here" in said) == (0, is_warned), said
+
+
 @pytest.mark.parametrize(("model", "name"), [("openai-community/gpt2", "gpt2"), ("org/1.5B-Chat", "b-chat")])
 def test_init_names_the_job_after_its_model(tmp_path: Path, model: str, name: str) -> None:
     assert init(tmp_path, "--model", model, "--gpus", "0")[0] == 0

@@ -215,6 +215,17 @@ def test_what_is_offloaded_must_fit_the_pod_s_memory(tmp_path: Path) -> None:
     assert remedy.endswith("set learner.offloadActivations: true and learner.resources.limits.memory: 829Gi")
 
 
+def test_sequences_that_the_model_cannot_hold_get_a_warning(tmp_path: Path) -> None:
+    job, other = str(write_job(tmp_path)), tmp_path / "short"
+    other.mkdir()
+    (other / "config.json").write_text(json.dumps(QWEN_1_5B | {"max_position_embeddings": 512}))
+    assert "would not start" not in planned(job).output
+    done = planned(job, "--model", str(other))
+    assert done.exit_code == 0, done.output
+    assert "the job would not start: spec.rollout.maxResponseTokens" in done.stderr
+    assert f"'{other}' supports only 512" in done.stderr
+
+
 def test_an_fp8_cache_holds_twice_the_sequences(tmp_path: Path) -> None:
     half, whole = (
         planned_32b(tmp_path, ("rollout.engineArgs.kv-cache-dtype", dtype))["server_memory"]
