@@ -2,6 +2,7 @@
 
 import base64
 import json
+import math
 from collections.abc import Sequence
 from functools import lru_cache
 from pathlib import Path
@@ -52,7 +53,7 @@ def sample_rows(iteration: int, groups: Sequence[Group]) -> list[Row]:
             "finish_reason": rollout.finish_reason,
             "policy_version": rollout.policy_version,
             "accept_rate": group.accept_rate,
-            "grad_norm": group.grad_norm,
+            "grad_norm": None if math.isnan(group.grad_norm) else group.grad_norm,
             "sample_size": len(group.rollouts),
             "source": group.prompt.source or None,
             "reward_parts": dict(rollout.reward_parts) or None,

@@ -1,6 +1,7 @@
 """The default schedule: each prompt gets a stopping rule from the allocator, and all are sampled in one stream."""
 
 import logging
+import math
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
@@ -103,7 +104,9 @@ class Sequential(Schedule):
         return SamplingPlan(
             iteration=requests.iteration,
             policy_version=requests.policy_version,
-            groups=groups_with_rules(prompts, answer, settings.predicted_rates),
+            groups=groups_with_rules(
+                prompts, answer, settings.predicted_rates, has_norms=self.spec.allocation.sketches_gradients
+            ),
             rules=rules,
             expected_sizes=answer.expected_sizes,
             figures=figures,
@@ -111,16 +114,19 @@ class Sequential(Schedule):
 
 
 def groups_with_rules(
-    prompts: Sequence[Prompt], rules: wire.Rules, predicted_rates: Sequence[float] = ()
+    prompts: Sequence[Prompt], rules: wire.Rules, predicted_rates: Sequence[float] = (), *, has_norms: bool = True
 ) -> list[Group]:
-    """The prompts with their estimates and stopping rules. The rule is None if sizes are fixed beforehand."""
+    """The prompts with their estimates and stopping rules. The rule is None if sizes are fixed beforehand.
+
+    `has_norms` is false if the job measures no gradients, so that the allocator's norms are only its default.
+    """
     assert [prompt.id for prompt in prompts] == list(rules.prompt_ids), "rules come in the order asked for"
     return [
         Group(
             prompt=prompt,
             predicted_rate=predicted_rates[at] if predicted_rates else None,
             accept_rate=rules.accept_rates[at],
-            grad_norm=rules.grad_norms[at],
+            grad_norm=rules.grad_norms[at] if has_norms else math.nan,
             rule=None if rules.is_settled else rules.rule(at),
             needs_both_verdicts=rules.needs_both_verdicts,
         )

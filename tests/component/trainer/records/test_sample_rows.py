@@ -29,6 +29,11 @@ def group(name: str, accept_rate: float, samples: list[Rollout]) -> Group:
     )
 
 
+def test_a_gradient_norm_that_was_not_estimated_is_null() -> None:
+    unmeasured = replace(group("a", 0.9, [sample("a", 0, "accepted")]), grad_norm=float("nan"))
+    assert sample_rows(5, [unmeasured])[0]["grad_norm"] is None
+
+
 def test_a_row_holds_its_prompt_s_acceptance_rate_gradient_norm_and_sample_size() -> None:
     two = group("a", 0.9, [sample("a", 0, "accepted"), sample("a", 1, "timeout")])
     rows = sample_rows(5, [two, group("b", 0.1, [sample("b", 0, "rejected")])])

@@ -262,6 +262,11 @@ def test_under_rules_each_prompt_draws_until_its_own_rule_stops_it() -> None:
     assert [len(g.rollouts) for g in listener.planned_groups] == [3, 0, 5]
 
 
+def test_a_job_that_measures_no_gradients_records_no_norms() -> None:
+    batch, *_ = run(SEQUENTIAL | {"measureVariance": False})
+    assert [math.isnan(group.grad_norm) for group in batch.groups] == [True] * 3
+
+
 def test_under_rules_prompts_with_the_most_expected_samples_start_first() -> None:
     schedule, _, _, _ = schedule_of(SEQUENTIAL)
     iterate(schedule, 5)
