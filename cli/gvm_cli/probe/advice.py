@@ -53,7 +53,10 @@ def advise(job: GVMTrainingJob, probe: Probe) -> Advice:
     num_prompts = min(wanted, probe.num_training_prompts, MAX_PROMPTS)
     if num_prompts < wanted:
         per_prompt = round(num_samples / num_prompts, None if policy == "uniform" else 3)
-        reasons.append(f"the forecast holds for {wanted:,} prompts per iteration, which are more than there can be")
+        reasons.append(
+            f"the forecast assumes {wanted:,} prompts per iteration, but only {num_prompts:,} are available, so "
+            "expect a smaller saving"
+        )
     if policy == "uniform" and spec.replays and algorithm.replay.responses_per_iteration is None:
         reasons.append("replay is not forecast, and uniform only has it with algorithm.replay.responsesPerIteration")
     has_baseline = algorithm.family != "raft" and not keeps_groups
@@ -89,7 +92,7 @@ def _design(forecast: Forecast, *, keeps_groups: bool, is_raft: bool) -> tuple[s
         return "gvm_select", _SELECTED, "reading prompts is costly here; a run draws larger groups if that pays"
     if forecast.ceiling.value < _WORTH_IT:
         return "uniform", 1, "the prompts are too alike for a choice among them to pay"
-    return "gvm_select", _SELECTED, "choosing prompts could pay, but predicting their difficulty shows no clear gain"
+    return "gvm_select", _SELECTED, "choosing prompts could pay, but not by predictions; gvm_select needs none"
 
 
 def _num_samples(spec: JobSpec, probe: Probe) -> float:

@@ -9,6 +9,7 @@ from numpy.typing import NDArray
 
 from gvm_api import env
 from gvm_api.cost import prices_of
+from gvm_api.rounds import usual_width
 from gvm_api.spec import JobSpec
 from gvm_api.trial import PROBE_PROMPTS, PROBE_SAMPLES, Probe, Quantiles, Responses
 from gvm_trainer.engine.collective import Collective
@@ -84,8 +85,9 @@ async def _pool(groups: Sequence[Group], collective: Collective) -> Pool:
 
 
 def _width(spec: JobSpec) -> int:
-    """The job's own samples per prompt if it samples in groups."""
-    width = round(spec.allocation.samples_per_prompt)
+    """The size of the job's groups, if it samples in groups."""
+    size = spec.allocation.samples_per_prompt
+    width = usual_width(spec, size) if spec.allocation.selects else round(size)
     return width if width > 1 else _USUAL_WIDTH
 
 

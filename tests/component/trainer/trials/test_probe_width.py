@@ -1,0 +1,20 @@
+"""The probe compares single samples with the groups that the job really draws."""
+
+import pytest
+
+from gvm_api.spec import JobSpec
+from gvm_trainer.trials.probe import _width
+
+
+@pytest.mark.parametrize(
+    ("algorithm", "policy", "per_prompt", "width"),
+    [("grpo", "gvm_select", 0.5, 4), ("grpo", "uniform", 16, 16), ("raftpp", "gvm_select", 0.125, 8)],
+)
+def test_the_width_is_that_of_the_job_s_groups_or_else_eight(algorithm, policy, per_prompt, width):
+    job = {
+        "model": {"path": "policy"},
+        "dataset": {"path": "train.jsonl"},
+        "algorithm": {"name": algorithm},
+        "allocation": {"policy": policy, "samplesPerPrompt": per_prompt},
+    }
+    assert _width(JobSpec.model_validate(job)) == width
