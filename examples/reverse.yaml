@@ -8,6 +8,7 @@ spec:
   dataset:
     path: examples/reverse/train.jsonl
     useChatTemplate: false
+    maxPromptTokens: 64
     promptTemplate: "Reverse the words.\npen hill cup => cup hill pen\nsea fox => fox sea\nant bell car day => day car bell ant\n{prompt} =>"
   reward: {type: exact}
   algorithm: {name: grpo, maxIterations: 48, promptsPerIteration: 128, updatesPerIteration: 1, replay: {responsesPerIteration: 0}}

@@ -89,7 +89,7 @@ def plan(
     field that would make it fit, and exits with 2.
 
     For a job that requests no GPUs, it estimates memory and disk space on CPUs, and
-    compares them with this machine's.
+    compares them with this machine's. The lengths then default to their limits.
 
     Example: gvm plan job.yaml --gpu H100
     """
@@ -106,7 +106,9 @@ def plan(
     _check_lengths(job.spec, prompt_tokens, response_tokens)
     spec = job.spec
     if is_on_cpus:
-        _plan_on_cpus(spec, shape, as_json=as_json)
+        prompt_tokens = prompt_tokens or spec.dataset.max_prompt_tokens
+        response_tokens = response_tokens or spec.longest_sequence - spec.dataset.max_prompt_tokens
+        _plan_on_cpus(spec, shape, prompt_tokens + response_tokens, as_json=as_json)
         return
     default = default_assumptions(spec)
     assumed = Assumptions(
@@ -158,9 +160,10 @@ def _teacher_shape(spec: JobSpec, folder: str | None) -> ModelShape | None:
         return model_shape(read_configuration(teacher, option="--teacher"))
 
 
-def _plan_on_cpus(spec: JobSpec, shape: ModelShape, *, as_json: bool) -> None:
-    estimated, room = estimate_on_cpus(spec, shape), Room(memory=memory_here(), disk=shutil.disk_usage(".").free)
-    problems = cpu_faults(spec, shape, room)
+def _plan_on_cpus(spec: JobSpec, shape: ModelShape, sequence_tokens: int, *, as_json: bool) -> None:
+    estimated = estimate_on_cpus(spec, shape, sequence_tokens)
+    room = Room(memory=memory_here(), disk=shutil.disk_usage(".").free)
+    problems = cpu_faults(spec, shape, room, sequence_tokens)
     if as_json:
         typer.echo(json.dumps(tables.cpu_object(shape, estimated, room, problems)))
     else:
@@ -173,8 +176,9 @@ def _plan_on_cpus(spec: JobSpec, shape: ModelShape, *, as_json: bool) -> None:
         print_table(console, "peak memory", tables.cpu_table(estimated.memory, room.memory))
         print_table(console, "disk space", tables.cpu_table(estimated.disk, room.disk))
         console.print(
-            "These are estimates for sequences of full length; shorter ones need less memory. Not counted: the data, "
-            "saved samples, the model's download. Time on CPUs is not estimated.",
+            f"These are estimates for sequences of {sequence_tokens:,} tokens. Shorter ones need less memory; give "
+            "their lengths with --prompt-tokens and --response-tokens. Not counted: the data, saved samples, the "
+            "model's download. Time on CPUs is not estimated.",
             soft_wrap=False,
         )
     if problems:

@@ -47,15 +47,17 @@ class CpuEstimate:
         return self.needs.memory - self.memory[_LIBRARIES] - self.memory[_COPY]
 
 
-def estimate_on_cpus(spec: JobSpec, shape: ModelShape) -> CpuEstimate:
-    """What the job needs if its micro-batches are full of sequences of full length."""
+def estimate_on_cpus(spec: JobSpec, shape: ModelShape, sequence_tokens: int | None = None) -> CpuEstimate:
+    """What the job needs if its sequences have a mean of `sequence_tokens`, or else their full length."""
     value_bytes = resolved.value_bytes(spec.model, on_gpu=False)
     num_servers, num_learners = spec.rollout.replicas, spec.learner.replicas * spec.learner.processes_per_node
     # What is offloaded stays in the same memory.
     per_learner = learner_memory(
         _with_learner(spec, offload="none", offload_activations=None), shape, value_bytes=value_bytes
     )
-    filled = min(1.0, _most_tokens_per_update(spec) / spec.learner.micro_batch_tokens)
+    filled = min(
+        1.0, _tokens_per_update(spec, sequence_tokens or spec.longest_sequence) / spec.learner.micro_batch_tokens
+    )
     per_learner = replace(per_learner, activations=round(filled * per_learner.activations))
     cache = {entry.get("name"): entry.get("value") for entry in spec.rollout.env}.get(_CACHE)
     memory = {f"learner: {name}": num_learners * size for name, size in per_learner.parts().items()} | {
@@ -74,12 +76,14 @@ def estimate_on_cpus(spec: JobSpec, shape: ModelShape) -> CpuEstimate:
     return CpuEstimate(memory=memory, disk=disk)
 
 
-def cpu_faults(spec: JobSpec, shape: ModelShape, room: Room) -> list[str]:
+def cpu_faults(spec: JobSpec, shape: ModelShape, room: Room, sequence_tokens: int | None = None) -> list[str]:
     """One line for each thing that does not fit, with the fields that help."""
-    needs, lines = estimate_on_cpus(spec, shape).needs, []
+    needs, lines = estimate_on_cpus(spec, shape, sequence_tokens).needs, []
     if needs.memory > room.memory:
         helping = (
-            fix for fix, lean in _memory_remedies(spec) if estimate_on_cpus(lean, shape).needs.memory <= room.memory
+            fix
+            for fix, lean in _memory_remedies(spec)
+            if estimate_on_cpus(lean, shape, sequence_tokens).needs.memory <= room.memory
         )
         lines.append(
             f"spec.learner: the run needs up to {needs.memory / GB:.1f} GB of memory, but this machine has "
@@ -93,13 +97,13 @@ def cpu_faults(spec: JobSpec, shape: ModelShape, room: Room) -> list[str]:
     return lines
 
 
-def _most_tokens_per_update(spec: JobSpec) -> int:
+def _tokens_per_update(spec: JobSpec, sequence_tokens: int) -> int:
     """With a budget in tokens the number of samples is open, so the micro-batch is taken to be full."""
     if spec.allocation.tokens_per_prompt:
         return spec.learner.micro_batch_tokens
     num_samples = math.ceil(spec.algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt)
     num_samples += spec.num_replayed(num_samples=num_samples)
-    return math.ceil(num_samples / spec.algorithm.updates_per_iteration) * spec.longest_sequence
+    return math.ceil(num_samples / spec.algorithm.updates_per_iteration) * sequence_tokens
 
 
 def _memory_remedies(spec: JobSpec) -> Iterator[tuple[str, JobSpec]]:

@@ -452,6 +452,19 @@ def test_a_job_without_gpus_gets_its_memory_and_disk_space(monkeypatch: pytest.M
     assert plan["disk"]["final model"] == pytest.approx(weights, rel=0.01)
 
 
+def test_the_readme_s_job_fits_a_laptop_and_needs_less_for_shorter_sequences(tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr("gvm_cli.plan.command.memory_here", lambda: 16 * 2**30)
+    (tmp_path / "config.json").write_text(json.dumps(SMOLLM2))
+
+    def activations(*options):
+        done = planned(str(ROOT / "examples/reverse.yaml"), "--model", str(tmp_path), "--json", *options)
+        assert done.exit_code == 0, done.output
+        return json.loads(done.stdout)["memory"]["learner: activations"]
+
+    assert activations("--prompt-tokens=32", "--response-tokens=4") == pytest.approx(activations() / 2)
+    assert activations("--prompt-tokens=10") == pytest.approx(activations() / 4)
+
+
 def test_estimates_on_cpus_are_near_what_runs_of_smollm2_took() -> None:
     shape = model_shape(SMOLLM2)
     assert estimate_on_cpus(word_problems(), shape).needs.memory == pytest.approx(14 * 2**30, rel=0.1)
