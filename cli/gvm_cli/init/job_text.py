@@ -25,7 +25,7 @@ _COMMENTS = {
     "learner.replicas": "nodes",
     "learner.processesPerNode": "one per GPU",
     "learner.adamEpsilon": "the default of 1e-8 is close to the gradients",
-    "learner.maxGradNorm": "corresponds to 1 in TRL and verl",
+    "learner.maxGradNorm": "TRL's 1, if responses use a quarter of their limit",
     "learner.reduceOncePerUpdate": "saves traffic between GPUs, costs memory",
     "learner.gradientCheckpointing": "saves memory, costs time",
     "weightSync.backend": "from GPU to GPU; use http if NCCL cannot connect the pods",

@@ -28,8 +28,8 @@ _TERMS = (
     (
         "tokens without gradient",
         "Generated tokens of responses that moved no weight: not judged, rejected under RAFT, with an advantage of 0 "
-        "as in a GRPO group with equal rewards, masked, or in a skipped update. With a fitted baseline nearly every "
-        "response has some gradient, however small, and is paid for in training instead.",
+        "as in a GRPO group with equal rewards, masked, or in a skipped update. With a fitted baseline and cost: "
+        "total, they are mostly rejected responses that were left out at random to save training.",
     ),
     (
         "replayed responses",

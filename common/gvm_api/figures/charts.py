@@ -81,7 +81,8 @@ CHARTS = (
         on_page="entropy",
         in_report="entropy",
         title="Entropy of the policy",
-        caption="It falls slowly as the model becomes more certain. Near 0, all samples of a prompt are alike.",
+        caption="Measured on the responses that were trained on. It falls slowly as the model becomes more certain. "
+        "Near 0, all samples of a prompt are alike.",
         unit="nats / token",
         series=(Series("entropy", "entropy"),),
     ),
@@ -457,7 +458,7 @@ SIZES = PlanChart(
     in_report="sample_size_by_accept_rate",
     title="Samples by difficulty",
     caption="Prompts of the last iteration. Hard prompts that can still be solved should be above the mean, and solved "
-    "ones at 0 or 1.",
+    "ones below it.",
     x="estimated acceptance rate",
     y="samples per prompt",
 )

@@ -14,8 +14,9 @@ from gvm_api.iteration import IterationRecord
 
 UNCHANGED = "no update was made; the model is unchanged"
 LEGEND = (
-    "accuracy is measured on held-out prompts; reward, len (tokens) and entropy are\n"
-    "means over the training samples; gradient: share of sampled groups that gave one"
+    "accuracy is measured on held-out prompts; reward and len (tokens) are means\n"
+    "over the training samples, and entropy only over those that were trained on;\n"
+    "gradient: share of sampled groups that gave one"
 )
 _BEFORE = "before training"
 _NUM_STAGES = 3
