@@ -2,41 +2,54 @@
 
 from collections.abc import Iterator
 
+from gvm_api.job_file.training_warnings import allocation_advice
 from gvm_api.rounds import usual_width
 from gvm_api.spec import BUILT_IN, DataSpec, JobSpec, PolicyFacts
 
-_MIN_VISITS = 2
+MIN_VISITS = 2
 """With fewer visits per prompt, most choices are among prompts about which nothing is known."""
 
 
 def efficiency_advice(spec: JobSpec, *, asks_hub: bool) -> Iterator[str]:
-    """One line if the GPUs take turns, and one if prompts come back too rarely."""
+    """One line each if the allocation is not the recommended one, GPUs take turns, or prompts come back too rarely."""
+    counts = [_num_rows(data, asks_hub=asks_hub) for data in spec.dataset.sets] if _needs_repeats(spec) else []
+    num_prompts = max(0, sum(filter(None, counts)) - _num_held_out(spec))
+    if not (_predicts_for_raft(spec) and _are_visits_rare(spec, num_prompts)):
+        yield from filter(None, [allocation_advice(spec)])
+    elif spec.allocation.cost != "total":
+        yield "policy gvm suits RAFT on prompts that rarely come back; set allocation.cost: total with it"
     has_gpus = spec.rollout.resources.num_gpus and spec.learner.resources.num_gpus
     if has_gpus and not spec.rollout.colocate and not spec.algorithm.max_staleness:
         fix = "algorithm.maxStaleness: 1 overlaps them"
         if spec.allocation.schedule == "two_stage":
             fix = "two_stage cannot overlap them, but rollout.colocate lets both use all GPUs of a node"
         yield f"the GPUs of servers and learner take turns, so one side is always idle; {fix}"
-    if not _needs_repeats(spec):
-        return
-    counts = [_num_rows(data, asks_hub=asks_hub) for data in spec.dataset.sets]
-    if advice := repeats_advice(spec, max(0, sum(filter(None, counts)) - _num_held_out(spec))):
+    if advice := repeats_advice(spec, num_prompts):
         yield advice
-    elif has_gpus and None in counts:
+    elif has_gpus and None in counts and not _predicts_for_raft(spec):
         yield (
-            f"the data's size is not known here; with more than {_num_visits(spec) / _MIN_VISITS:,.0f} rows, prompts "
+            f"the data's size is not known here; with more than {_num_visits(spec) / MIN_VISITS:,.0f} rows, prompts "
             f"come back too rarely for allocation to help; {_fix(spec)}"
         )
 
 
 def repeats_advice(spec: JobSpec, num_prompts: int) -> str:
     """The line about prompts that come back too rarely, or an empty one."""
-    if not _needs_repeats(spec) or _num_visits(spec) >= _MIN_VISITS * num_prompts:
+    if not _are_visits_rare(spec, num_prompts) or _predicts_for_raft(spec):
         return ""
     return (
         f"prompts come back too rarely for allocation to help much ({_num_visits(spec) / num_prompts:.2g} visits each "
         f"for {num_prompts:,} prompts); {_fix(spec)}"
     )
+
+
+def _are_visits_rare(spec: JobSpec, num_prompts: int) -> bool:
+    return _needs_repeats(spec) and _num_visits(spec) < MIN_VISITS * num_prompts
+
+
+def _predicts_for_raft(spec: JobSpec) -> bool:
+    """Whether the job has the only design that has beaten small groups without repeats or known rates."""
+    return spec.algorithm.family == "raft" and spec.allocation.policy == "gvm" and spec.predicts_accept_rates
 
 
 def _needs_repeats(spec: JobSpec) -> bool:
@@ -54,7 +67,10 @@ def _num_visits(spec: JobSpec) -> float:
 
 def _fix(spec: JobSpec) -> str:
     policy = "" if spec.allocation.selects else ", with policy gvm_select"
-    return f"if you have known rates from a column or an earlier run, set allocation.knownRates{policy}"
+    fix = f"if you have known rates from a column or an earlier run, set allocation.knownRates{policy}"
+    if spec.algorithm.family == "raft" and spec.allocation.selects:
+        return f"{fix}; otherwise RAFT does better with policy gvm, which predicts them (docs/convergence.md)"
+    return fix
 
 
 def _num_held_out(spec: JobSpec) -> int:

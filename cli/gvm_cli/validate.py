@@ -5,7 +5,6 @@ from typing import Annotated
 
 import typer
 
-from gvm_api.job_file.training_warnings import allocation_advice
 from gvm_cli.job_advice import efficiency_advice
 from gvm_cli.job_argument import JobFile, Overrides, read_here
 from gvm_cli.job_checks import STATIC_CHECKS, Static, check_job, is_static, warn
@@ -36,5 +35,5 @@ def validate(
         typer.echo(f"not tried: the prompts, rewards and tools, because {cause} skips the dry run", err=True)
     typer.echo(f"{file}: OK ({job.metadata.name})")
     asks_hub = not is_static(static)
-    for advice in filter(None, [allocation_advice(job.spec), *efficiency_advice(job.spec, asks_hub=asks_hub)]):
+    for advice in efficiency_advice(job.spec, asks_hub=asks_hub):
         typer.echo(f"gvm: advice: {advice}", err=True)

@@ -6,7 +6,7 @@ from gvm_api.load import InvalidJobError, validate_job
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.spec.training import MAX_PROMPTS, WITH_BASELINES
 from gvm_api.trial import Forecast, Probe
-from gvm_cli.job_advice import repeats_advice
+from gvm_cli.job_advice import MIN_VISITS, repeats_advice
 
 _WORTH_IT = 1.15
 """With a smaller ceiling, choosing prompts does not pay."""
@@ -42,12 +42,12 @@ def advise(job: GVMTrainingJob, probe: Probe) -> Advice:
     if policy != "uniform" and spec.allocation.known_rates is not None:
         policy, per_prompt = "gvm_select", _SELECTED
         reasons = ["the known rates find the prompts that are worth a sample"]
-    elif policy == "gvm" and num_samples * algorithm.max_iterations >= probe.num_training_prompts:
+    elif policy == "gvm" and num_samples * algorithm.max_iterations >= MIN_VISITS * probe.num_training_prompts:
         policy, per_prompt = "gvm_select", _SELECTED
         reasons = ["prompts come back in this run, so their own results find those that are worth a sample"]
     elif policy == "gvm":
         reasons.append(
-            "this run samples most prompts at most once; prefer gvm_select for a longer one, or with known rates"
+            "this run samples most prompts less than twice; prefer gvm_select for a longer one, or with known rates"
         )
     wanted = max(algorithm.updates_per_iteration, round(num_samples / per_prompt))
     num_prompts = min(wanted, probe.num_training_prompts, MAX_PROMPTS)
@@ -89,9 +89,11 @@ def _design(forecast: Forecast, *, keeps_groups: bool, is_raft: bool) -> tuple[s
     if forecast.realised.low > 1:
         return "gvm", forecast.share, "predicting the prompts' difficulty finds those that are worth a sample"
     if forecast.breadth.value < 1 and is_raft:
-        return "gvm_select", _SELECTED, "reading prompts is costly here; a run draws larger groups if that pays"
+        return "gvm", 0.5, "reading prompts is costly here; a run draws larger groups if that pays"
     if forecast.ceiling.value < _WORTH_IT:
         return "uniform", 1, "the prompts are too alike for a choice among them to pay"
+    if is_raft:
+        return "gvm", 0.5, "choosing prompts could pay, and predictions improve in a run, which stops them otherwise"
     return "gvm_select", _SELECTED, "choosing prompts could pay, but not by predictions; gvm_select needs none"
 
 

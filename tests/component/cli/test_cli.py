@@ -157,9 +157,26 @@ def wait_until(is_so: Callable[[], bool]) -> None:
 def test_validate_says_ok_and_names_the_job() -> None:
     result = CliRunner().invoke(app, ["validate", str(EXAMPLE)])
     assert (result.exit_code, result.stdout) == (0, f"{EXAMPLE}: OK (arithmetic)\n")
-    advice, repeats = result.stderr.splitlines()
-    assert "0.31 visits each for 8,192 prompts" in repeats
-    assert advice.startswith("gvm: advice: the recommended settings are allocation: {policy: gvm_select, cost: total")
+
+
+@pytest.mark.parametrize(
+    ("changes", "lines"),
+    [
+        ("allocation.cost=total", []),
+        ("allocation.cost=generated", ["policy gvm suits RAFT on prompts that rarely come back; set allocation.cost"]),
+        ("algorithm.maxIterations=400", ["the recommended settings are allocation: {policy: gvm_select, cost: total"]),
+        (
+            "allocation.policy=gvm_select allocation.cost=total",
+            [r"0.31 visits each for 8,192 prompts.*knownRates; otherwise RAFT does better with policy gvm"],
+        ),
+        ("algorithm.name=grpo", ["the recommended settings are", "too rarely.*knownRates, with policy gvm_select$"]),
+    ],
+)
+def test_validate_advises_gvm_only_for_raft_on_prompts_that_rarely_come_back(changes, lines) -> None:
+    options = [f"--set={change}" for change in changes.split()]
+    said = CliRunner().invoke(app, ["validate", str(EXAMPLE), "--static", *options]).stderr.splitlines()
+    advice = [line for line in said if line.startswith("gvm: advice: ")]
+    assert all(re.search(pattern, line) for pattern, line in zip(lines, advice, strict=True)), advice
 
 
 def test_render_prints_the_children_with_the_images_asked_for_and_no_token() -> None:

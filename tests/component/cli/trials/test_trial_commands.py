@@ -211,7 +211,9 @@ PAPER = GROUPS | {"spec/allocation": {"policy": "gvm_paper", "schedule": "two_st
     ("job", "probe", "expected"),
     [
         (GROUPS, probe_of(), ("gvm", 0.25, 2048, False)),
-        (GROUPS, probe_of(realised=1.05), ("gvm_select", 0.125, 4096, False)),
+        (GROUPS, probe_of(realised=1.05), ("gvm", 0.5, 1024, False)),
+        (GRPO, probe_of(realised=1.05), ("gvm_select", 0.125, 4096, True)),
+        (GROUPS, probe_of(num_training_prompts=30_000), ("gvm", 0.25, 2048, False)),
         (GROUPS, probe_of(ceiling=1.05, realised=0.9), ("uniform", 1, 512, False)),
         (GROUPS, probe_of(num_training_prompts=1000), ("gvm_select", 0.512, 1000, False)),
         (GROUPS, probe_of(num_training_prompts=20_000), ("gvm_select", 0.125, 4096, False)),
@@ -224,7 +226,7 @@ PAPER = GROUPS | {"spec/allocation": {"policy": "gvm_paper", "schedule": "two_st
         (GRPO, probe_of(), ("gvm", 0.25, 2048, True)),
         (GRPO | {"spec/algorithm/weights": "token_mean"}, probe_of(), ("gvm", 0.25, 2048, True)),
         (GRPO, probe_of(ceiling=1.05, realised=0.9), ("uniform", 1, 512, True)),
-        (GROUPS, probe_of(breadth=0.98, ceiling=1.05, realised=0.9), ("gvm_select", 0.125, 4096, False)),
+        (GROUPS, probe_of(breadth=0.98, ceiling=1.05, realised=0.9), ("gvm", 0.5, 1024, False)),
         (GRPO, probe_of(breadth=0.8), ("uniform", 8, 64, False)),
         (GROUPS, probe_of(breadth=0.8, ceiling=1.05, realised=0.9), ("uniform", 8, 64, False)),
     ],
@@ -255,7 +257,7 @@ def test_the_advice_says_what_else_has_to_change():
 
 @pytest.mark.parametrize(("visits", "is_too_rare"), [(0.5, True), (1.5, True), (2, False)])
 def test_the_advice_about_prompts_that_rarely_come_back_is_that_of_validate(visits, is_too_rare):
-    job = validate_job(job_with(GROUPS | {"spec/algorithm/maxIterations": 60}))
+    job = validate_job(job_with(GRPO | {"spec/algorithm/maxIterations": 60}))
     reasons = advise(job, probe_of(realised=1.05, num_training_prompts=round(60 * 512 / visits))).reasons
     assert (f"too rarely for allocation to help much ({visits} visits" in reasons[-1]) == is_too_rare
 
