@@ -65,9 +65,10 @@ def _read(saved: Any) -> SampledBatch:
 
 
 def _read_group(saved: dict[str, Any]) -> Group:
+    """JSON has no NaN, so an unknown estimate is null or the text "NaN"."""
     return Group(
         **saved
-        | {name: np.nan for name in ("accept_rate", "grad_norm") if saved[name] is None}
+        | {name: np.nan if saved[name] is None else float(saved[name]) for name in ("accept_rate", "grad_norm")}
         | {
             "prompt": Prompt(**saved["prompt"] | {"token_ids": tuple(saved["prompt"]["token_ids"])}),
             "rule": saved["rule"] and StoppingRule.model_validate(saved["rule"]),

@@ -104,9 +104,7 @@ class Sequential(Schedule):
         return SamplingPlan(
             iteration=requests.iteration,
             policy_version=requests.policy_version,
-            groups=groups_with_rules(
-                prompts, answer, settings.predicted_rates, has_norms=self.spec.allocation.sketches_gradients
-            ),
+            groups=groups_with_rules(prompts, answer, settings.predicted_rates, has_norms=self.spec.sketches_gradients),
             rules=rules,
             expected_sizes=answer.expected_sizes,
             figures=figures,
