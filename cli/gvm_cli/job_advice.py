@@ -14,10 +14,7 @@ def efficiency_advice(spec: JobSpec, *, asks_hub: bool) -> Iterator[str]:
     """One line each if the allocation is not the recommended one, GPUs take turns, or prompts come back too rarely."""
     counts = [_num_rows(data, asks_hub=asks_hub) for data in spec.dataset.sets] if _needs_repeats(spec) else []
     num_prompts = max(0, sum(filter(None, counts)) - _num_held_out(spec))
-    if not (_predicts_for_raft(spec) and _are_visits_rare(spec, num_prompts)):
-        yield from filter(None, [allocation_advice(spec)])
-    elif spec.allocation.cost != "total":
-        yield "policy gvm suits RAFT on prompts that rarely come back; set allocation.cost: total with it"
+    yield from _policy_advice(spec, num_prompts, is_counted=None not in counts)
     has_gpus = spec.rollout.resources.num_gpus and spec.learner.resources.num_gpus
     if has_gpus and not spec.rollout.colocate and not spec.algorithm.max_staleness:
         fix = "algorithm.maxStaleness: 1 overlaps them"
@@ -28,7 +25,7 @@ def efficiency_advice(spec: JobSpec, *, asks_hub: bool) -> Iterator[str]:
         yield advice
     elif has_gpus and None in counts and not _predicts_for_raft(spec):
         yield (
-            f"the data's size is not known here; with more than {_num_visits(spec) / MIN_VISITS:,.0f} rows, prompts "
+            f"the data's size is not known here; with more than {_most_prompts(spec):,.0f} rows, prompts "
             f"come back too rarely for allocation to help; {_fix(spec)}"
         )
 
@@ -43,12 +40,26 @@ def repeats_advice(spec: JobSpec, num_prompts: int) -> str:
     )
 
 
+def _policy_advice(spec: JobSpec, num_prompts: int, *, is_counted: bool) -> Iterator[str]:
+    if _predicts_for_raft(spec) and _are_visits_rare(spec, num_prompts):
+        if spec.allocation.cost != "total":
+            yield "policy gvm suits RAFT on prompts that rarely come back; set allocation.cost: total with it"
+    elif _predicts_for_raft(spec) and not is_counted:
+        yield f"unless the data has more than {_most_prompts(spec):,.0f} rows, {allocation_advice(spec)}"
+    elif advice := allocation_advice(spec):
+        yield advice
+
+
+def _most_prompts(spec: JobSpec) -> float:
+    return _num_visits(spec) / MIN_VISITS
+
+
 def _are_visits_rare(spec: JobSpec, num_prompts: int) -> bool:
-    return _needs_repeats(spec) and _num_visits(spec) < MIN_VISITS * num_prompts
+    return _needs_repeats(spec) and num_prompts > _most_prompts(spec)
 
 
 def _predicts_for_raft(spec: JobSpec) -> bool:
-    """Whether the job has the only design that has beaten small groups without repeats or known rates."""
+    """Whether the job is RAFT with predicted rates, which beat small groups without repeats or known rates."""
     return spec.algorithm.family == "raft" and spec.allocation.policy == "gvm" and spec.predicts_accept_rates
 
 
@@ -69,7 +80,7 @@ def _fix(spec: JobSpec) -> str:
     policy = "" if spec.allocation.selects else ", with policy gvm_select"
     fix = f"if you have known rates from a column or an earlier run, set allocation.knownRates{policy}"
     if spec.algorithm.family == "raft" and spec.allocation.selects:
-        return f"{fix}; otherwise RAFT does better with policy gvm, which predicts them (docs/convergence.md)"
+        return f"{fix}; otherwise RAFT may do better with policy gvm, which predicts them (docs/convergence.md)"
     return fix
 
 

@@ -93,7 +93,7 @@ def _design(forecast: Forecast, *, keeps_groups: bool, is_raft: bool) -> tuple[s
     if forecast.ceiling.value < _WORTH_IT:
         return "uniform", 1, "the prompts are too alike for a choice among them to pay"
     if is_raft:
-        return "gvm", 0.5, "choosing prompts could pay, and predictions improve in a run, which stops them otherwise"
+        return "gvm", 0.5, "predictions may improve during training; if they do not, the run turns them off"
     return "gvm_select", _SELECTED, "choosing prompts could pay, but not by predictions; gvm_select needs none"
 
 

@@ -167,8 +167,9 @@ def test_validate_says_ok_and_names_the_job() -> None:
         ("algorithm.maxIterations=400", ["the recommended settings are allocation: {policy: gvm_select, cost: total"]),
         (
             "allocation.policy=gvm_select allocation.cost=total",
-            [r"0.31 visits each for 8,192 prompts.*knownRates; otherwise RAFT does better with policy gvm"],
+            [r"0.31 visits each for 8,192 prompts.*knownRates; otherwise RAFT may do better with policy gvm"],
         ),
+        ("dataset.path=org/data", ["unless the data has more than 1,280 rows, the recommended settings are"]),
         ("algorithm.name=grpo", ["the recommended settings are", "too rarely.*knownRates, with policy gvm_select$"]),
     ],
 )
