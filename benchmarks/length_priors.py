@@ -28,6 +28,7 @@ def use_length_priors() -> None:
 
     def noting_sources(world: LoggedWorld, *arguments: Any) -> Any:
         prompts = batch(world, *arguments)
+        assert prompts.prompt_tokens is not None
         fifths = np.digitize(prompts.prompt_tokens, np.quantile(world.pool.prompt_tokens, [0.2, 0.4, 0.6, 0.8]))
         sources.update(zip(prompts.ids, map(str, fifths), strict=True))
         return prompts
