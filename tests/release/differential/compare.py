@@ -20,7 +20,14 @@ import inputs
 
 ROOT, PROBE = Path(__file__).resolve().parents[3], Path(__file__).resolve().with_name("probe.py")
 BUILD = ROOT / "build/releases"
-RELEASES = {"0.1.0": "044feada", "0.2.0": "2228db17", "0.4.0": "b76bca0a", "0.5.0": "aa86fae7", "0.6.0": "2e840309"}
+RELEASES = {
+    "0.1.0": "044feada",
+    "0.2.0": "2228db17",
+    "0.4.0": "b76bca0a",
+    "0.5.0": "aa86fae7",
+    "0.6.0": "2e840309",
+    "0.7.0": "c27b528d",
+}
 WITHOUT_TOOLS = ("0.1.0", "0.2.0")
 FORMER_PACKAGES = ["pebble==5.2.3"]
 KINDS = ("signatures", "calls", "rows", "answers")
