@@ -16,7 +16,7 @@ from zlib import crc32
 
 import torch
 from peft import LoraConfig, get_peft_model_state_dict, inject_adapter_in_model
-from peft.tuners.lora import LoraLayer
+from peft.tuners.lora import Linear as LoraLinear
 from safetensors.torch import save_file
 from torch import Tensor, nn
 from transformers import PreTrainedModel
@@ -25,6 +25,7 @@ from transformers.pytorch_utils import Conv1D
 from gvm_api.errors import SpecError
 from gvm_api.spec import LoraSpec, ModelSpec
 from gvm_host.model_source import base_name
+from gvm_trainer.engine.model.adapted_linear import round_once
 from gvm_trainer.engine.model.language_part import is_other_part
 
 _NAME = "default"
@@ -74,6 +75,8 @@ def add_adapter(model: PreTrainedModel, spec: LoraSpec) -> None:
         task_type="CAUSAL_LM",
     )
     inject_adapter_in_model(config, model, adapter_name=_NAME)
+    for _, layer in _layers(model):
+        round_once(layer)
 
 
 def _is_router(layer: nn.Module) -> bool:
@@ -103,7 +106,7 @@ def weights(model: nn.Module, *, trained_only: bool = False) -> Iterator[Weight]
             yield Weight(name.replace(".base_layer.", "."), (parameter,), parameter.detach)
 
 
-def _matrices(layers: dict[str, LoraLayer]) -> Iterator[Weight]:
+def _matrices(layers: dict[str, LoraLinear]) -> Iterator[Weight]:
     for name, layer in layers.items():
         left, right = _update_factors(layer)
         yield right._replace(name=f"{name}.lora_A")
@@ -162,20 +165,20 @@ def rounded(values: Tensor, dtype: torch.dtype, *, seed: int) -> Tensor:
     return (values.view(torch.int32) + noise).bitwise_and_(-1 << 16).view(torch.float32).to(dtype)
 
 
-def _layers(model: nn.Module) -> Iterator[tuple[str, LoraLayer]]:
-    return ((name, module) for name, module in model.named_modules() if isinstance(module, LoraLayer))
+def _layers(model: nn.Module) -> Iterator[tuple[str, LoraLinear]]:
+    return ((name, module) for name, module in model.named_modules() if isinstance(module, LoraLinear))
 
 
-def _factors(layer: LoraLayer) -> tuple[nn.Parameter, nn.Parameter, float]:
+def _factors(layer: LoraLinear) -> tuple[nn.Parameter, nn.Parameter, float]:
     A, B = (matrices[_NAME].get_parameter("weight") for matrices in (layer.lora_A, layer.lora_B))
     return A, B, float(layer.scaling[_NAME])
 
 
-def _update_factors(layer: LoraLayer) -> tuple[Weight, Weight]:
+def _update_factors(layer: LoraLinear) -> tuple[Weight, Weight]:
     """Two matrices, both without a name, whose product is added to the layer's weight."""
     A, B, scale = _factors(layer)
     left, right = Weight("", (B,), partial(_scale_matrix, B, scale)), Weight("", (A,), A.detach)
-    if getattr(layer, "fan_in_fan_out", False):  # it stores Wᵀ
+    if layer.fan_in_fan_out:  # it stores Wᵀ
         return _transposed(right), _transposed(left)
     return left, right
 
