@@ -67,6 +67,7 @@ class Learner:
 
     device = torch.device("cpu")
     warnings = ()
+    shares_prefixes = False
 
     def __init__(self, update: Callable[[], None], send: Callable[[], None], config: PretrainedConfig) -> None:
         self._update, self._send = update, send

@@ -58,9 +58,10 @@ def counted_and_planned(spec: JobSpec, run_dir: Path) -> tuple[float, float]:
     size = spec.allocation.samples_per_prompt
     num_sampled = len(iterations) * spec.algorithm.prompts_per_iteration * size / usual_width(spec, size)
     assumed = Assumptions(
-        prompt_tokens=round(sum(line["work"]["prefilled"] for line in iterations) / num_sampled),
+        prompt_tokens=round(sum(line["tokens_prompt_main"] for line in iterations) / num_sampled),
         response_tokens=round(sum(line["response_tokens_mean"] for line in iterations) / len(iterations)),
         accept_rate=sum(line["accept_rate"] for line in iterations) / len(iterations),
     )
     counted = sum(line["work"]["trained"] + line["work"]["replayed"] for line in iterations) / len(iterations)
-    return counted, workload(spec, model_shape(read_configuration(spec.model)), assumed, value_bytes=4).tokens_trained
+    planned = workload(spec, model_shape(read_configuration(spec.model)), assumed, value_bytes=4)
+    return counted, planned.tokens_trained - planned.tokens_shared

@@ -31,6 +31,27 @@ of server and client. Fitted to models of 0.8, 135 and 360 million parameters.""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class Sharing:
+    """How far a job's servers and learner compute a shared prefix only once."""
+
+    block_size: int
+    """The servers share whole blocks of this many tokens. 0 if they have no prefix cache."""
+    longest_trained: int
+    """The learner shares prompts of up to this many tokens. 0 if it shares nothing."""
+
+    @classmethod
+    def of(cls, spec: JobSpec, config: Mapping[str, Any], *, in_training: bool) -> Self:
+        """That of a job whose model has this config.json. `in_training` is whether its learner can share prefixes."""
+        # vLLM caches the states of linear attention only in very large blocks on GPUs, and not at all on CPUs.
+        has_linear_attention = "linear_num_key_heads" in (config.get("text_config") or config)
+        return cls(
+            block_size=0 if has_linear_attention else resolved.cache_block_size(spec.rollout),
+            # A micro-batch must have room for a second copy of the prompt, which counts as an eighth.
+            longest_trained=spec.learner.micro_batch_tokens * 8 // 9 if in_training else 0,
+        )
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class Prices:
     """Costs of a token, in generated tokens.
 
@@ -41,6 +62,9 @@ class Prices:
     """One forward pass: a prompt on a server or for the predictor, or a response that the learner scores."""
     trained: float
     """All passes of an update, for tokens of prompts and of responses alike."""
+    sharing: Sharing | None = None
+    """Which tokens are paid for only once. None in a run that a release before 0.8.0 started: it pays for a whole
+    prompt once per stage of sampling, and again with every response that the learner reads."""
 
     def of(self, *, generated: float = 0.0, prefilled: float = 0.0, trained: float = 0.0) -> float:
         """The total cost of these tokens."""

@@ -176,7 +176,7 @@ class Work(Figures):
     """Prompt tokens that the learner read to predict acceptance rates."""
 
     prefilled: int = 0
-    """Tokens that the servers read: a sampled prompt once per stage, and what tools returned."""
+    """Tokens of prompts and tool results that the servers read, apart from those in their prefix cache."""
 
     generated: int = 0
     """Tokens that the servers sampled."""
@@ -606,6 +606,10 @@ class IterationRecord(Synced, RetryCounts, Updated, Replayed, Planned, Sampled, 
 
     tokens_total: int | None = None
     """Response tokens since the start of the run, without evaluations."""
+
+    accounting: str | None = None
+    """shared_prefixes if `work` counts a shared prefix only as often as it is computed. Null if a release before 0.8.0
+    started the run, which counts it for every prompt and response. Costs of the two kinds cannot be compared."""
 
     work: Work | None = None
     """Tokens of the iteration by the kind of pass. Null in runs of releases before 0.4.0."""

@@ -3,12 +3,25 @@
 from typing import Literal
 
 from gvm_api.spec import LearnerSpec, ModelSpec
+from gvm_api.spec.roles import RolloutSpec
 
 Dtype = Literal["float32", "bfloat16"]
 
 CPU_BLOCK_SIZE = 32
 """Tokens per block of a CPU server's prefix cache, which shares only whole blocks. It is the smallest size that vLLM
 supports there; with vLLM's default of 128, the samples of a short prompt would never share a prefill."""
+GPU_BLOCK_SIZE = 16
+"""The same on a GPU, where it is vLLM's default."""
+
+
+def cache_block_size(rollout: RolloutSpec) -> int:
+    """Tokens per block of the servers' prefix cache. 0 if it is switched off."""
+    args = {name.replace("_", "-"): str(value).lower() for name, value in rollout.engine_args.items()}
+    if args.get("enable-prefix-caching") == "false" or args.get("no-enable-prefix-caching") == "true":
+        return 0
+    if args.get("block-size", "").isdecimal():
+        return max(int(args["block-size"]), 1)
+    return GPU_BLOCK_SIZE if rollout.resources.num_gpus else CPU_BLOCK_SIZE
 
 
 def dtype(model: ModelSpec, *, on_gpu: bool) -> Dtype:

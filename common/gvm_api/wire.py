@@ -194,6 +194,22 @@ class Plan(Contract):
     num_at_cap: Count
 
 
+class PromptWork(Contract):
+    """The tokens that sampling each prompt adds to an iteration. A template that others have too adds none."""
+
+    prefilled_once: tuple[Count, ...]
+    """On a server, for the prompt's first sample only."""
+
+    prefilled_each: tuple[Count, ...]
+    """On a server, for every sample."""
+
+    trained_once: tuple[Count, ...]
+    """In an update, if any of the prompt's responses is trained on."""
+
+    trained_each: tuple[Count, ...]
+    """In an update, for every response that is trained on."""
+
+
 class SampleCosts(Contract):
     """What a sample costs besides its generated tokens, in generated tokens."""
 
@@ -205,6 +221,9 @@ class SampleCosts(Contract):
 
     prompt_tokens: tuple[Count, ...]
     """The length of each prompt."""
+
+    prompt_work: PromptWork | None = _omitted_if_default(None)
+    """Without it, a whole prompt is prefilled once, and trained on with each response."""
 
     rejected_share: Rate = 1.0
     """With a fitted baseline, the share of rejected responses that are trained on."""
@@ -277,12 +296,12 @@ class RulesRequest(Mutation):
             )
         for known in zip(self.prompt_ids, self.known_accepted, self.known_samples, strict=False):
             _check_known(*known)
-        if self.costs is not None and len(self.costs.prompt_tokens) != m:
-            raise SpecError(
-                "costs.promptTokens",
-                f"has {len(self.costs.prompt_tokens)} entries for {m} prompts",
-                "give one for each",
-            )
+        if (costs := self.costs) is not None:
+            work = costs.prompt_work.model_dump(by_alias=True) if costs.prompt_work else {}
+            columns = {"promptTokens": costs.prompt_tokens} | {f"promptWork.{name}": work[name] for name in work}
+            for name, tokens in columns.items():
+                if len(tokens) != m:
+                    raise SpecError(f"costs.{name}", f"has {len(tokens)} entries for {m} prompts", "give one for each")
         return self
 
 

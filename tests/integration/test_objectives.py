@@ -97,7 +97,7 @@ def test_a_teacher_that_equals_the_policy_changes_no_weight(runs):
 def test_the_cost_counts_the_teachers_tokens(runs):
     line = metrics(runs / "taught")[-1]
     work = line["work_total"]
-    assert work["teacher"] == work["teacher_scaled"] == work["prefilled"] + work["generated"]
+    assert work["teacher"] == work["teacher_scaled"] == work["trained"] > 0
     assert line["cost_total"]["teacher"] == pytest.approx(work["teacher"] * line["prices"]["prefilled"])
     assert line["no_gradient_token_fraction"] == 0
     assert "teacher" not in metrics(runs / "own")[-1]["cost_total"]

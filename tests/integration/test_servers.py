@@ -26,20 +26,23 @@ import pytest
 import torch
 from drawn_samples import rollout_of
 from listed_weights import ListedWeights
+from prometheus_client.parser import text_string_to_metric_families
 from tokenizers import Tokenizer, decoders, models, pre_tokenizers
 from transformers import AutoTokenizer, PreTrainedTokenizerFast, Qwen2Config, Qwen2ForCausalLM
 from vllm_servers import start_server
 
+from gvm_api.resolved import CPU_BLOCK_SIZE
 from gvm_api.spec import JobSpec, LoraSpec, RewardSpec
 from gvm_cli.run.ports import free_ports
 from gvm_operator.children.containers import ADAPTER_MIDDLEWARE
 from gvm_trainer.engine.model.adapter import add_adapter, weights
 from gvm_trainer.extensions.teacher.server import TeacherServer
+from gvm_trainer.records.prefix_cache import tokens_prefilled
 from gvm_trainer.rewards.response_text import ResponseText
 from gvm_trainer.rollouts import samples_api
 from gvm_trainer.rollouts.client import RolloutClient, RolloutError, SampleRequest, SamplingParams
 from gvm_trainer.rollouts.messages import Completion, NotDrawn, Stop
-from gvm_trainer.samples import Prompt, TrainingSample
+from gvm_trainer.samples import Group, Prompt, Rollout, TrainingSample
 from gvm_trainer.weight_sync import (
     FilesystemWeightSync,
     HttpWeightSync,
@@ -76,7 +79,7 @@ def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Servers]:
     save_policy(root / "policy")
     ports = free_ports(2)
     processes = [
-        start_server(root / "policy", port, backend, root / f"{backend}.log")
+        start_server(root / "policy", port, backend, root / f"{backend}.log", "--block-size", str(CPU_BLOCK_SIZE))
         for port, backend in zip(ports, ("gvm_http", "gvm_filesystem"), strict=True)
     ]
     urls = [f"http://127.0.0.1:{port}" for port in ports]
@@ -685,3 +688,42 @@ def test_a_sync_that_misses_weights_is_found_although_parity_holds(
     with pytest.raises(WeightSyncError, match=f"the sync to version 2 {says}"):
         asyncio.run(run())
     assert compare(servers, servers.filesystem, load_policy(servers.path, noise=1e-6)).mean_abs < 1e-3
+
+
+def cache_misses(url: str) -> float:
+    families = text_string_to_metric_families(httpx.get(f"{url}/metrics").text)
+    values = {sample.name: sample.value for family in families for sample in family.samples}
+    return values["vllm:prefix_cache_queries_total"] - values["vllm:prefix_cache_hits_total"]
+
+
+@pytest.mark.parametrize(("template", "width", "num_turns"), [(200, 1, 1), (70, 4, 1), (0, 3, 1), (40, 2, 3)], ids=str)
+def test_counted_prefill_equals_the_misses_of_the_prefix_cache(
+    servers: Servers, template: int, width: int, num_turns: int
+) -> None:
+    generator, url = np.random.default_rng(template), servers.http
+
+    def tokens(length: int) -> tuple[int, ...]:
+        return tuple(generator.integers(3, 32, length).tolist())
+
+    common = tokens(template)
+    prompts = [Prompt(id="", text="", token_ids=common + tokens(n), answer="") for n in (1, 24, 26, 27, 32, 33)]
+
+    async def episode(client: RolloutClient, prompt: Prompt) -> Rollout:
+        history, mask = list[int](), list[bool]()
+        for turn in range(num_turns):
+            result = tokens(33 if turn else 0)
+            request = SampleRequest(token_ids=(*prompt.token_ids, *history, *result), seed=int(generator.integers(999)))
+            (completion,) = await collect(client, [request])
+            history += [*result, *completion.token_ids.tolist()]
+            mask += [False] * len(result) + [True] * len(completion.token_ids)
+        return rollout_of("accepted", token_ids=history, loss_mask=mask)
+
+    async def run() -> list[Group]:
+        async with open_client([url], max_tokens=20) as client:
+            drawn = await asyncio.gather(
+                *(asyncio.gather(*(episode(client, p) for _ in range(width))) for p in prompts)
+            )
+        return [Group(prompt=prompt, rollouts=tuple(rollouts)) for prompt, rollouts in zip(prompts, drawn, strict=True)]
+
+    before, groups = cache_misses(url), asyncio.run(run())
+    assert tokens_prefilled(groups, CPU_BLOCK_SIZE) == cache_misses(url) - before

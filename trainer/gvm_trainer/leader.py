@@ -11,7 +11,7 @@ from functools import partial
 from transformers import PreTrainedTokenizerBase
 
 from gvm_api import env
-from gvm_api.cost import prices_of
+from gvm_api.cost import Prices, Sharing, prices_of
 from gvm_api.figures.health.judgement import findings
 from gvm_api.spec import GVMTrainingJob, JobSpec
 from gvm_api.status import LearnerCondition
@@ -146,7 +146,7 @@ async def lead(
         policy_sync = PolicySync(spec=spec, sync=peers.sync, client=client, collective=collective, metrics=measures)
         measures.set_initial_values(parity_tolerance=policy_sync.tolerance, num_dropped=training.num_dropped)
         measures.follow_queues(rollout=lambda: client.num_waiting, verifier=lambda: reward.num_waiting)
-        prices = prices_of(spec, collective.engine.policy.model.config.to_dict())
+        prices = await _prices(spec, collective, checkpoints)
         reporter = Reporter(
             max_iterations=spec.algorithm.max_iterations,
             learner_id=settings.learner_id,
@@ -266,6 +266,17 @@ def _services(spec: JobSpec, settings: env.LearnerEnv, troubles: dict[LearnerCon
     if os.environ.get(TRIAL) == "doctor":
         return None
     return Services(settings.run_dir, deadline_seconds=spec.run_policy.outage_seconds, troubles=troubles)
+
+
+async def _prices(spec: JobSpec, collective: Collective, checkpoints: Checkpoints) -> Prices:
+    """The job's prices. A resumed run keeps its accounting, on which its totals and its decisions rest."""
+    config = collective.engine.policy.model.config.to_dict()
+    prices = prices_of(spec, config)
+    if (checkpoint := checkpoints.latest()) is not None:
+        line = (await asyncio.to_thread(checkpoints.load, checkpoint)).metrics_line
+        if line.iteration and line.accounting is None:
+            return prices
+    return replace(prices, sharing=Sharing.of(spec, config, in_training=collective.engine.shares_prefixes))
 
 
 async def _known_rates(spec: JobSpec, checkpoints: Checkpoints, reporter: Reporter) -> StoredRates | None:

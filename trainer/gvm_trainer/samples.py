@@ -40,6 +40,8 @@ class SequenceScore(NamedTuple):
     """[T], 0 outside the loss mask."""
     grad_norm: float | None
     """‖∇ Σ_t log π‖ over the monitored parameters; None if only log-probabilities were needed."""
+    num_computed: int | None = None
+    """Tokens of prompt and response that the model computed for it, apart from shared ones. None is all of them."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

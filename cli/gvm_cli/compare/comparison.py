@@ -11,7 +11,7 @@ from functools import partial
 import numpy as np
 
 from gvm_api.iteration import METRICS, Metric
-from gvm_cli.compare.costs import COSTS, CostKind, CostName, Spent, from_totals
+from gvm_cli.compare.costs import COSTS, CostKind, CostName, Spent, accounting_conflict, from_totals
 from gvm_cli.compare.groups import Group
 from gvm_cli.compare.seed_statistics import Curves, Interval, Ratio, difference_interval, mean_interval, reach_ratio
 from gvm_cli.records.curves import FloatArray
@@ -109,8 +109,8 @@ def compare_groups(groups: Sequence[Group], baseline: str | None = None, cost: C
     """Compare groups with one of them: `baseline`, or else `uniform` if it exists, or else the first one.
 
     Raises:
-        ValueError: the runs have no evaluation set in common, one did not record the cost, or there is no such
-            baseline.
+        ValueError: the runs have no evaluation set in common, they did not all record the cost in the same way, or
+            there is no such baseline.
     """
     labels = [group.label for group in groups]
     if baseline is not None and baseline not in labels:
@@ -121,6 +121,8 @@ def compare_groups(groups: Sequence[Group], baseline: str | None = None, cost: C
             f"--cost {cost}: is unknown for {', '.join(str(run.directory) for run in unknown)}, because an earlier "
             "release started the run or records are missing; use --cost tokens"
         )
+    if cost == "price" and (conflict := accounting_conflict(groups)):
+        raise ValueError(f"--cost price: cannot be compared, because {conflict}; use --cost tokens, or run them again")
     by_cost = overlay(groups, spent)
     limit = float(by_cost.x[-1])
     first = max(_curve(run, name, ITERATIONS)[0][0] for group in groups for run in group.runs)
@@ -148,7 +150,7 @@ def compare_groups(groups: Sequence[Group], baseline: str | None = None, cost: C
 
 
 def compare_by_each_cost(groups: Sequence[Group], baseline: str | None = None) -> dict[CostName, Comparison | None]:
-    """`compare_groups` for every cost. None if a run did not record it, or the runs have no range of it in common."""
+    """`compare_groups` for every cost. None unless all runs recorded it alike, and have a range of it in common."""
     return {
         name: compare_groups(groups, baseline, name) if _overlap(groups, kind.spent) else None
         for name, kind in COSTS.items()
@@ -189,6 +191,8 @@ def overlay_if_known(groups: Sequence[Group], spent: Spent) -> Overlay | None:
 
 
 def _overlap(groups: Sequence[Group], spent: Spent) -> bool:
+    if spent is COSTS["price"].spent and accounting_conflict(groups):
+        return False
     name = _evaluation_set(groups)
     costs = [_curve(run, name, spent)[0] for group in groups for run in group.runs]
     return not _runs_with_unknown_cost(groups, spent) and bool(max(x[0] for x in costs) < min(x[-1] for x in costs))

@@ -7,8 +7,9 @@ from itertools import accumulate, pairwise
 from typing import Literal
 
 from gvm_api.cost import GPU_LIKE
-from gvm_api.figures.spending import cost_of
+from gvm_api.figures.spending import EARLIER_ACCOUNTING, cost_of
 from gvm_api.iteration import IterationRecord
+from gvm_cli.compare.groups import Group
 from gvm_cli.records.figures import total_tokens
 from gvm_cli.records.run import or_nan
 
@@ -32,6 +33,14 @@ class CostKind:
 def from_totals(read: Callable[[IterationRecord], float]) -> Spent:
     """A cost whose running total `read` takes from each record."""
     return lambda lines: [read(line) for line in lines]
+
+
+def accounting_conflict(groups: Sequence[Group]) -> str:
+    """Why the runs' priced tokens cannot be compared. Empty if they were all counted in the same way."""
+    runs = [run for group in groups for run in group.runs if run.lines[-1].work_total is not None]
+    earlier = [str(run.directory) for run in runs if run.lines[-1].accounting is None]
+    is_mixed = 0 < len(earlier) < len(runs)
+    return f"{EARLIER_ACCOUNTING}, and such a release started {', '.join(earlier)}" if is_mixed else ""
 
 
 def _price(line: IterationRecord) -> float:

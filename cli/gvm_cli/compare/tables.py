@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 
 from gvm_api.iteration import Metric
 from gvm_cli.compare.comparison import Comparison, Result, costs_of_evaluations, is_interpolated
-from gvm_cli.compare.costs import COSTS, CostName
+from gvm_cli.compare.costs import COSTS, CostName, accounting_conflict
 from gvm_cli.compare.differences import steps_remark, token_excess, token_means
 from gvm_cli.compare.groups import Group
 from gvm_cli.compare.seed_statistics import Interval
@@ -67,6 +67,8 @@ def remarks(groups: Sequence[Group], token_tolerance: float) -> list[str]:
             "tokens."
         )
     notes += [remark] if (remark := steps_remark(groups)) else []
+    if conflict := accounting_conflict(groups):
+        notes.append(f"Priced tokens are not compared, because {conflict}.")
     baselines = {group.label: group.runs[0].job.spec.algorithm.baseline for group in groups}
     policies = {group.runs[0].job.spec.allocation.policy for group in groups}
     if len(set(baselines.values())) > 1 and len(policies) > 1:

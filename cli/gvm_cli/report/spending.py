@@ -4,7 +4,7 @@ from itertools import pairwise
 
 from gvm_api.cost import GPU_LIKE
 from gvm_api.figures.decisions import changed_decisions, decision_name, decision_value
-from gvm_api.figures.spending import PARTS, UNKNOWN, Spending, spending
+from gvm_api.figures.spending import EARLIER_ACCOUNTING, PARTS, UNKNOWN, Spending, spending
 from gvm_api.figures.wording import percent
 from gvm_cli.records.figures import Table
 from gvm_cli.records.run import Run
@@ -53,10 +53,11 @@ def cost_note(run: Run) -> str:
     if (spent := spending(run.lines[-1])) is None:
         return ""
     predicted = f" The predictor read {spent.work.predicted:,} of the prefilled tokens." if spent.work.predicted else ""
+    earlier = "" if run.lines[-1].accounting else f" The run keeps the accounting it began with: {EARLIER_ACCOUNTING}."
     return (
         f"The run has cost {spent.total_text}. "
         f"In this job {spent.basis}; at GPU-like prices {GPU_LIKE.prefilled:g} and {GPU_LIKE.trained:g}. Prices follow "
-        f"from the job and the model's size, not from a clock.{predicted} Evaluations are not included."
+        f"from the job and the model's size, not from a clock.{predicted} Evaluations are not included.{earlier}"
     )
 
 

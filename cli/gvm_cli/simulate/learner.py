@@ -11,12 +11,13 @@ import numpy as np
 
 from gvm_allocator.allocation.arrays import FloatArray, IntArray
 from gvm_api import wire
-from gvm_api.cost import GPU_LIKE, Prices
+from gvm_api.cost import GPU_LIKE, Prices, Sharing
 from gvm_api.rounds import FEW, accepted_weight, selected_width
 from gvm_api.spec import JobSpec
 from gvm_api.spec.policies import estimator_kind
 from gvm_api.stopping import StoppingRule
 from gvm_cli.simulate.worlds import PromptBatch
+from gvm_trainer.allocation.prompt_work import PromptWork, sample_costs
 from gvm_trainer.estimator.advantages.grpo import Grpo
 from gvm_trainer.estimator.advantages.maxrl import MaxRl
 from gvm_trainer.estimator.advantages.rloo import Rloo
@@ -53,8 +54,8 @@ class Update:
 
 def simulated_prices(spec: JobSpec) -> Prices:
     """The job's own prices, or else the same for all jobs, because its model need not be at hand."""
-    configured = spec.allocation.prices
-    return GPU_LIKE if configured is None else Prices(prefilled=configured.prefilled, trained=configured.trained)
+    prices = spec.allocation.prices or GPU_LIKE
+    return Prices(prefilled=prices.prefilled, trained=prices.trained, sharing=Sharing.of(spec, {}, in_training=True))
 
 
 class Learner:
@@ -70,12 +71,8 @@ class Learner:
         """The sample costs to send with a request for rules. None unless the job has `cost: total`."""
         if self._spec.allocation.cost != "total" or batch.prompt_tokens is None:
             return None
-        return wire.SampleCosts(
-            prefilled=self._prices.prefilled,
-            trained=self._prices.of(trained=1, prefilled=self._spec.algorithm.old_logprobs == "learner"),
-            prompt_tokens=tuple(np.rint(batch.prompt_tokens).astype(int).tolist()),
-            rejected_share=self._rejected_share,
-            width=self._width,
+        return sample_costs(
+            self._spec, self._prices, batch.prompt_tokens, rejected_share=self._rejected_share, width=self._width
         )
 
     def update(
@@ -93,6 +90,7 @@ class Learner:
         at = np.flatnonzero(drawn)
         n, k, p = used[0][at], used[1][at], batch.rates[at]
         prompt, response = batch.prompt_tokens[at], batch.tokens[at]
+        work = PromptWork.of(prompt, self._prices.sharing)  # a log has lengths only, so no template is known
         estimated = p * np.nan if rules is None else np.array(rules.accept_rates)[at]
         if self._estimator == "raft":
             is_filtered = (k == n) & (rules is not None and rules.needs_both_verdicts)
@@ -103,7 +101,8 @@ class Learner:
             num_wrong = n - k
         else:
             share = _per_prompt(_accept_rate, rules, at, n, k)
-            right, wrong, num_wrong = self._with_baseline(estimated, share, n - k, np.stack([prompt, response], axis=1))
+            lengths = np.column_stack([work.prefilled(drawn[at]) / drawn[at], work.trained(), response])
+            right, wrong, num_wrong = self._with_baseline(estimated, share, n - k, lengths)
         # The gradient is right·s̄⁺ − wrong·s̄⁻, and the mean scores of both kinds of responses are qδ and −pδ.
         trained = k * (right > 0) + num_wrong * (wrong > 0)
         self._num_updates += 1
@@ -116,7 +115,9 @@ class Learner:
             noise=right**2 / np.maximum(k, 1) + wrong**2 / np.maximum(num_wrong, 1),
             num_trained=int(trained.sum()),
             cost=self._prices.of(
-                generated=(drawn[at] * response).sum(), prefilled=prompt.sum(), trained=trained @ (prompt + response)
+                generated=(drawn[at] * response).sum(),
+                prefilled=work.prefilled(drawn[at]).sum(),
+                trained=(work.trained(trained) + trained * response).sum(),
             ),
         )
 

@@ -19,6 +19,8 @@ PARTS: Mapping[str, str] = {
 """The fields of `Cost`, and their display names."""
 UNKNOWN = "an earlier release started this run"
 """Why a run that has trained has no `spending`."""
+EARLIER_ACCOUNTING = "releases before 0.8.0 count a shared prefix again for every prompt and response"
+"""Why the cost of a run without `IterationRecord.accounting` differs."""
 
 _MEASURING_PASSES = 2
 """Gradient norms need a pass forwards and one backwards, without the gradients of the weights."""

@@ -155,6 +155,7 @@ class Engine:
             learning_rate=float(self.engine.optimizer.param_groups[0]["lr"]),
             num_samples=len(samples),
             means=LossStats.from_stacked(total[1:]).means(),
+            num_computed=shard.num_computed,
             **{name: self._gather_rows(shard, [batch_rows[name] for batch_rows in rows]) for name in rows[0]},
         )
         self.num_updates += not update_stats.is_skipped
@@ -271,8 +272,11 @@ class Engine:
             SequenceScore(
                 logprobs=_zero_outside_mask(sequence_logprobs, sequence.is_scored),
                 grad_norm=norm if with_norms else None,
+                num_computed=num,
             )
-            for sequence, sequence_logprobs, norm in zip(sequences, logprobs, norms, strict=True)
+            for sequence, sequence_logprobs, norm, num in zip(
+                sequences, logprobs, norms, shard.num_computed, strict=True
+            )
         ], sums
 
     @torch.no_grad()

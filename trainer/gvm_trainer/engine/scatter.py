@@ -13,7 +13,7 @@ from gvm_trainer.engine.gang import Gang
 from gvm_trainer.engine.packing import micro_batches
 from gvm_trainer.engine.prefix_packing import pack_groups
 from gvm_trainer.losses.batching import TokenBatch
-from gvm_trainer.losses.prefixes import PrefixTree
+from gvm_trainer.losses.prefixes import PrefixTree, computed_lengths
 from gvm_trainer.samples import TokenSequence
 
 Batch = TypeVar("Batch", bound=TokenBatch)
@@ -27,6 +27,8 @@ class Shard(Generic[Batch]):
     collators: list[Callable[[], Batch]]
     order: Sequence[int] = ()
     """Leader: position of each sequence in the order of the ranks; -1 for an empty batch."""
+    num_computed: Sequence[int] = ()
+    """Leader: the tokens that the model computes for each sequence. A shared one counts for only one of them."""
 
     def __len__(self) -> int:
         return len(self.collators)
@@ -76,7 +78,11 @@ def scatter(
         return collator(indices)
 
     collators = gang.scatter([[batch_maker(indices) for indices in rank] for rank in ranks])
-    return Shard(collators=collators, order=[i for rank in ranks for indices in rank for i in indices or [-1]])
+    for indices in (indices for rank in shared or () for indices in rank):
+        for i, length in zip(indices, computed_lengths([sequences[i] for i in indices]), strict=True):
+            lengths[i] = length
+    order = [i for rank in ranks for indices in rank for i in indices or [-1]]
+    return Shard(collators=collators, order=order, num_computed=lengths)
 
 
 def _with_prefixes(collate: Callable[[], Batch], sequences: Sequence[TokenSequence]) -> Batch:

@@ -1,6 +1,7 @@
 """What an optimiser step reports."""
 
 import math
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 import numpy as np
@@ -22,6 +23,8 @@ class UpdateStats:
     """[num_samples, …] what `algorithm.baseline` is fitted on: squared norms, or `examples`; None with group"""
     masked: np.ndarray | None = None
     """[num_samples] which samples `algorithm.maskMismatchAbove` left out; None if it is unset"""
+    num_computed: Sequence[int] | None = None
+    """[num_samples] see `Shard.num_computed`; None is all of their tokens"""
 
     @property
     def is_skipped(self) -> bool:

@@ -21,6 +21,7 @@ from gvm_trainer.extensions.baselines.base import Baseline
 from gvm_trainer.extensions.baselines.extension import BaselineFitting
 from gvm_trainer.extensions.baselines.token import Token
 from gvm_trainer.extensions.baselines.weighted import Weighted
+from gvm_trainer.extensions.earlier_accounting import EarlierAccounting
 from gvm_trainer.extensions.predictor.schedules import BudgetedPredictorSchedule, FullPredictorSchedule
 from gvm_trainer.extensions.replay.extension import Replay
 from gvm_trainer.extensions.sketches.reports import GradientReporter
@@ -80,7 +81,7 @@ async def open_extensions(
     warn: Callable[[str], None],
 ) -> list[Extension]:
     """The job's extensions, in the order in which they act. Their connections last as long as the stack is open."""
-    extensions: list[Extension] = []
+    extensions: list[Extension] = [] if prices.sharing else [EarlierAccounting(spec)]
     if (baseline := _baseline(estimator)) is not None:  # before replay, whose samples it must not weigh
         extensions.append(BaselineFitting(baseline, warn))
     if spec.replays:

@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 from torch import Tensor
 
 from gvm_trainer.images.image import Image
-from gvm_trainer.images.placement import placed_in
+from gvm_trainer.images.placement import ModelInput, placed_in
 from gvm_trainer.samples import TokenIds, TokenSequence
 
 
@@ -43,7 +43,7 @@ class PrefixTree:
     def of(cls, sequences: Sequence[TokenSequence]) -> Self:
         """The tree of at least one sequence."""
         parts = [part for sequence_parts in comparable_parts(sequences) for part in sequence_parts]
-        inputs = [part[: max(len(part) - 1, 1)] for part in parts]
+        inputs = list(map(_inputs, parts))
         starts = [0, *accumulate(map(len, parts))]
         nodes = np.full(starts[-1], -1)
         computed, paths, path, num_nodes = [], [], nodes[:0], 0
@@ -68,6 +68,40 @@ class PrefixTree:
         return replace(
             self, computed=self.computed.to(device), nodes=self.nodes.to(device), paths=self.paths.to(device)
         )
+
+
+def computed_lengths(sequences: Sequence[TokenSequence]) -> list[int]:
+    """How many nodes each sequence adds to their `PrefixTree`."""
+    owned = [(owner, _inputs(part)) for owner, parts in enumerate(comparable_parts(sequences)) for part in parts]
+    lengths = [0] * len(sequences)
+    for index, num_shared in shared_lengths([inputs for _, inputs in owned]):
+        owner, inputs = owned[index]
+        lengths[owner] += len(inputs) - num_shared
+    return lengths
+
+
+def _inputs(part: TokenIds) -> TokenIds:
+    return part[: max(len(part) - 1, 1)]
+
+
+def expected_shared(prompts: Sequence[ModelInput], *, num_drawn: float) -> NDArray[np.float64]:
+    """How many of each prompt's tokens another prompt has as well, on average, in a random batch of about `num_drawn`.
+
+    So a template counts in full, and a document that two prompts in a thousand ask about hardly at all. Rounded.
+    """
+    sequences = [TokenSequence(prompt_token_ids=p, response_token_ids=np.empty(0, np.int32)) for p in prompts]
+    in_order = shared_lengths([part for (part,) in comparable_parts(sequences)])
+    p_absent, shared = max(1.0 - num_drawn / max(len(prompts), 1), 0.0), np.zeros(len(prompts))
+    # The prompts with a prefix are neighbours in that order. The stack has each open prefix's length and first prompt.
+    stack = [(0, 0)]
+    for end, (_, common) in enumerate([*in_order[1:], (0, 0)], start=1):
+        start = end - 1
+        while stack[-1][0] > common:
+            length, start = stack.pop()
+            shared[start:end] += (length - max(common, stack[-1][0])) * (1.0 - p_absent ** (end - start - 1))
+        if common > stack[-1][0]:
+            stack.append((common, start))
+    return shared[np.argsort([index for index, _ in in_order])].round()
 
 
 def comparable_parts(sequences: Sequence[TokenSequence]) -> list[list[TokenIds]]:

@@ -193,7 +193,8 @@ class Reporter:
     ) -> IterationRecord:
         """The record of the iteration that has just been trained, without its times."""
         num_sampled = sum(bool(group.rollouts) for group in batch.groups)
-        work = sampling_work(batch.groups, tokens_predicted=batch.plan.tokens_predicted) + trained.work
+        sharing = self._prices.sharing
+        work = sampling_work(batch.groups, sharing, tokens_predicted=batch.plan.tokens_predicted) + trained.work
         work_total = None if self._work_total is None else self._work_total + work
         return IterationRecord.of(
             sample_metrics(batch.groups, batch.sampling_seconds),
@@ -212,6 +213,7 @@ class Reporter:
             zero_gradient_fraction=(num_sampled - trained.num_with_gradient) / num_sampled if num_sampled else None,
             samples_total=state.samples_total,
             tokens_total=state.tokens_total,
+            accounting=None if sharing is None else "shared_prefixes",
             work=work,
             work_total=work_total,
             prices=TokenPrices(prefilled=self._prices.prefilled, trained=self._prices.trained),

@@ -1,27 +1,33 @@
 """Counts the tokens that an iteration sent through the model, by the kind of pass. Pure."""
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from itertools import compress
 
+from gvm_api.cost import Sharing
 from gvm_api.iteration import Work
 from gvm_trainer.engine.update_stats import UpdateStats
+from gvm_trainer.records.prefix_cache import tokens_prefilled
 from gvm_trainer.samples import Group, Rollout, TrainingSample
 
 Updates = Sequence[tuple[Sequence[TrainingSample], UpdateStats]]
 """The optimiser steps of an iteration, each with its samples."""
 
 
-def sampling_work(groups: Sequence[Group], *, tokens_predicted: int) -> Work:
-    """What it took to draw an iteration's rollouts. The rollouts of a stage share the prefill of their prompt."""
+def sampling_work(groups: Sequence[Group], sharing: Sharing | None, *, tokens_predicted: int = 0) -> Work:
+    """What it took to draw an iteration's rollouts. `Prices.sharing` explains None."""
     rollouts = [r for group in groups for r in group.rollouts]
-    prompts = sum(len(g.prompt.token_ids) * len({r.stage for r in g.rollouts if 0 not in r.starts}) for g in groups)
     generated = sum(r.num_generated for r in rollouts)
-    context = sum(len(r.token_ids) for r in rollouts) - generated
-    return Work(predicted=tokens_predicted, prefilled=prompts + context, generated=generated)
+    if sharing is not None:
+        prefilled = tokens_prefilled(groups, sharing.block_size)
+    else:
+        prompts = (len(g.prompt.token_ids) * len({r.stage for r in g.rollouts if 0 not in r.starts}) for g in groups)
+        prefilled = sum(prompts) + sum(len(r.token_ids) for r in rollouts) - generated
+    return Work(predicted=tokens_predicted, prefilled=prefilled, generated=generated)
 
 
 def training_work(
-    groups: Sequence[Group], updates: Updates, *, measures_grad_norms: bool, needs_advantage: bool = True
+    groups: Sequence[Group], updates: Updates, *, measures_grad_norms: bool, counts_sharing: bool = True
 ) -> Work:
     """What it took to train on an iteration's rollouts, and how many of their tokens were of no use.
 
@@ -30,18 +36,28 @@ def training_work(
         updates: all steps, including skipped ones.
         measures_grad_norms: whether gradient norms were measured after the last stage. The accepted rollouts of a pilot
             have then been through that pass twice.
-        needs_advantage: whether a sample with the advantage 0 counts as giving no gradient.
+        counts_sharing: false counts every sequence in full, as in a run without `Prices.sharing`.
     """
-    samples = [sample for batch, _ in updates for sample in batch]
-    useful = {s.key for batch, stats in updates for s in _samples_with_gradient(batch, stats, needs_advantage)}
-    remeasured = _tokens(groups, lambda r: measures_grad_norms and r.stage == "pilot" and r.is_accepted)
+    tokens = {False: 0, True: 0}
+    for samples, stats in updates:
+        computed = stats.num_computed if counts_sharing else None
+        for sample, num in zip(samples, computed or [sum(s.part_lengths) for s in samples], strict=True):
+            tokens[sample.is_replayed] += num
+    count = partial(_tokens, groups, counts_sharing=counts_sharing)
+    remeasured = count(lambda r: measures_grad_norms and r.stage == "pilot" and r.is_accepted)
     return Work(
-        scored=_tokens(groups, lambda r: r.score is not None and r.score.grad_norm is None),
-        measured=_tokens(groups, lambda r: r.score is not None and r.score.grad_norm is not None) + remeasured,
-        trained=sum(sum(sample.part_lengths) for sample in samples if not sample.is_replayed),
-        replayed=sum(sum(sample.part_lengths) for sample in samples if sample.is_replayed),
-        without_gradient=sum(r.num_generated for group in groups for r in group.rollouts if r.key not in useful),
+        scored=count(lambda r: r.score is not None and r.score.grad_norm is None),
+        measured=count(lambda r: r.score is not None and r.score.grad_norm is not None) + remeasured,
+        trained=tokens[False],
+        replayed=tokens[True],
+        without_gradient=tokens_without_gradient(groups, updates),
     )
+
+
+def tokens_without_gradient(groups: Sequence[Group], updates: Updates, *, needs_advantage: bool = True) -> int:
+    """See `Work.without_gradient`. With `needs_advantage`, a sample with the advantage 0 gives no gradient."""
+    useful = {s.key for batch, stats in updates for s in _samples_with_gradient(batch, stats, needs_advantage)}
+    return sum(r.num_generated for group in groups for r in group.rollouts if r.key not in useful)
 
 
 def num_with_gradient(updates: Updates, *, needs_advantage: bool = True) -> int:
@@ -66,6 +82,10 @@ def _has_advantage(sample: TrainingSample) -> bool:
     return bool(sample.advantages.any()) or (sample.token_baseline is not None and sample.token_baseline.span != 0)
 
 
-def _tokens(groups: Sequence[Group], is_counted: Callable[[Rollout], bool]) -> int:
-    counted = [(group.prompt, r) for group in groups for r in group.rollouts if is_counted(r)]
-    return sum(len(prompt.token_ids) * (0 not in r.starts) + len(r.token_ids) for prompt, r in counted)
+def _tokens(groups: Sequence[Group], is_counted: Callable[[Rollout], bool], *, counts_sharing: bool) -> int:
+    def tokens(group: Group, rollout: Rollout) -> int:
+        if counts_sharing and rollout.score is not None and rollout.score.num_computed is not None:
+            return rollout.score.num_computed
+        return len(group.prompt.token_ids) * (0 not in rollout.starts) + len(rollout.token_ids)
+
+    return sum(tokens(group, r) for group in groups for r in group.rollouts if is_counted(r))

@@ -21,6 +21,7 @@ from scipy.optimize import brentq  # type: ignore[import-untyped]  # no stubs
 from gvm_api.cost import Prices
 from gvm_api.spec.policies import Family
 from gvm_api.trial import Forecast, Interval
+from gvm_trainer.allocation.prompt_work import PromptWork
 from gvm_trainer.allocation.saved_arrays import FloatArray
 from gvm_trainer.trials.pool import Pool, Rates
 
@@ -66,6 +67,10 @@ class _SingleSampleDesign:
         return self.kept > 0
 
     @property
+    def work(self) -> PromptWork:
+        return PromptWork.of(self.pool.prompt_tokens, self.prices.sharing, self.pool.shared_tokens)
+
+    @property
     def sq_norms(self) -> FloatArray:
         """[m, n] mean squares of the scores with those weights."""
         norms: FloatArray = self.pool.sq_norms / np.where(self.pool.accepted, 1, self.kept or 1)
@@ -77,12 +82,13 @@ class _SingleSampleDesign:
         if self.has_baseline:  # one for all prompts, which therefore need not be read
             baseline = float(np.average(pool.accepted, weights=self.sq_norms))
         noise = (pool.accepted - baseline) ** 2 * self.sq_norms
-        return noise.mean(axis=1), self._cost(pool.prompt_tokens[:, None], pool.response_tokens, pool.accepted).mean(1)
+        prompt = PromptWork(*(tokens[:, None] for tokens in self.work))
+        return noise.mean(axis=1), self._cost(prompt, pool.response_tokens, pool.accepted).mean(1)
 
     def expected_noise_and_cost(self, rows: Rows, rates: Rates, p: FloatArray) -> tuple[FloatArray, FloatArray]:
         """Noise and cost of a sample of prompts with the true rates p, as some prompts and their `rates` suggest."""
         accepted, norms, tokens = self.pool.accepted[rows], self.sq_norms[rows], self.pool.response_tokens[rows]
-        prompt = self.pool.prompt_tokens[rows].mean()
+        prompt = PromptWork(*(column[rows].mean() for column in self.work))
         noise = p * rates.curve(norms, accepted, at=p)
         if self.has_baseline:
             bad = (1 - p) * rates.curve(norms, ~accepted, at=p)
@@ -92,15 +98,15 @@ class _SingleSampleDesign:
         return noise + _TINY, cost
 
     def _cost(
-        self, prompt: NDArray[np.number], response: NDArray[np.number], is_accepted: NDArray[np.bool_] | bool
+        self, prompt: PromptWork, response: NDArray[np.number], is_accepted: NDArray[np.bool_] | bool
     ) -> FloatArray:
-        prefill = self.prices.prefilled * prompt
-        training = self.prices.trained * (prompt + response) * np.where(is_accepted, 1, self.kept)
+        prefill = self.prices.prefilled * prompt.prefilled()
+        training = self.prices.trained * (prompt.trained() + response) * np.where(is_accepted, 1, self.kept)
         return np.asarray(prefill + response + training, dtype=np.float64)
 
 
 def _breadth_saving(single: _SingleSampleDesign, width: int) -> Interval:
-    """Groups of `width` against single samples. A group shares its prefill, but also its prompt's own gradient.
+    """Groups of `width` against single samples. A group shares the work on its prompt, but also that prompt's gradient.
 
     A group's gradient is a mean over its pairs: of (r_a s_a + r_b s_b)/2 for raft, and of (r_a − r_b)(s_a − s_b)/2 with
     the leave-one-out baseline. So its noise at any width follows from the products of two pairs that have two, one or
@@ -120,10 +126,11 @@ def _breadth_saving(single: _SingleSampleDesign, width: int) -> Interval:
     prompt_grads, m = pair_grads.mean(axis=1), len(pair_grads)
     signal = max(0.0, (np.square(prompt_grads.sum(axis=0)).sum() - np.square(prompt_grads).sum()) / (m * (m - 1)))
 
-    prompt, response = pool.prompt_tokens, pool.response_tokens
-    is_trained = _mixed_share(pool.accepted, width)[:, None] if single.has_baseline else pool.accepted
-    training = prices.trained * is_trained * (prompt[:, None] + response)
-    group_cost = prices.prefilled * prompt + width * (response + training).mean(axis=1)
+    work, response, p_trained = single.work, pool.response_tokens, _trained_share(single, width)
+    is_trained = p_trained[:, None] if single.has_baseline else pool.accepted
+    training = prices.trained * is_trained * (work.trained_each[:, None] + response)
+    prompt_cost = prices.prefilled * work.prefilled(width) + prices.trained * p_trained * work.trained_once
+    group_cost = prompt_cost + width * (response + training).mean(axis=1)
     noise, cost = single.measured_noise_and_cost()
 
     def saving(rows: Rows) -> float:
@@ -133,10 +140,11 @@ def _breadth_saving(single: _SingleSampleDesign, width: int) -> Interval:
     return _interval(saving, m)
 
 
-def _mixed_share(accepted: NDArray[np.bool_], width: int) -> FloatArray:
-    """[m] how likely a group of `width` has both verdicts. Only then it is trained on."""
-    rates = Rates.of(accepted)
-    return rates.after(rates.num_accepted) @ (1 - rates.values**width - (1 - rates.values) ** width)
+def _trained_share(single: _SingleSampleDesign, width: int) -> FloatArray:
+    """[m] how likely a group of `width` is trained on: it needs an accepted response, or both verdicts."""
+    rates = Rates.of(single.pool.accepted)
+    p = rates.values
+    return rates.after(rates.num_accepted) @ (1 - single.has_baseline * p**width - (1 - p) ** width)
 
 
 def _ceiling_saving(single: _SingleSampleDesign) -> Interval:

@@ -30,6 +30,8 @@ class Pool:
     """[m, n] generated tokens."""
     prompt_tokens: NDArray[np.number]
     """[m] prompt lengths."""
+    shared_tokens: FloatArray | float = 0.0
+    """[m] how many of a prompt's tokens an update computes for other prompts anyway."""
     sketches: NDArray[np.floating]
     """[m, n, K] sketch of each response's score gradient, see `engine.sketches`."""
     features: NDArray[np.floating]

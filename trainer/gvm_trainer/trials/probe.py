@@ -2,18 +2,19 @@
 
 import asyncio
 from collections.abc import Sequence
-from dataclasses import asdict
+from dataclasses import replace
 
 import numpy as np
 from numpy.typing import NDArray
 
 from gvm_api import env
-from gvm_api.cost import prices_of
+from gvm_api.cost import Sharing, prices_of
 from gvm_api.rounds import usual_width
 from gvm_api.spec import JobSpec
 from gvm_api.trial import PROBE_PROMPTS, PROBE_SAMPLES, Probe, Quantiles, Responses
 from gvm_trainer.engine.collective import Collective
 from gvm_trainer.loop import TrainingLoop
+from gvm_trainer.losses.prefixes import expected_shared
 from gvm_trainer.process.termination import InvalidInputError
 from gvm_trainer.prompts.mixture import largest_draw
 from gvm_trainer.samples import Group, TrainingSample
@@ -43,12 +44,14 @@ async def probe(loop: TrainingLoop) -> None:
             "spec.reward", f"every prompt has a sample that was not judged ({message})", "correct it"
         )
     with loop.reporter.timed("score"):
-        pool = await _pool(groups, collective)
+        pool = await _pool(spec, groups, collective)
     if num_non_finite := np.count_nonzero(~np.isfinite(pool.sq_norms)):
         raise InvalidInputError(
             "spec.model", f"{num_non_finite} gradients are not finite", "check its weights, or try dtype: float32"
         )
-    prices = prices_of(spec, collective.engine.policy.model.config.to_dict())
+    config = collective.engine.policy.model.config.to_dict()
+    sharing = Sharing.of(spec, config, in_training=collective.engine.shares_prefixes)
+    prices = replace(prices_of(spec, config), sharing=sharing)
     savings = await asyncio.to_thread(forecast, pool, prices, family=spec.algorithm.family, width=_width(spec))
     say(
         Probe(
@@ -60,25 +63,28 @@ async def probe(loop: TrainingLoop) -> None:
             rejected=_responses(pool, ~pool.accepted),
             cut_off_share=np.mean([r.finish_reason == "length" for group in groups for r in group.rollouts]),
             accepted_token_share=pool.response_tokens[pool.accepted].sum() / max(1, pool.response_tokens.sum()),
-            prices=asdict(prices),
+            prices={"prefilled": prices.prefilled, "trained": prices.trained},
             forecast=savings,
             remarks=reward_remarks(loop, batch).texts,
         )
     )
 
 
-async def _pool(groups: Sequence[Group], collective: Collective) -> Pool:
+async def _pool(spec: JobSpec, groups: Sequence[Group], collective: Collective) -> Pool:
     sequences = [
         TrainingSample.of(group.prompt, r, advantage=1.0, weight=1.0) for group in groups for r in group.rollouts
     ]
     sketches = await collective.call(collective.engine.sketch, sequences)
-    features = await collective.call(collective.engine.prompt_features, [group.prompt.token_ids for group in groups])
+    prompts = [group.prompt.token_ids for group in groups]
+    features = await collective.call(collective.engine.prompt_features, prompts)
     assert sketches is not None, "the leader gets the result"
     assert features is not None, "the leader gets the result"
+    num_samples = spec.algorithm.prompts_per_iteration * spec.allocation.samples_per_prompt
     return Pool(
         accepted=np.array([[r.is_accepted for r in group.rollouts] for group in groups]),
         response_tokens=np.array([[r.num_generated for r in group.rollouts] for group in groups]),
-        prompt_tokens=np.array([len(group.prompt.token_ids) for group in groups]),
+        prompt_tokens=np.array(list(map(len, prompts))),
+        shared_tokens=expected_shared(prompts, num_drawn=num_samples / spec.algorithm.updates_per_iteration),
         sketches=sketches.reshape(len(groups), PROBE_SAMPLES, -1),
         features=features,
     )

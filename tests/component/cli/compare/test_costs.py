@@ -8,18 +8,19 @@ from cluster_in_memory import new_job
 
 from gvm_api.cost import GPU_LIKE
 from gvm_api.iteration import IterationRecord
-from gvm_cli.compare.comparison import compare_by_each_cost, compare_groups
+from gvm_cli.compare.comparison import compare_by_each_cost, compare_groups, overlay_if_known
 from gvm_cli.compare.costs import COSTS
 from gvm_cli.compare.groups import read_groups
-from gvm_cli.compare.tables import result_table, savings_table
+from gvm_cli.compare.tables import remarks, result_table, savings_table
 from gvm_cli.compare.verdicts import verdicts
 
 
-def write_run(folder, policy, *, gain, replayed, seconds, counts=True):
+def write_run(folder, policy, *, gain, replayed, seconds, counts=True, accounting=None):
     """Every iteration generates 100 tokens, and gains the same accuracy up to 0.6."""
     lines = [
         {
             "iteration": i,
+            "accounting": accounting if i else None,
             "tokens_total": 100 * i,
             "seconds": {"total": seconds + 50, "evaluate": 30, "checkpoint": 20},
             "eval": {"a": {"accuracy": min(0.6, 0.2 + gain * i)}},
@@ -55,6 +56,20 @@ def test_a_cost_that_a_run_did_not_record_is_unknown_and_not_zero(tmp_path):
     assert savings_table(compare_by_each_cost(groups))[1] == ("gvm", "2.00x", "unknown", "0.80x, a loss")
     with pytest.raises(ValueError, match=r"--cost price: is unknown for .*uniform, because an earlier release"):
         compare_groups(groups, cost="price")
+
+
+def test_prices_are_only_compared_within_one_accounting(tmp_path):
+    earlier, *current = (
+        write_run(tmp_path, policy, gain=0.25, replayed=0, seconds=1, accounting=accounting)
+        for policy, accounting in {"uniform": None, "gvm": "shared_prefixes", "gvm_select": "shared_prefixes"}.items()
+    )
+    assert compare_groups(read_groups(current), cost="price").results[1].ratio.estimate == 1
+    mixed = read_groups([earlier, *current])
+    assert savings_table(compare_by_each_cost(mixed))[1][2] == "unknown"
+    assert overlay_if_known(mixed, COSTS["price"].spent) is None
+    assert any(remark.startswith("Priced tokens are not compared") for remark in remarks(mixed, 1.0))
+    with pytest.raises(ValueError, match=r"--cost price: .* such a release started \S*uniform; use --cost tokens"):
+        compare_groups(mixed, cost="price")
 
 
 def test_seconds_are_unknown_after_a_lost_record():

@@ -7,6 +7,7 @@ from functools import partial
 from typing import cast
 
 import numpy as np
+import pytest
 import torch
 from drawn_samples import named, rollout_of
 
@@ -45,9 +46,10 @@ def shards(sequences: list[TokenSequence], max_tokens: int) -> list[Shard[Scorin
             scatter(
                 cast(Gang, ranks),
                 sequences if ranks.is_leader else [],
-                lambda at: partial(collate_scoring, [sequences[i] for i in at], COEFFICIENTS[at]),
+                lambda at: partial(collate_scoring, [sequences[i] for i in at], COEFFICIENTS.take(at, 0, mode="wrap")),
                 max_tokens=max_tokens,
                 width=64,
+                shares_prefixes=True,
             )
         )
     return rank_shards
@@ -79,3 +81,13 @@ def test_a_training_sample_travels_as_its_token_ids_and_log_probabilities() -> N
     for name, tensor in vars(collate([pickle.loads(sent)])).items():
         expected = getattr(collate([sample]), name)
         assert tensor == expected if name in ("images", "prefixes") else torch.equal(tensor, expected), name
+
+
+@pytest.mark.parametrize("max_tokens", [50, 1000])
+def test_the_counted_tokens_are_those_that_the_ranks_compute(max_tokens: int) -> None:
+    sequences = [replace(s, prompt_token_ids=(*range(100), at % 3)) for at, s in enumerate(2 * SEQUENCES)]
+    sequences[-1] = replace(sequences[-1], starts=(2,), loss_mask=np.array([1, 1, 0, 1, 1], bool))
+    ranks = shards(sequences, max_tokens)
+    computed = sum(len(batch.computed(batch.input_ids)) for shard in ranks for batch in shard if len(batch.targets))
+    assert sum(ranks[0].num_computed) == computed
+    assert computed // 100 == (10 if max_tokens == 50 else 3), "each micro-batch has the template once"

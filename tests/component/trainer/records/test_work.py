@@ -7,6 +7,7 @@ import numpy as np
 import pytest
 from drawn_samples import rollout_of
 
+from gvm_api.cost import Sharing
 from gvm_api.iteration import Work
 from gvm_trainer.engine.update_stats import UpdateStats
 from gvm_trainer.estimator.algorithms import ALGORITHMS
@@ -45,15 +46,34 @@ def work_of(*updates, groups=GROUPS, measures=False):
     return training_work(groups, updates, measures_grad_norms=measures)
 
 
-def test_a_sampled_prompt_is_prefilled_once_and_a_skipped_one_only_for_the_predictor():
-    assert sampling_work(GROUPS, tokens_predicted=12) == Work(predicted=12, prefilled=9, generated=127)
+def blocks_of(size):
+    return Sharing(block_size=size, longest_trained=0)
 
 
-def test_what_tools_return_is_prefilled_and_a_prompt_that_an_agent_never_sent_is_not():
+@pytest.mark.parametrize(
+    ("sharing", "prefilled"),
+    [(blocks_of(2), 2 + 7), (blocks_of(3), 7 * 3), (blocks_of(0), 7 * 3), (None, 3 * 3)],
+    ids=["one block is shared", "the last token is never cached", "no cache", "before 0.8.0"],
+)
+def test_each_sample_prefills_what_the_cache_lacks_and_a_skipped_prompt_nothing(sharing, prefilled):
+    assert sampling_work(GROUPS, sharing, tokens_predicted=12) == Work(predicted=12, prefilled=prefilled, generated=127)
+
+
+@pytest.mark.parametrize(("sharing", "second_turn"), [(blocks_of(1), 4), (blocks_of(0), 7), (None, 3)])
+def test_what_tools_return_is_prefilled_and_a_prompt_that_an_agent_never_sent_is_not(sharing, second_turn):
     with_tool = group("a", ("accepted", 5), loss_mask=[1, 0, 0, 0, 1])
     anew = group("b", ("accepted", 5), loss_mask=[0, 0, 0, 0, 1], starts=(0,))
-    assert sampling_work([with_tool], tokens_predicted=0) == Work(prefilled=3 + 3, generated=2)
-    assert sampling_work([anew], tokens_predicted=0) == Work(prefilled=4, generated=1)
+    assert sampling_work([with_tool], sharing) == Work(prefilled=3 + second_turn, generated=2)
+    assert sampling_work([anew], sharing) == Work(prefilled=4, generated=1)
+
+
+def test_the_learner_is_charged_what_it_computed_unless_the_run_began_before_that_was_counted():
+    new, other, stored = samples_of("raftpp")
+    updates = [([new, other, replace(stored, key=("a", "replay", 0))], replace(STEP, num_computed=[3, 7, 8]))]
+    groups = [group("a", ("accepted", 10), score=SequenceScore(np.zeros(10), None, num_computed=0))]
+    now, before = (training_work(groups, updates, measures_grad_norms=False, counts_sharing=c) for c in (True, False))
+    assert (now.trained, now.replayed, now.scored) == (10, 8, 0)
+    assert (before.trained, before.replayed, before.scored) == (4 + 11, 19, 13)
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from gvm_api.cost import Prices
+from gvm_api.cost import Prices, Sharing
 from gvm_trainer.trials import forecast as module
 from gvm_trainer.trials.forecast import forecast
 from gvm_trainer.trials.pool import Pool
@@ -156,3 +156,18 @@ def test_degenerate_pools_give_finite_forecasts_or_none(family, oddity):
     else:
         assert all(0 <= each.low <= each.value <= each.high < 100 for each in (gains.breadth, gains.realised))
         assert 1 <= gains.ceiling.low <= gains.ceiling.value <= gains.ceiling.high < 100
+
+
+@pytest.mark.parametrize("family", ["raft", "rloo"])
+def test_a_template_does_not_change_what_breadth_saves_but_a_long_question_does(family):
+    pool, prices = (
+        pool_of("alike", np.random.default_rng(0)),
+        replace(PRICES, sharing=Sharing(block_size=16, longest_trained=8000)),
+    )
+    longer = replace(pool, prompt_tokens=pool.prompt_tokens + 1600)
+    plain, template, question = (
+        module.forecast(each, prices, family=family).breadth.value
+        for each in (pool, replace(longer, shared_tokens=1600), longer)
+    )
+    assert template == pytest.approx(plain)
+    assert question < 0.7 * plain

@@ -19,7 +19,7 @@ CHEAP = Prices(prefilled=0.0, trained=0.001)
 
 def two_kinds(rate: float, ratio: float) -> Observed:
     """An accepted response with the squared norm 1, and a longer rejected one with `ratio`."""
-    lengths, ones = np.array([[60, 50], [60, 90]]), np.ones(2)
+    lengths, ones = np.array([[60, 60, 50], [60, 60, 90]]), np.ones(2)
     rewards = np.array([1.0, 0.0])
     return Observed(rewards, rewards > 0, ones, rate * ones, ones, lengths, np.array([[1.0], [ratio]]))
 

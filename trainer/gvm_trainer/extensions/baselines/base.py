@@ -10,7 +10,7 @@ shows no smaller spread either, and without a limit a lucky answer to a hopeless
 
 import hashlib
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, ClassVar, Generic, NamedTuple, TypeVar
@@ -22,8 +22,10 @@ from safetensors.numpy import load_file, save_file
 
 from gvm_api.cost import Prices
 from gvm_api.iteration import Decision
+from gvm_trainer.allocation.prompt_work import PromptWork
 from gvm_trainer.estimator.advantages.alone import RawReward
 from gvm_trainer.extensions.baselines.thinning import Floats, Observed, Thinning, first_thinning, fit_thinning
+from gvm_trainer.losses.prefixes import expected_shared
 from gvm_trainer.samples import Group, Rollout, TrainingKey, TrainingSample
 
 Fit = TypeVar("Fit")
@@ -50,8 +52,8 @@ class Responses(NamedTuple):
     """The responses' weights. They sum to 1 for a prompt, or to 1 on average if some were dropped at random."""
     measured: NDArray[Any]
     """[B, …] what the update measured for the baseline."""
-    lengths: NDArray[np.int64] = np.empty((0, 2), np.int64)
-    """[B, 2] tokens of prompt and response. Only `thinning` needs them."""
+    lengths: NDArray[np.int64] = np.empty((0, 3), np.int64)
+    """See `Observed.lengths`. Only `thinning` needs them."""
 
 
 class DivergedError(Exception):
@@ -161,6 +163,8 @@ class Baseline(ABC, Generic[Fit]):
         try:
             arrays = load_file(file)
             self._sizes = arrays["sizes"].tolist()
+            if arrays["lengths"].shape[1:] == (2,):  # formats up to 6 have one column for the prompt
+                arrays["lengths"] = arrays["lengths"].take([0, 0, 1], axis=1)
             self._refit(Responses(*(arrays[name] for name in Responses._fields)))
         except (OSError, KeyError, ValueError, SafetensorError, DivergedError) as error:
             raise ValueError(f"{file} is damaged: {error}") from error
@@ -215,6 +219,7 @@ class Baseline(ABC, Generic[Fit]):
                 for sample, measurement in zip(samples, measured, strict=True)
                 if np.isfinite(measurement).all()
             }
+        sampled = [group for group in groups if group.rollouts]
         rows = [
             (
                 reward,
@@ -222,13 +227,24 @@ class Baseline(ABC, Generic[Fit]):
                 group.accept_rate,
                 self.factor(rollout, group.accept_rate) / divisor,
                 measured_by_key[rollout.key],
-                (len(group.prompt.token_ids), len(rollout.token_ids)),
+                (*prompt_tokens, len(rollout.token_ids)),
             )
-            for group in groups
+            for group, prompt_tokens in zip(sampled, self._prompt_tokens(sampled, measured_by_key), strict=True)
             for rollout, reward, divisor in RawReward().grade(group.rollouts, group.rule)
             if rollout.key in measured_by_key
         ]
         return Responses(*(np.array(column) for column in zip(*rows, strict=True))) if rows else None
+
+    def _prompt_tokens(self, groups: Sequence[Group], trained: Container[TrainingKey]) -> NDArray[np.int64]:
+        """[m, 2] a response's share of the prefilled and of the trained tokens of its prompt."""
+        prompts = [group.prompt.token_ids for group in groups]
+        lengths = list(map(len, prompts))
+        if self._prices is None or self._prices.sharing is None:
+            return np.column_stack([lengths, lengths])
+        work = PromptWork.of(lengths, self._prices.sharing, expected_shared(prompts, num_drawn=len(prompts)))
+        sizes = [len(group.rollouts) for group in groups]
+        kept = [max(sum(r.key in trained for r in group.rollouts), 1) for group in groups]
+        return np.column_stack([work.prefilled(sizes) / sizes, work.trained(kept) / kept]).round().astype(np.int64)
 
 
 def log_odds(accept_rates: Floats | float) -> Floats:

@@ -75,7 +75,7 @@ class Observed(NamedTuple):
     accept_rates: Floats
     scales: Floats
     lengths: NDArray[np.int64]
-    """[B, 2] tokens of prompt and response."""
+    """[B, 3] the tokens that each adds: of its prompt in prefill and in training, and its own."""
     squares: Floats
     """[B, M] squared norms of the terms' scores."""
     baselines: Floats | None = None
@@ -90,8 +90,8 @@ def fit_thinning(observed: Observed, prices: Prices) -> Thinning:
     above = observed.rewards[:, None] - plain_reward
     control = 1.0 if observed.baselines is None else observed.baselines - plain_reward
     N, X, Y = ((observed.squares * factor).sum(axis=1) for factor in (above**2, above * control, control**2))
-    prompt, response = observed.lengths.T
-    sampling, training = response + prices.prefilled * prompt, prices.trained * (prompt + response)
+    prefilled, prompt, response = observed.lengths.T
+    sampling, training = response + prices.prefilled * prefilled, prices.trained * (prompt + response)
     terms = np.stack([N, X, Y * ~is_plain, Y * is_plain, sampling + training * ~is_plain, training * is_plain])
     accepted, rejected = (
         np.average(terms[:, mask], axis=1, weights=observed.shares[mask]) if mask.any() else np.zeros(len(terms))
@@ -118,7 +118,7 @@ def first_thinning(accept_rate: float, prices: Prices) -> Thinning:
         shares=ones,
         accept_rates=accept_rate * ones,
         scales=ones,
-        lengths=np.ones((2, 2), np.int64),
+        lengths=np.ones((2, 3), np.int64),
         squares=np.array([[1.0], [FIRST_NORM_RATIO]]),
     )
     return fit_thinning(observed, prices)

@@ -56,10 +56,9 @@ class ReplayBuffer:
         return len(self._stored)
 
     @property
-    def mean_tokens(self) -> float:
-        """Mean length of a drawn response together with its prompt. The buffer must not be empty."""
-        newest = (responses[-1] for responses in self._stored.values())
-        return sum(len(r.prompt.token_ids) + len(r.rollout.token_ids) for r in newest) / self.num_prompts
+    def newest(self) -> list[StoredResponse]:
+        """The newest response to each prompt."""
+        return [responses[-1] for responses in self._stored.values()]
 
     def add(self, iteration: int, groups: Iterable[Group]) -> None:
         """Store the accepted responses of an iteration, and discard those that are too old."""

@@ -1,5 +1,6 @@
 """Adds stored responses to an iteration's mini-batches, and stores its accepted ones."""
 
+import math
 import statistics
 from collections import defaultdict
 from collections.abc import Sequence
@@ -11,16 +12,21 @@ import numpy as np
 from gvm_api.cost import Prices
 from gvm_api.iteration import Decision, Replayed
 from gvm_api.spec import JobSpec
+from gvm_trainer.allocation.prompt_work import PromptWork
 from gvm_trainer.estimator.advantages.alone import RawReward
 from gvm_trainer.estimator.advantages.partial_credit import PartialCredit
 from gvm_trainer.estimator.weighting import Estimator
 from gvm_trainer.extension import Extension, MiniBatch
 from gvm_trainer.extensions.replay.buffer import ReplayBuffer, StoredResponse, with_replay
 from gvm_trainer.extensions.replay.size import replay_size
+from gvm_trainer.losses.prefixes import computed_lengths, expected_shared
 from gvm_trainer.prompts.prompt_set import PromptSet
 from gvm_trainer.records.iteration_metrics import Trained
 from gvm_trainer.records.work import Updates
-from gvm_trainer.samples import Group, SampledBatch
+from gvm_trainer.samples import Group, SampledBatch, TrainingSample
+
+_MOST_COMPARED = 1024
+"""Number of stored prompts that are enough to tell how much they share."""
 
 
 @dataclass(kw_only=True)
@@ -79,14 +85,31 @@ class Replay(Extension):
     def _worthwhile_size(self, groups: Sequence[Group], mini_batches: Sequence[MiniBatch], *, most: int) -> Decision:
         if not len(self.buffer):
             return Decision(value=0, reason="no response is stored yet")
-        samples = (sample for mini_batch in mini_batches for sample in mini_batch.samples)
         return replay_size(
             groups,
             most=min(most, self.buffer.num_prompts),
-            stored_tokens=self.buffer.mean_tokens,
-            trained_tokens=sum(len(sample.prompt_token_ids) + len(sample.response_token_ids) for sample in samples),
+            stored_tokens=self._stored_tokens(
+                per_update=max(most, sum(g.num_accepted > 0 for g in groups)) / len(mini_batches)
+            ),
+            trained_tokens=sum(self._trained_tokens(mini_batch.samples) for mini_batch in mini_batches),
             prices=self.prices,
         )
+
+    def _stored_tokens(self, *, per_update: float) -> float:
+        stored, sharing = self.buffer.newest, self.prices.sharing
+        if sharing is not None:
+            stored = stored[:: math.ceil(len(stored) / _MOST_COMPARED)]
+        prompts = [response.prompt.token_ids for response in stored]
+        shared = 0 if sharing is None else expected_shared(prompts, num_drawn=per_update)
+        prompt_tokens = PromptWork.of(list(map(len, prompts)), sharing, shared).trained()
+        return float(np.mean(prompt_tokens + [len(response.rollout.token_ids) for response in stored]))
+
+    def _trained_tokens(self, samples: Sequence[TrainingSample]) -> int:
+        """An estimate that ignores micro-batches, so that the decision is the same for any number of ranks."""
+        longest = 0 if self.prices.sharing is None else self.prices.sharing.longest_trained
+        alone = (s for s in samples if len(s.prompt_token_ids) > longest)
+        shared = computed_lengths([s for s in samples if len(s.prompt_token_ids) <= longest])
+        return sum(shared) + sum(len(s.prompt_token_ids) + len(s.response_token_ids) for s in alone)
 
     def _join_mini_batch(self, new: MiniBatch, stored: Sequence[StoredResponse]) -> MiniBatch:
         samples = with_replay(

@@ -12,6 +12,7 @@ import numpy as np
 from gvm_api.cost import Prices
 from gvm_api.iteration import Decision
 from gvm_trainer.extensions.tuning.duplicates import common_share, duplicate_probability
+from gvm_trainer.records.work import sampling_work
 from gvm_trainer.samples import Group
 
 _WORTHWHILE = 1.02
@@ -28,15 +29,14 @@ def replay_size(
     Args:
         groups: the iteration's prompts with their judged rollouts.
         most: the largest number to consider.
-        stored_tokens: mean length of a stored response together with its prompt.
-        trained_tokens: tokens of the new samples that are trained on, with their prompts.
+        stored_tokens: tokens that a stored response and its prompt add to an update, on average.
+        trained_tokens: tokens that the updates compute for the new samples.
     """
     num_new = max(sum(group.num_accepted > 0 for group in groups), 1)
-    cost = prices.of(
-        generated=sum(rollout.num_generated for group in groups for rollout in group.rollouts),
-        prefilled=sum(len(group.prompt.token_ids) for group in groups if group.rollouts),
-        trained=trained_tokens,
-    )
+    sampling = sampling_work(groups, prices.sharing)
+    whole_prompts = sum(len(group.prompt.token_ids) for group in groups if group.rollouts)
+    prefilled = whole_prompts if prices.sharing is None else sampling.prefilled
+    cost = prices.of(generated=sampling.generated, prefilled=prefilled, trained=trained_tokens)
     p_duplicate = duplicate_probability(groups)
     worth = common_share(p_duplicate)
     relative_cost = prices.trained * stored_tokens * num_new / max(cost, 1.0)

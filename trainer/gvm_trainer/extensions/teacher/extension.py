@@ -16,7 +16,7 @@ from gvm_trainer.engine.engine import Engine
 from gvm_trainer.extension import Extension
 from gvm_trainer.extensions.teacher.server import TeacherServer
 from gvm_trainer.records.iteration_metrics import Trained
-from gvm_trainer.records.work import Updates, num_with_gradient, training_work
+from gvm_trainer.records.work import Updates, num_with_gradient, tokens_without_gradient
 from gvm_trainer.samples import SampledBatch, TrainingSample
 
 
@@ -48,13 +48,19 @@ class Distillation(Extension):
             if warning := noise_warning(means[0]["teacher_kl"], means[0]["entropy"], num_vocab=num_vocab):
                 self._warn(warning)
         kl = float(np.mean([mean["teacher_kl"] for mean in means])) if means else None
-        work = training_work(batch.groups, updates, measures_grad_norms=False, needs_advantage=False)
-        scored = {"teacher": work.trained, "teacher_scaled": round(self._size_ratio * work.trained)}
+        num_scored = trained.work.trained
+        if self._server is not None:  # vLLM does not use its prefix cache when it scores a prompt
+            num_scored = sum(sum(sample.part_lengths) for samples, _ in updates for sample in samples)
+        work = {
+            "teacher": num_scored,
+            "teacher_scaled": round(self._size_ratio * num_scored),
+            "without_gradient": tokens_without_gradient(batch.groups, updates, needs_advantage=False),
+        }
         return replace(
             trained,
             updated=trained.updated.model_copy(update={"teacher_kl": kl}),
             num_with_gradient=num_with_gradient(updates, needs_advantage=False),
-            work=work.model_copy(update=scored),
+            work=trained.work.model_copy(update=work),
         )
 
     def save(self, directory: Path) -> None:

@@ -8,6 +8,7 @@ from numpy.typing import NDArray
 from gvm_api.cost import Prices
 from gvm_api.rounds import FEW
 from gvm_api.spec.policies import REJECTED_NOISE, EstimatorKind
+from gvm_trainer.allocation.prompt_work import PromptWork
 
 FloatArray = NDArray[np.float64]
 
@@ -23,6 +24,8 @@ class CostModel:
     """Predicted acceptance rates, shape (m,)."""
     prompt_tokens: FloatArray
     """Shape (m,)."""
+    shared_tokens: FloatArray | float = 0.0
+    """How many of them are computed for other prompts anyway."""
     accepted_tokens: float
     """Mean length of an accepted response."""
     rejected_tokens: float
@@ -33,18 +36,26 @@ class CostModel:
     """With a fitted baseline, the share of rejected responses that are trained on. With RAFT 0."""
     prices: Prices
     width: int = 1
-    """Samples in a prompt's first round, which share its prefill."""
+    """Samples in a prompt's first round, which share the work on it."""
 
-    def sample_cost(self, rates: FloatArray, prompt_tokens: FloatArray) -> FloatArray:
-        """Expected total cost of a sample. The arguments are broadcast together."""
+    def of_prompts(self, indices: NDArray[np.intp]) -> "CostModel":
+        """The model for some of the prompts. Its arrays have the shape of `indices`."""
+        shared = np.broadcast_to(self.shared_tokens, self.rates.shape)[indices]
+        return replace(self, rates=self.rates[indices], prompt_tokens=self.prompt_tokens[indices], shared_tokens=shared)
+
+    def sample_cost(self, rates: FloatArray) -> FloatArray:
+        """Expected total cost of a sample of each prompt at these rates, which are broadcast with the prompts."""
         p, q, size = rates, 1.0 - rates, self.width
-        accepted, rejected = p * (prompt_tokens + self.accepted_tokens), q * (prompt_tokens + self.rejected_tokens)
+        work = PromptWork.of(self.prompt_tokens, self.prices.sharing, self.shared_tokens)
+        accepted = p * (work.trained_each + self.accepted_tokens)
+        rejected = q * (work.trained_each + self.rejected_tokens)
         if self.estimator == "rloo":
-            trained = (1.0 - p**size - q**size) * (accepted + rejected)
+            trained = (1.0 - p**size - q**size) * (accepted + rejected + work.trained_once / size)
         else:
-            trained = accepted + self.rejected_share * rejected
+            p_any_trained = 1.0 - (q * (1.0 - self.rejected_share)) ** size
+            trained = accepted + self.rejected_share * rejected + p_any_trained * work.trained_once / size
         generated = p * self.accepted_tokens + q * self.rejected_tokens
-        return generated + self.prices.prefilled * prompt_tokens / size + self.prices.trained * trained
+        return generated + self.prices.prefilled * work.prefilled(size) / size + self.prices.trained * trained
 
     def benefit(self, rates: FloatArray) -> FloatArray:
         """Benefit of a first sample as the allocator values it, averaged over true rates around the predicted ones."""
@@ -55,15 +66,15 @@ class CostModel:
     @property
     def cost(self) -> float:
         """Cost of the iteration's samples if prompts were chosen at random."""
-        return self.num_samples * float(self.sample_cost(self.rates, self.prompt_tokens).mean())
+        return self.num_samples * float(self.sample_cost(self.rates).mean())
 
     def chosen(self) -> "CostModel":
         """The model for m typical sampled prompts, each included about as often as the allocator would choose it."""
         rates, m = np.clip(self.rates, 0.01, 0.99), self.rates.size
-        worth = self.benefit(rates) / self.sample_cost(rates, self.prompt_tokens)
+        worth = self.benefit(rates) / self.sample_cost(rates)
         cumulative = np.cumsum(sampled_shares(worth, np.full(m, 1.0 / m), chosen=self.share_chosen))
         indices = np.searchsorted(cumulative, cumulative[-1] * (np.arange(m) + 0.5) / m)
-        return replace(self, rates=rates[indices], prompt_tokens=self.prompt_tokens[indices])
+        return replace(self, rates=rates).of_prompts(indices)
 
     @property
     def share_chosen(self) -> float:

@@ -85,7 +85,7 @@ def best_stride(model: CostModel, explained: float) -> tuple[int, float]:
     rates = np.random.default_rng(0).beta(
         strength * prior_rates, strength * (1.0 - prior_rates), (subset.size, _NUM_DRAWS)
     )
-    benefit, cost = model.benefit(rates), model.sample_cost(rates, model.prompt_tokens[subset, None])
+    benefit, cost = model.benefit(rates), model.of_prompts(subset[:, None]).sample_cost(rates)
     # An unread prompt is chosen by the mean of what reading it could have shown.
     read, unread = (benefit.ravel(), cost.ravel()), (benefit.mean(axis=1), cost.mean(axis=1))
     chosen = model.share_chosen

@@ -12,6 +12,7 @@ from gvm_api.cost import Prices
 from gvm_api.rounds import FEW, GROUP, selected_width
 from gvm_api.spec import BUILT_IN, JobSpec, PolicyFacts
 from gvm_api.spec.policies import estimator_kind
+from gvm_trainer.allocation.prompt_work import sample_costs
 from gvm_trainer.allocation.saved_arrays import FloatArray, add_arrays, load_arrays, save_arrays
 from gvm_trainer.extensions.baselines.base import Baseline
 from gvm_trainer.extensions.predictor.correction import Evidence
@@ -19,6 +20,7 @@ from gvm_trainer.extensions.tuning.cost_model import CostModel
 from gvm_trainer.extensions.tuning.duplicates import duplicate_probability
 from gvm_trainer.extensions.tuning.reading import Reading, choose_reading, trial_reads
 from gvm_trainer.extensions.tuning.width import choose_width
+from gvm_trainer.losses.prefixes import expected_shared
 from gvm_trainer.samples import Group, Prompt
 from gvm_trainer.schedules.sequential import SamplingSettings
 
@@ -38,14 +40,14 @@ class Tuner:
         """Discounted tokens and numbers (columns) of accepted and of rejected responses (rows)."""
         self._duplicates: FloatArray = np.zeros(2)
         """Discounted sum of the duplicate probability of accepted responses, and their number."""
-        self._sampled: FloatArray = np.zeros((2, 0))
-        """Estimated rates and lengths of the prompts that the last iteration sampled."""
+        self._sampled: FloatArray = np.zeros((3, 0))
+        """Estimated rates, lengths and shared tokens of the prompts that the last iteration sampled."""
         self._reading_budget = 0.0
         """Cost that has been put aside for trial reads, and not spent yet."""
 
     def for_sampling(self, num_prompts: int) -> SamplingSettings:
         """The settings of a job without a predictor, if the next sampled prompts are like the last ones."""
-        allocation, (rates, prompt_tokens) = self._spec.allocation, self._sampled
+        allocation, rates, prompt_tokens = self._spec.allocation, self._sampled[0], self._sampled[1:]
         if not allocation.selects or not rates.size:
             return SamplingSettings()
         if selected_width(self._estimator, allocation.samples_per_prompt, allocation) > 1:
@@ -57,7 +59,7 @@ class Tuner:
     ) -> tuple[SamplingSettings, Reading]:
         """The settings of a job with a predictor and the prompts to read, from the rates predicted without reading."""
         policy = self._spec.allocation.policy
-        model = self._cost_model(rates, np.array([len(p.token_ids) for p in prompts], dtype=np.float64), len(prompts))
+        model = self._cost_model(rates, self._prompt_tokens(prompts), len(prompts))
         is_single = policy == "gvm" and self._estimator != "rloo" and model.num_samples <= FEW * len(prompts)
         settings = self._with_width(model.chosen()) if is_single else SamplingSettings()
         if not BUILT_IN.get(policy, PolicyFacts()).uses_rates:
@@ -75,13 +77,9 @@ class Tuner:
 
     def costs(self, prompts: Sequence[Prompt], width: int) -> wire.SampleCosts:
         """The sample costs to send to the allocator."""
-        return wire.SampleCosts(
-            prefilled=self._prices.prefilled,
-            trained=self._prices.of(trained=1, prefilled=self._spec.algorithm.old_logprobs == "learner"),
-            prompt_tokens=tuple(len(prompt.token_ids) for prompt in prompts),
-            rejected_share=1.0 if self._baseline is None else self._baseline.rejected_share(),
-            width=width,
-        )
+        lengths, shared = self._prompt_tokens(prompts)
+        rejected_share = 1.0 if self._baseline is None else self._baseline.rejected_share()
+        return sample_costs(self._spec, self._prices, lengths, shared, rejected_share=rejected_share, width=width)
 
     def observe_samples(self, groups: Sequence[Group]) -> None:
         """Measure an iteration's judged rollouts."""
@@ -90,7 +88,7 @@ class Tuner:
             lengths[0 if rollout.is_accepted else 1] += (rollout.num_generated, 1)
         self._lengths = _KEPT * self._lengths + lengths
         self._duplicates = _KEPT * self._duplicates + lengths[0, 1] * np.array([duplicate_probability(sampled), 1.0])
-        self._sampled = np.array([[g.accept_rate for g in sampled], [len(g.prompt.token_ids) for g in sampled]])
+        self._sampled = np.array([[g.accept_rate for g in sampled], *self._prompt_tokens([g.prompt for g in sampled])])
 
     def save(self, directory: Path) -> None:
         """See `Part.save`."""
@@ -103,7 +101,23 @@ class Tuner:
         if arrays := load_arrays(directory / _LENGTHS_FILE, "lengths", "allowance"):
             self._lengths, self._reading_budget = arrays["lengths"], float(arrays["allowance"][0])
             self._duplicates = load_arrays(directory / _DUPLICATES_FILE, "alike").get("alike", self._duplicates)
-        self._sampled = load_arrays(directory / _SAMPLED_FILE, "sampled").get("sampled", self._sampled)
+        sampled = load_arrays(directory / _SAMPLED_FILE, "sampled").get("sampled", self._sampled)
+        self._sampled = np.pad(sampled, ((0, 3 - len(sampled)), (0, 0)))  # formats up to 6 have no shared tokens
+
+    def _prompt_tokens(self, prompts: Sequence[Prompt]) -> FloatArray:
+        """The prompts' lengths, and how many of their tokens they will share with others in an update, shape (2, m)."""
+        algorithm, token_ids = self._spec.algorithm, [prompt.token_ids for prompt in prompts]
+        per_update = self._num_samples(algorithm.prompts_per_iteration) / algorithm.updates_per_iteration
+        return np.array([list(map(len, token_ids)), expected_shared(token_ids, num_drawn=per_update)], np.float64)
+
+    @property
+    def _response_tokens(self) -> float:
+        tokens, numbers = self._lengths.T
+        return max(float(tokens.sum() / max(numbers.sum(), 1e-9)), 1.0)
+
+    def _num_samples(self, num_prompts: int) -> float:
+        tokens = self._spec.allocation.tokens_per_prompt
+        return (tokens / self._response_tokens if tokens else self._spec.allocation.samples_per_prompt) * num_prompts
 
     def _with_width(self, sampled: CostModel) -> SamplingSettings:
         total, num_accepted = self._duplicates.tolist()
@@ -111,16 +125,15 @@ class Tuner:
         return SamplingSettings(width=int(decision.value or 1), decisions={"width": decision})
 
     def _cost_model(self, rates: FloatArray, prompt_tokens: FloatArray, num_prompts: int) -> CostModel:
-        allocation, (tokens, numbers) = self._spec.allocation, self._lengths.T
-        mean = max(float(tokens.sum() / max(numbers.sum(), 1e-9)), 1.0)
-        accepted, rejected = ((tokens + mean) / (numbers + 1.0)).tolist()
-        size = allocation.tokens_per_prompt / mean if allocation.tokens_per_prompt else allocation.samples_per_prompt
+        tokens, numbers = self._lengths.T
+        accepted, rejected = ((tokens + self._response_tokens) / (numbers + 1.0)).tolist()
         return CostModel(
             rates=rates,
-            prompt_tokens=prompt_tokens,
+            prompt_tokens=prompt_tokens[0],
+            shared_tokens=prompt_tokens[1],
             accepted_tokens=accepted,
             rejected_tokens=rejected,
-            num_samples=size * num_prompts,
+            num_samples=self._num_samples(num_prompts),
             estimator=self._estimator,
             rejected_share=0.0 if self._baseline is None else self._baseline.rejected_share(),
             prices=self._prices,

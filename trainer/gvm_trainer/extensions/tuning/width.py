@@ -1,8 +1,8 @@
-"""Decides how many samples a prompt gets where one would do, so that they share its prefill. Pure.
+"""Decides how many samples a prompt gets where one would do, so that they share the work on it. Pure.
 
-A second sample of a prompt needs no prefill, but teaches less than the first of another prompt, because a prompt's
-accepted responses have part of their gradient in common. The width with the most squared signal per noise and total
-cost wins. That is 1 unless prompts are long in comparison with responses.
+A second sample of a prompt is cheaper, but teaches less than the first of another prompt, because a prompt's accepted
+responses have part of their gradient in common. The width with the most squared signal per noise and total cost wins.
+That is 1 unless prompts, apart from a common template, are long in comparison with responses.
 """
 
 from dataclasses import replace
@@ -11,7 +11,7 @@ from math import comb
 import numpy as np
 
 from gvm_api.iteration import Decision
-from gvm_api.resolved import CPU_BLOCK_SIZE
+from gvm_api.resolved import cache_block_size
 from gvm_api.spec import JobSpec
 from gvm_api.spec.policies import EstimatorKind
 from gvm_api.spec.roles import RolloutSpec
@@ -25,7 +25,7 @@ _WORTHWHILE = 1.1
 _FEWEST_PROMPTS = 8
 """Minimum number of prompts per update. With fewer, an update would often have no accepted response."""
 _MOSTLY = 0.5
-"""Minimum fraction of the prompts' tokens that the prefix cache must hold."""
+"""Minimum fraction of the prompts' tokens that the prefix cache must hold, in a run whose costs ignore the cache."""
 
 
 def choose_width(model: CostModel, spec: JobSpec, *, p_duplicate: float) -> Decision:
@@ -43,7 +43,7 @@ def choose_width(model: CostModel, spec: JobSpec, *, p_duplicate: float) -> Deci
     saving, width = max((_saving(model, candidate, p_duplicate), candidate) for candidate in widths)
     if saving < _WORTHWHILE:
         saving, width, reason = 1.0, 1, "one sample each of more prompts is the better use of the budget"
-    elif _cached_share(model.prompt_tokens, spec.rollout) < _MOSTLY:
+    elif model.prices.sharing is None and _cached_share(model.prompt_tokens, spec.rollout) < _MOSTLY:
         saving, width, reason = 1.0, 1, "the servers' prefix cache would keep too little of these prompts to share them"
     else:
         reason = f"prompts are long, so it is cheaper to draw {_WIDTHS[width]} samples of each"
@@ -59,13 +59,9 @@ def _saving(model: CostModel, width: int, p_duplicate: float) -> float:
 
 
 def _cached_share(prompt_tokens: FloatArray, rollout: RolloutSpec) -> float:
-    """Fraction of prompt tokens in the prefix cache. vLLM caches whole blocks, by default of 16 tokens on a GPU."""
-    args = {name: str(value).lower() for name, value in rollout.engine_args.items()}
-    if args.get("enable-prefix-caching") == "false" or args.get("no-enable-prefix-caching") == "true":
-        return 0.0
-    block_arg = args.get("block-size", "")
-    block = max(int(block_arg), 1) if block_arg.isdecimal() else 16 if rollout.resources.num_gpus else CPU_BLOCK_SIZE
-    return float((prompt_tokens // block * block).sum() / prompt_tokens.sum())
+    """Fraction of prompt tokens in the prefix cache, which keeps whole blocks."""
+    block = cache_block_size(rollout)
+    return float((prompt_tokens // block * block).sum() / prompt_tokens.sum()) if block else 0.0
 
 
 def information(rates: FloatArray, width: int, common: float, estimator: EstimatorKind) -> float:
